@@ -89,7 +89,7 @@ test-corpus: $(VENV)/dev.stamp
 	$(PYTEST) tests/corpus $(SIDE_BY_SIDE)
 
 test-safeguards: $(VENV)/dev.stamp
-	$(BIN)/python -m tests.safeguards
+	$(BIN)/python -m tests.proof.safeguards
 
 test-reference: $(VENV)/dev.stamp
 	$(PYTEST) tests/contract -m reference --maxfail=5
@@ -137,7 +137,7 @@ THEN_TABLES = status=$$?; $(BIN)/python benchmarks/tables.py $(PROOF); exit $$st
 
 proof: test-programs $(VENV)/dev.stamp
 ifdef SEED
-	SEEDS=$(SEED) $(PYTEST) tests/generated/test_cases.py -m proof
+	SEEDS=$(SEED) $(PYTEST) tests/proof/generated/test_cases.py -m proof
 else
 	@rm -rf $(PROOF) && mkdir -p $(PROOF)
 	$(PROVE) $(TESTS) -m proof $(if $(SHARE),,--minutes=$(MINUTES)); $(THEN_TABLES)
@@ -152,7 +152,7 @@ PLANTING = $(shell $(BIN)/python -c "from tests.corpus.journals import BY_OWN_TE
 
 corpus: $(VENV)/dev.stamp $(if $(ONLY),,demo-night)
 	$(if $(ONLY),,CORPUS=1 $(BIN)/python -m tests.corpus.journals reports/latest)
-	CORPUS=1 $(BIN)/pytest tests/mutants/test_planted_defects.py tests/variants/test_variants.py -q -W error $(HANGS) \
+	CORPUS=1 $(BIN)/pytest tests/proof/mutants/test_planted_defects.py tests/proof/variants/test_variants.py -q -W error $(HANGS) \
 	-n $(TESTERS) --dist worksteal -k "(caught_and_named or refuses_is_named or a_suite_is_green)$(if $(ONLY), and $(ONLY))"
 	$(if $(ONLY),,CORPUS=1 $(BIN)/pytest $(PLANTING) -q -W error $(HANGS) -n $(TESTERS) --dist worksteal)
 	@$(MAKE) --no-print-directory corpus-results
@@ -200,7 +200,7 @@ $(VENV)/run.stamp: requirements.lock pyproject.toml
 
 $(VENV)/dev.stamp: requirements-dev.lock $(VENV)/run.stamp
 	@echo "installing requirements-dev.lock"
-	@$(BIN)/python tests/precompile.py & \
+	@$(BIN)/python tests/support/precompile.py & \
 	$(PIP) $(INSTALL) requirements-dev.lock; status=$$?; wait; exit $$status
 	@touch $@
 

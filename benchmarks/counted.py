@@ -17,9 +17,9 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from pytest_pveha.clock import SECOND, Deadline
+from pytest_pveha.handles.wire.pve_api import PveApi
+from pytest_pveha.handles.wire.ssh import Ssh
 from pytest_pveha.passes import awaiting_answers
-from pytest_pveha.wire.pve_api import PveApi
-from pytest_pveha.wire.ssh import Ssh
 
 LATENCY = float(os.environ.get("PVEHA_LATENCY", 0))
 COUNTED: Counter[str] = Counter()

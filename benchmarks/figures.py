@@ -21,28 +21,26 @@ from math import inf
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
-for folder in (ROOT, ROOT / "tests", ROOT / "tests" / "sim", ROOT / "tests" / "daemons"):
+for folder in (ROOT, ROOT / "tests" / "daemons"):
     sys.path.insert(0, str(folder))
 
-import large_sites  # noqa: E402
 import measured as on_a_clock  # noqa: E402
-import request_budget  # noqa: E402
-import whole_run  # noqa: E402
-from ceph_kit import CephSite  # noqa: E402
-from ha_kit import Site, guest  # noqa: E402
 from measured import Outcome, Told  # noqa: E402
-from test_fence_path_time import large  # noqa: E402
-from truth_of import running  # noqa: E402
-from warm_start import COLD  # noqa: E402
 
-from pytest_pveha.comparison.noise import compare  # noqa: E402
-from pytest_pveha.history import Entry, read_runs  # noqa: E402
-from pytest_pveha.history.folder import read_folder, stamp  # noqa: E402
-from pytest_pveha.history.store import Store  # noqa: E402
+from pytest_pveha.results.comparison.noise import compare  # noqa: E402
+from pytest_pveha.results.history import Entry, read_runs  # noqa: E402
+from pytest_pveha.results.history.folder import read_folder, stamp  # noqa: E402
+from pytest_pveha.results.history.store import Store  # noqa: E402
 from pytest_pveha.terms.site_size import MOST_GUESTS, MOST_NODES  # noqa: E402
 from tests import oracle  # noqa: E402
-from tests.incident import incident_kit  # noqa: E402
 from tests.oracle.claims import Claim, measured  # noqa: E402
+from tests.simulated.cli.incident import incident_kit  # noqa: E402
+from tests.simulated.observe.test_fence_path_time import large  # noqa: E402
+from tests.support import large_sites, request_budget, whole_run  # noqa: E402
+from tests.support.ceph_kit import CephSite  # noqa: E402
+from tests.support.ha_kit import Site, guest  # noqa: E402
+from tests.support.truth_of import running  # noqa: E402
+from tests.support.warm_start import COLD  # noqa: E402
 
 PARTS = (
     "demo",
@@ -63,7 +61,7 @@ PARTS = (
 )
 EARLIER = 1000
 SITES = 50
-SHORT = ROOT / "tests" / "sim" / "short_suite.py"
+SHORT = ROOT / "tests" / "support" / "short_suite.py"
 REFERENCE = {"other-1": (120, 155, "127–147 s"), "crm-master": (175, 205, "177 s")}
 """Role → the range the simulated site must stay in (s), and what a PVE 9.1.9 control plane of that shape measured."""
 

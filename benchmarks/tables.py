@@ -16,7 +16,7 @@ VERDICTS = ("accepted", "not applicable", "not proven", "inconclusive", "invalid
 """From best to worst. If a test ran for several roles, the tables show the worst verdict."""
 
 WAYS = ("kill", "kill-both", "abandoned", "sigterm", "exception", "disk-full", "unplugged")
-"""How a run is interrupted: tests/crash/cells.py."""
+"""How a run is interrupted: tests/proof/crash/cells.py."""
 
 Row = Mapping[str, Any]
 Line = tuple[str, ...]

@@ -16,7 +16,7 @@ import pytest
 from pytest_pveha import plugin
 from pytest_pveha.hooks import fixtures
 from pytest_pveha.inventory import FAULT_KINDS
-from pytest_pveha.observe.news import HEADLINES
+from pytest_pveha.observe.logs.news import HEADLINES
 from pytest_pveha.record.kinds import KINDS
 from pytest_pveha.run.site_checks import SiteChecks
 from pytest_pveha.scenario.site_ceph import SiteCeph

@@ -1,6 +1,6 @@
 """Write the catalogue, and the meanings of the inventory's keys in the reference pages: ``make pages``.
 
-A key's meaning stands in the docstring below its field, in ``pytest_pveha/inventory/`` or ``pytest_pveha/drivers/``.
+A key's meaning stands in the docstring below its field, in the package's ``inventory/`` or ``handles/drivers/``.
 Everything else on the pages is written by hand, also a link at the end of a meaning.
 """
 
@@ -18,8 +18,8 @@ from pytest_pveha.inventory import Inventory
 from pytest_pveha.inventory.base import meaning
 from pytest_pveha.inventory.driver import Driver
 from pytest_pveha.inventory.findings import inner_type
-from pytest_pveha.planning import catalogue
-from pytest_pveha.report.words import scenario
+from pytest_pveha.results.report.words import scenario
+from pytest_pveha.run.planning import catalogue
 
 REFERENCE = Path(__file__).parent / "reference"
 CATALOGUE = REFERENCE / "catalogue.md"

@@ -23,13 +23,13 @@ from pytest_pveha.handles.bmc import BmcAccess as BmcAccess
 from pytest_pveha.handles.bmc import NodeCommands as NodeCommands
 from pytest_pveha.handles.bmc import PowerReading as PowerReading
 from pytest_pveha.handles.bmc import SelEntry as SelEntry
-from pytest_pveha.handles.cluster import Cluster as Cluster
+from pytest_pveha.handles.cluster.cluster import Cluster as Cluster
 from pytest_pveha.handles.driver import BmcDriver as BmcDriver
 from pytest_pveha.handles.driver import PduDriver as PduDriver
 from pytest_pveha.handles.driver import Place as Place
-from pytest_pveha.handles.guest import Guest as Guest
-from pytest_pveha.handles.guest import Guests as Guests
-from pytest_pveha.handles.guest import Nodes as Nodes
+from pytest_pveha.handles.guests.guest import Guest as Guest
+from pytest_pveha.handles.guests.guest import Guests as Guests
+from pytest_pveha.handles.guests.guest import Nodes as Nodes
 from pytest_pveha.handles.node import Node as Node
 from pytest_pveha.handles.pdu import SECRET as SECRET
 from pytest_pveha.handles.pdu import FromNodes as FromNodes

@@ -11,10 +11,10 @@ import pytest
 from pytest_pveha.faults.catalogue import Faults
 from pytest_pveha.run.current import open_run
 from pytest_pveha.run.ending import Ending, finish
+from pytest_pveha.run.selection.suite_test import suite_test
 from pytest_pveha.scenario.destructive_marker import Declared
-from pytest_pveha.scenario.events import EVENTS, Event, Happening
 from pytest_pveha.scenario.objectives import Objectives
-from pytest_pveha.selection.suite_test import suite_test
+from pytest_pveha.scenario.played_events import EVENTS, Event, Happening
 
 GIVEN = ("run", "faults", "repeated")
 """Arguments of an event's function that are no fixtures. ``run`` and ``faults`` end with the event, and its tests go

@@ -4,11 +4,12 @@ import gc
 import signal
 
 import pytest
-import warm_start
 from hypothesis import settings
 from hypothesis.internal.conjecture import providers
 
-pytest_plugins = ["pytester", "ci_options", "tests.time_budget"]
+from tests.support import warm_start
+
+pytest_plugins = ["pytester", "tests.support.ci_options", "tests.support.time_budget"]
 
 warm_start.install()
 
@@ -24,7 +25,7 @@ def cold(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 def in_process(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Play each command and its simulated site in one process; see tests/in_process."""
+    """Play each command and its simulated site in one process; see tests/support/in_process."""
     for name, value in warm_start.IN_PROCESS.items():
         monkeypatch.setenv(name, value)
 

@@ -8,7 +8,7 @@ from datetime import date, timedelta
 from pytest_pveha.acceptance.needs import Need
 from pytest_pveha.acceptance.next_runs import called, in_a_row
 from pytest_pveha.acceptance.situation import Situation
-from pytest_pveha.history.software import PROXMOX
+from pytest_pveha.results.history.software import PROXMOX
 from pytest_pveha.terms.completeness import EXCEPTED, FAILED, GUEST, NODE, PROVEN, TEST, Requirement
 
 

@@ -9,7 +9,7 @@ from pytest_pveha.acceptance.sources import Source
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.caveats import IN_PART, NOT_SHOWN
 from pytest_pveha.judge.shown_on_nodes import FAILED, PASSED, UNSEEN
-from pytest_pveha.report import come_back, results
+from pytest_pveha.results.report import come_back, results
 from pytest_pveha.scenario.objectives import Objectives
 
 _IN_A_ROW: Final = 8

@@ -18,11 +18,11 @@ from pytest_pveha.acceptance.situation import Situation
 from pytest_pveha.acceptance.sources import Source, read_sources
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import UsageError
-from pytest_pveha.history.entry import entry
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.overview.site import DeclaredSite
 from pytest_pveha.record.journal import read
-from pytest_pveha.report import words
+from pytest_pveha.results.history.entry import entry
+from pytest_pveha.results.overview.site import DeclaredSite
+from pytest_pveha.results.report import words
 from pytest_pveha.run import run_list
 from pytest_pveha.run.present import Present
 from pytest_pveha.terms.completeness import EXCEPTED, GUEST, UNPROVABLE, Completeness, Requirement

@@ -11,7 +11,7 @@ from pytest_pveha.acceptance.results import Result, function, same_id
 from pytest_pveha.acceptance.sources import Source
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.records import dicts, mapping
-from pytest_pveha.report import words
+from pytest_pveha.results.report import words
 from pytest_pveha.scenario.objectives import as_json, tier_of_test_guest
 from pytest_pveha.terms import figures
 from pytest_pveha.terms.levels import chosen_by_site

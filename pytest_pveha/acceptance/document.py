@@ -10,9 +10,9 @@ from pytest_pveha.acceptance import standby
 from pytest_pveha.acceptance.come_back import rows as answers
 from pytest_pveha.acceptance.page_one import limit, page_one, word
 from pytest_pveha.acceptance.results import function, same_id
-from pytest_pveha.history.software import PACKAGE, PROXMOX
-from pytest_pveha.report import badges, come_back, results, stalls, words
-from pytest_pveha.report.summary import Summary
+from pytest_pveha.results.history.software import PACKAGE, PROXMOX
+from pytest_pveha.results.report import badges, come_back, results, stalls, words
+from pytest_pveha.results.report.summary import Summary
 from pytest_pveha.terms import figures
 from pytest_pveha.terms.come_back import QUESTION
 from pytest_pveha.terms.completeness import EXCEPTED, OTHER, UNPROVABLE, Completeness

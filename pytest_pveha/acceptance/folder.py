@@ -13,8 +13,8 @@ from typing import Any, Final
 
 from pytest_pveha.acceptance.document import BEFORE_YOU_SIGN, SIMULATED, document
 from pytest_pveha.acceptance.pdf import pdf
-from pytest_pveha.evidence.manifest import MANIFEST, RECORD, RECORDS, SOURCES, digest
-from pytest_pveha.report.html import STYLE, style, templates
+from pytest_pveha.record.evidence.manifest import MANIFEST, RECORD, RECORDS, SOURCES, digest
+from pytest_pveha.results.report.html import STYLE, style, templates
 from pytest_pveha.whole_files import write_whole
 
 PAGE: Final = "acceptance.html"

@@ -10,9 +10,9 @@ from typing import Any, Final
 
 from pytest_pveha.acceptance.sources import Gap, Source
 from pytest_pveha.errors import EvidenceError
-from pytest_pveha.evidence.manifest import INCIDENT, INCIDENTS
-from pytest_pveha.evidence.verify import verify_run
-from pytest_pveha.overview.site import DeclaredSite
+from pytest_pveha.record.evidence.manifest import INCIDENT, INCIDENTS
+from pytest_pveha.record.evidence.verify import verify_run
+from pytest_pveha.results.overview.site import DeclaredSite
 
 _SAME: Final = 60.0
 """Seconds by which two analyses may differ about the beginning of one outage."""

@@ -13,7 +13,7 @@ from pytest_pveha.acceptance.situation import Situation
 from pytest_pveha.acceptance.sources import Source
 from pytest_pveha.judge import shown_on_nodes
 from pytest_pveha.judge.classic import RESTORE
-from pytest_pveha.report import words
+from pytest_pveha.results.report import words
 from pytest_pveha.run.present import HaGuest
 from pytest_pveha.terms.completeness import FAILED, GUEST, MISSING, PROVEN, UNPROVABLE, Requirement
 from pytest_pveha.terms.durations import length, limit

@@ -13,7 +13,7 @@ from pytest_pveha.acceptance.results import results_of
 from pytest_pveha.acceptance.situation import Situation
 from pytest_pveha.acceptance.sources import Source
 from pytest_pveha.judge.records import dicts, mapping
-from pytest_pveha.report.words import word
+from pytest_pveha.results.report.words import word
 from pytest_pveha.run import evacuations
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.completeness import FAILED, MISSING, NODE, PROVEN, UNPROVABLE, Requirement

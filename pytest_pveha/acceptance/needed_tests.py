@@ -14,7 +14,7 @@ from pytest_pveha.judge import caveats
 from pytest_pveha.judge.classic import CLASSICS, Classic
 from pytest_pveha.judge.records import mapping, text
 from pytest_pveha.judge.requirements import WARNING, is_named
-from pytest_pveha.report import words
+from pytest_pveha.results.report import words
 from pytest_pveha.terms.completeness import EXCEPTED, FAILED, MISSING, OTHER, PROVEN, TEST, UNPROVABLE, Requirement
 
 _REMEDIES: Final = {

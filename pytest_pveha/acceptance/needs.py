@@ -9,7 +9,7 @@ from typing import Any, Final
 from pytest_pveha.acceptance.results import same_id
 from pytest_pveha.acceptance.sources import Source
 from pytest_pveha.judge.records import dicts, mapping, text
-from pytest_pveha.report import words
+from pytest_pveha.results.report import words
 from pytest_pveha.terms import left_out, refusals
 from pytest_pveha.terms.completeness import Requirement
 from pytest_pveha.terms.finding import Finding

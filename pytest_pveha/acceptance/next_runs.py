@@ -12,7 +12,7 @@ from pytest_pveha.acceptance.needs import QUICK, READINESS, Need, Way
 from pytest_pveha.acceptance.situation import Situation
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.inventory.consent import consent_refusal, purpose_refusal
-from pytest_pveha.selection.preset import RESTORE_ALL
+from pytest_pveha.run.selection.preset import RESTORE_ALL
 from pytest_pveha.terms import purposes
 from pytest_pveha.terms.completeness import EXCEPTED, FAILED, GUEST, MISSING, NODE, TEST, UNPROVABLE, Requirement, Step
 from pytest_pveha.terms.production import exceeds, never_crashes

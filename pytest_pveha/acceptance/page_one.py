@@ -7,9 +7,9 @@ from typing import Any
 
 from pytest_pveha.acceptance import standby
 from pytest_pveha.acceptance.results import FAILED
-from pytest_pveha.report import come_back, results, scope, summary, words
-from pytest_pveha.report.causes import Cause, Names, causes
-from pytest_pveha.report.compared import day
+from pytest_pveha.results.report import come_back, results, scope, summary, words
+from pytest_pveha.results.report.causes import Cause, Names, causes
+from pytest_pveha.results.report.compared import day
 from pytest_pveha.terms import durations
 from pytest_pveha.terms.completeness import EXCEPTED, NODE, PROVEN, UNPROVABLE, Completeness, Step
 from pytest_pveha.terms.verdicts import QUALIFIERS, is_test

@@ -16,9 +16,9 @@ from reportlab.lib.styles import ParagraphStyle
 from reportlab.pdfbase import pdfmetrics, ttfonts
 
 from pytest_pveha.acceptance.document import BEFORE_YOU_SIGN, RESULT, SIMULATED, Document, Table
-from pytest_pveha.report import results, words
-from pytest_pveha.report.power_cut import Timeline
-from pytest_pveha.report.summary import COVERS, NEXT, Summary
+from pytest_pveha.results.report import results, words
+from pytest_pveha.results.report.power_cut import Timeline
+from pytest_pveha.results.report.summary import COVERS, NEXT, Summary
 from pytest_pveha.terms.completeness import Step
 
 MOST_PAGES: Final = 4

@@ -19,15 +19,15 @@ from pytest_pveha.acceptance.sources import Source, read_sources
 from pytest_pveha.acceptance.staleness import Staleness
 from pytest_pveha.build import build
 from pytest_pveha.errors import EvidenceError
-from pytest_pveha.evidence import sshsig, timestamp
-from pytest_pveha.evidence.manifest import MANIFEST, SIGNATURE, digest
-from pytest_pveha.history.runs import Tell
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.overview.due import State, differences
-from pytest_pveha.overview.site import DeclaredSite
-from pytest_pveha.report import words
-from pytest_pveha.report.files import environment_of
-from pytest_pveha.report.results import caveat, classic_row
+from pytest_pveha.record.evidence import sshsig, timestamp
+from pytest_pveha.record.evidence.manifest import MANIFEST, SIGNATURE, digest
+from pytest_pveha.results.history.runs import Tell
+from pytest_pveha.results.overview.due import State, differences
+from pytest_pveha.results.overview.site import DeclaredSite
+from pytest_pveha.results.report import words
+from pytest_pveha.results.report.files import environment_of
+from pytest_pveha.results.report.results import caveat, classic_row
 from pytest_pveha.run.present import Present
 from pytest_pveha.terms import verdicts
 from pytest_pveha.terms.completeness import Completeness

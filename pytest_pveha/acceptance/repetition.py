@@ -18,8 +18,8 @@ from pytest_pveha.acceptance.situation import Situation
 from pytest_pveha.acceptance.sources import Source, read_sources
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.inventory.people import QUARTER
-from pytest_pveha.overview.site import DeclaredSite
-from pytest_pveha.report.words import role, scenario, word
+from pytest_pveha.results.overview.site import DeclaredSite
+from pytest_pveha.results.report.words import role, scenario, word
 from pytest_pveha.run.present import Present
 from pytest_pveha.terms.completeness import GUEST, MISSING, NODE, PROVEN, UNPROVABLE
 from pytest_pveha.terms.verdicts import UNCOUNTED

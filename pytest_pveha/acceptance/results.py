@@ -10,14 +10,14 @@ from typing import Any, Final
 
 from pytest_pveha.acceptance.come_back import has_no_objection
 from pytest_pveha.acceptance.sources import LISTS, Source
-from pytest_pveha.history import plain
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.outages import TIMES_AWAY
 from pytest_pveha.judge.records import dicts, mapping, text
 from pytest_pveha.judge.requirements import is_named
-from pytest_pveha.report.words import cause, role
-from pytest_pveha.selection.needs import outdated_reasons
-from pytest_pveha.selection.waivers import PACKAGE, waives
+from pytest_pveha.results.history import plain
+from pytest_pveha.results.report.words import cause, role
+from pytest_pveha.run.selection.needs import outdated_reasons
+from pytest_pveha.run.selection.waivers import PACKAGE, waives
 from pytest_pveha.terms.left_out import NOT_CONTINUED, NOT_DUE, RULED_OUT, UNPROVABLE
 from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, UNCOUNTED
 

@@ -10,16 +10,16 @@ from pathlib import Path
 from typing import Any, Final
 
 from pytest_pveha.errors import EvidenceError
-from pytest_pveha.evidence.manifest import MANIFEST, digest, extended_by_heal, is_plain_file
-from pytest_pveha.history import history
-from pytest_pveha.history.entry import Entry
-from pytest_pveha.history.runs import Tell
-from pytest_pveha.history.store import Store
 from pytest_pveha.judge.records import dicts, mapping, strings, text
 from pytest_pveha.judge.tested_nodes import UNTESTED
-from pytest_pveha.overview.site import DeclaredSite, IntactRun
+from pytest_pveha.record.evidence.manifest import MANIFEST, digest, extended_by_heal, is_plain_file
 from pytest_pveha.record.journal import read
-from pytest_pveha.report.words import word
+from pytest_pveha.results.history import history
+from pytest_pveha.results.history.entry import Entry
+from pytest_pveha.results.history.runs import Tell
+from pytest_pveha.results.history.store import Store
+from pytest_pveha.results.overview.site import DeclaredSite, IntactRun
+from pytest_pveha.results.report.words import word
 from pytest_pveha.run.run_list import ListedRun
 from pytest_pveha.terms.left_out import OUTSIDE_PRESET
 from pytest_pveha.terms.production import never_crashes

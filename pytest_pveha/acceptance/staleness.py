@@ -11,10 +11,10 @@ from functools import cached_property
 from pytest_pveha.acceptance.concessions import tightened
 from pytest_pveha.acceptance.results import FAILED, Result
 from pytest_pveha.acceptance.sources import Gap, Source
-from pytest_pveha.history.software import software_of
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.records import mapping
-from pytest_pveha.overview.due import State, differences
+from pytest_pveha.results.history.software import software_of
+from pytest_pveha.results.overview.due import State, differences
 from pytest_pveha.run.present import Present
 
 

@@ -13,7 +13,7 @@ from pytest_pveha.acceptance.results import FAILED as FAILURES
 from pytest_pveha.acceptance.results import Result
 from pytest_pveha.acceptance.situation import Situation
 from pytest_pveha.inventory.standby import SCENARIO
-from pytest_pveha.report import results, words
+from pytest_pveha.results.report import results, words
 from pytest_pveha.terms import figures
 from pytest_pveha.terms.completeness import (
     EXCEPTED,

@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from types import FrameType
 
 from pytest_pveha import __version__
-from pytest_pveha.cli import (
+from pytest_pveha.cli.commands import (
     acceptance,
     answer,
     approve,

@@ -13,39 +13,39 @@ from pytest_pveha.cli.causes import Causes, cut_off, nodes_down, token_refusals
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PreflightRefused, SiteError
 from pytest_pveha.handles.bmc import Bmc, PowerReading
-from pytest_pveha.handles.cluster import Membership
+from pytest_pveha.handles.cluster.cluster import Membership
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.pdu import Pdu
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile, consent_refusal, grants
 from pytest_pveha.observe.answer import Answer, no, yes
-from pytest_pveha.observe.identity import BMC, own_bmc
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.renewals import expiring
+from pytest_pveha.observe.site_facts.identity import BMC, own_bmc
+from pytest_pveha.observe.site_facts.renewals import expiring
 from pytest_pveha.passes import one_pass
-from pytest_pveha.planning.alerts import ask_alerts
-from pytest_pveha.planning.answer import PreflightAnswer, answer_to
-from pytest_pveha.planning.documents import ask_papers
-from pytest_pveha.planning.losses import ask_losses
-from pytest_pveha.planning.other_runs import ask_others
-from pytest_pveha.planning.pins import laid_out
-from pytest_pveha.planning.predictions import PREDICTIONS
-from pytest_pveha.planning.prerequisites import TEST_GUESTS, ask_faults, ask_trials, not_laid_out
-from pytest_pveha.planning.readiness import ask_configuration
-from pytest_pveha.planning.rights import ask_rights
-from pytest_pveha.planning.room import ask_copies, ask_evacuations
 from pytest_pveha.readiness.checks import CHECKS, blocking_checks
 from pytest_pveha.readiness.organisation import date_of
 from pytest_pveha.readiness.silent import each_node_asked
 from pytest_pveha.record.healer import waited_for
 from pytest_pveha.record.lease import Lease
 from pytest_pveha.record.open_runs import open_runs
-from pytest_pveha.run.evidence import declared_key
 from pytest_pveha.run.found_guests import unmatched, with_found_guests
 from pytest_pveha.run.gate import Gate
+from pytest_pveha.run.planning.alerts import ask_alerts
+from pytest_pveha.run.planning.answer import PreflightAnswer, answer_to
+from pytest_pveha.run.planning.documents import ask_papers
+from pytest_pveha.run.planning.losses import ask_losses
+from pytest_pveha.run.planning.other_runs import ask_others
+from pytest_pveha.run.planning.pins import laid_out
+from pytest_pveha.run.planning.predictions import PREDICTIONS
+from pytest_pveha.run.planning.prerequisites import TEST_GUESTS, ask_faults, ask_trials, not_laid_out
+from pytest_pveha.run.planning.readiness import ask_configuration
+from pytest_pveha.run.planning.rights import ask_rights
+from pytest_pveha.run.planning.room import ask_copies, ask_evacuations
 from pytest_pveha.run.read_only import visited
+from pytest_pveha.run.result_files import declared_key
+from pytest_pveha.staging.trials.catalogue import plan_trials
 from pytest_pveha.terms.pasting import shell_word
-from pytest_pveha.trials.catalogue import plan_trials
 
 
 def ask_site(inventory: InventoryFile) -> Generator[PreflightAnswer, None, None]:

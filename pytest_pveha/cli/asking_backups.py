@@ -9,11 +9,11 @@ from collections.abc import Callable, Iterator
 from functools import partial
 
 from pytest_pveha.errors import AuthRefused, ProtocolError
-from pytest_pveha.handles.backups import Backups
-from pytest_pveha.handles.pbs import AUDIT, Pbs
+from pytest_pveha.handles.backup.backups import Backups
+from pytest_pveha.handles.backup.pbs import AUDIT, Pbs
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.planning.answer import PreflightAnswer, answer_to
+from pytest_pveha.run.planning.answer import PreflightAnswer, answer_to
 
 FULL = 0.9
 """Share of a datastore from which backups may soon fail: garbage collection itself needs space."""

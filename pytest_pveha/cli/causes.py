@@ -7,11 +7,11 @@ from dataclasses import replace
 
 from pytest_pveha.errors import AuthRefused, SiteError, UnknownCertificate, Unreachable
 from pytest_pveha.handles.bmc import PowerReading
-from pytest_pveha.handles.cluster import Membership
-from pytest_pveha.planning.answer import PreflightAnswer
-from pytest_pveha.planning.losses import WHAT as INTERLOCK
+from pytest_pveha.handles.cluster.cluster import Membership
 from pytest_pveha.readiness.check import REGISTERED
 from pytest_pveha.readiness.storage import OFFLINE, REACTIVATE
+from pytest_pveha.run.planning.answer import PreflightAnswer
+from pytest_pveha.run.planning.losses import WHAT as INTERLOCK
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.refusals import NO_STORAGE
 

@@ -11,7 +11,7 @@ from pytest_pveha.cli.output import say
 from pytest_pveha.errors import UsageError
 
 if TYPE_CHECKING:
-    from pytest_pveha.describe.access import Access
+    from pytest_pveha.cli.describe.access import Access
     from pytest_pveha.inventory import InventoryFile
 
 UNCHANGED, WRITTEN, CHANGED, CANT_TELL = 0, 0, 1, 6
@@ -19,10 +19,10 @@ UNCHANGED, WRITTEN, CHANGED, CANT_TELL = 0, 0, 1, 6
 
 def update(path: Path, options: argparse.Namespace) -> int:
     """Print the changes, and with ``--write`` bring the inventory up to date. Return the exit code."""
-    from pytest_pveha.describe.changes import apply, changes, only_listed
-    from pytest_pveha.describe.describe import describe
-    from pytest_pveha.describe.draft import Draft, by_id, value_at
-    from pytest_pveha.describe.files import data_of, record_of, record_text, recorded, replace, updated
+    from pytest_pveha.cli.describe.changes import apply, changes, only_listed
+    from pytest_pveha.cli.describe.describe import describe
+    from pytest_pveha.cli.describe.draft import Draft, by_id, value_at
+    from pytest_pveha.cli.describe.files import data_of, record_of, record_text, recorded, replace, updated
     from pytest_pveha.inventory import load
 
     inventory = load(path)
@@ -72,8 +72,8 @@ def access(inventory: InventoryFile, forwards: Path | None, renewed: str | None)
     Args:
         renewed: the fingerprint of a certificate that isn't in the inventory yet.
     """
-    from pytest_pveha.describe.access import Access
-    from pytest_pveha.describe.forwards import Forwards
+    from pytest_pveha.cli.describe.access import Access
+    from pytest_pveha.cli.describe.forwards import Forwards
     from pytest_pveha.inventory.values import host_port
 
     api = inventory.model.cluster.api
@@ -112,7 +112,7 @@ def _common(written: Any, found: Any) -> Any:
 
 def _with(before: Mapping[str, Any], now: Any) -> dict[str, Any]:
     """Return the new record: what was found now, and of what couldn't be read, what was found before."""
-    from pytest_pveha.describe.draft import value_at
+    from pytest_pveha.cli.describe.draft import value_at
 
     for where in now.unread:
         if (old := value_at(before, where)) is not None:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.selection.waivers import expired, without_test
+from pytest_pveha.run.selection.waivers import expired, without_test
 from pytest_pveha.terms.updates import UPDATE
 
 _PACKAGE = Path(__file__).parents[1]

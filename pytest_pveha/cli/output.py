@@ -6,8 +6,8 @@ import shutil
 import sys
 from collections.abc import Iterable
 
-from pytest_pveha.report.words import clean
-from pytest_pveha.report.wrapping import wrapped
+from pytest_pveha.results.report.words import clean
+from pytest_pveha.results.report.wrapping import wrapped
 
 COLUMN = 12
 

@@ -18,7 +18,7 @@ def pytest_command(arguments: Sequence[str], *, own_tests: bool = True) -> list[
     """
     from _pytest.config.findpaths import locate_config
 
-    from pytest_pveha.selection.suite_files import SUITES, default_paths
+    from pytest_pveha.run.selection.suite_files import SUITES, default_paths
 
     words = [sys.executable, "-m", "pytest"]
     if not metadata.entry_points(group="pytest11", name="pveha"):
@@ -35,7 +35,7 @@ def pytest_command(arguments: Sequence[str], *, own_tests: bool = True) -> list[
 
 def with_paths(words: Iterable[str]) -> list[str]:
     """Return pytest's arguments, with test ids as reports print them as paths that pytest finds from this folder."""
-    from pytest_pveha.selection.suite_files import SUITES
+    from pytest_pveha.run.selection.suite_files import SUITES
 
     own = tuple(f"{SUITES.relative_to(root).as_posix()}/" for root in (SUITES.parent, SUITES.parents[1]))
     return [

@@ -10,31 +10,32 @@ from math import inf
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import NotMet, ProtocolError, SiteError
-from pytest_pveha.failover.memory import free_memory
-from pytest_pveha.failover.model import Loss
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Fault, Reach, Restoring, Undo
 from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.restore_allowed import not_restorable
 from pytest_pveha.faults.safety.objections.backups import NEARFULL
 from pytest_pveha.faults.safety.objections.ourselves import AGENT_ASKED, AGENT_USED
 from pytest_pveha.faults.verbs import Faults, FaultScenario, verb
-from pytest_pveha.handles import job_exclusions, next_id, restored_guests
-from pytest_pveha.handles.backups import NOT_OWNER, WRONG_KEY, Backup, Backups, Contents
-from pytest_pveha.handles.cluster import BackupJob
-from pytest_pveha.handles.guest import Guest
-from pytest_pveha.handles.isolation import configured_memory, hazards, isolated, kept_volumes, new_volumes
-from pytest_pveha.handles.restored_guests import UNUSED, TaskState
+from pytest_pveha.handles.backup import job_exclusions, restored_guests
+from pytest_pveha.handles.backup.backups import NOT_OWNER, WRONG_KEY, Backup, Backups, Contents
+from pytest_pveha.handles.backup.isolation import configured_memory, hazards, isolated, kept_volumes, new_volumes
+from pytest_pveha.handles.backup.restored_guests import UNUSED, TaskState
+from pytest_pveha.handles.cluster import next_id
+from pytest_pveha.handles.cluster.cluster import BackupJob
+from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.storages import HOLDS_GUESTS
+from pytest_pveha.handles.storage.storages import HOLDS_GUESTS
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.inventory.storage import Restore
 from pytest_pveha.observe.answer import Answer, no, yes
-from pytest_pveha.observe.backups import Listed, backups_with, find_own
-from pytest_pveha.observe.cluster_state import ClusterState
 from pytest_pveha.observe.copies import Original, RestoredCopy, age, original, restore_failed
-from pytest_pveha.observe.free_numbers import places, vacant
+from pytest_pveha.observe.failover.memory import free_memory
+from pytest_pveha.observe.failover.model import Loss
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.standby import Takeover
+from pytest_pveha.observe.site_facts.backups import Listed, backups_with, find_own
+from pytest_pveha.observe.site_facts.cluster_state import ClusterState
+from pytest_pveha.observe.site_facts.free_numbers import places, vacant
+from pytest_pveha.observe.site_facts.standby import Takeover
 from pytest_pveha.record.kinds import BackupLine, Note
 from pytest_pveha.terms.finding import Finding, carrying
 from pytest_pveha.terms.guest_id import GuestId

@@ -9,8 +9,8 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, Reach, Undo
 from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
-from pytest_pveha.handles import bonds
-from pytest_pveha.handles.bonds import Bond, Card, Member
+from pytest_pveha.handles.network import bonds
+from pytest_pveha.handles.network.bonds import Bond, Card, Member
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes

@@ -17,15 +17,15 @@ from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ceph.daemon import OsdDaemon, osd_unit
 from pytest_pveha.handles.ceph.maps import OsdMap
-from pytest_pveha.handles.link_latency import echoes
+from pytest_pveha.handles.network.link_latency import echoes
 from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.nodes.units import giving_back
 from pytest_pveha.handles.shell import ShellLine, quote, whatever_comes
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.units import giving_back
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
-from pytest_pveha.observe.ceph_clients import has_one_network
-from pytest_pveha.observe.ceph_map import ASK, told_by
+from pytest_pveha.observe.ceph_facts.ceph_clients import has_one_network
+from pytest_pveha.observe.ceph_facts.ceph_map import ASK, told_by
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.packages import PACKET_FILTER, SYSTEMD_RUN
 from pytest_pveha.terms.refusals import (

@@ -27,10 +27,10 @@ from pytest_pveha.faults.resets import (
     takes_sysrq,
 )
 from pytest_pveha.faults.verbs import Broken, Faults, verb
-from pytest_pveha.handles import watchdog
 from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.nodes import watchdog
+from pytest_pveha.handles.nodes.units import bare
 from pytest_pveha.handles.shell import all_of, into, quote
-from pytest_pveha.handles.units import bare
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.inventory.power import means_of
 from pytest_pveha.observe.answer import Answer, no, yes

@@ -1,4 +1,4 @@
-# Written by tests/faults_stub.py from the functions with @verb. Don't edit it.
+# Written by tests/support/faults_stub.py from the functions with @verb. Don't edit it.
 
 from pytest_pveha.faults import (
     backup_restore,

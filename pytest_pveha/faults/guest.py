@@ -7,24 +7,24 @@ from dataclasses import dataclass
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import RuledOut, SiteError
-from pytest_pveha.failover.mobility import unequal_processors
 from pytest_pveha.faults.fault import Danger, DeadMan, Effect, Fault, GuestLoss, Reach, Undo
 from pytest_pveha.faults.ha_requests import request
 from pytest_pveha.faults.news import News
 from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.repairs import note_repair
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
-from pytest_pveha.handles import guest_process
-from pytest_pveha.handles.guest import Guest
-from pytest_pveha.handles.ha_homes import failback_to_lift
+from pytest_pveha.handles.cluster.ha_homes import failback_to_lift
+from pytest_pveha.handles.guests import guest_process
+from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
+from pytest_pveha.observe.failover.mobility import unequal_processors
 from pytest_pveha.observe.ha import HaRefusals
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.progress import migrations
-from pytest_pveha.observe.reachable import answering
+from pytest_pveha.observe.site_facts.reachable import answering
 from pytest_pveha.observe.state.attribution import is_retired, was_migrated_by_people
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.packages import IP, SYSTEMD_RUN

@@ -17,14 +17,14 @@ from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.rules import KNET
 from pytest_pveha.faults.safety.dead_man import ACT, kept_of
 from pytest_pveha.faults.verbs import Broken, Faults, FaultScenario, verb
-from pytest_pveha.handles import corosync
+from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.node import WAY, Node
-from pytest_pveha.handles.units import gone_from_boots, only_while_armed
+from pytest_pveha.handles.nodes.units import gone_from_boots, only_while_armed
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.observe import life
 from pytest_pveha.observe.answer import Answer, no, yes
-from pytest_pveha.observe.boots import boot_time
 from pytest_pveha.observe.observer import Observer, View
+from pytest_pveha.observe.site_facts.boots import boot_time
 from pytest_pveha.terms.finding import Premise, carrying, define
 from pytest_pveha.terms.packages import PACKET_FILTER
 from pytest_pveha.terms.refusals import CUTS_US_OFF, WATCHDOG_UNARMED, refusal

@@ -17,7 +17,7 @@ from pytest_pveha.handles.pdu import Pdu
 from pytest_pveha.handles.shell import one_of, quote
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.observer import Observer, View
-from pytest_pveha.observe.reachable import answering
+from pytest_pveha.observe.site_facts.reachable import answering
 from pytest_pveha.terms.refusals import INVENTORY_INCOMPLETE, POWER_CONTROL_UNCONFIRMED, POWER_CONTROL_UNUSABLE, refusal
 
 BMC_BOOTS = 180.0

@@ -18,9 +18,9 @@ from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.rules import KNET
 from pytest_pveha.faults.safety.dead_man import GRACE
 from pytest_pveha.faults.verbs import TRIAL_GRACE, TRIAL_LIMIT, Broken, Faults, FaultScenario, verb
-from pytest_pveha.handles import corosync
+from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.fence_path import NO_SUCH_TOOL
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes

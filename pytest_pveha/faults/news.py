@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 
-from pytest_pveha.observe.news import Expected, expected
+from pytest_pveha.observe.logs.news import Expected, expected
 
 _LINK_DOWN = "link-down"
 NODE_LOST = ("member-lost", "token-late", _LINK_DOWN)

@@ -16,8 +16,8 @@ from pytest_pveha.handles.fence_path import STDIN, FencePath, lacks_agent
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.answer import Answer
-from pytest_pveha.observe.identity import compared, in_band
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.identity import compared, in_band
 from pytest_pveha.terms.packages import program_named
 from pytest_pveha.terms.refusals import POWER_CONTROL_UNCONFIRMED, POWER_CONTROL_UNUSABLE, installing, refusal
 

@@ -17,9 +17,9 @@ from pytest_pveha.handles.shell import one_of, quote
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory.power import means_of
 from pytest_pveha.observe.answer import Answer, no, yes
-from pytest_pveha.observe.identity import own_bmc
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.reachable import answering
+from pytest_pveha.observe.site_facts.identity import own_bmc
+from pytest_pveha.observe.site_facts.reachable import answering
 from pytest_pveha.terms.refusals import POWER_CONTROL_UNCONFIRMED, POWER_CONTROL_UNUSABLE, refusal
 
 BMC = 20.0

@@ -10,8 +10,8 @@ from pytest_pveha.faults.news import CUT_OFF, FENCED, NODE_LOST, News
 from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
 from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.nodes.units import bare
 from pytest_pveha.handles.shell import quote
-from pytest_pveha.handles.units import bare
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.packages import SYSTEMD_RUN

@@ -18,7 +18,7 @@ from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.life import answers
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.operator import LOOK, NOBODY, ask_operator
-from pytest_pveha.observe.reachable import answering
+from pytest_pveha.observe.site_facts.reachable import answering
 from pytest_pveha.terms.refusals import ALREADY_DOWN, INVENTORY_INCOMPLETE, POWER_CONTROL_UNUSABLE, refusal
 
 

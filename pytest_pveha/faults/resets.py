@@ -21,10 +21,10 @@ from pytest_pveha.handles.bmc import Bmc
 from pytest_pveha.handles.node import UPTIME, Node
 from pytest_pveha.handles.shell import ShellLine, all_of, each_of, into, one_of, quote
 from pytest_pveha.handles.site import Site
-from pytest_pveha.observe.boots import boot_time
-from pytest_pveha.observe.identity import own_bmc
 from pytest_pveha.observe.life import answers
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.boots import boot_time
+from pytest_pveha.observe.site_facts.identity import own_bmc
 from pytest_pveha.terms.refusals import POWER_CONTROL_UNCONFIRMED, POWER_CONTROL_UNUSABLE, refusal
 
 MEMBERS = "/etc/pve/.members"

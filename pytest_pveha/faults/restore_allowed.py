@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from pytest_pveha.faults.safety.objections.ourselves import lacking
-from pytest_pveha.handles import restore_rights
+from pytest_pveha.handles.backup import restore_rights
 from pytest_pveha.handles.site import Site
 from pytest_pveha.terms.guest_id import GuestId
 

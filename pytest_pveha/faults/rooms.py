@@ -48,10 +48,10 @@ from pytest_pveha.faults.power import (
 from pytest_pveha.faults.prerequisites import Device, Prerequisites, Switched, at_its_bmc, at_its_pdu
 from pytest_pveha.faults.rules import KNET
 from pytest_pveha.faults.verbs import TRIAL_GRACE, TRIAL_LIMIT, Broken, Faults, FaultScenario, in_force, verb
-from pytest_pveha.handles import corosync
 from pytest_pveha.handles.bmc import PowerReading
 from pytest_pveha.handles.ceph import shell
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.cluster import corosync
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import ShellLine, one_of, quote
 from pytest_pveha.handles.site import Site
@@ -59,9 +59,9 @@ from pytest_pveha.inventory import parse_duration
 from pytest_pveha.inventory.power import means_of
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.beside import ask_beside
-from pytest_pveha.observe.ceph_map import ASK, told_by
+from pytest_pveha.observe.ceph_facts.ceph_map import ASK, told_by
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.reachable import answering
+from pytest_pveha.observe.site_facts.reachable import answering
 from pytest_pveha.terms.packages import PACKET_FILTER, SYSTEMD_RUN
 from pytest_pveha.terms.refusals import NO_SPARE_PATH, WRONG_TARGET, refusal
 

@@ -23,18 +23,19 @@ from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.safety.ring_guard import RingGuard
 from pytest_pveha.faults.slow_network import STRAINED
 from pytest_pveha.faults.verbs import Broken, Faults, verb
-from pytest_pveha.handles import corosync, migration, nic_load, ring_stats, services
 from pytest_pveha.handles.ceph import shell
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.cluster import corosync, migration, ring_stats
+from pytest_pveha.handles.cluster.ring_stats import Timeouts
+from pytest_pveha.handles.guests.guest import Nodes
+from pytest_pveha.handles.network import nic_load, services
+from pytest_pveha.handles.network.ring_cards import Wiring, link_to, source_to, wiring
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.ring_cards import Wiring, link_to, source_to, wiring
-from pytest_pveha.handles.ring_stats import Timeouts
 from pytest_pveha.handles.shell import ShellLine, all_of, detached, each_of, quote, whatever_comes
 from pytest_pveha.handles.shell_reading import whatever_printed
-from pytest_pveha.handles.storages import HOLDS_GUESTS, ISCSI
+from pytest_pveha.handles.storage.storages import HOLDS_GUESTS, ISCSI
 from pytest_pveha.inventory.people import Consent
 from pytest_pveha.observe.answer import Answer, no, yes
-from pytest_pveha.observe.ceph_map import ASK, told_by
+from pytest_pveha.observe.ceph_facts.ceph_map import ASK, told_by
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import one_pass
 from pytest_pveha.record.kinds import NicLoad

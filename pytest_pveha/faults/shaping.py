@@ -17,9 +17,9 @@ from itertools import count
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles.leftovers import TAG
-from pytest_pveha.handles.nic_load import rows
+from pytest_pveha.handles.network.nic_load import rows
 from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.nodes.leftovers import TAG
 from pytest_pveha.handles.shell import ShellLine, all_of, each_of, one_of, piped, quote, whatever_comes
 from pytest_pveha.handles.shell_reading import Reading
 

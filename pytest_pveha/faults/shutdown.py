@@ -20,13 +20,13 @@ from pytest_pveha.faults.prerequisites import Prerequisites, at_its_bmc
 from pytest_pveha.faults.repairs import note_repair
 from pytest_pveha.faults.resets import BMC
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
-from pytest_pveha.handles import system
-from pytest_pveha.handles.cluster import Manager
+from pytest_pveha.handles.cluster.cluster import Manager
 from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.nodes import system
 from pytest_pveha.observe.answer import Answer, no, yes
-from pytest_pveha.observe.boots import boot_time
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.progress import STALLED, migrations
+from pytest_pveha.observe.site_facts.boots import boot_time
 from pytest_pveha.terms.refusals import ALREADY_DOWN, SITE_CHANGING, SITE_UNREADABLE, refusal
 from pytest_pveha.terms.tasks import MIGRATIONS
 

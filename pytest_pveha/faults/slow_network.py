@@ -18,11 +18,11 @@ from pytest_pveha.faults.rules import KNET
 from pytest_pveha.faults.safety.dead_man import GRACE
 from pytest_pveha.faults.safety.ring_guard import RingGuard
 from pytest_pveha.faults.verbs import Broken, Faults, FaultScenario, verb
-from pytest_pveha.handles import corosync, ring_stats
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.cluster import corosync, ring_stats
+from pytest_pveha.handles.cluster.ring_stats import TICK, Stats, Timeouts
+from pytest_pveha.handles.guests.guest import Nodes
+from pytest_pveha.handles.network.ring_cards import link_to
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.ring_cards import link_to
-from pytest_pveha.handles.ring_stats import TICK, Stats, Timeouts
 from pytest_pveha.handles.shell import each_of
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.inventory.people import Consent

@@ -13,11 +13,11 @@ from pytest_pveha.faults.network import Partition, check_free, everybody, none_l
 from pytest_pveha.faults.news import News
 from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.verbs import TRIAL_GRACE, Broken, Faults, verb
-from pytest_pveha.handles import multipath, storages
-from pytest_pveha.handles.multipath import Path
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import ShellLine, each_of, quote, whatever_comes
-from pytest_pveha.handles.storage_server import Served
+from pytest_pveha.handles.storage import multipath, storages
+from pytest_pveha.handles.storage.multipath import Path
+from pytest_pveha.handles.storage.storage_server import Served
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.inventory.people import Consent
 from pytest_pveha.observe.answer import Answer, no, yes

@@ -15,11 +15,11 @@ from pytest_pveha.faults.operator_steps import owed, until_done
 from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.storage import LOOKED_AT, UNDO, Disks, Undone, beyond_consent, paths_now
 from pytest_pveha.faults.verbs import TRIAL_GRACE, Broken, Faults, verb
-from pytest_pveha.handles import multipath, storages, timed_reads
-from pytest_pveha.handles.multipath import Path
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.storage_failover import Failover
-from pytest_pveha.handles.storage_server import Link, Served, served
+from pytest_pveha.handles.storage import multipath, storages, timed_reads
+from pytest_pveha.handles.storage.multipath import Path
+from pytest_pveha.handles.storage.storage_failover import Failover
+from pytest_pveha.handles.storage.storage_server import Link, Served, served
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.inventory.people import Consent
 from pytest_pveha.observe.answer import Answer, no, yes

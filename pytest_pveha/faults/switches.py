@@ -17,7 +17,7 @@ from pytest_pveha.faults.operator_steps import owed, until_done
 from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.rooms import carried_elsewhere, filtered, links_of, seen_to_fail
 from pytest_pveha.faults.verbs import Broken, Faults, verb
-from pytest_pveha.handles import corosync
+from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.rack_operator import RackOperator
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes

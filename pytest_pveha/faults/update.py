@@ -11,12 +11,12 @@ from pytest_pveha.clock import READ, LiveClock
 from pytest_pveha.errors import CantTell, NotMet, SiteError, UsageError
 from pytest_pveha.faults.shutdown import CleanReboot
 from pytest_pveha.faults.update_command import UpdateCommand, for_node
-from pytest_pveha.handles import software, system
+from pytest_pveha.handles.nodes import software, system
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.observe.answer import Answer, never, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
+from pytest_pveha.observe.logs.shutdowns import how_it_ended
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.shutdowns import how_it_ended
 from pytest_pveha.terms.finding import some
 from pytest_pveha.terms.refusals import SITE_CHANGING, refusal
 from pytest_pveha.terms.updates import RESET

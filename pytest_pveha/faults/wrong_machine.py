@@ -6,7 +6,7 @@ from pytest_pveha.errors import WrongMachine
 from pytest_pveha.handles.bmc import PowerOnly
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.reachable import answering
+from pytest_pveha.observe.site_facts.reachable import answering
 
 LOOKS = 4
 """How often, a second apart, the node must still respond. A power supply bridges far less."""

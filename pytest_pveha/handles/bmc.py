@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Protocol
 
 from pytest_pveha.clock import Deadline
-from pytest_pveha.wire.bmc import (
+from pytest_pveha.handles.wire.bmc import (
     NOT_INSTALLED,
     AfterOutage,
     BmcAccess,
@@ -14,8 +14,8 @@ from pytest_pveha.wire.bmc import (
     PowerReading,
     SelEntry,
 )
-from pytest_pveha.wire.bmc_login import ONCE, LoginRefused
-from pytest_pveha.wire.name_lookup import ways
+from pytest_pveha.handles.wire.bmc_login import ONCE, LoginRefused
+from pytest_pveha.handles.wire.name_lookup import ways
 
 __all__ = [
     "NOT_INSTALLED",

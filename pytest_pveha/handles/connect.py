@@ -8,37 +8,37 @@ from pathlib import Path
 
 from pytest_pveha.clock import Clock
 from pytest_pveha.errors import InventoryError, UsageError
-from pytest_pveha.handles.agent import inside
-from pytest_pveha.handles.application import Client, Host, Page
-from pytest_pveha.handles.backups import Backups
+from pytest_pveha.handles.backup.backups import Backups
+from pytest_pveha.handles.backup.pbs import Pbs
+from pytest_pveha.handles.backup.restored_guests import RestoredGuests
 from pytest_pveha.handles.bmc import Bmc
 from pytest_pveha.handles.ceph import Ceph
-from pytest_pveha.handles.cluster import Cluster
-from pytest_pveha.handles.clustered_service import ClusteredService
-from pytest_pveha.handles.corosync_only import BareCluster, NoApi
+from pytest_pveha.handles.cluster.cluster import Cluster
+from pytest_pveha.handles.cluster.corosync_only import BareCluster, NoApi
 from pytest_pveha.handles.driver import BmcDriver, PduDriver, Place
-from pytest_pveha.handles.guest import Guest, Guests, Nodes, TcpProbe
+from pytest_pveha.handles.guests.agent import inside
+from pytest_pveha.handles.guests.application import Client, Host, Page
+from pytest_pveha.handles.guests.clustered_service import ClusteredService
+from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes, TcpProbe
 from pytest_pveha.handles.layout import Layout
 from pytest_pveha.handles.monitoring import monitoring_of
 from pytest_pveha.handles.node import BmcIdentity, Node
-from pytest_pveha.handles.pbs import Pbs
 from pytest_pveha.handles.rack_operator import RackOperator
-from pytest_pveha.handles.replication import Replication
-from pytest_pveha.handles.restored_guests import RestoredGuests
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.storage_failover import Failover
-from pytest_pveha.handles.storage_health import HealthCommand
-from pytest_pveha.handles.storages import Storages
+from pytest_pveha.handles.storage.replication import Replication
+from pytest_pveha.handles.storage.storage_failover import Failover
+from pytest_pveha.handles.storage.storage_health import HealthCommand
+from pytest_pveha.handles.storage.storages import Storages
+from pytest_pveha.handles.wire.bmc_login import RefusedLogins
+from pytest_pveha.handles.wire.pbs_api import pbs_api
+from pytest_pveha.handles.wire.pve_api import Endpoint, PveApi, Trust
+from pytest_pveha.handles.wire.ssh import Ssh, SshTarget
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.driver import Driver
 from pytest_pveha.inventory.hardware import Node as NodeBlock
 from pytest_pveha.inventory.hardware import Operator as OperatorBlock
 from pytest_pveha.inventory.workload import Guest as GuestBlock
 from pytest_pveha.inventory.workload import Probe
-from pytest_pveha.wire.bmc_login import RefusedLogins
-from pytest_pveha.wire.pbs_api import pbs_api
-from pytest_pveha.wire.pve_api import Endpoint, PveApi, Trust
-from pytest_pveha.wire.ssh import Ssh, SshTarget
 
 API_PORT = 8006
 

@@ -14,9 +14,9 @@ from pathlib import Path
 from pytest_pveha.clock import Clock
 from pytest_pveha.handles.bmc import Bmc
 from pytest_pveha.handles.pdu import Pdu
+from pytest_pveha.handles.wire import redaction
+from pytest_pveha.handles.wire.bmc_login import RefusedLogins
 from pytest_pveha.inventory import SecretRef, driver
-from pytest_pveha.wire import redaction
-from pytest_pveha.wire.bmc_login import RefusedLogins
 
 TELLING = 6
 """Letters from which on a word of a login's file is blanked wherever it shows: shorter ones are in any message."""

@@ -17,9 +17,9 @@ from pytest_pveha.errors import ProtocolError, SiteError
 from pytest_pveha.handles.bmc import NOT_INSTALLED, NodeCommands, PowerOnly
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import ShellLine, all_of, quote
-from pytest_pveha.wire import redaction
-from pytest_pveha.wire.ipmi_words import meaning
-from pytest_pveha.wire.ssh import CommandResult
+from pytest_pveha.handles.wire import redaction
+from pytest_pveha.handles.wire.ipmi_words import meaning
+from pytest_pveha.handles.wire.ssh import CommandResult
 
 STDIN = "/dev/stdin"
 

@@ -10,15 +10,15 @@ from pathlib import Path
 
 from pytest_pveha.clock import Clock
 from pytest_pveha.errors import ProtocolError, Unreachable, printable
+from pytest_pveha.handles.wire.alertmanager import Alert as Alert
+from pytest_pveha.handles.wire.alertmanager import Alertmanager, epoch_seconds
+from pytest_pveha.handles.wire.tls import Trust
+from pytest_pveha.handles.wire.web_page import server
 from pytest_pveha.inventory import Inventory, InventoryFile
 from pytest_pveha.inventory.rules import named_switches
 from pytest_pveha.site_commands import LARGEST_OUTPUT, run_command
 from pytest_pveha.terms.alerts import DEVICE
 from pytest_pveha.terms.guest_id import GuestId
-from pytest_pveha.wire.alertmanager import Alert as Alert
-from pytest_pveha.wire.alertmanager import Alertmanager, epoch_seconds
-from pytest_pveha.wire.tls import Trust
-from pytest_pveha.wire.web_page import server
 
 _EPOCH = re.compile(r"\d{9,10}(\.\d+)?", re.ASCII)
 

@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from pytest_pveha.clock import READ, SECOND, Clock, Deadline, Instant, seconds_left
 from pytest_pveha.errors import ProtocolError, SiteError
 from pytest_pveha.handles.bmc import Bmc
-from pytest_pveha.handles.disk import Disk
+from pytest_pveha.handles.nodes.disk import Disk
+from pytest_pveha.handles.nodes.units import Units
 from pytest_pveha.handles.pdu import Pdu
 from pytest_pveha.handles.rack_operator import RackOperator
 from pytest_pveha.handles.shell import ShellLine, all_of, quote
@@ -27,8 +28,7 @@ from pytest_pveha.handles.shell_reading import (
     printed,
     results,
 )
-from pytest_pveha.handles.units import Units
-from pytest_pveha.wire.ssh import CommandResult, Ssh
+from pytest_pveha.handles.wire.ssh import CommandResult, Ssh
 
 if TYPE_CHECKING:
     from testinfra.host import Host
@@ -432,7 +432,7 @@ class Node:
         testinfra caches some answers, such as the distribution, so a host that a test keeps may be out of date.
         """
         # imported late because it takes a while and few tests need it
-        from pytest_pveha.wire.testinfra_host import host_over
+        from pytest_pveha.handles.wire.testinfra_host import host_over
 
         return host_over(self.ssh, self._clock, _PER_COMMAND)
 

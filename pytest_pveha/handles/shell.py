@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 
 from pytest_pveha.clock import Deadline, seconds_left
-from pytest_pveha.wire.ssh import ShellLine, quote
+from pytest_pveha.handles.wire.ssh import ShellLine, quote
 
 
 def into(line: ShellLine, path: str) -> ShellLine:

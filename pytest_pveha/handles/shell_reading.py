@@ -12,8 +12,8 @@ from typing import Any, Generic, TypeVar
 
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.shell import ShellLine, all_of, each_of, one_of, quote, whatever_comes, with_ending
-from pytest_pveha.wire import redaction
-from pytest_pveha.wire.ssh import CommandResult
+from pytest_pveha.handles.wire import redaction
+from pytest_pveha.handles.wire.ssh import CommandResult
 
 _GOOD, _FAILED = quote("echo", "pveha", "", "answered"), quote("echo", "pveha", "", "failed")
 _END = re.compile(rb"pveha  (answered|failed)\n")

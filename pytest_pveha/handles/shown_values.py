@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 import re
 
+from pytest_pveha.handles.wire import redaction
 from pytest_pveha.site_commands import SECRET_VARIABLES
-from pytest_pveha.wire import redaction
 
 _ENVIRONMENT = re.compile(r"\benviron\(\{.*\}\)")
 """How ``os.environ`` shows itself. It may have secrets that we don't know."""

@@ -6,23 +6,23 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from pytest_pveha.clock import READ, Clock, Deadline
-from pytest_pveha.handles.agent import Inside
-from pytest_pveha.handles.backups import Backups
+from pytest_pveha.handles.backup.backups import Backups
+from pytest_pveha.handles.backup.pbs import Pbs
+from pytest_pveha.handles.backup.restored_guests import RestoredGuests
 from pytest_pveha.handles.ceph import Ceph
-from pytest_pveha.handles.cluster import Cluster
-from pytest_pveha.handles.cluster_lease import FOLDER, ON_ONE_NODE
-from pytest_pveha.handles.clustered_service import ClusteredService
-from pytest_pveha.handles.guest import Guest, Guests, Nodes
+from pytest_pveha.handles.cluster.cluster import Cluster
+from pytest_pveha.handles.cluster.cluster_lease import FOLDER, ON_ONE_NODE
+from pytest_pveha.handles.guests.agent import Inside
+from pytest_pveha.handles.guests.clustered_service import ClusteredService
+from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.layout import Layout
 from pytest_pveha.handles.monitoring import Monitoring
-from pytest_pveha.handles.pbs import Pbs
+from pytest_pveha.handles.nodes.zfs_cache import without_cache
 from pytest_pveha.handles.rack_operator import RackOperator
-from pytest_pveha.handles.replication import Replication
-from pytest_pveha.handles.restored_guests import RestoredGuests
-from pytest_pveha.handles.storage_failover import Failover
-from pytest_pveha.handles.storage_health import HealthCommand
-from pytest_pveha.handles.storages import Storages
-from pytest_pveha.handles.zfs_cache import without_cache
+from pytest_pveha.handles.storage.replication import Replication
+from pytest_pveha.handles.storage.storage_failover import Failover
+from pytest_pveha.handles.storage.storage_health import HealthCommand
+from pytest_pveha.handles.storage.storages import Storages
 from pytest_pveha.inventory.own_guests import OwnGuests
 from pytest_pveha.inventory.standby import Standby
 

@@ -6,10 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha import events, extensions
+from pytest_pveha import extensions
 from pytest_pveha.errors import PvehaError, SiteError
-from pytest_pveha.history import history
-from pytest_pveha.hooks import fixtures, released_fixtures
+from pytest_pveha.hooks import events, fixtures, released_fixtures
 from pytest_pveha.hooks.asserts import Asserts
 from pytest_pveha.hooks.first_guesses import FirstGuesses
 from pytest_pveha.hooks.html_page import HtmlPage
@@ -24,14 +23,15 @@ from pytest_pveha.hooks.terminal_prompt import Prompt
 from pytest_pveha.hooks.unsafe_plugins import refuse_unsafe_plugins
 from pytest_pveha.hooks.update import UpdateSession
 from pytest_pveha.inventory import InventoryFile, load
-from pytest_pveha.planning.alerts import check_expected
-from pytest_pveha.planning.codes import check_levels
-from pytest_pveha.planning.preview import only_plans
+from pytest_pveha.results.history import history
 from pytest_pveha.run.folder import reports
 from pytest_pveha.run.found_guests import as_last_seen, with_found_guests
-from pytest_pveha.selection.suite_files import default_paths
-from pytest_pveha.selection.suite_test import INVENTORY
-from pytest_pveha.update.request import Request
+from pytest_pveha.run.planning.alerts import check_expected
+from pytest_pveha.run.planning.codes import check_levels
+from pytest_pveha.run.planning.preview import only_plans
+from pytest_pveha.run.selection.suite_files import default_paths
+from pytest_pveha.run.selection.suite_test import INVENTORY
+from pytest_pveha.run.update.request import Request
 
 
 def use_defaults(config: pytest.Config) -> None:

@@ -17,16 +17,16 @@ from pytest_pveha.errors import PvehaError, printable
 from pytest_pveha.faults import update_command
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.judge.verdict import Verdict
-from pytest_pveha.moves import rebalancing
-from pytest_pveha.planning.preview import Estimate
 from pytest_pveha.record.journal import of_kind, read
 from pytest_pveha.record.kinds import FaultInject, NodeUpdate, RunClose
 from pytest_pveha.record.open_runs import open_changes, open_faults
-from pytest_pveha.report import terminal, words
-from pytest_pveha.report.summary import Summary, summarise
-from pytest_pveha.report.terminal import Styled, by_hand
+from pytest_pveha.results.report import terminal, words
+from pytest_pveha.results.report.summary import Summary, summarise
+from pytest_pveha.results.report.terminal import Styled, by_hand
+from pytest_pveha.run.planning.preview import Estimate
 from pytest_pveha.run.run import Run
-from pytest_pveha.selection import rest
+from pytest_pveha.run.selection import rest
+from pytest_pveha.staging.moves import rebalancing
 from pytest_pveha.terms.completeness import Step
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.estimates import as_range

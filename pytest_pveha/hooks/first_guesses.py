@@ -9,10 +9,10 @@ import pytest
 
 from pytest_pveha.errors import UsageError
 from pytest_pveha.faults.verbs import Faults
-from pytest_pveha.handles.guest import Guest
+from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.node import Node
 from pytest_pveha.run.current import OPEN_RUN
-from pytest_pveha.selection.suite_test import suite_test
+from pytest_pveha.run.selection.suite_test import suite_test
 
 Guesses = Mapping[str, str]
 """A call of the fixture ``faults`` → the names that people try instead, without their underscores."""

@@ -11,19 +11,21 @@ from pytest_pveha.clock import READ
 from pytest_pveha.errors import PreflightRefused, SiteError, UnsafeTarget, UsageError
 from pytest_pveha.event import happening
 from pytest_pveha.faults.catalogue import Faults
-from pytest_pveha.handles import corosync
-from pytest_pveha.handles.cluster import Cluster
-from pytest_pveha.handles.guest import Guest, Guests, Nodes
+from pytest_pveha.handles.cluster import corosync
+from pytest_pveha.handles.cluster.cluster import Cluster
+from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.layout import Ways
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.storage_server import Served
-from pytest_pveha.handles.storage_server import served as served_storage
+from pytest_pveha.handles.storage.storage_server import Served
+from pytest_pveha.handles.storage.storage_server import served as served_storage
 from pytest_pveha.hooks.selected_tests import suite_tests
-from pytest_pveha.planning.preview import before_a_test, judging_with, turns_for
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.run.current import open_run
 from pytest_pveha.run.interlock_check import interlock_check
+from pytest_pveha.run.planning.preview import before_a_test, judging_with, turns_for
+from pytest_pveha.run.selection.preset import RESTORE_ALL
+from pytest_pveha.run.selection.suite_test import SuiteTest, suite_test
 from pytest_pveha.run.site_checks import SiteChecks
 from pytest_pveha.scenario import restores, site_guests, site_nodes, standby
 from pytest_pveha.scenario.claims import Claims
@@ -41,8 +43,6 @@ from pytest_pveha.scenario.site_guests import SiteGuests
 from pytest_pveha.scenario.site_nodes import SiteNodes
 from pytest_pveha.scenario.site_ring import SiteRing
 from pytest_pveha.scenario.target_needs import ha_guests
-from pytest_pveha.selection.preset import RESTORE_ALL
-from pytest_pveha.selection.suite_test import SuiteTest, suite_test
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.left_out import MASTER_NOT_MOVED

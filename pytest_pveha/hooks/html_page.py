@@ -16,7 +16,7 @@ from pytest_pveha.hooks.conclusion import SUMMARY
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.record.journal import Line, of_kind
 from pytest_pveha.record.kinds import EventLine
-from pytest_pveha.report import junit, words
+from pytest_pveha.results.report import junit, words
 from pytest_pveha.run.current import OPEN_RUN
 
 

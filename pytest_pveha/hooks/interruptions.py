@@ -20,7 +20,7 @@ from pytest_pveha.errors import Interrupted, WaitTimeout
 from pytest_pveha.hooks.closed_output import NO_ROOM, Outlet
 from pytest_pveha.run.current import OPEN_RUN
 from pytest_pveha.run.run import Run
-from pytest_pveha.selection.suite_test import suite_test
+from pytest_pveha.run.selection.suite_test import suite_test
 
 
 class Interruptions:

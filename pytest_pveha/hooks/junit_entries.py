@@ -9,8 +9,8 @@ import pytest
 
 from pytest_pveha.judge.one_test import TestVerdict
 from pytest_pveha.judge.verdict import Verdict
-from pytest_pveha.report.junit import message, properties
-from pytest_pveha.report.summary import Summary
+from pytest_pveha.results.report.junit import message, properties
+from pytest_pveha.results.report.summary import Summary
 from pytest_pveha.terms.updates import HARMFUL, PROVEN, STATES, UNPROVEN
 from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, RUN, UNCOUNTED
 

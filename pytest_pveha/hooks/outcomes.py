@@ -15,21 +15,21 @@ from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.selected_tests import SelectedTests, suite_tests
 from pytest_pveha.hooks.terminal_prompt import Prompt
 from pytest_pveha.passes import one_pass
-from pytest_pveha.planning.decision import Decision, Knowledge
-from pytest_pveha.planning.pace import Pace
-from pytest_pveha.planning.preview import Estimate, before_a_test, foresee, seconds_of, subject_of
-from pytest_pveha.planning.reaches import ways
 from pytest_pveha.record.kinds import PlanLine
-from pytest_pveha.report.junit import message, properties
-from pytest_pveha.report.results import of_test, target, word
+from pytest_pveha.results.report.junit import message, properties
+from pytest_pveha.results.report.results import of_test, target, word
 from pytest_pveha.run.current import OPEN_RUN
 from pytest_pveha.run.ending import Ending, class_name, finish
 from pytest_pveha.run.first_loss import is_first_loss, refused
 from pytest_pveha.run.plan import candidates
+from pytest_pveha.run.planning.decision import Decision, Knowledge
+from pytest_pveha.run.planning.pace import Pace
+from pytest_pveha.run.planning.preview import Estimate, before_a_test, foresee, seconds_of, subject_of
+from pytest_pveha.run.planning.reaches import ways
 from pytest_pveha.run.run import Run
+from pytest_pveha.run.selection.hazards import Result
+from pytest_pveha.run.selection.suite_test import SuiteTest, suite_test
 from pytest_pveha.scenario.ruled_out import skip_for
-from pytest_pveha.selection.hazards import Result
-from pytest_pveha.selection.suite_test import SuiteTest, suite_test
 from pytest_pveha.terms.finding import Finding, carrying, in_words, some
 from pytest_pveha.terms.refusals import lacks_prerequisite
 

@@ -11,25 +11,25 @@ import pytest
 from pytest_pveha.errors import PvehaError
 from pytest_pveha.faults.guest import GuestMoved
 from pytest_pveha.handles.site import Site
-from pytest_pveha.history import History
 from pytest_pveha.inventory import InventoryFile, production_refusal
-from pytest_pveha.moves import held_settings
-from pytest_pveha.planning.coming_guests import homes_on
-from pytest_pveha.planning.decision import Knowledge
-from pytest_pveha.planning.pace import read_pace
-from pytest_pveha.planning.pins import Pins, by_node, hits_production, with_test_guests, without_network
-from pytest_pveha.planning.preview import Preview, only_plans, studied
-from pytest_pveha.planning.trials import with_trials
+from pytest_pveha.results.history import History
+from pytest_pveha.run.assignment import Staging
 from pytest_pveha.run.evacuations import NOT_GRANTED, Evacuations
-from pytest_pveha.run.run_plan import Staging
-from pytest_pveha.selection import preset, rest
-from pytest_pveha.selection.granted import granted
-from pytest_pveha.selection.suite_test import NODE_OPTION, SuiteTest
+from pytest_pveha.run.planning.coming_guests import homes_on
+from pytest_pveha.run.planning.decision import Knowledge
+from pytest_pveha.run.planning.pace import read_pace
+from pytest_pveha.run.planning.pins import Pins, by_node, hits_production, with_test_guests, without_network
+from pytest_pveha.run.planning.preview import Preview, only_plans, studied
+from pytest_pveha.run.planning.trials import with_trials
+from pytest_pveha.run.selection import preset, rest
+from pytest_pveha.run.selection.granted import granted
+from pytest_pveha.run.selection.suite_test import NODE_OPTION, SuiteTest
+from pytest_pveha.run.update import due, turns
+from pytest_pveha.run.update.request import Request
+from pytest_pveha.staging.moves import held_settings
 from pytest_pveha.terms.finding import Finding, carried_by
 from pytest_pveha.terms.left_out import SPARES_PRODUCTION
 from pytest_pveha.terms.production import empties_nodes
-from pytest_pveha.update import due, turns
-from pytest_pveha.update.request import Request
 
 OPTION = "--pveha-production"
 

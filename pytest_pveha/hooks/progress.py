@@ -21,11 +21,11 @@ from pytest_pveha.hooks import live_lines, outages
 from pytest_pveha.hooks.closed_output import Outlet
 from pytest_pveha.record.journal import Line
 from pytest_pveha.record.kinds import AboutFault, FaultClose, FaultInject, FaultPlan
-from pytest_pveha.report import results
-from pytest_pveha.report.junit import PROPERTY
-from pytest_pveha.report.terminal import colour
-from pytest_pveha.report.words import short
-from pytest_pveha.report.wrapping import wrapped
+from pytest_pveha.results.report import results
+from pytest_pveha.results.report.junit import PROPERTY
+from pytest_pveha.results.report.terminal import colour
+from pytest_pveha.results.report.words import short
+from pytest_pveha.results.report.wrapping import wrapped
 from pytest_pveha.run.current import OPEN_RUN
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.updates import STEPS

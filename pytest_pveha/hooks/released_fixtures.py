@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_pveha.handles.bonds import Card
 from pytest_pveha.handles.ceph import Ceph
 from pytest_pveha.handles.ceph.daemon import OsdDaemon
-from pytest_pveha.handles.corosync import Ring
-from pytest_pveha.handles.guest import Guest, Guests, Nodes, Stranded
+from pytest_pveha.handles.cluster.corosync import Ring
+from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes, Stranded
+from pytest_pveha.handles.network.bonds import Card
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.replicas import Replicas
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.storage_server import Served
+from pytest_pveha.handles.storage.replicas import Replicas
+from pytest_pveha.handles.storage.storage_server import Served
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.run.current import open_run
 from pytest_pveha.run.site_checks import SiteChecks

@@ -17,34 +17,34 @@ import pytest
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PvehaError
 from pytest_pveha.faults.crash import DaemonKilled
-from pytest_pveha.history import History, history, plain
 from pytest_pveha.hooks.pinned_tests import PinnedTests
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.unsafe_plugins import ONE_BY_ONE
 from pytest_pveha.inventory import InventoryFile, grants, parse_duration
 from pytest_pveha.inventory.people import OPTIONAL_KINDS
-from pytest_pveha.observe.guest_systems import identities
-from pytest_pveha.planning import watchdogs
-from pytest_pveha.planning.pace import Pace, read_pace
-from pytest_pveha.planning.preview import only_plans, seconds_of, to_prove
-from pytest_pveha.planning.targets import targets_asked
-from pytest_pveha.planning.trials import ungranted_rows
+from pytest_pveha.observe.site_facts.guest_systems import identities
+from pytest_pveha.results.history import History, history, plain
+from pytest_pveha.run.assignment import Plan, Staging
 from pytest_pveha.run.folder import reports
+from pytest_pveha.run.planning import watchdogs
+from pytest_pveha.run.planning.pace import Pace, read_pace
+from pytest_pveha.run.planning.preview import only_plans, seconds_of, to_prove
+from pytest_pveha.run.planning.targets import targets_asked
+from pytest_pveha.run.planning.trials import ungranted_rows
 from pytest_pveha.run.read_only import visited
-from pytest_pveha.run.run_plan import Plan, Staging
+from pytest_pveha.run.selection import covering, one_node, preset, rest
+from pytest_pveha.run.selection.granted import granted, grants_more_tests, proposal_grants_more_tests
+from pytest_pveha.run.selection.hazards import restore_required, to_repeat
+from pytest_pveha.run.selection.order import in_order, nights
+from pytest_pveha.run.selection.random_tests import Draw, step_of
+from pytest_pveha.run.selection.rotation import Suits, guests_in_turn, restores_in_turn, riskiest_first
+from pytest_pveha.run.selection.suite_files import every_test, installed_id, parametrised_again
+from pytest_pveha.run.selection.suite_test import NODE_OPTION, Pin, SuiteTest, needs_of, suite_test, uses_our
+from pytest_pveha.run.selection.targets import ROLES, left_out, targets
+from pytest_pveha.run.selection.waivers import refusal, without_test
 from pytest_pveha.scenario.footprint import PARAMETRISED
 from pytest_pveha.scenario.roles import place_of
 from pytest_pveha.scenario.target_needs import backup, ha_guests
-from pytest_pveha.selection import covering, one_node, preset, rest
-from pytest_pveha.selection.granted import granted, grants_more_tests, proposal_grants_more_tests
-from pytest_pveha.selection.hazards import restore_required, to_repeat
-from pytest_pveha.selection.order import in_order, nights
-from pytest_pveha.selection.random_tests import Draw, step_of
-from pytest_pveha.selection.rotation import Suits, guests_in_turn, restores_in_turn, riskiest_first
-from pytest_pveha.selection.suite_files import every_test, installed_id, parametrised_again
-from pytest_pveha.selection.suite_test import NODE_OPTION, Pin, SuiteTest, needs_of, suite_test, uses_our
-from pytest_pveha.selection.targets import ROLES, left_out, targets
-from pytest_pveha.selection.waivers import refusal, without_test
 from pytest_pveha.terms import left_out as why
 from pytest_pveha.terms.estimates import longest
 from pytest_pveha.terms.finding import Finding

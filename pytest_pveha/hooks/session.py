@@ -27,28 +27,28 @@ from pytest_pveha.hooks.terminal_prompt import Prompt
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.consent import purpose_refusal, unnamed_purpose
 from pytest_pveha.judge.verdict import Verdict
-from pytest_pveha.observe.renewals import expiring, unknown_certificates
-from pytest_pveha.overview.index import list_site
-from pytest_pveha.planning.coming_guests import scene_with
-from pytest_pveha.planning.decision import Knowledge
-from pytest_pveha.planning.documents import ask_signature, must_sign
-from pytest_pveha.planning.next_steps import NextSteps
-from pytest_pveha.planning.pace import read_pace
-from pytest_pveha.planning.preview import Preview, estimate, first_loss_notice, only_plans, with_ceph
-from pytest_pveha.report.plan import not_granted
-from pytest_pveha.report.summary import summarise
-from pytest_pveha.report.terminal import summary_lines
-from pytest_pveha.report.words import clean
+from pytest_pveha.observe.site_facts.renewals import expiring, unknown_certificates
+from pytest_pveha.results.overview.index import list_site
+from pytest_pveha.results.report.plan import not_granted
+from pytest_pveha.results.report.summary import summarise
+from pytest_pveha.results.report.terminal import summary_lines
+from pytest_pveha.results.report.words import clean
+from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.current import OPEN_RUN
 from pytest_pveha.run.folder import RunFolder, signing_key
 from pytest_pveha.run.notify import notify_verdict
 from pytest_pveha.run.plan import found_scene
+from pytest_pveha.run.planning.coming_guests import scene_with
+from pytest_pveha.run.planning.decision import Knowledge
+from pytest_pveha.run.planning.documents import ask_signature, must_sign
+from pytest_pveha.run.planning.next_steps import NextSteps
+from pytest_pveha.run.planning.pace import read_pace
+from pytest_pveha.run.planning.preview import Preview, estimate, first_loss_notice, only_plans, with_ceph
 from pytest_pveha.run.present import look
 from pytest_pveha.run.run import Run
-from pytest_pveha.run.run_plan import Plan
-from pytest_pveha.selection.suite_test import SuiteTest
-from pytest_pveha.selection.targets import left_out
-from pytest_pveha.selection.waivers import expired
+from pytest_pveha.run.selection.suite_test import SuiteTest
+from pytest_pveha.run.selection.targets import left_out
+from pytest_pveha.run.selection.waivers import expired
 
 KEPT = (pytest.ExitCode.INTERRUPTED, pytest.ExitCode.INTERNAL_ERROR, pytest.ExitCode.USAGE_ERROR)
 """pytest's exit codes that a verdict does not replace, unless the site is dirty."""

@@ -11,23 +11,23 @@ from pytest_pveha.errors import PreflightRefused, PvehaError
 from pytest_pveha.handles.node import Node
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.selected_tests import suite_tests
-from pytest_pveha.moves import rebalancing
 from pytest_pveha.observe.state.snapshot import Snapshot
-from pytest_pveha.report.update import result_of
+from pytest_pveha.results.report.watched_update import result_of
 from pytest_pveha.run.current import OPEN_RUN, open_run
+from pytest_pveha.run.selection.suite_test import SuiteTest, suite_test
 from pytest_pveha.run.steering import Steering, without_scheduling
+from pytest_pveha.run.update import command_check
+from pytest_pveha.run.update.node_steps import NodeSteps
+from pytest_pveha.run.update.request import Request
+from pytest_pveha.run.update.rollout import Rollout
+from pytest_pveha.run.update.turns import Turns, is_update
 from pytest_pveha.scenario.scenario import Scenario
-from pytest_pveha.selection.suite_test import SuiteTest, suite_test
+from pytest_pveha.staging.moves import rebalancing
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.estimates import longest
 from pytest_pveha.terms.finding import carried_by
 from pytest_pveha.terms.refusals import TOO_LATE
 from pytest_pveha.terms.updates import USUAL_COMMAND
-from pytest_pveha.update import command_check
-from pytest_pveha.update.node_steps import NodeSteps
-from pytest_pveha.update.request import Request
-from pytest_pveha.update.rollout import Rollout
-from pytest_pveha.update.turns import Turns, is_update
 
 _FENCE = "the fence"
 

@@ -1,7 +1,7 @@
 """Blocks whose keys depend on their driver: ``bmc`` and ``pdu`` of a node.
 
 A driver's model subclasses ``Bmc`` or ``Pdu`` and registers itself by the name that its field ``driver`` allows. The
-models of this package are in ``pytest_pveha/drivers/``; a site's own come from installed packages.
+models of this package are in ``pytest_pveha/handles/drivers/``; a site's own come from installed packages.
 """
 
 from __future__ import annotations
@@ -46,7 +46,8 @@ class Driver(Block):
     @classmethod
     def known(cls) -> Mapping[str, type[Driver]]:
         """Return the drivers of this kind of device by name, the default first."""
-        import_module("pytest_pveha.drivers")  # by name: it stands above the inventory, as the site's own drivers do
+        # by name: it stands above the inventory, as the site's own drivers do
+        import_module("pytest_pveha.handles.drivers")
         return {cls.default: cls.registered[cls.default], **cls.registered}
 
     @classmethod

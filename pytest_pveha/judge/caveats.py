@@ -11,7 +11,7 @@ from pytest_pveha.terms.verdicts import COME_BACK
 
 IN_PART: Final = "shown in part"
 NOT_SHOWN: Final = "not shown"
-"""These two are stored in verdicts and records. ``report/results.py`` has the words that people read."""
+"""These two are stored in verdicts and records. ``results/report/results.py`` has the words that people read."""
 
 STOPPED: Final = "Guests were stopped for the reboot, not migrated."
 NO_MIGRATION: Final = "Not every guest was seen to migrate before the reboot."

@@ -12,7 +12,7 @@ from datetime import datetime
 from typing import Any, Final, Protocol
 
 from pytest_pveha.judge.records import Facts, FaultRecord, TestFacts, mapping
-from pytest_pveha.judge.updates import reboots
+from pytest_pveha.judge.watched_update import reboots
 from pytest_pveha.record.kinds import EarlierProof, HistoryLine
 from pytest_pveha.terms.updates import CLEAN
 from pytest_pveha.terms.verdicts import WORST_FIRST

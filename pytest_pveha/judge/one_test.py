@@ -15,7 +15,7 @@ from pytest_pveha.judge import (
     rules,
     slow_phase,
     trials,
-    updates,
+    watched_update,
 )
 from pytest_pveha.judge.caveats import content_checked
 from pytest_pveha.judge.claims import ClaimVerdict, evaluate
@@ -194,7 +194,7 @@ def _findings(
         *_of(causes),
         *lost_network.findings(test),
         *endings.findings(test),
-        *updates.findings(test),
+        *watched_update.findings(test),
         *(finding for fault in (*test.faults, *test.background) for finding in fault_findings.of_heal(fault)),
         *(finding for fault in test.faults for finding in fault_findings.of_effect(test, fault)),
         # an expectation about a topic counts only for tests that claim it

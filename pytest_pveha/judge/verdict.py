@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
-from pytest_pveha.judge import fault_findings, old_lines, production, recorded, trials, updated_versions, updates
+from pytest_pveha.judge import fault_findings, old_lines, production, recorded, trials, updated_versions, watched_update
 from pytest_pveha.judge.alerts import QUESTION, Alerted, alerted
 from pytest_pveha.judge.ceph_stalls import ceph_stalls
 from pytest_pveha.judge.come_back import ComeBack
@@ -246,7 +246,7 @@ def judge(lines: Sequence[Line]) -> Verdict:
         approval=_approval(opened.approval),
         campaign=_campaign(opened.campaign),
         requirements=() if opened.scope == WATCH else (*answers(tests, facts), *_alerts_answered(alerts)),
-        update=updates.as_json(facts),
+        update=watched_update.as_json(facts),
         updated_software=facts.updated_software,
         updated_nodes=tuple(facts.updated_nodes.values()),
         alerts=alerts,

@@ -7,14 +7,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from pytest_pveha.handles import corosync
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ceph.status import serves
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.cluster import corosync
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe import ceph, limits
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
-from pytest_pveha.observe.ceph_map import ASK
+from pytest_pveha.observe.ceph_facts.ceph_map import ASK
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.watchers.polling import EVERY, Turns

@@ -11,10 +11,11 @@ from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ceph.daemon import OsdDaemon
 from pytest_pveha.handles.ceph.maps import OsdMap
 from pytest_pveha.handles.ceph.status import CephStatus, serves
-from pytest_pveha.observe import ceph_map, progress
+from pytest_pveha.observe import progress
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
-from pytest_pveha.observe.ceph_map import ASK, told_by
-from pytest_pveha.observe.ceph_prediction import Prediction
+from pytest_pveha.observe.ceph_facts import ceph_map
+from pytest_pveha.observe.ceph_facts.ceph_map import ASK, told_by
+from pytest_pveha.observe.ceph_facts.ceph_prediction import Prediction
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
 

@@ -6,7 +6,7 @@ from contextlib import suppress
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.cluster import FRESH, Manager
+from pytest_pveha.handles.cluster.cluster import FRESH, Manager
 from pytest_pveha.observe.observer import Observer
 
 

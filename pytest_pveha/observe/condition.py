@@ -11,7 +11,7 @@ from typing import Any, ParamSpec, TypeVar
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import CantTell, NoProxmox, NotMet, NotThere, SiteError
-from pytest_pveha.handles.guest import Guest
+from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.observe.answer import Answer, Verdict, cant_tell, not_there, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import no_pass

@@ -8,14 +8,14 @@ from dataclasses import dataclass, replace
 
 from pytest_pveha.clock import READ, Instant
 from pytest_pveha.errors import NotMet, SiteError
-from pytest_pveha.handles import guest_process
-from pytest_pveha.handles.agent import AgentAway
-from pytest_pveha.handles.backups import Backup
+from pytest_pveha.handles.backup.backups import Backup
+from pytest_pveha.handles.backup.isolation import addresses, foreign_volumes, hazards, open_links
+from pytest_pveha.handles.backup.restored_guests import TaskState
 from pytest_pveha.handles.digests import digested
-from pytest_pveha.handles.guest import Guest
-from pytest_pveha.handles.guest_devices import has_agent
-from pytest_pveha.handles.isolation import addresses, foreign_volumes, hazards, open_links
-from pytest_pveha.handles.restored_guests import TaskState
+from pytest_pveha.handles.guests import guest_process
+from pytest_pveha.handles.guests.agent import AgentAway
+from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.handles.guests.guest_devices import has_agent
 from pytest_pveha.observe import limits, progress
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, expectation

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.handles.guest import Guest, Guests, Nodes
+from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe import ha, limits, progress
 from pytest_pveha.observe.answer import Answer, cant_tell, never, no, yes

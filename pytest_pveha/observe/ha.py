@@ -9,8 +9,8 @@ from dataclasses import replace
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import SiteError, UnknownCertificate
-from pytest_pveha.handles.cluster import Manager, Service
-from pytest_pveha.handles.guest import Guests, Nodes
+from pytest_pveha.handles.cluster.cluster import Manager, Service
+from pytest_pveha.handles.guests.guest import Guests, Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe import limits, progress
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes

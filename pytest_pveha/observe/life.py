@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.guest import Guests
+from pytest_pveha.handles.guests.guest import Guests
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.watchdog import SOFTWARE
+from pytest_pveha.handles.nodes.watchdog import SOFTWARE
 from pytest_pveha.observe import limits, progress
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.reachable import answering
+from pytest_pveha.observe.site_facts.reachable import answering
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.finding import Premise
 

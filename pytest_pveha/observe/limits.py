@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from pytest_pveha.handles.node import Node
-from pytest_pveha.observe.boots import boot_time
 from pytest_pveha.observe.condition import Limit
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.boots import boot_time
 from pytest_pveha.terms import ha_timers
 
 ASKING = 60.0

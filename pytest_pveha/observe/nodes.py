@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pytest_pveha.handles.guest import Guests
+from pytest_pveha.handles.guests.guest import Guests
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe import ha, limits, progress
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes

@@ -10,18 +10,18 @@ from typing import Any
 from pytest_pveha.clock import READ as READ  # extensions import it from here
 from pytest_pveha.clock import SECOND, Instant
 from pytest_pveha.errors import EvidenceError, NoProxmox, SiteError
-from pytest_pveha.handles import corosync
-from pytest_pveha.handles.cluster import Manager, Membership
-from pytest_pveha.handles.guest import Guests
+from pytest_pveha.handles.cluster import corosync
+from pytest_pveha.handles.cluster.cluster import Manager, Membership
+from pytest_pveha.handles.guests.guest import Guests
 from pytest_pveha.handles.node import Node, Processes
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.answer import Answer, cant_tell, not_there
-from pytest_pveha.observe.ceph_memory import CephMemory
+from pytest_pveha.observe.ceph_facts.ceph_memory import CephMemory
+from pytest_pveha.observe.fault_times import Incident
 from pytest_pveha.observe.guest_answers import GuestAnswers
-from pytest_pveha.observe.healed_run import HealedRun
-from pytest_pveha.observe.incident import Incident
 from pytest_pveha.observe.process_tables import ANEW, UnwatchedEnds, begun
 from pytest_pveha.observe.questions import Contact, Questions
+from pytest_pveha.observe.state.healed_run import HealedRun
 from pytest_pveha.passes import as_of, no_pass
 from pytest_pveha.record.journal import Write
 from pytest_pveha.record.kinds import Note, Seen

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from pytest_pveha.failover.model import memory_of
-from pytest_pveha.handles.guest import Guests, Nodes
-from pytest_pveha.handles.ha_homes import company, rightful
+from pytest_pveha.handles.cluster.ha_homes import company, rightful
+from pytest_pveha.handles.guests.guest import Guests, Nodes
 from pytest_pveha.observe import limits
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
-from pytest_pveha.observe.cluster_state import ClusterState
 from pytest_pveha.observe.condition import Condition, expectation
+from pytest_pveha.observe.failover.model import memory_of
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.terms.counts import guests_are
 from pytest_pveha.terms.finding import Premise
 

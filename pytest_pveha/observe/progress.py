@@ -12,8 +12,8 @@ from contextlib import suppress
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.cluster import RecentTask
-from pytest_pveha.observe import ceph_map
+from pytest_pveha.handles.cluster.cluster import RecentTask
+from pytest_pveha.observe.ceph_facts import ceph_map
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.guest_id import GuestId

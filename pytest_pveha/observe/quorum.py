@@ -6,8 +6,8 @@ from contextlib import suppress
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles import corosync
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.cluster import corosync
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe import limits
 from pytest_pveha.observe.answer import Answer, cant_tell, never, no, not_there, yes

@@ -7,11 +7,11 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
 from pytest_pveha.clock import READ, SECOND
-from pytest_pveha.handles import replication
-from pytest_pveha.handles.guest import Guest, Guests, Nodes
-from pytest_pveha.handles.replicas import Replicas
-from pytest_pveha.handles.replication import Status
+from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.site import Site
+from pytest_pveha.handles.storage import replication
+from pytest_pveha.handles.storage.replicas import Replicas
+from pytest_pveha.handles.storage.replication import Status
 from pytest_pveha.observe import ha, limits, progress
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, each_of, expectation

@@ -6,11 +6,11 @@ from collections import Counter
 from collections.abc import Iterable
 
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles import multipath
-from pytest_pveha.handles.guest import Guests, Nodes
+from pytest_pveha.handles.guests.guest import Guests, Nodes
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.storage_server import Served
-from pytest_pveha.handles.storages import HOLDS_GUESTS
+from pytest_pveha.handles.storage import multipath
+from pytest_pveha.handles.storage.storage_server import Served
+from pytest_pveha.handles.storage.storages import HOLDS_GUESTS
 from pytest_pveha.observe import limits
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, expectation

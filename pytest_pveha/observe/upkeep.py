@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.boot import running_kernel
-from pytest_pveha.handles.cluster import Manager
-from pytest_pveha.handles.guest import Guests, Nodes
+from pytest_pveha.handles.cluster.cluster import Manager
+from pytest_pveha.handles.guests.guest import Guests, Nodes
 from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.nodes.boot import running_kernel
 from pytest_pveha.observe import limits, progress
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.clocks import wrong_clock

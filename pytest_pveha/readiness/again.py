@@ -10,7 +10,7 @@ from typing import Final
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import NotMet
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.observe.answer import Answer, cant_tell, no, together, yes
 from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.observer import Observer

@@ -5,10 +5,10 @@ They only warn: a site may be tested half-way through an update, and with any wa
 
 from __future__ import annotations
 
-from pytest_pveha.failover.mobility import unequal_processors
-from pytest_pveha.handles import watchdog
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.guests.guest import Nodes
+from pytest_pveha.handles.nodes import watchdog
 from pytest_pveha.observe.answer import Answer, not_there, unless, yes
+from pytest_pveha.observe.failover.mobility import unequal_processors
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.upkeep import same_version
 from pytest_pveha.passes import in_parallel

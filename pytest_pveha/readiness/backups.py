@@ -6,12 +6,12 @@ from ipaddress import ip_address
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.backups import NOT_OWNER, WRONG_KEY, Backups
-from pytest_pveha.handles.guest import Guest
-from pytest_pveha.handles.pbs import AUDIT, may_restore
+from pytest_pveha.handles.backup.backups import NOT_OWNER, WRONG_KEY, Backups
+from pytest_pveha.handles.backup.pbs import AUDIT, may_restore
+from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.observe.answer import Answer, cant_tell, no, unless, wrong, yes
-from pytest_pveha.observe.backups import Listed, listed_on, newest_backups
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.backups import Listed, listed_on, newest_backups
 from pytest_pveha.readiness.check import Check, by_subject, check
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.finding import Finding, define

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from pytest_pveha.errors import AuthRefused, SiteError
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.observe.answer import Answer, unless, yes
-from pytest_pveha.observe.identity import BMC
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.identity import BMC
 from pytest_pveha.readiness.check import check_of_nodes
 from pytest_pveha.readiness.fence_agents import without_dead_man
 

@@ -7,8 +7,9 @@ No check here is a blocker: a site that lacks something of it may still be teste
 
 from __future__ import annotations
 
-from pytest_pveha.handles import bonds, corosync
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.cluster import corosync
+from pytest_pveha.handles.guests.guest import Nodes
+from pytest_pveha.handles.network import bonds
 from pytest_pveha.observe.answer import Answer, cant_tell, unless, wrong, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import by_subject, check, check_of_nodes

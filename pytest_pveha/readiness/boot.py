@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from pytest_pveha.clock import READ, Deadline
-from pytest_pveha.handles import boot
-from pytest_pveha.handles.card_names import lost_cards
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.guests.guest import Nodes
+from pytest_pveha.handles.network.card_names import lost_cards
 from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.nodes import boot
 from pytest_pveha.observe.answer import Answer, not_there, unless, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import by_subject, check_of_nodes

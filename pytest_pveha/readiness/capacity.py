@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from pytest_pveha.failover.memory import MEMORY_SHARE
-from pytest_pveha.failover.model import Loss, Outcome
 from pytest_pveha.observe.answer import Answer, cant_tell, unless, yes
-from pytest_pveha.observe.cluster_state import ClusterState
+from pytest_pveha.observe.failover.memory import MEMORY_SHARE
+from pytest_pveha.observe.failover.model import Loss, Outcome
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.readiness.check import check
 from pytest_pveha.terms.finding import Finding, define
 

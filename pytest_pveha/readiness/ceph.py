@@ -14,10 +14,10 @@ from ipaddress import ip_address, ip_network
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ceph.maps import OsdMap, Pool
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.observe import ceph_map
 from pytest_pveha.observe.answer import Answer, cant_tell, no, unless, wrong, yes
-from pytest_pveha.observe.ceph_map import ASK, told_by
-from pytest_pveha.observe.ceph_prediction import CephMap, Prediction, without
+from pytest_pveha.observe.ceph_facts import ceph_map
+from pytest_pveha.observe.ceph_facts.ceph_map import ASK, told_by
+from pytest_pveha.observe.ceph_facts.ceph_prediction import CephMap, Prediction, without
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Check, check
 from pytest_pveha.terms.finding import define

@@ -11,10 +11,10 @@ from ipaddress import ip_address
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles import corosync
-from pytest_pveha.handles.cluster import FRESH, Manager
-from pytest_pveha.handles.guest import Nodes
-from pytest_pveha.handles.ha_homes import kept_away, strangers
+from pytest_pveha.handles.cluster import corosync
+from pytest_pveha.handles.cluster.cluster import FRESH, Manager
+from pytest_pveha.handles.cluster.ha_homes import kept_away, strangers
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, unless, wrong, yes
 from pytest_pveha.observe.clocks import wrong_clock
 from pytest_pveha.observe.ha import quorum_whole

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from pytest_pveha.handles.guest_system import checksum
+from pytest_pveha.handles.guests.guest_system import checksum
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.copies import RestoredCopy, original, reaches, settings_of
 from pytest_pveha.observe.observer import Observer

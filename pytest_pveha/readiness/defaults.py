@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from pytest_pveha.handles import watchdog
+from pytest_pveha.handles.nodes import watchdog
 from pytest_pveha.observe.answer import Answer, cant_tell, not_there, wrong, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check

@@ -6,11 +6,11 @@ A finding refuses the faults that take its guest down: a guest that can't start 
 
 from __future__ import annotations
 
-from pytest_pveha.handles import guest_process
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.guests import guest_process
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.observe.answer import Answer, unless, yes
-from pytest_pveha.observe.guest_needs import Needs
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.guest_needs import Needs
 from pytest_pveha.readiness.check import by_subject, check_of_nodes
 from pytest_pveha.readiness.placed import Places, wherever_allowed
 from pytest_pveha.readiness.unseen import NO_RIGHT

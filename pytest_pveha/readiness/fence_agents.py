@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pytest_pveha.handles.bmc import PowerOnly
 from pytest_pveha.handles.fence_path import lacks_agent
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.packages import FENCE_PACKAGE

@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator
 from functools import cache
 
-from pytest_pveha.handles import guest_volumes, huge_pages, ring_cards
-from pytest_pveha.handles.cluster import GuestRow
-from pytest_pveha.handles.guest import Nodes
-from pytest_pveha.handles.huge_pages import LARGE, SMALL
+from pytest_pveha.handles.cluster.cluster import GuestRow
+from pytest_pveha.handles.guests import guest_volumes
+from pytest_pveha.handles.guests.guest import Nodes
+from pytest_pveha.handles.network import ring_cards
+from pytest_pveha.handles.nodes import huge_pages
+from pytest_pveha.handles.nodes.huge_pages import LARGE, SMALL
 from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import in_parallel

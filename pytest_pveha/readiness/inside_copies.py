@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from pytest_pveha.errors import CantTell, NotMet
-from pytest_pveha.handles import guest_system
-from pytest_pveha.handles.agent import CannotRun, Inside
+from pytest_pveha.handles.guests import guest_system
+from pytest_pveha.handles.guests.agent import CannotRun, Inside
 from pytest_pveha.observe.answer import Answer, cant_tell, no, wrong, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.copies import RestoredCopy, reaches, settings_of

@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from pytest_pveha.failover.model import Loss
 from pytest_pveha.observe.answer import Answer, cant_tell, no, unless, wrong, yes
-from pytest_pveha.observe.cluster_state import ClusterState
+from pytest_pveha.observe.failover.model import Loss
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.readiness.check import check
 from pytest_pveha.readiness.unseen import UNDECLARED
 from pytest_pveha.terms.finding import define, some

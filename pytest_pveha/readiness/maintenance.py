@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
-from pytest_pveha.handles import corosync
-from pytest_pveha.observe import ceph_map
+from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.observe.answer import Answer, cant_tell, unless, wrong, yes
+from pytest_pveha.observe.ceph_facts import ceph_map
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check
 from pytest_pveha.terms.finding import define

@@ -6,8 +6,8 @@ Its finding refuses every fault: HA may recover a guest on any node, and it coul
 from __future__ import annotations
 
 from pytest_pveha.errors import ProtocolError, SiteError
-from pytest_pveha.handles import migration
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.cluster import migration
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, yes
 from pytest_pveha.observe.observer import Observer

@@ -8,14 +8,15 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 
-from pytest_pveha.handles import bonds, lldp, migration, services
 from pytest_pveha.handles.ceph import shell
+from pytest_pveha.handles.cluster import migration
 from pytest_pveha.handles.layout import Layout
+from pytest_pveha.handles.network import bonds, lldp, services
+from pytest_pveha.handles.network.ring_cards import Wiring, link_to, wiring
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.ring_cards import Wiring, link_to, wiring
-from pytest_pveha.handles.storages import HOLDS_GUESTS
+from pytest_pveha.handles.storage.storages import HOLDS_GUESTS
 from pytest_pveha.observe.answer import Answer, cant_tell, unless, wrong, yes
-from pytest_pveha.observe.ceph_map import ASK, told_by
+from pytest_pveha.observe.ceph_facts.ceph_map import ASK, told_by
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check
 from pytest_pveha.readiness.unseen import UNDECLARED

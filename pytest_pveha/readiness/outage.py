@@ -5,10 +5,10 @@ No destructive test can show this, because healing switches on every node that i
 
 from __future__ import annotations
 
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.observe.answer import Answer, unless, yes
-from pytest_pveha.observe.identity import BMC
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.identity import BMC
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.terms.finding import define
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
-from pytest_pveha.failover.placement import after_one_failure
-from pytest_pveha.handles.cluster import GuestRow, Rules
+from pytest_pveha.handles.cluster.cluster import GuestRow, Rules
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.answer import Answer, unless
+from pytest_pveha.observe.failover.placement import after_one_failure
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.finding import define
 

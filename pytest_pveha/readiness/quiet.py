@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 
-from pytest_pveha.handles.logs import OURS, searched_journal, whole_journal
 from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.nodes.logs import OURS, searched_journal, whole_journal
 from pytest_pveha.observe.answer import Answer, not_there, unless, yes
-from pytest_pveha.observe.journals import BEFORE_FAULT
-from pytest_pveha.observe.news import HEADLINES
+from pytest_pveha.observe.logs.journals import BEFORE_FAULT
+from pytest_pveha.observe.logs.news import HEADLINES
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.terms.finding import define

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from pytest_pveha.handles import next_id
+from pytest_pveha.handles.cluster import next_id
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.answer import Answer, cant_tell, not_there, unless, yes
 from pytest_pveha.observe.observer import Observer

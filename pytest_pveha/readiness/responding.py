@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.handles.guest import Guest
+from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.sampler import PROBE_TIMEOUT, PortTarget, asked_once
 from pytest_pveha.observe.watchers.slow_probes import slow_probes

@@ -10,11 +10,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles import services
-from pytest_pveha.handles.cluster import GuestRow
+from pytest_pveha.handles.cluster.cluster import GuestRow
+from pytest_pveha.handles.network import services
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, yes
-from pytest_pveha.observe.needed_services import NeededService, of_nodes, quorum_device, storage_servers
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.needed_services import NeededService, of_nodes, quorum_device, storage_servers
 from pytest_pveha.passes import in_parallel
 from pytest_pveha.readiness.check import check
 

@@ -6,17 +6,17 @@ from collections.abc import Iterator, Mapping
 from itertools import pairwise
 
 from pytest_pveha.errors import Unreachable
-from pytest_pveha.failover.memory import free_memory, never_placed, unplaced
-from pytest_pveha.handles.guest_devices import hardware
-from pytest_pveha.handles.isolation import configured_memory, new_volumes, ties
+from pytest_pveha.handles.backup.isolation import configured_memory, new_volumes, ties
+from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.storages import LVM, Defined
+from pytest_pveha.handles.storage.storages import LVM, Defined
 from pytest_pveha.inventory.standby import SCENARIO
 from pytest_pveha.inventory.workload import Objectives
 from pytest_pveha.observe.answer import Answer, unless, wrong, yes
 from pytest_pveha.observe.copies import can_respond
+from pytest_pveha.observe.failover.memory import free_memory, never_placed, unplaced
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.standby import LACKING, Takeover
+from pytest_pveha.observe.site_facts.standby import LACKING, Takeover
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.finding import Finding, define

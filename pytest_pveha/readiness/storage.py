@@ -12,13 +12,14 @@ from dataclasses import dataclass
 from functools import cache, partial
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.failover.obstacles import obstacles
-from pytest_pveha.handles import access, storages
-from pytest_pveha.handles.cluster import Manager
-from pytest_pveha.handles.replication import Status
+from pytest_pveha.handles.cluster import access
+from pytest_pveha.handles.cluster.cluster import Manager
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.storages import HOLDS_GUESTS, Defined
+from pytest_pveha.handles.storage import storages
+from pytest_pveha.handles.storage.replication import Status
+from pytest_pveha.handles.storage.storages import HOLDS_GUESTS, Defined
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, unless, wrong, yes
+from pytest_pveha.observe.failover.obstacles import obstacles
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.replication import worst_lag
 from pytest_pveha.observe.storages import PATIENT

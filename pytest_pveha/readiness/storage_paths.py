@@ -10,11 +10,12 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import wraps
 
-from pytest_pveha.handles import multipath, ring_cards
-from pytest_pveha.handles.multipath import Lun, San
+from pytest_pveha.handles.network import ring_cards
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.storage_server import luns_of
-from pytest_pveha.handles.storages import HOLDS_GUESTS, LVM, Defined
+from pytest_pveha.handles.storage import multipath
+from pytest_pveha.handles.storage.multipath import Lun, San
+from pytest_pveha.handles.storage.storage_server import luns_of
+from pytest_pveha.handles.storage.storages import HOLDS_GUESTS, LVM, Defined
 from pytest_pveha.inventory.storage import OUTAGE
 from pytest_pveha.observe.answer import Answer, not_there, unless, yes
 from pytest_pveha.observe.observer import Observer

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections import Counter
 
-from pytest_pveha.handles import logs
 from pytest_pveha.handles.ceph import shell
-from pytest_pveha.handles.cluster import MAX_WORKERS
+from pytest_pveha.handles.cluster.cluster import MAX_WORKERS
+from pytest_pveha.handles.nodes import logs
 from pytest_pveha.observe.answer import Answer, not_there, unless, wrong, yes
-from pytest_pveha.observe.ceph_map import ASK, told_by
+from pytest_pveha.observe.ceph_facts.ceph_map import ASK, told_by
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check
 

@@ -14,10 +14,18 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.logs import CHANGING, OF_VISITS, OURS, journal_begins, searched_journal
 from pytest_pveha.handles.node import JournalLine, Node
+from pytest_pveha.handles.nodes.logs import CHANGING, OF_VISITS, OURS, journal_begins, searched_journal
 from pytest_pveha.observe.answer import Answer, cant_tell, not_there, unless, yes
-from pytest_pveha.observe.news import ALWAYS, HEADLINES, NEVER, Headline, quoted, search_options, without_standby_paths
+from pytest_pveha.observe.logs.news import (
+    ALWAYS,
+    HEADLINES,
+    NEVER,
+    Headline,
+    quoted,
+    search_options,
+    without_standby_paths,
+)
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import by_subject, check
 from pytest_pveha.readiness.quiet import moment, untested_since

@@ -9,15 +9,15 @@ from contextlib import suppress
 from functools import partial
 
 from pytest_pveha.errors import SiteError
-from pytest_pveha.failover.mobility import forbidding_settings, idle_volumes
-from pytest_pveha.failover.obstacles import left_behind
-from pytest_pveha.handles import guest_volumes
-from pytest_pveha.handles.cluster import Manager
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.cluster.cluster import Manager
+from pytest_pveha.handles.guests import guest_volumes
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.answer import Answer, cant_tell, unless, yes
-from pytest_pveha.observe.move_facts import MoveFacts
+from pytest_pveha.observe.failover.mobility import forbidding_settings, idle_volumes
+from pytest_pveha.observe.failover.obstacles import left_behind
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.move_facts import MoveFacts
 from pytest_pveha.readiness.check import by_subject, check
 from pytest_pveha.readiness.placed import Places, moved_guests, wherever_allowed
 from pytest_pveha.readiness.unseen import NO_RIGHT

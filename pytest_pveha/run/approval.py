@@ -14,10 +14,10 @@ from pathlib import Path
 from typing import Any
 
 from pytest_pveha.errors import BadSignature, EvidenceError, PvehaError, UnsafeTarget, UsageError
-from pytest_pveha.evidence import sshsig
-from pytest_pveha.evidence.approved import NAMESPACE, PLAN, SUFFIX
-from pytest_pveha.evidence.manifest import write_durably
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.record.evidence import sshsig
+from pytest_pveha.record.evidence.approved import NAMESPACE, PLAN, SUFFIX
+from pytest_pveha.record.evidence.manifest import write_durably
 from pytest_pveha.run.plan import Document, digest, parse
 
 _AGREED = ("role", "blast", "breaks", "families", "expected_seconds", "site_reset", "combined", "emptied")

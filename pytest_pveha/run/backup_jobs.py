@@ -8,7 +8,7 @@ from typing import NoReturn
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import CantTell, NotMet, SiteError, StopAsked, Unreachable
-from pytest_pveha.handles.cluster import BackupJob
+from pytest_pveha.handles.cluster.cluster import BackupJob
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer

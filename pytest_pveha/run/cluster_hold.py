@@ -10,12 +10,12 @@ from collections.abc import Callable
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import PvehaError, SiteBusy, SiteDirty, SiteError
 from pytest_pveha.faults.safety.dead_man import remembered
-from pytest_pveha.handles.cluster_lease import RUNS_FOR, ClusterLease, break_lease, lease_holder
+from pytest_pveha.handles.cluster.cluster_lease import RUNS_FOR, ClusterLease, break_lease, lease_holder
 from pytest_pveha.handles.site import Site
-from pytest_pveha.healing.heal_all import may_live
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.second_try import Tolerate, unrecorded
 from pytest_pveha.run import run_list
+from pytest_pveha.staging.healing.heal_all import may_live
 from pytest_pveha.terms.pasting import shell_word
 
 RENEW = 120.0

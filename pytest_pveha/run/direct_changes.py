@@ -17,20 +17,20 @@ from typing import Any
 
 from pytest_pveha.errors import UnsafeTarget
 from pytest_pveha.faults.safety.session import Register
-from pytest_pveha.handles.agent import Agent, Container
+from pytest_pveha.handles.backup.restored_guests import RestoredGuests
 from pytest_pveha.handles.bmc import Bmc
-from pytest_pveha.handles.cluster import Cluster
-from pytest_pveha.handles.disk import Disk
+from pytest_pveha.handles.cluster.cluster import Cluster
+from pytest_pveha.handles.guests.agent import Agent, Container
 from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.nodes.disk import Disk
+from pytest_pveha.handles.nodes.units import Units
 from pytest_pveha.handles.pdu import Pdu
-from pytest_pveha.handles.restored_guests import RestoredGuests
-from pytest_pveha.handles.storage_failover import Failover
-from pytest_pveha.handles.units import Units
-from pytest_pveha.healing.direct_undos import DirectUndo, as_it_is, undo_all
+from pytest_pveha.handles.storage.storage_failover import Failover
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.kinds import Note
 from pytest_pveha.run.permission import Permission
 from pytest_pveha.scenario.destructive_marker import Declared
+from pytest_pveha.staging.healing.direct_undos import DirectUndo, as_it_is, undo_all
 
 Arguments = Mapping[str, Any]
 
@@ -85,7 +85,7 @@ CHANGING: Mapping[type, Mapping[str, Change]] = {
 """Every method that a fixture reaches and that changes the site. ``Bmc`` and ``Pdu`` stand for the site's drivers."""
 
 _PACKAGE = __name__.partition(".")[0]
-_FOR_FAULTS = (f"{_PACKAGE}.faults.", f"{_PACKAGE}.healing.", __name__)
+_FOR_FAULTS = (f"{_PACKAGE}.faults.", f"{_PACKAGE}.staging.healing.", __name__)
 """Modules whose calls pass even through code of others, such as a site's own fault or driver."""
 
 

@@ -6,16 +6,16 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import cached_property
 
 from pytest_pveha.errors import SiteError
-from pytest_pveha.failover.evacuation import Evacuation, evacuation
-from pytest_pveha.failover.memory import free_memory
 from pytest_pveha.faults.safety.objections.manager import stale_lock
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.observe import routes
-from pytest_pveha.observe.move_facts import MoveFacts
+from pytest_pveha.observe.failover.evacuation import Evacuation, evacuation
+from pytest_pveha.observe.failover.memory import free_memory
+from pytest_pveha.observe.site_facts import routes
+from pytest_pveha.observe.site_facts.move_facts import MoveFacts
 from pytest_pveha.passes import in_parallel
-from pytest_pveha.provision.layout import OwnGuest
 from pytest_pveha.run.plan import permitted
+from pytest_pveha.staging.provision.layout import OwnGuest
 from pytest_pveha.terms.finding import Finding, define
 
 UPDATE_TARGETS = 3

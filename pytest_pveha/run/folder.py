@@ -12,12 +12,12 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.comparison.baseline import NONE
 from pytest_pveha.errors import UsageError
-from pytest_pveha.history import History
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.verdict import Verdict
-from pytest_pveha.run.evidence import Evidence, declared_key
+from pytest_pveha.results.comparison.baseline import NONE
+from pytest_pveha.results.history import History
+from pytest_pveha.run.result_files import Evidence, declared_key
 from pytest_pveha.run.run import Run
 
 _ENDS = (b"</html>", b"</testsuites>")

@@ -6,16 +6,16 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from pytest_pveha.errors import AuthRefused, SiteError
-from pytest_pveha.handles.access import grant
-from pytest_pveha.handles.cluster import GuestRow
+from pytest_pveha.handles.cluster.access import grant
+from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.site import Site
-from pytest_pveha.history import History
 from pytest_pveha.inventory import Inventory, InventoryFile
 from pytest_pveha.inventory.selected_guests import selected, selectors
 from pytest_pveha.observe.watchers.agents import AGENT_TIMEOUT
 from pytest_pveha.passes import in_parallel, one_pass
-from pytest_pveha.provision.own_guest import TAG
+from pytest_pveha.results.history import History
 from pytest_pveha.run.read_only import visited
+from pytest_pveha.staging.provision.own_guest import TAG
 from pytest_pveha.terms.found_guests import OFF, RETIRED, UNDER_HA, WITHOUT_HA, Found, FoundGuest
 from pytest_pveha.terms.guest_id import GuestId
 

@@ -21,20 +21,20 @@ from pytest_pveha.faults.safety.objections import storages
 from pytest_pveha.faults.safety.objections.codes import Cause, cause_of
 from pytest_pveha.faults.safety.objections.survey import Terms
 from pytest_pveha.faults.storage import StorageCut
-from pytest_pveha.forecast.before_fault import Forecaster
-from pytest_pveha.forecast.track_record import measured
 from pytest_pveha.handles.rack_operator import call
-from pytest_pveha.history import History
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.moves.departure import who_brought
 from pytest_pveha.observe.answer import Answer, never, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.ha import PASSING, nobody_moves
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import one_pass
 from pytest_pveha.record.kinds import ForecastGuest, Note, ProductionLine
+from pytest_pveha.results.history import History
+from pytest_pveha.run.forecast.before_fault import Forecaster
+from pytest_pveha.run.forecast.track_record import measured
 from pytest_pveha.run.gate import Gate, site_terms
 from pytest_pveha.run.permission import Permission
+from pytest_pveha.staging.moves.departure import who_brought
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.guest_id import GuestId

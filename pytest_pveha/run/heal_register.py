@@ -9,12 +9,12 @@ from pytest_pveha import __version__
 from pytest_pveha.errors import Unrecorded
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.faults.safety.session import tell_fired
-from pytest_pveha.healing import supervisor
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.record.open_runs import OpenRuns, open_faults
 from pytest_pveha.record.operator_questions import Question, Said
 from pytest_pveha.run.run_journal import RunJournal
+from pytest_pveha.staging.healing import supervisor
 
 
 class HealRegister:

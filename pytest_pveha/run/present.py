@@ -7,18 +7,18 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from pytest_pveha.errors import PvehaError, SiteError
-from pytest_pveha.forecast.outlook import outlook
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.observe.cluster_state import ClusterState
-from pytest_pveha.observe.guest_systems import guest_systems, identities
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.renewals import renewals
+from pytest_pveha.observe.site_facts.cluster_state import ClusterState
+from pytest_pveha.observe.site_facts.guest_systems import guest_systems, identities
+from pytest_pveha.observe.site_facts.renewals import renewals
 from pytest_pveha.observe.state import software
 from pytest_pveha.observe.watchers.agents import lacks_agent
 from pytest_pveha.passes import in_parallel, one_pass
 from pytest_pveha.record.kinds import GuestOutlook, RecoveryTimes
 from pytest_pveha.run import run_list
+from pytest_pveha.run.forecast.outlook import outlook
 from pytest_pveha.run.found_guests import is_test_guest, keeps_running, with_found_guests
 from pytest_pveha.run.read_only import visited
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from pytest_pveha.faults.backup_restore import GuestRestored
-from pytest_pveha.history import History
-from pytest_pveha.history.restores import last_restores
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.record.kinds import LastRestore
+from pytest_pveha.results.history import History
+from pytest_pveha.results.history.restores import last_restores
 
 
 def proven_restores(inventory: InventoryFile, history: History) -> list[LastRestore] | None:

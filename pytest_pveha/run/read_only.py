@@ -8,11 +8,11 @@ from contextlib import contextmanager
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import UsageError
 from pytest_pveha.handles.connect import connect
+from pytest_pveha.handles.sim_client.process import attach, start
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.watchers.agents import by_process_without_agent
 from pytest_pveha.record.lease import Lease
-from pytest_pveha.sim_client.process import attach, start
 
 
 @contextmanager

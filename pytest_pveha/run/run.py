@@ -14,7 +14,6 @@ from typing import Any
 from pytest_pveha import __version__
 from pytest_pveha.build import build
 from pytest_pveha.clock import SECOND, Clock, LiveClock
-from pytest_pveha.comparison.changes import updates
 from pytest_pveha.errors import (
     CantTell,
     HealFailed,
@@ -27,28 +26,22 @@ from pytest_pveha.errors import (
     Unrecorded,
     UnsafeTarget,
 )
-from pytest_pveha.evidence.manifest import digest
 from pytest_pveha.faults.safety.dead_man import DeadMen
-from pytest_pveha.forecast.outlook import outlook
 from pytest_pveha.handles.connect import connect
+from pytest_pveha.handles.sim_client.process import Embedded, start_or_attach
 from pytest_pveha.handles.site import Site
-from pytest_pveha.healing.site_as_found import heal_site
-from pytest_pveha.history import History
-from pytest_pveha.history.software import software_of
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.verdict import Verdict
-from pytest_pveha.moves.open_changes import OpenChanges
-from pytest_pveha.moves.undo import require_undone
 from pytest_pveha.observe.alerts import AlertListener
 from pytest_pveha.observe.answer import yes
-from pytest_pveha.observe.cluster_state import ClusterState
 from pytest_pveha.observe.condition import ask, wait_until
-from pytest_pveha.observe.guest_systems import guest_systems, identities
 from pytest_pveha.observe.ha import all_known, nobody_moves
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.questions import Contact, Terminal
-from pytest_pveha.observe.renewals import require_lasting_token
-from pytest_pveha.observe.routes import software_at_opening
+from pytest_pveha.observe.site_facts.cluster_state import ClusterState
+from pytest_pveha.observe.site_facts.guest_systems import guest_systems, identities
+from pytest_pveha.observe.site_facts.renewals import require_lasting_token
+from pytest_pveha.observe.site_facts.routes import software_at_opening
 from pytest_pveha.observe.state import at_the_end, configuration, software
 from pytest_pveha.observe.state.addresses import Addresses
 from pytest_pveha.observe.state.snapshot import (
@@ -65,6 +58,7 @@ from pytest_pveha.readiness.again import NOT_AS_READY
 from pytest_pveha.readiness.check import CheckResult
 from pytest_pveha.readiness.checks import run_checks
 from pytest_pveha.readiness.silent import each_node_asked
+from pytest_pveha.record.evidence.manifest import digest
 from pytest_pveha.record.healer import take as take_lease
 from pytest_pveha.record.journal import of_kind
 from pytest_pveha.record.kinds import (
@@ -87,9 +81,14 @@ from pytest_pveha.record.kinds import (
 from pytest_pveha.record.lease import Lease
 from pytest_pveha.record.open_runs import OpenRuns, awaited_node, open_runs
 from pytest_pveha.record.operator_questions import Desk
+from pytest_pveha.results.comparison.changes import updates
+from pytest_pveha.results.history import History
+from pytest_pveha.results.history.software import software_of
+from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.backup_jobs import wait_for_backups
 from pytest_pveha.run.cluster_hold import ClusterHold
 from pytest_pveha.run.direct_changes import DirectChanges
+from pytest_pveha.run.forecast.outlook import outlook
 from pytest_pveha.run.found_guests import with_found_guests
 from pytest_pveha.run.gate import Gate
 from pytest_pveha.run.guard import Guard
@@ -99,17 +98,18 @@ from pytest_pveha.run.proven_restores import proven_restores
 from pytest_pveha.run.ready_checks import other_checks
 from pytest_pveha.run.run_journal import RunJournal
 from pytest_pveha.run.run_list import ListedRun
-from pytest_pveha.run.run_plan import Plan
 from pytest_pveha.run.stage import Stage
 from pytest_pveha.run.steering import Steering, without_changes
 from pytest_pveha.run.stop_requests import StopRequests
 from pytest_pveha.scenario.as_before import Baseline
 from pytest_pveha.scenario.destructive_marker import Declared
-from pytest_pveha.scenario.events import Event, Happening
 from pytest_pveha.scenario.objectives import Objectives, as_json
+from pytest_pveha.scenario.played_events import Event, Happening
 from pytest_pveha.scenario.roles import Cast
 from pytest_pveha.scenario.scenario import Scenario
-from pytest_pveha.sim_client.process import Embedded, start_or_attach
+from pytest_pveha.staging.healing.site_as_found import heal_site
+from pytest_pveha.staging.moves.open_changes import OpenChanges
+from pytest_pveha.staging.moves.undo import require_undone
 from pytest_pveha.terms.finding import Finding, carrying, in_words
 from pytest_pveha.terms.found_guests import found_to_json
 from pytest_pveha.terms.pasting import shell_word

@@ -16,7 +16,7 @@ from typing import Final, TypeVar
 from urllib.parse import quote
 
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.cluster_lease import ACT
+from pytest_pveha.handles.cluster.cluster_lease import ACT
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile

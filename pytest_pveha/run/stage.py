@@ -20,42 +20,48 @@ from pytest_pveha.errors import (
     Unreachable,
     Unrecorded,
 )
-from pytest_pveha.failover.evacuation import Evacuation
 from pytest_pveha.handles.connect import guest_of
-from pytest_pveha.handles.guest import Guests
+from pytest_pveha.handles.guests.guest import Guests
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.judge import trials
-from pytest_pveha.moves import maintenance, rebalancing
-from pytest_pveha.moves.changes import Created, Moved, Stopped, Unproven
-from pytest_pveha.moves.convoy import Convoy
-from pytest_pveha.moves.departure import depart, hold_settings, who_brought
-from pytest_pveha.moves.downtime_limit import DowntimeLimit
-from pytest_pveha.moves.escort import SELDOM
-from pytest_pveha.moves.failback import barred_from_home, keep_ha_away
-from pytest_pveha.moves.open_changes import OpenChanges
-from pytest_pveha.moves.undo import recover, remove_test_guests, require_undone, restore_production, start_stopped
+from pytest_pveha.observe.failover.evacuation import Evacuation
 from pytest_pveha.observe.observer import View
 from pytest_pveha.observe.state.addresses import Addresses
 from pytest_pveha.observe.state.snapshot import take_with_retries
 from pytest_pveha.passes import one_pass
-from pytest_pveha.provision.creation import back_up, create
-from pytest_pveha.provision.own_guest import CONTENT_FILE, OwnGuest
-from pytest_pveha.provision.removal import remove
 from pytest_pveha.record.journal import of_kind
 from pytest_pveha.record.kinds import ChangeLine, FaultInject, FaultPlan, Note, TestClose, TestOpen, Trial
 from pytest_pveha.record.open_runs import open_faults
+from pytest_pveha.run.assignment import Staging
 from pytest_pveha.run.backup_jobs import wait_for_backups
 from pytest_pveha.run.ending import Ending
 from pytest_pveha.run.evacuations import Evacuations
 from pytest_pveha.run.run_journal import RunJournal
-from pytest_pveha.run.run_plan import Staging
 from pytest_pveha.scenario.measured_moves import MeasuredMoves
 from pytest_pveha.scenario.objectives import Objectives
+from pytest_pveha.staging.moves import maintenance, rebalancing
+from pytest_pveha.staging.moves.changes import Created, Moved, Stopped, Unproven
+from pytest_pveha.staging.moves.convoy import Convoy
+from pytest_pveha.staging.moves.departure import depart, hold_settings, who_brought
+from pytest_pveha.staging.moves.downtime_limit import DowntimeLimit
+from pytest_pveha.staging.moves.escort import SELDOM
+from pytest_pveha.staging.moves.failback import barred_from_home, keep_ha_away
+from pytest_pveha.staging.moves.open_changes import OpenChanges
+from pytest_pveha.staging.moves.undo import (
+    recover,
+    remove_test_guests,
+    require_undone,
+    restore_production,
+    start_stopped,
+)
+from pytest_pveha.staging.provision.creation import back_up, create
+from pytest_pveha.staging.provision.own_guest import CONTENT_FILE, OwnGuest
+from pytest_pveha.staging.provision.removal import remove
+from pytest_pveha.staging.trials.bench import TROUBLES, Bench, told
+from pytest_pveha.staging.trials.hearing import lost_by_move
+from pytest_pveha.staging.trials.trial import PlannedTrial
 from pytest_pveha.terms.finding import Finding, carrying, in_words
 from pytest_pveha.terms.refusals import ALREADY_DOWN, DOWNTIME_SPENT, NOT_EMPTIED, PRODUCTION_THERE, RUN_ENDED, refusal
-from pytest_pveha.trials.bench import TROUBLES, Bench, told
-from pytest_pveha.trials.hearing import lost_by_move
-from pytest_pveha.trials.trial import PlannedTrial
 
 BETWEEN_MOVES = 300.0
 """Seconds after which the guests that have moved are asked again while further guests move."""

@@ -14,7 +14,7 @@ from pytest_pveha.run.ending import Ending
 from pytest_pveha.run.run import Run
 from pytest_pveha.run.user_command import UserCommand
 from pytest_pveha.scenario.objectives import Objectives
-from pytest_pveha.scenario.update import TITLE, Update
+from pytest_pveha.scenario.watched_update import TITLE, Update
 from pytest_pveha.terms.durations import limit
 from pytest_pveha.terms.updates import UPDATE
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 
 from pytest_pveha.errors import CantTell, NotMet, SiteError
-from pytest_pveha.handles.guest import Guest, Guests
+from pytest_pveha.handles.guests.guest import Guest, Guests
 from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.audits import Scene
 from pytest_pveha.observe.condition import Condition, wait_until

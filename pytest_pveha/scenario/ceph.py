@@ -12,10 +12,11 @@ from pytest_pveha.handles.ceph.maps import OsdMap
 from pytest_pveha.handles.node import Node
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.judge import Measure, estimated_rebuild_time, rebuild_time
-from pytest_pveha.observe import ceph, ceph_map
+from pytest_pveha.observe import ceph
 from pytest_pveha.observe.answer import Answer, no, yes
-from pytest_pveha.observe.ceph_map import ASK, told_by
-from pytest_pveha.observe.ceph_prediction import (
+from pytest_pveha.observe.ceph_facts import ceph_map
+from pytest_pveha.observe.ceph_facts.ceph_map import ASK, told_by
+from pytest_pveha.observe.ceph_facts.ceph_prediction import (
     ASSUMED_RATE,
     NO_HOST,
     CephMap,

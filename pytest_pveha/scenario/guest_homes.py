@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from pytest_pveha.handles.cluster import Rules
-from pytest_pveha.handles.guest import Guest, Guests, Nodes
-from pytest_pveha.handles.ha_homes import homes, places_after, together
+from pytest_pveha.handles.cluster.cluster import Rules
+from pytest_pveha.handles.cluster.ha_homes import homes, places_after, together
+from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe import ha, limits, progress

@@ -17,15 +17,15 @@ from pytest_pveha.faults.safety.objections.guests import left_down
 from pytest_pveha.faults.safety.sentinel import harm_seen
 from pytest_pveha.faults.safety.session import Session
 from pytest_pveha.faults.verbs import TRIAL_GRACE, TRIAL_LIMIT
-from pytest_pveha.handles import corosync
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.cluster import corosync
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.observe import ceph
-from pytest_pveha.observe.agent_locks import FREE_WITHIN, nodes_can_start
 from pytest_pveha.observe.condition import wait_until
 from pytest_pveha.observe.ha import guarding, led_by, quorum_whole
-from pytest_pveha.observe.journals import Journals
+from pytest_pveha.observe.logs.journals import Journals
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.progress import STALLED
+from pytest_pveha.observe.site_facts.agent_locks import FREE_WITHIN, nodes_can_start
 from pytest_pveha.observe.watchers.bmc_log import BmcLogs
 from pytest_pveha.observe.watchers.explained import Explained
 from pytest_pveha.observe.watchers.milestones import note_fences

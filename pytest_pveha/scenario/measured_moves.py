@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 
-from pytest_pveha.failover.evacuation import Evacuation
-from pytest_pveha.handles.guest import Guests
+from pytest_pveha.handles.guests.guest import Guests
 from pytest_pveha.judge import downtime, violations
-from pytest_pveha.moves.convoy import AUDIT
+from pytest_pveha.observe.failover.evacuation import Evacuation
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.addresses import Addresses
 from pytest_pveha.observe.state.snapshot import Snapshot
@@ -16,6 +15,7 @@ from pytest_pveha.record.kinds import AuditLine
 from pytest_pveha.scenario.claims import Claims
 from pytest_pveha.scenario.objectives import Default, Objectives
 from pytest_pveha.scenario.watch import Watch
+from pytest_pveha.staging.moves.convoy import AUDIT
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.finding import in_words

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import UsageError
-from pytest_pveha.handles.guest import Guest
+from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.observe.answer import Answer, cant_tell, no
 from pytest_pveha.observe.condition import Condition, Work
 from pytest_pveha.observe.observer import Observer

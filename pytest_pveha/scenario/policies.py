@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.news import FENCED
-from pytest_pveha.handles.guest import Guests, Nodes
+from pytest_pveha.handles.guests.guest import Guests, Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
 from pytest_pveha.judge import Measure, downtime, not_moved, time_after_return

@@ -11,9 +11,9 @@ from contextlib import contextmanager
 import pytest
 
 from pytest_pveha.faults.ha_requests import request
-from pytest_pveha.handles.guest import Guests
+from pytest_pveha.handles.guests.guest import Guests
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.replicas import start_by_hand
+from pytest_pveha.handles.storage.replicas import start_by_hand
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe import limits
 from pytest_pveha.observe.answer import Answer, no, yes

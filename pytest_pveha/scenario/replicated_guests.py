@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from pytest_pveha.handles.guest import Guests
+from pytest_pveha.handles.guests.guest import Guests
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.replicas import JobReport, Replicas
 from pytest_pveha.handles.site import Site
+from pytest_pveha.handles.storage.replicas import JobReport, Replicas
 from pytest_pveha.terms.guest_id import GuestId
 
 

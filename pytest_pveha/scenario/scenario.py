@@ -15,14 +15,12 @@ from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.safety.dead_man import GRACE, DeadMen
 from pytest_pveha.faults.safety.interlock import SiteSurvey
 from pytest_pveha.faults.safety.session import Register, Session
-from pytest_pveha.handles import corosync
-from pytest_pveha.handles.guest import Guest, Guests, Nodes
+from pytest_pveha.handles.cluster import corosync
+from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.layout import Ways
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.storage_server import Served
-from pytest_pveha.healing.guests_without_ha import GuestsWithoutHa
-from pytest_pveha.healing.site_as_found import heal_site
+from pytest_pveha.handles.storage.storage_server import Served
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.judge import Measure, violations
 from pytest_pveha.judge.registry import UNWATCHED
@@ -31,11 +29,11 @@ from pytest_pveha.observe.arbiters import MonWitness
 from pytest_pveha.observe.audits import Audit, asked, audit
 from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.copies import RestoredCopy, keep_apart
-from pytest_pveha.observe.fence_paths import survey
-from pytest_pveha.observe.news import expected
+from pytest_pveha.observe.logs.news import expected
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.reachable import answering
-from pytest_pveha.observe.room_latency import measure
+from pytest_pveha.observe.site_facts.fence_paths import survey
+from pytest_pveha.observe.site_facts.reachable import answering
+from pytest_pveha.observe.site_facts.room_latency import measure
 from pytest_pveha.observe.state.addresses import Addresses
 from pytest_pveha.observe.state.before_a_fault import remember_peoples_changes
 from pytest_pveha.observe.state.snapshot import Snapshot
@@ -55,6 +53,8 @@ from pytest_pveha.scenario.objectives import Objective, Objectives
 from pytest_pveha.scenario.patience import Patience
 from pytest_pveha.scenario.site_ceph import need_data_without
 from pytest_pveha.scenario.watch import Watch
+from pytest_pveha.staging.healing.guests_without_ha import GuestsWithoutHa
+from pytest_pveha.staging.healing.site_as_found import heal_site
 from pytest_pveha.terms.finding import Finding, carried_by
 
 CALMLY, CLOSELY = 5.0, 2.0

@@ -10,16 +10,16 @@ from functools import cached_property
 
 import pytest
 
-from pytest_pveha.failover.mobility import against_migration, against_relocation, neighbours
-from pytest_pveha.failover.model import suitable
-from pytest_pveha.handles.cluster import Service
-from pytest_pveha.handles.guest import Guest, Guests, Nodes, Stranded
-from pytest_pveha.handles.ha_homes import company, keepable
+from pytest_pveha.handles.cluster.cluster import Service
+from pytest_pveha.handles.cluster.ha_homes import company, keepable
+from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes, Stranded
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.replicas import Replicas
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.storage_server import Served
-from pytest_pveha.observe.move_facts import MoveFacts
+from pytest_pveha.handles.storage.replicas import Replicas
+from pytest_pveha.handles.storage.storage_server import Served
+from pytest_pveha.observe.failover.mobility import against_migration, against_relocation, neighbours
+from pytest_pveha.observe.failover.model import suitable
+from pytest_pveha.observe.site_facts.move_facts import MoveFacts
 from pytest_pveha.scenario.migration_targets import untried
 from pytest_pveha.scenario.replicated_guests import replicas_on
 from pytest_pveha.terms.guest_id import GuestId

@@ -9,14 +9,14 @@ from collections.abc import Iterable
 
 import pytest
 
-from pytest_pveha.handles import bonds, ring_cards
-from pytest_pveha.handles.bonds import Card
 from pytest_pveha.handles.ceph import shell
-from pytest_pveha.handles.cluster import Manager
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.cluster.cluster import Manager
+from pytest_pveha.handles.guests.guest import Nodes
+from pytest_pveha.handles.network import bonds, ring_cards
+from pytest_pveha.handles.network.bonds import Card
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.storage_server import Link, Served
+from pytest_pveha.handles.storage.storage_server import Link, Served
 from pytest_pveha.scenario.ruled_out import rule_out
 
 ASK_MONS = 15.0

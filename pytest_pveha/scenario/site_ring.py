@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_pveha.handles.corosync import Ring
+from pytest_pveha.handles.cluster.corosync import Ring
 from pytest_pveha.scenario.injection import TRIED
 
 

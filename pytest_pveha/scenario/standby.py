@@ -6,10 +6,10 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.guest import Guest, Guests
+from pytest_pveha.handles.guests.guest import Guest, Guests
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import Inventory
-from pytest_pveha.observe.standby import Takeover
+from pytest_pveha.observe.site_facts.standby import Takeover
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.readiness.standby import checks_of
 from pytest_pveha.scenario.operator import Procedure, Step

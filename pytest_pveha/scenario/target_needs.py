@@ -14,13 +14,13 @@ import pytest
 from pytest_pveha.clock import READ
 from pytest_pveha.errors import PreflightRefused, SiteError
 from pytest_pveha.faults.backup_restore import newest_backup, node_with_newest
-from pytest_pveha.handles import corosync
-from pytest_pveha.handles.guest import Guest
-from pytest_pveha.handles.storage_server import Served, served
+from pytest_pveha.handles.cluster import corosync
+from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.handles.storage.storage_server import Served, served
 from pytest_pveha.inventory import Inventory
 from pytest_pveha.inventory.power import means_of
-from pytest_pveha.observe.backups import backups_with
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.backups import backups_with
 from pytest_pveha.observe.watchers.agents import lacks_agent
 from pytest_pveha.scenario import site_guests, site_nodes
 from pytest_pveha.scenario.site_ceph import SiteCeph

@@ -9,7 +9,7 @@ from dataclasses import replace
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import CantTell, NotMet, SiteError, UsageError
 from pytest_pveha.faults.fault import Reach
-from pytest_pveha.handles.guest import Guest, Guests, Nodes
+from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.judge.measured import Measured
 from pytest_pveha.judge.measures.slowness import ENOUGH, FEW
@@ -17,7 +17,7 @@ from pytest_pveha.judge.measures.writes import mean_of, write_ratio
 from pytest_pveha.judge.rules import WATCHERS
 from pytest_pveha.observe.arbiters import MonWitness
 from pytest_pveha.observe.audits import CLUSTER
-from pytest_pveha.observe.ceph_clients import guests_on_ceph
+from pytest_pveha.observe.ceph_facts.ceph_clients import guests_on_ceph
 from pytest_pveha.observe.condition import wait_until
 from pytest_pveha.observe.ha import answering
 from pytest_pveha.observe.observer import Observer

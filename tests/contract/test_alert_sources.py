@@ -11,19 +11,19 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from fake_site import fake_site
-from https_kit import Server, Site, reply, reset
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import AuthRefused, InventoryError, SiteError
 from pytest_pveha.handles.monitoring import AlertCommand, Monitoring, monitoring_of
 from pytest_pveha.inventory import InventoryFile, load
-from pytest_pveha.planning.alerts import ask_alerts, check_expected
 from pytest_pveha.run.notify import notify_verdict
+from pytest_pveha.run.planning.alerts import ask_alerts, check_expected
 from pytest_pveha.sim import monitoring as simulated
 from pytest_pveha.terms.alerts import Names
-from tests.sim.servers_kit import small_site
-from tests.unit.inventory_texts import REAL, SIMULATED
+from tests.contract.https_kit import Server, Site, reply, reset
+from tests.support.fake_site import fake_site
+from tests.support.inventory_texts import REAL, SIMULATED
+from tests.support.servers_kit import small_site
 
 RECORDED = (Path(__file__).parents[1] / "daemons" / "recorded" / "alertmanager-0.25.0.json").read_bytes()
 COMMAND = {"command": ["true"]}

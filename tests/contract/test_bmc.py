@@ -11,13 +11,13 @@ import pytest
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import AuthRefused, ProtocolError, Unreachable
 from pytest_pveha.handles.bmc import Bmc, LoginRefused, PowerCommand
-from pytest_pveha.observe.identity import _same_uuid
+from pytest_pveha.handles.wire.ipmi import IpmiBmc
+from pytest_pveha.handles.wire.redfish import RedfishBmc
+from pytest_pveha.handles.wire.tls import Trust
+from pytest_pveha.observe.site_facts.identity import _same_uuid
 from pytest_pveha.sim.servers.bmc import POWER_UNIT, SENSOR_SPECIFIC, SelEntry
-from pytest_pveha.wire.ipmi import IpmiBmc
-from pytest_pveha.wire.redfish import RedfishBmc
-from pytest_pveha.wire.tls import Trust
-from tests.proof import quick_first
-from tests.sim.bmc_bench import PASSWORD, USER, Bench, Machine, RedfishBench, bmc, redfish
+from tests.support.bmc_bench import PASSWORD, USER, Bench, Machine, RedfishBench, bmc, redfish
+from tests.support.proof import quick_first
 
 AMPLE = 60.0
 """Seconds no call here comes near; a failing one ends all the same."""

@@ -13,9 +13,9 @@ import pytest
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import ProtocolError, Unreachable
-from pytest_pveha.wire.ipmi import IpmiBmc
-from pytest_pveha.wire.ipmi_cipher import cipher_zero_opens
-from tests.sim.bmc_bench import USER, bmc
+from pytest_pveha.handles.wire.ipmi import IpmiBmc
+from pytest_pveha.handles.wire.ipmi_cipher import cipher_zero_opens
+from tests.support.bmc_bench import USER, bmc
 
 AMPLE = 60.0
 

@@ -8,19 +8,21 @@ from typing import Any
 
 import pytest
 
+from pytest_pveha.cli.describe.access import Access, first_look
+from pytest_pveha.cli.describe.describe import Description, read_blocks
+from pytest_pveha.cli.describe.draft import Draft, as_inventory
+from pytest_pveha.cli.describe.forwards import Forwards
+from pytest_pveha.cli.describe.rehearsal import rehearsal
+from pytest_pveha.cli.describe.source import Source
+from pytest_pveha.cli.describe.yaml_text import YamlText
 from pytest_pveha.clock import Deadline, LiveClock
-from pytest_pveha.describe.access import Access, first_look
-from pytest_pveha.describe.describe import Description, read_blocks
-from pytest_pveha.describe.draft import Draft, as_inventory
-from pytest_pveha.describe.forwards import Forwards
-from pytest_pveha.describe.rehearsal import rehearsal
-from pytest_pveha.describe.source import Source
-from pytest_pveha.describe.yaml_text import YamlText
 from pytest_pveha.errors import ProtocolError
+from pytest_pveha.handles.wire.pve_api import PveApi, Reply
 from pytest_pveha.inventory import load
-from pytest_pveha.wire.pve_api import PveApi, Reply
 
-RECORDED = json.loads((Path(__file__).parents[1] / "sim" / "recorded" / "pve-9.1.9.json").read_text(encoding="utf-8"))
+RECORDED = json.loads(
+    (Path(__file__).parents[1] / "simulated" / "sim" / "recorded" / "pve-9.1.9.json").read_text(encoding="utf-8")
+)
 NOWHERE = Forwards({("192.0.2.1", 1): ("192.0.2.1", 1)})
 """Forwards that lead to no machine of the site, so that nothing is contacted."""
 

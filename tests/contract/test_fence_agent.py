@@ -17,12 +17,12 @@ from typing import Any
 from unittest.mock import Mock
 
 import pytest
-from fake_site import fake_site
+
+from tests.support.fake_site import fake_site
 
 sys.path.append(str(Path(__file__).parents[1] / "daemons"))
 
 import boards
-from test_ssh import Bench
 
 from pytest_pveha.clock import Deadline, LiveClock
 from pytest_pveha.errors import InventoryError, ProtocolError, SiteError, Unreachable
@@ -30,13 +30,14 @@ from pytest_pveha.faults.fault import DeadMan, Undo
 from pytest_pveha.faults.safety import dead_man
 from pytest_pveha.handles.bmc import NOT_INSTALLED, Bmc
 from pytest_pveha.handles.driver import BmcDriver, Place
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.wire.bmc_login import RefusedLogins
+from pytest_pveha.handles.wire.ssh import Ssh, quote
 from pytest_pveha.inventory import load
-from pytest_pveha.observe.fence_paths import Unprovable, survey
+from pytest_pveha.observe.site_facts.fence_paths import Unprovable, survey
 from pytest_pveha.readiness.fence_agents import without_dead_man
-from pytest_pveha.wire.bmc_login import RefusedLogins
-from pytest_pveha.wire.ssh import Ssh, quote
+from tests.contract.test_ssh import Bench
 
 CLOCK = LiveClock()
 PATH = f"{os.environ['PATH']}:/usr/sbin"
@@ -240,7 +241,7 @@ def test_dead_men_are_armed_where_the_agent_is(site: Any, tmp_path: Path, monkey
 def test_what_an_agent_leaves_open_hides_no_broken_path(
     site: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("pytest_pveha.observe.fence_paths.in_band", lambda observer, node: {})
+    monkeypatch.setattr("pytest_pveha.observe.site_facts.fence_paths.in_band", lambda observer, node: {})
     observer = Mock(site=site)
     gaps = survey(observer, 30)
     paths = [call.args[1] for call in observer.write.call_args_list]

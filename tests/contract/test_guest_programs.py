@@ -13,17 +13,17 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from fake_site import fake_node
 
-from pytest_pveha import programs
 from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles import programs
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.site import Site
-from pytest_pveha.provision import batches
-from pytest_pveha.provision.batches import Batch, State
-from pytest_pveha.provision.layout import OwnGuest
-from tests.sim.provision_kit import RUN, Played
+from pytest_pveha.staging.provision import batches
+from pytest_pveha.staging.provision.batches import Batch, State
+from pytest_pveha.staging.provision.layout import OwnGuest
+from tests.support.fake_site import fake_node
+from tests.support.provision_kit import RUN, Played
 
 PROGRAMS = Path(programs.__file__).parent
 PERL = shutil.which("perl") or "perl"

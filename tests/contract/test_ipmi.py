@@ -24,11 +24,11 @@ import pytest
 from pytest_pveha import linux
 from pytest_pveha.clock import SECOND, Instant, LiveClock
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, Unreachable
+from pytest_pveha.handles.wire import ipmi
+from pytest_pveha.handles.wire.ipmi import IpmiBmc
+from pytest_pveha.handles.wire.ipmi_words import meaning
 from pytest_pveha.sim.servers.ports import Silence
-from pytest_pveha.wire import ipmi
-from pytest_pveha.wire.ipmi import IpmiBmc
-from pytest_pveha.wire.ipmi_words import meaning
-from tests.sim.bmc_bench import PASSWORD, USER, Bench, Machine, bmc
+from tests.support.bmc_bench import PASSWORD, USER, Bench, Machine, bmc
 
 pytestmark = pytest.mark.usefixtures("cold")  # these tests look at the helpers' arguments and environment
 
@@ -262,7 +262,7 @@ def test_a_request_that_hangs_has_an_answer() -> None:
     hanging = """
 import os, threading
 from pytest_pveha import linux
-from pytest_pveha.wire import ipmi_child
+from pytest_pveha.handles.wire import ipmi_child
 ipmi_child.HANGS = 1
 ipmi_child.Link.open = lambda link, request: threading.Event().wait()
 ipmi_child._help(0, linux.pidfd_open(os.getppid()))
@@ -281,7 +281,7 @@ ipmi_child._help(0, linux.pidfd_open(os.getppid()))
 def test_a_helper_ends_with_who_did_not_hear_its_answer() -> None:
     """A run that was killed had asked something; the end of its channel is then an error, and no end of file."""
     serving = "import os; "
-    serving += "from pytest_pveha.wire.ipmi_child import _help, linux; _help(0, linux.pidfd_open(os.getppid()))"
+    serving += "from pytest_pveha.handles.wire.ipmi_child import _help, linux; _help(0, linux.pidfd_open(os.getppid()))"
     ours, theirs = socket.socketpair()
     with theirs:
         helper = subprocess.Popen([sys.executable, "-c", serving], stdin=theirs)
@@ -484,7 +484,7 @@ def test_helpers_end_with_their_parent(bench: Bench, silent: str) -> None:
     program = """
 import sys
 from pytest_pveha.clock import LiveClock
-from pytest_pveha.wire import ipmi
+from pytest_pveha.handles.wire import ipmi
 bmc = ipmi.IpmiBmc("127.0.0.1", int(sys.argv[1]), "pveha", sys.stdin.readline().rstrip("\\n").__str__, LiveClock())
 started, idle = ipmi._Child(ipmi._nursery), ipmi._Child(ipmi._nursery)
 print(started.pid, idle.pid, ipmi._nursery._process.pid, flush=True)
@@ -552,7 +552,7 @@ from types import SimpleNamespace as Some
 from pytest_pveha.cli.asking import _power_states
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import UsageError
-from pytest_pveha.wire.ipmi import IpmiBmc
+from pytest_pveha.handles.wire.ipmi import IpmiBmc
 def missing():
     sys.stdin.readline()
     raise UsageError("no such secret")

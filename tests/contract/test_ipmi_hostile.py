@@ -12,8 +12,8 @@ import pytest
 
 from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.errors import SiteError
-from pytest_pveha.wire.ipmi import IpmiBmc
-from tests.sim.bmc_bench import PASSWORD, USER, Bench, bmc
+from pytest_pveha.handles.wire.ipmi import IpmiBmc
+from tests.support.bmc_bench import PASSWORD, USER, Bench, bmc
 
 PATIENCE = 1.0
 """Seconds a call may take here; real ones have more."""

@@ -13,12 +13,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from fake_site import fake_site
 
 from pytest_pveha.clock import SECOND, Deadline, LiveClock
-from pytest_pveha.handles.agent import AgentAway, ProgramResult
-from pytest_pveha.handles.canary import LEASE, MARK, TAG, Canary, WriterStatus, nanoseconds, parse, sweep
-from pytest_pveha.handles.guest import Guest
+from pytest_pveha.handles.guests.agent import AgentAway, ProgramResult
+from pytest_pveha.handles.guests.canary import LEASE, MARK, TAG, Canary, WriterStatus, nanoseconds, parse, sweep
+from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.judge.measures import writes
 from pytest_pveha.judge.records import FaultRecord, TestFacts
 from pytest_pveha.observe.observer import Observer
@@ -26,7 +25,8 @@ from pytest_pveha.observe.watchers import canary_writes
 from pytest_pveha.observe.watchers.canary_writes import CanaryWrites
 from pytest_pveha.record.kinds import LedgerLine
 from tests.contract.test_guest_programs import Agent, perl, serving
-from tests.proof import quick_first
+from tests.support.fake_site import fake_site
+from tests.support.proof import quick_first
 
 CLOCK = LiveClock()
 RUN = "0a1b2c3d"

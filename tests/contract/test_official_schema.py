@@ -13,13 +13,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from reference_data import api_calls, parse_schema
 
 from pytest_pveha.faults.safety.objections.ourselves import WHAT_FOR
 from pytest_pveha.sim.servers.api_registry import ROUTES
 from pytest_pveha.sim.servers.api_routes import ApiError, Call, Listing, find
 from pytest_pveha.sim.servers.facts import Facts
-from tests.sim.ha_kit import Site, guest
+from tests.support.ha_kit import Site, guest
+from tests.support.reference_data import api_calls, parse_schema
 
 SCHEMAS = {"8.4.14": "pve-8.4-api.json", "9.1.9": "pve-9-api.json"}
 PARTS = {
@@ -195,11 +195,12 @@ def test_our_calls_need_what_the_interlock_asks_for(version: str) -> None:
         assert wanted[call] == {"check": ["perm", path, [privilege]]}, call
     assert {privilege for _, privilege in ON_OUR_OWN.values()} <= WHAT_FOR.keys()
     handles = Path(__file__).parents[2] / "pytest_pveha" / "handles"
-    source = "".join(path.read_text(encoding="utf-8") for path in sorted(handles.glob("*.py")))
+    files = [path for path in handles.rglob("*.py") if path.parent.name not in ("ceph", "wire")]
+    source = "".join(path.read_text(encoding="utf-8") for path in files)
     changing = re.findall(r"_api\.(post|put|delete)\(", source)
     # the shutdown of a guest needs the same privilege as its start
     # beside them: a restore, which needs what its request is about (GuestRestored.reach), and the end of a task of ours
-    asking = (handles / "agent.py").read_text(encoding="utf-8").count("_api.post(")
+    asking = (handles / "guests" / "agent.py").read_text(encoding="utf-8").count("_api.post(")
     assert sorted(changing) == ["delete"] * 2 + ["post"] * (9 + asking) + ["put"] * 2
 
 

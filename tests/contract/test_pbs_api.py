@@ -11,14 +11,14 @@ import pytest
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, Unreachable, UsageError
-from pytest_pveha.handles.pbs import Pbs, may_restore
+from pytest_pveha.handles.backup.pbs import Pbs, may_restore
+from pytest_pveha.handles.wire.pbs_api import pbs_api
+from pytest_pveha.handles.wire.pve_api import PveApi, Trust
 from pytest_pveha.sim.servers.certs import Authority
 from pytest_pveha.sim.servers.pbs_api import PbsServer
-from pytest_pveha.wire.pbs_api import pbs_api
-from pytest_pveha.wire.pve_api import PveApi, Trust
 from tests.contract.https_kit import Answer, Server, Site, drip, reply, reset, stall
 from tests.contract.test_pve_api import SECRET, chunked, everything, hundred_megabytes
-from tests.sim.servers_kit import PlayingGate, small_site
+from tests.support.servers_kit import PlayingGate, small_site
 
 TOKEN = "pveha@pbs!run"
 CLOCK = LiveClock()

@@ -18,8 +18,8 @@ import pytest
 
 from pytest_pveha.clock import Deadline, LiveClock
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, UnknownCertificate, Unreachable, UsageError
-from pytest_pveha.wire import pve_api
-from pytest_pveha.wire.pve_api import Endpoint, PveApi, Trust, api_path
+from pytest_pveha.handles.wire import pve_api
+from pytest_pveha.handles.wire.pve_api import Endpoint, PveApi, Trust, api_path
 from tests.contract.https_kit import Answer, Server, Site, drip, reply, reset, stall
 
 SECRET = "canary-5b1e4c7a-0d0f"

@@ -11,15 +11,15 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from fake_site import fake_api, reply
 
 from pytest_pveha.errors import NotMet, SiteError
-from pytest_pveha.handles.backups import NOT_OWNER, WRONG_KEY, Backups
-from pytest_pveha.handles.pbs import AUDIT, Pbs
+from pytest_pveha.handles.backup.backups import NOT_OWNER, WRONG_KEY, Backups
+from pytest_pveha.handles.backup.pbs import AUDIT, Pbs
 from pytest_pveha.inventory.storage import Backup
 from pytest_pveha.observe.copies import restored
 from tests.contract.test_pbs_api import Played
-from tests.sim.api_kit import PlayedApi
+from tests.support.api_kit import PlayedApi
+from tests.support.fake_site import fake_api, reply
 from tests.unit.observe.test_copies import COPY, observer, task
 
 RECORDED = json.loads((Path(__file__).parents[1] / "unit" / "recorded" / "pbs-4.1.1.json").read_text("utf-8"))

@@ -8,15 +8,14 @@ from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from fake_site import fake_node
+from pytest_pveha.handles.guests.guest import Nodes
+from pytest_pveha.staging.provision.creation import create
+from pytest_pveha.staging.provision.layout import OwnGuest
+from pytest_pveha.staging.provision.ownership import has_mark, volumes_at
+from tests.support.fake_site import fake_node
+from tests.support.provision_kit import RUN, Played
 
-from pytest_pveha.handles.guest import Nodes
-from pytest_pveha.provision.creation import create
-from pytest_pveha.provision.layout import OwnGuest
-from pytest_pveha.provision.ownership import has_mark, volumes_at
-from tests.sim.provision_kit import RUN, Played
-
-REAL = json.loads((Path(__file__).parents[1] / "sim" / "recorded" / "test-guest-9.2.json").read_text())
+REAL = json.loads((Path(__file__).parents[1] / "simulated" / "sim" / "recorded" / "test-guest-9.2.json").read_text())
 GUEST = OwnGuest.from_json(REAL["guest"])
 GENERATED = ("description", "digest", "meta", "smbios1", "vmgenid")
 

@@ -16,12 +16,12 @@ import pytest
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, Unreachable, UsageError
-from pytest_pveha.wire import redfish
-from pytest_pveha.wire.redfish import RedfishBmc
-from pytest_pveha.wire.tls import Trust
+from pytest_pveha.handles.wire import redfish
+from pytest_pveha.handles.wire.redfish import RedfishBmc
+from pytest_pveha.handles.wire.tls import Trust
 from tests.contract.https_kit import Answer, Server, Site, drip, reply, reset, stall
-from tests.sim.bmc_bench import PASSWORD, USER
-from tests.sim.bmc_bench import redfish as service
+from tests.support.bmc_bench import PASSWORD, USER
+from tests.support.bmc_bench import redfish as service
 
 ROOT = {"Systems": {"@odata.id": "/redfish/v1/Systems"}, "Managers": {"@odata.id": "/redfish/v1/Managers"}}
 SYSTEMS = {"Members": [{"@odata.id": "/redfish/v1/Systems/1"}]}

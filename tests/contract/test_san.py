@@ -13,17 +13,17 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-from fake_site import fake_node
 
 from pytest_pveha.clock import Instant
 from pytest_pveha.faults import rules
-from pytest_pveha.handles import multipath
+from pytest_pveha.handles.storage import multipath
+from pytest_pveha.handles.wire.ssh import CommandResult
 from pytest_pveha.sim.spec import SiteSpec
 from pytest_pveha.sim.timeline import Timeline
 from pytest_pveha.sim.world.world import World
-from pytest_pveha.wire.ssh import CommandResult
 from tests.daemons.worlds import world_site
-from tests.sim.servers_kit import PlayingGate
+from tests.support.fake_site import fake_node
+from tests.support.servers_kit import PlayingGate
 
 RECORDED = json.loads((Path(__file__).parents[1] / "daemons/recorded/multipath-tools-0.11.1.json").read_text())
 

@@ -29,9 +29,9 @@ from testinfra.modules.service import SystemdService
 from pytest_pveha.clock import Deadline, LiveClock
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, Unreachable, UsageError
 from pytest_pveha.handles.node import Node
-from pytest_pveha.wire import streams
-from pytest_pveha.wire.ssh import Ssh, SshTarget, quote
-from pytest_pveha.wire.testinfra_host import host_over
+from pytest_pveha.handles.wire import streams
+from pytest_pveha.handles.wire.ssh import Ssh, SshTarget, quote
+from pytest_pveha.handles.wire.testinfra_host import host_over
 
 
 class Server:
@@ -441,7 +441,7 @@ def test_what_only_reads_runs_in_one_shell(
 
 
 def test_a_command_does_not_wait_for_a_connection_from_before_a_power_cut(bench, monkeypatch):
-    monkeypatch.setattr("pytest_pveha.wire.ssh.KEEPALIVE_SECONDS", 0.1)
+    monkeypatch.setattr("pytest_pveha.handles.wire.ssh.KEEPALIVE_SECONDS", 0.1)
     client = bench.ssh()
     client.run("true", deadline=bench.within())
     bench.server.fall_silent()

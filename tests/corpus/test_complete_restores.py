@@ -9,7 +9,7 @@ import pytest
 
 from pytest_pveha.judge.schema import verdict_schema
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.report import html, terminal
+from pytest_pveha.results.report import html, terminal
 from tests.corpus.journals import journal
 
 

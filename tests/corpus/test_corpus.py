@@ -5,14 +5,14 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from true_plan import disagreements
 
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.planning import catalogue
+from pytest_pveha.run.planning import catalogue
 from pytest_pveha.sim.defects import DEFECTS
 from tests.corpus.journals import HERE, case, cases, expected, journal, results
-from tests.mutants.test_planted_defects import CATCHES, REFUSED, REFUSED_RUN
-from tests.variants.variants import VARIANTS
+from tests.proof.mutants.test_planted_defects import CATCHES, REFUSED, REFUSED_RUN
+from tests.proof.variants.variants import VARIANTS
+from tests.support.true_plan import disagreements
 
 LARGEST = 25_000_000
 """Bytes that the corpus may take."""

@@ -6,16 +6,16 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_pveha.history.entry import Entry, entry
-from pytest_pveha.history.turns import last_proven, node_turns
 from pytest_pveha.judge.coverage import Cell, Proof
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.report.gaps import gaps
-from pytest_pveha.report.summary import summarise
+from pytest_pveha.results.history.entry import Entry, entry
+from pytest_pveha.results.history.turns import last_proven, node_turns
+from pytest_pveha.results.report.gaps import gaps
+from pytest_pveha.results.report.summary import summarise
 from pytest_pveha.run.evacuations import DOWNTIME_NOT_GRANTED
 from pytest_pveha.scenario.roles import Hits, cast, leaders
 from tests.corpus.journals import journal
-from tests.sim.moves_kit import after
+from tests.support.moves_kit import after
 
 NODES = ("pve1", "pve2", "pve3")
 

@@ -10,7 +10,7 @@ from uuid import UUID
 from lab import AMPLE, Lab, Machine
 
 from pytest_pveha.clock import LiveClock
-from pytest_pveha.wire.ipmi import IpmiBmc
+from pytest_pveha.handles.wire.ipmi import IpmiBmc
 
 USER, PASSWORD = "pveha", "a-pass-word"
 

@@ -24,8 +24,8 @@ from lab import tool
 
 from pytest_pveha.clock import Deadline, LiveClock
 from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles.agent import Agent
-from pytest_pveha.wire.pve_api import Reply
+from pytest_pveha.handles.guests.agent import Agent
+from pytest_pveha.handles.wire.pve_api import Reply
 
 CLOCK = LiveClock()
 STARTING = 120.0

@@ -15,13 +15,13 @@ from boards import PASSWORD, USER, Board
 from lab import AMPLE, Lab, Machine, tool
 
 from pytest_pveha.clock import LiveClock
-from pytest_pveha.handles import corosync
+from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
+from pytest_pveha.handles.wire.ssh import SshTarget
 from pytest_pveha.inventory import load
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.wire.ssh import SshTarget
 
 TOKEN = 3.125
 """Seconds of the token of three nodes as PVE 9 configures them: 3 s and 125 ms for the third."""

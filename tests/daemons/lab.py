@@ -24,7 +24,7 @@ import pytest
 from packages import PACKAGES, lacks
 
 from pytest_pveha.clock import LiveClock
-from pytest_pveha.wire import ipmi
+from pytest_pveha.handles.wire import ipmi
 
 TAG = "pveha-lab-"
 RUN = Path("/run")

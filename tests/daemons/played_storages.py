@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 from debian_node import be_patient
 
-from pytest_pveha.handles.corosync_only import BareCluster
-from pytest_pveha.handles.guest_devices import Drive, Hardware
-from pytest_pveha.handles.storages import Defined, Found, Storages
+from pytest_pveha.handles.cluster.corosync_only import BareCluster
+from pytest_pveha.handles.guests.guest_devices import Drive, Hardware
+from pytest_pveha.handles.storage.storages import Defined, Found, Storages
 from pytest_pveha.hooks import activation
 from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.inventory.storage import SharedStorage

@@ -17,7 +17,7 @@ from lab import Lab, needs
 from small_site import SmallSite, tidy
 
 from pytest_pveha.errors import ProtocolError
-from pytest_pveha.wire.alertmanager import Alertmanager
+from pytest_pveha.handles.wire.alertmanager import Alertmanager
 
 pytestmark = [
     pytest.mark.daemons,

@@ -22,8 +22,8 @@ from pytest_pveha.clock import SECOND, Clock, Deadline
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.network import LinkLoss, Partition, QdeviceLoss
-from pytest_pveha.handles import corosync
-from pytest_pveha.handles.corosync import Quorum, Ring
+from pytest_pveha.handles.cluster import corosync
+from pytest_pveha.handles.cluster.corosync import Quorum, Ring
 from pytest_pveha.handles.node import Node, Votes
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.handles.site import Site
@@ -32,7 +32,7 @@ from pytest_pveha.sim.servers.programs import run_program
 from pytest_pveha.sim.spec import SiteSpec
 from pytest_pveha.sim.timeline import Timeline
 from pytest_pveha.sim.world.world import World
-from tests.sim.servers_kit import PlayingGate
+from tests.support.servers_kit import PlayingGate
 
 FILE = Path(__file__).parent / "recorded" / "corosync-3.1.7.json"
 RECORDED: dict[str, Any] = json.loads(FILE.read_text("utf-8")) if FILE.exists() else {}

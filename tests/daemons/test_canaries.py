@@ -9,21 +9,21 @@ from typing import Any, cast
 
 import pytest
 from canaries import CLOCK, FOLDER, Machine, disk, initramfs
-from fake_site import fake_site
 from lab import needs
 from worlds import embedded_site
 
 from pytest_pveha.clock import SECOND, Clock, Deadline
 from pytest_pveha.errors import Inconclusive, ProtocolError
-from pytest_pveha.handles import guest_system
-from pytest_pveha.handles.agent import Agent, CannotRun
-from pytest_pveha.handles.guest import Guest
+from pytest_pveha.handles.guests import guest_system
+from pytest_pveha.handles.guests.agent import Agent, CannotRun
+from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.judge.measures import writes
 from pytest_pveha.judge.records import FaultRecord, TestFacts
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers import canary_writes
 from pytest_pveha.observe.watchers.canary_writes import CanaryWrites
 from pytest_pveha.record.kinds import LedgerLine
+from tests.support.fake_site import fake_site
 
 REAL = [pytest.mark.daemons, needs("qemu-system-x86_64", "busybox", "cpio", "mke2fs", "apt-get")]
 

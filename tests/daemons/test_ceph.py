@@ -10,8 +10,8 @@ from lab import Lab, needs
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.ceph import serves, shell
 from pytest_pveha.handles.ceph.maps import CrushStep, Take
-from pytest_pveha.observe import ceph_map
-from pytest_pveha.observe.ceph_prediction import CephMap, Prediction, without
+from pytest_pveha.observe.ceph_facts import ceph_map
+from pytest_pveha.observe.ceph_facts.ceph_prediction import CephMap, Prediction, without
 
 pytestmark = [pytest.mark.daemons, pytest.mark.lab, needs(*TOOLS)]
 

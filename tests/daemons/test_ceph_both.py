@@ -29,8 +29,9 @@ from pytest_pveha.handles.ceph.daemon import OsdDaemon
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.handles.site import Site
-from pytest_pveha.observe import ceph, ceph_map
-from pytest_pveha.observe.ceph_prediction import Prediction, without
+from pytest_pveha.observe import ceph
+from pytest_pveha.observe.ceph_facts import ceph_map
+from pytest_pveha.observe.ceph_facts.ceph_prediction import Prediction, without
 from pytest_pveha.observe.condition import Condition, ask
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.watchers.ceph_witness import CephWitness
@@ -39,7 +40,7 @@ from pytest_pveha.sim.spec import SiteSpec
 from pytest_pveha.sim.timeline import Timeline
 from pytest_pveha.sim.world.ceph.wires import CLUSTER
 from pytest_pveha.sim.world.world import World
-from tests.sim.servers_kit import PlayingGate
+from tests.support.servers_kit import PlayingGate
 
 FILE = Path(__file__).parent / "recorded" / "ceph-16.2.15.json"
 RECORDED: dict[str, Any] = json.loads(FILE.read_text("utf-8")) if FILE.exists() else {}

@@ -27,7 +27,7 @@ from pytest_pveha.inventory.storage import Ceph
 from pytest_pveha.judge.measures import rebuilds
 from pytest_pveha.judge.measures.rebuilds import BEFORE, REBUILDING, Writes
 from pytest_pveha.judge.records import FaultRecord, TestFacts
-from pytest_pveha.observe import ceph_map
+from pytest_pveha.observe.ceph_facts import ceph_map
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.ceph_witness import CephWitness
 from pytest_pveha.observe.watchers.load_writes import LoadWrites
@@ -237,7 +237,7 @@ def test_a_pool_near_its_quota_gets_no_load(ceph: CephCluster) -> None:
 
 
 def test_the_recorded_answers_are_still_true(ceph: CephCluster) -> None:
-    """tests/sim holds the simulator to them. RECORD=1 writes them anew."""
+    """tests/simulated/sim holds the simulator to them. RECORD=1 writes them anew."""
     node, load = ceph.node("ceph1"), a_load(image="pveha-0a1b2c3d-ceph-load-0")
     kept = load.scratch.lease.removesuffix(".lease")
     job = {"pool": POOL, "image": load.image, "kept": kept, "size": 2**24, "block": BLOCK, "rate": 4, "depth": 2}

@@ -14,7 +14,7 @@ from test_ceph_faults import left_alone, osd_map, undone
 
 from pytest_pveha.faults import rules
 from pytest_pveha.faults.ceph import CephNetworkCut
-from pytest_pveha.observe import ceph_map
+from pytest_pveha.observe.ceph_facts import ceph_map
 
 pytestmark = [pytest.mark.daemons, pytest.mark.lab, pytest.mark.usefixtures("steady_soon"), needs(*TOOLS)]
 

@@ -19,8 +19,8 @@ from pytest_pveha.errors import PreflightRefused, ProtocolError, Unreachable
 from pytest_pveha.faults import rules
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.network import LinkLoss, Partition
-from pytest_pveha.handles import corosync
-from pytest_pveha.handles.corosync import Quorum, Ring
+from pytest_pveha.handles.cluster import corosync
+from pytest_pveha.handles.cluster.corosync import Quorum, Ring
 from pytest_pveha.handles.node import Node, Votes
 
 pytestmark = [pytest.mark.daemons, needs("corosync", "sshd", "ssh-keygen")]

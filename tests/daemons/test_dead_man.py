@@ -17,9 +17,9 @@ from pytest_pveha.clock import SECOND, Deadline, LiveClock
 from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.faults.fault import DeadMan, Undo
 from pytest_pveha.faults.safety.dead_man import DeadMen, remembered
-from pytest_pveha.handles import leftovers
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.nodes import leftovers
 from pytest_pveha.handles.shell import into, quote
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import load

@@ -8,7 +8,7 @@ import pytest
 from clusters import eventually
 from lab import Lab, needs, tool
 
-from pytest_pveha import programs
+from pytest_pveha.handles import programs
 
 pytestmark = [pytest.mark.daemons, pytest.mark.lab, needs("perl")]
 

@@ -12,8 +12,8 @@ from lab import Lab, needs
 
 from pytest_pveha.clock import SECOND, Deadline
 from pytest_pveha.errors import Inconclusive, SiteError
-from pytest_pveha.handles import watchdog
 from pytest_pveha.handles.connect import connect
+from pytest_pveha.handles.nodes import watchdog
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import load
 from pytest_pveha.judge.measures.resets import judge_reset_after_last_feed, which_watchdog

@@ -18,10 +18,10 @@ from packages import PACKAGES, lacks
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import AuthRefused, Unreachable
 from pytest_pveha.handles.bmc import PowerCommand
-from pytest_pveha.observe.identity import _same_uuid
+from pytest_pveha.handles.wire.ipmi import IpmiBmc
+from pytest_pveha.observe.site_facts.identity import _same_uuid
 from pytest_pveha.sim.servers.bmc import SelEntry
-from pytest_pveha.wire.ipmi import IpmiBmc
-from tests.sim import bmc_bench
+from tests.support import bmc_bench
 
 pytestmark = pytest.mark.daemons
 

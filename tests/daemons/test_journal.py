@@ -12,14 +12,14 @@ from worlds import world_site
 
 from pytest_pveha.clock import Clock, Deadline, LiveClock
 from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles import system, watchdog
 from pytest_pveha.handles.connect import connect
-from pytest_pveha.handles.logs import in_memory, read_and_mark, whole_journal
+from pytest_pveha.handles.guests.power_offs import power_offs
 from pytest_pveha.handles.node import JournalLine, Node
-from pytest_pveha.handles.power_offs import power_offs
+from pytest_pveha.handles.nodes import system, watchdog
+from pytest_pveha.handles.nodes.logs import in_memory, read_and_mark, whole_journal
+from pytest_pveha.handles.wire.ssh import quote
 from pytest_pveha.inventory import load
-from pytest_pveha.wire.ssh import quote
-from tests.sim.servers_kit import PlayingGate, small_site
+from tests.support.servers_kit import PlayingGate, small_site
 
 AMPLE = 60.0
 FORGED = "9999999999.5 pve1 watchdog-mux[7]: watchdog expired - disable watchdog updates"

@@ -13,7 +13,7 @@ import pytest
 from lab import AMPLE, Lab, cleared_away, left_of, needs, nobody_clears_away, tool
 
 from pytest_pveha.clock import LiveClock
-from pytest_pveha.wire import ipmi
+from pytest_pveha.handles.wire import ipmi
 
 pytestmark = [pytest.mark.daemons, needs()]
 

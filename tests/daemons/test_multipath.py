@@ -11,7 +11,6 @@ from pathlib import Path
 import pytest
 from clusters import CLOCK, eventually
 from debian_node import TOOLS, MixedCluster, be_patient
-from fake_site import fake_observer
 from lab import AMPLE, Lab, needs
 from played_storages import NODE, VAULT
 from san_lab import GROUP, PORTALS, VOLUME, WWID, Array, add_map, configure, san_addresses, working_paths
@@ -22,11 +21,12 @@ from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.faults.storage import StorageCut
 from pytest_pveha.faults.storage_paths import StorageFailover, StoragePathLoss
-from pytest_pveha.handles.storage_failover import Failover
-from pytest_pveha.handles.storage_server import Served, served
+from pytest_pveha.handles.storage.storage_failover import Failover
+from pytest_pveha.handles.storage.storage_server import Served, served
 from pytest_pveha.observe import storages
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.checks import checks_about
+from tests.support.fake_site import fake_observer
 
 pytestmark = [
     pytest.mark.daemons,

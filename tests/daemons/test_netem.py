@@ -1,6 +1,6 @@
 """Slow and full networks under real corosync. Only the Debian node has netem, so only its packets are delayed.
 
-With RECORD=1 the first test writes ``recorded/netem.json``, for tests/sim/test_netem_outputs.py.
+With RECORD=1 the first test writes ``recorded/netem.json``, for tests/simulated/sim/test_netem_outputs.py.
 """
 
 from __future__ import annotations
@@ -23,9 +23,9 @@ from pytest_pveha.faults import shaping
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.saturation import FULL, Saturation, streams_in
 from pytest_pveha.faults.slow_network import SlowNetwork, impairment
-from pytest_pveha.handles import ring_stats
-from pytest_pveha.handles.link_latency import echoes
-from pytest_pveha.handles.ring_cards import wiring
+from pytest_pveha.handles.cluster import ring_stats
+from pytest_pveha.handles.network.link_latency import echoes
+from pytest_pveha.handles.network.ring_cards import wiring
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.finding import carried_by
 

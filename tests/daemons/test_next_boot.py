@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from test_journal import Place, place
 
-from pytest_pveha.handles import boot
-from pytest_pveha.handles.logs import journal_begins, searched_journal
+from pytest_pveha.handles.nodes import boot
+from pytest_pveha.handles.nodes.logs import journal_begins, searched_journal
 
 __all__ = ["place"]
 

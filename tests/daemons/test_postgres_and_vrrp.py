@@ -12,14 +12,13 @@ from pathlib import Path
 from typing import Any, cast
 
 import pytest
-from fake_site import fake_observer
 from lab import AMPLE, Lab, Machine, needs
 
+from pytest_pveha.cli.describe.applications import proposal
 from pytest_pveha.clock import SECOND, LiveClock
-from pytest_pveha.describe.applications import proposal
-from pytest_pveha.handles.clustered_service import ClusteredService
 from pytest_pveha.handles.connect import probed
-from pytest_pveha.handles.guest import Guest
+from pytest_pveha.handles.guests.clustered_service import ClusteredService
+from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.inventory.workload import Probe
 from pytest_pveha.judge.claims import ClaimVerdict
 from pytest_pveha.judge.intervals import Span
@@ -33,7 +32,8 @@ from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.record.kinds import SceneLine, SceneService
 from pytest_pveha.scenario.objectives import Objectives
 from pytest_pveha.scenario.watch import Watch
-from tests.unit.journal_builder import TEST, Entry, chained, fault
+from tests.support.fake_site import fake_observer
+from tests.support.journal_builder import TEST, Entry, chained, fault
 
 pytestmark = pytest.mark.daemons
 

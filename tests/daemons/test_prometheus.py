@@ -17,8 +17,8 @@ from urllib.request import urlopen
 
 import pytest
 
-from pytest_pveha.overview.metrics import write_metrics
-from pytest_pveha.overview.site import DeclaredSite, RunSummary, SiteStatus
+from pytest_pveha.results.overview.metrics import write_metrics
+from pytest_pveha.results.overview.site import DeclaredSite, RunSummary, SiteStatus
 
 pytestmark = pytest.mark.daemons
 

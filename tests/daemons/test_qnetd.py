@@ -11,15 +11,15 @@ from lab import AMPLE, needs
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.faults.network import Partition, QdeviceLoss
-from pytest_pveha.handles import corosync
-from pytest_pveha.handles.corosync import Quorum, Ring
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.cluster import corosync
+from pytest_pveha.handles.cluster.corosync import Quorum, Ring
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.judge.measures import quorum as quorum_measures
 from pytest_pveha.judge.records import gather
 from pytest_pveha.observe import quorum
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.watchers.witness import Witness
-from tests.unit.journal_builder import TEST, Entry, accepted_run, chained, fault
+from tests.support.journal_builder import TEST, Entry, accepted_run, chained, fault
 
 pytestmark = [
     pytest.mark.daemons,

@@ -12,12 +12,12 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import pytest
-import report_samples
 from packages import PACKAGES, lacks
 
-from pytest_pveha.evidence.seal import seal
-from pytest_pveha.evidence.sshsig import throwaway_key
-from pytest_pveha.report.html import render
+from pytest_pveha.record.evidence.seal import seal
+from pytest_pveha.record.evidence.sshsig import throwaway_key
+from pytest_pveha.results.report.html import render
+from tests.support import report_samples
 
 pytestmark = pytest.mark.daemons
 

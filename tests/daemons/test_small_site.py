@@ -26,14 +26,14 @@ from pytest_pveha.errors import AuthRefused, PreflightRefused, SiteError, Unreac
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.peer_power_cut import PowerCutByPeer
 from pytest_pveha.faults.power import PowerCut
-from pytest_pveha.handles import corosync
 from pytest_pveha.handles.bmc import PowerCommand
+from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.inventory import load
-from pytest_pveha.observe import fence_paths
-from pytest_pveha.observe.identity import own_bmc
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.reachable import answering
+from pytest_pveha.observe.site_facts import fence_paths
+from pytest_pveha.observe.site_facts.identity import own_bmc
+from pytest_pveha.observe.site_facts.reachable import answering
 
 pytestmark = [pytest.mark.daemons, needs("corosync", "sshd", "ssh-keygen", "ipmi_sim", "ipmitool")]
 

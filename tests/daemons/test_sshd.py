@@ -20,11 +20,11 @@ from worlds import booted_anew, embedded_site
 
 from pytest_pveha.clock import SECOND, Clock, Deadline
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, Unreachable
-from pytest_pveha.handles import migration
+from pytest_pveha.handles.cluster import migration
 from pytest_pveha.handles.node import BOOT_ID, PROCESSES, Node
-from pytest_pveha.wire import ssh as ssh_module
-from pytest_pveha.wire.ssh import Ssh, SshTarget, quote
-from pytest_pveha.wire.testinfra_host import host_over
+from pytest_pveha.handles.wire import ssh as ssh_module
+from pytest_pveha.handles.wire.ssh import Ssh, SshTarget, quote
+from pytest_pveha.handles.wire.testinfra_host import host_over
 
 REAL = [pytest.mark.daemons, needs("sshd", "ssh-keygen")]
 

@@ -16,16 +16,16 @@ from pathlib import Path
 from typing import cast
 
 import pytest
-from fake_site import fake_observer
 from lab import AMPLE, Lab, Machine, needs
 
 from pytest_pveha.clock import Deadline, LiveClock
 from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.faults.storage import StorageCut
-from pytest_pveha.handles import storages
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node
-from pytest_pveha.wire.ssh import CommandResult, Ssh
+from pytest_pveha.handles.storage import storages
+from pytest_pveha.handles.wire.ssh import CommandResult, Ssh
+from tests.support.fake_site import fake_observer
 
 SERVED_AND_USED = (
     "ganesha.nfsd", "/usr/lib/*/ganesha/libfsalvfs.so", "qemu-io", "/usr/lib/*/qemu/block-rbd.so",

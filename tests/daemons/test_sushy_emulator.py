@@ -14,10 +14,10 @@ from container import dying_with_us
 
 from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.errors import AuthRefused, ProtocolError, Unreachable
+from pytest_pveha.handles.wire.redfish import RedfishBmc
+from pytest_pveha.handles.wire.tls import Trust
 from pytest_pveha.sim.servers.certs import Authority
-from pytest_pveha.wire.redfish import RedfishBmc
-from pytest_pveha.wire.tls import Trust
-from tests.sim import bmc_bench
+from tests.support import bmc_bench
 
 pytestmark = pytest.mark.daemons
 

@@ -13,26 +13,26 @@ from pathlib import Path
 from typing import Any, cast
 
 import pytest
-import whole_run
 
 from pytest_pveha.clock import SECOND, Clock, Deadline, Instant
 from pytest_pveha.errors import SiteError, Unreachable
-from pytest_pveha.handles import cluster as cluster_handle
+from pytest_pveha.handles.backup.restored_guests import RestoredGuests
 from pytest_pveha.handles.ceph import Ceph
+from pytest_pveha.handles.cluster import cluster as cluster_handle
 from pytest_pveha.handles.connect import connect
-from pytest_pveha.handles.guest import Guests, Nodes
+from pytest_pveha.handles.guests.guest import Guests, Nodes
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.replication import Replication
-from pytest_pveha.handles.restored_guests import RestoredGuests
+from pytest_pveha.handles.sim_client.process import start
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.storages import Storages
+from pytest_pveha.handles.storage.replication import Replication
+from pytest_pveha.handles.storage.storages import Storages
+from pytest_pveha.handles.wire.pve_api import PveApi
+from pytest_pveha.handles.wire.ssh import CommandResult, ShellLine, Ssh
 from pytest_pveha.inventory import load
 from pytest_pveha.sim.servers.commands import COMMANDS
 from pytest_pveha.sim.servers.shell import Shell
-from pytest_pveha.sim_client.process import start
-from pytest_pveha.wire.pve_api import PveApi
-from pytest_pveha.wire.ssh import CommandResult, ShellLine, Ssh
-from tests.sim.servers_kit import PlayingGate
+from tests.support import whole_run
+from tests.support.servers_kit import PlayingGate
 
 
 def world_site(gate: PlayingGate, name: str) -> Site:

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.planning.token_roles import RESTORES, RUNS, restore_commands, token_commands
+from pytest_pveha.run.planning.token_roles import RESTORES, RUNS, restore_commands, token_commands
 from pytest_pveha.sim.world.access import TOKEN, AccessControl, privileges
-from tests.sim.api_kit import FIRST, THIRD, observer_of, said_against
-from tests.sim.servers_kit import small_site
+from tests.support.api_kit import FIRST, THIRD, observer_of, said_against
+from tests.support.servers_kit import small_site
 
 PAGE = Path(__file__).parents[2] / "docs" / "how-to" / "test-a-real-cluster.md"
 COMMANDS = [

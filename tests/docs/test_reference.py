@@ -14,9 +14,10 @@ from pytest_pveha.hooks import fixtures, released_fixtures
 from pytest_pveha.hooks.conclusion import REGRESSION, UNRECORDED, WARNED
 from pytest_pveha.inventory import load
 from pytest_pveha.judge.verdict import exit_code
-from pytest_pveha.observe.news import HEADLINES
+from pytest_pveha.observe.logs.news import HEADLINES
 from pytest_pveha.plugin import SCOPES
 from pytest_pveha.run.plan import PlanScene, Resident, plan
+from pytest_pveha.run.selection import needs
 from pytest_pveha.run.site_checks import SiteChecks
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.scenario import Scenario
@@ -25,11 +26,10 @@ from pytest_pveha.scenario.site_guests import SiteGuests
 from pytest_pveha.scenario.site_nodes import SiteNodes
 from pytest_pveha.scenario.site_ring import SiteRing
 from pytest_pveha.scenario.target_needs import NEEDS
-from pytest_pveha.selection import needs
 from pytest_pveha.terms import refusals
 from pytest_pveha.terms.finding import Code
 from pytest_pveha.terms.verdicts import UNCOUNTED, WORST_FIRST
-from tests.unit.selection.stand_ins import planned
+from tests.unit.run.selection.stand_ins import planned
 
 ROOT = Path(__file__).parents[2]
 REFERENCE = ROOT / "docs" / "reference"

@@ -3,8 +3,8 @@
 import pytest
 
 from pytest_pveha.sim.defects.site import Site
-from tests.sim.provision_kit import Played
-from tests.sim.servers_kit import shell
+from tests.support.provision_kit import Played
+from tests.support.servers_kit import shell
 
 
 class Watched:

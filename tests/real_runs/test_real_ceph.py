@@ -21,9 +21,9 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.hooks.outages import longest_outage
 from pytest_pveha.judge import caveats
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.planning.price import STALL
 from pytest_pveha.record.journal import Line, read
-from pytest_pveha.report import results, stalls
+from pytest_pveha.results.report import results, stalls
+from pytest_pveha.run.planning.price import STALL
 
 HERE = Path(__file__).with_name("ceph")
 QUICK, CUTS, LOSSES = "4a487af7", "080b05b7", "e48e1105"

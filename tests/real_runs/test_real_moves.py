@@ -2,11 +2,10 @@
 
 import re
 
-from test_real_ceph import HERE, journal, moment, verdict
-
 from pytest_pveha.judge.records import gather
 from pytest_pveha.judge.recovery_times import measured
 from pytest_pveha.judge.verdict import judge
+from tests.real_runs.test_real_ceph import HERE, journal, moment, verdict
 
 QUICK, MISHAPS = "6d8ed2d0", "9d62fa42"
 """In the second run the runner was cut off for five minutes, and vm:103 was killed just after its way home."""

@@ -3,9 +3,9 @@
 import re
 
 import pytest
-from test_real_ceph import HERE, moment, verdict
 
-from pytest_pveha.planning.price import STALL
+from pytest_pveha.run.planning.price import STALL
+from tests.real_runs.test_real_ceph import HERE, moment, verdict
 
 pytestmark = pytest.mark.slow
 

@@ -1,10 +1,9 @@
 """Runs of the unattended job on Proxmox VE 9.2.11 with Ceph 18.2.7."""
 
-from test_real_ceph import HERE, journal, verdict
-
 from pytest_pveha.judge.records import gather
-from pytest_pveha.provision.batches import State
-from pytest_pveha.report.summary import summarise
+from pytest_pveha.results.report.summary import summarise
+from pytest_pveha.staging.provision.batches import State
+from tests.real_runs.test_real_ceph import HERE, journal, verdict
 
 FIRST, SECOND = "af559a81", "b4701aa1"
 """No VM with q35 could migrate on that site. The second run had none, and was stopped after its tests of Ceph."""

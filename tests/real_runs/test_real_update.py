@@ -3,9 +3,9 @@
 import re
 
 import pytest
-from test_real_ceph import HERE, moment, verdict
 
-from pytest_pveha.report.summary import summarise
+from pytest_pveha.results.report.summary import summarise
+from tests.real_runs.test_real_ceph import HERE, moment, verdict
 
 QUICK = "570a4b1d"
 """The quick preset, before the updates."""

@@ -9,7 +9,7 @@ import pytest
 
 from pytest_pveha.terms.ha_timers import WATCHDOG_CLIENT, WATCHDOG_GIVEN_UP, WATCHDOG_RESETS
 from suites.nodes.test_watchdog import RESET_WITHIN
-from tests.incident.incident_kit import Row, at, examined, of_nodes
+from tests.simulated.cli.incident.incident_kit import Row, at, examined, of_nodes
 
 CASES = tomllib.loads(Path(__file__).with_name("softdog.toml").read_text())
 LIMITS = {

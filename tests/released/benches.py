@@ -8,9 +8,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from plugin_kit import Bench
-
-from pytest_pveha.sim_client.clock import stop_site
+from pytest_pveha.handles.sim_client.clock import stop_site
+from tests.simulated.plugin.plugin_kit import Bench
 
 
 @contextmanager

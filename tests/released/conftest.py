@@ -2,20 +2,16 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-
-sys.path.extend(str(Path(__file__).parents[1] / each) for each in ("cli", "plugin", "unit"))
-
 from benches import new_bench
-from cli_kit import Shell, new_shell
-from plugin_kit import Bench
 from releases import RELEASES, SITES, unpacked
 
-from tests.proof import quick_first
+from tests.simulated.cli.commands.cli_kit import Shell, new_shell
+from tests.simulated.plugin.plugin_kit import Bench
+from tests.support.proof import quick_first
 
 collect_ignore_glob = ["*/suite/*"]
 """The user's suites: test_released_suite.py runs them, on a site."""

@@ -188,7 +188,7 @@ class _Writer:
 
 
 if __name__ == "__main__":
-    sys.path[:0] = [str(HERE), str(ROOT / "tests" / "unit")]
+    sys.path[:0] = [str(HERE), str(ROOT)]
     words = ["--collect-only", "-qq", "-p", "no:cacheprovider", str(ROOT / "tests" / "unit" / "test_clock.py")]
     sys.exit(
         pytest.main([f"--rootdir={ROOT}", "-c", str(ROOT / "pyproject.toml"), *words], [_Writer(HERE / sys.argv[1])])

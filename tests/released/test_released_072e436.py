@@ -10,20 +10,20 @@ from types import SimpleNamespace
 
 import jsonschema
 import pytest
-from cli_kit import Shell
-from plugin_kit import Bench
 from releases import killed, unpack
 
+from pytest_pveha.cli.describe.draft import Draft, by_id
+from pytest_pveha.cli.describe.files import data_of, recorded
 from pytest_pveha.cli.init_update import CHANGED, UNCHANGED, update
-from pytest_pveha.comparison.baseline import choose
-from pytest_pveha.describe.draft import Draft, by_id
-from pytest_pveha.describe.files import data_of, recorded
 from pytest_pveha.errors import UnsafeTarget
-from pytest_pveha.history import history
 from pytest_pveha.inventory import load
 from pytest_pveha.judge.schema import verdict_schema
 from pytest_pveha.record.rules import other_rules
+from pytest_pveha.results.comparison.baseline import choose
+from pytest_pveha.results.history import history
 from pytest_pveha.run.approval import approved
+from tests.simulated.cli.commands.cli_kit import Shell
+from tests.simulated.plugin.plugin_kit import Bench
 
 RELEASE = Path(__file__).with_name("072e436")
 PINNED, SECOND, READINESS = RUNS = ("3d67cf1c", "9977edcb", "7e399f59")
@@ -173,7 +173,7 @@ def test_an_update_compares_the_site_with_the_record(
     written = by_id(data_of(inventory.with_name("my-site.as-written.yml")))
     del written["evidence"]  # not read from the site
     now = SimpleNamespace(draft=Draft(written), simulator=found["simulator"])
-    monkeypatch.setattr("pytest_pveha.describe.describe.describe", lambda *given, **how: now)
+    monkeypatch.setattr("pytest_pveha.cli.describe.describe.describe", lambda *given, **how: now)
     options = argparse.Namespace(forwards=inventory.with_name("forwards"), fingerprint=None, write=False)
     assert update(inventory, options) == UNCHANGED, capsys.readouterr().out
     now.draft.put("guests", "vm:101", "name", value="shop")

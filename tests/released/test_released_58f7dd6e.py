@@ -8,20 +8,20 @@ from datetime import datetime
 from pathlib import Path
 
 import pytest
-from cli_kit import Shell
 from interface import lost
 from releases import SITES, killed, unpack
 from test_released_suite import shape
 
 from pytest_pveha.handles.connect import connect
-from pytest_pveha.history import history
+from pytest_pveha.handles.sim_client.process import start
 from pytest_pveha.inventory import InventoryFile, consent_refusal, load
 from pytest_pveha.inventory.consent import price_refusal, window_refusal
 from pytest_pveha.inventory.people import FAULT_KINDS
-from pytest_pveha.moves.changes import name_of
-from pytest_pveha.sim_client.process import start
+from pytest_pveha.results.history import history
+from pytest_pveha.run.update.record import UpdateRecord, last_update
+from pytest_pveha.staging.moves.changes import name_of
 from pytest_pveha.terms.found_guests import WITHOUT_HA, FoundGuest
-from pytest_pveha.update.record import UpdateRecord, last_update
+from tests.simulated.cli.commands.cli_kit import Shell
 
 RELEASE = Path(__file__).with_name("58f7dd6e")
 QUICK, UPDATE = "8c2b580f", "0665a217"

@@ -6,16 +6,16 @@ import json
 from pathlib import Path
 
 import pytest
-from cli_kit import Shell
 from interface import lost
-from plugin_kit import Bench
 from releases import SITES, killed, unpack
 from test_released_suite import shape
 
-from pytest_pveha.history import history
-from pytest_pveha.history.turns import last_proven, node_turns
 from pytest_pveha.record.journal import read
 from pytest_pveha.record.open_runs import open_faults
+from pytest_pveha.results.history import history
+from pytest_pveha.results.history.turns import last_proven, node_turns
+from tests.simulated.cli.commands.cli_kit import Shell
+from tests.simulated.plugin.plugin_kit import Bench
 
 RELEASE = Path(__file__).with_name("a6ed539")
 QUICK, KILLED = "fe5af9bc", "2015481f"

@@ -6,19 +6,19 @@ import json
 from pathlib import Path
 
 import pytest
-from cli_kit import Shell
 from interface import lost
 from releases import SITES, killed, unpack
 from test_released_suite import shape
 
 from pytest_pveha.faults import rules
-from pytest_pveha.forecast.track_record import TrackRecord, measured, track_record
 from pytest_pveha.handles.connect import connect
-from pytest_pveha.history import history
+from pytest_pveha.handles.sim_client.process import start
 from pytest_pveha.inventory import load
 from pytest_pveha.record.journal import read
 from pytest_pveha.record.open_runs import open_faults
-from pytest_pveha.sim_client.process import start
+from pytest_pveha.results.history import history
+from pytest_pveha.run.forecast.track_record import TrackRecord, measured, track_record
+from tests.simulated.cli.commands.cli_kit import Shell
 
 RELEASE = Path(__file__).with_name("db7284c")
 QUICK, WATCH = RUNS = ("aa6f5da1", "33069517")

@@ -7,7 +7,6 @@ from pathlib import Path
 
 import pytest
 from interface import lost
-from journal_builder import TEST, accepted_run, chained, changed, replaced
 from releases import RELEASES, of
 
 from pytest_pveha.faults.catalogue import from_plan
@@ -16,6 +15,7 @@ from pytest_pveha.inventory import load
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.record.kinds import KINDS
 from pytest_pveha.record.open_runs import open_faults
+from tests.support.journal_builder import TEST, accepted_run, chained, changed, replaced
 
 INVENTORIES = [
     pytest.param(release, path.stem, id=f"{release.name}-{path.stem}")

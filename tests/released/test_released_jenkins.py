@@ -11,9 +11,9 @@ import sys
 from pathlib import Path
 
 import pytest
-from cli_kit import ROOT, SIMULATED, Shell
 
 from pytest_pveha.run.plan import canonical
+from tests.simulated.cli.commands.cli_kit import ROOT, SIMULATED, Shell
 
 KILLED = ROOT / "suites" / "guests" / "test_each_guest.py"
 POWER_LOSS = ROOT / "suites" / "nodes" / "test_power_loss.py"

@@ -10,23 +10,23 @@ from pathlib import Path
 
 import jsonschema
 import pytest
-from cli_kit import Shell
 from releases import RELEASES, SITES, unpack
-from timestamp_authority import Authority, serving
 
-from pytest_pveha import history as earlier
-from pytest_pveha.evidence.manifest import write_manifest
-from pytest_pveha.evidence.verify import VerifyReport, verify_run
 from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.handles.connect import connect
-from pytest_pveha.history import folder
+from pytest_pveha.handles.sim_client.process import start
 from pytest_pveha.inventory import load
 from pytest_pveha.judge.schema import verdict_schema
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.record.evidence.manifest import write_manifest
+from pytest_pveha.record.evidence.verify import VerifyReport, verify_run
 from pytest_pveha.record.journal import Line, digest, read
 from pytest_pveha.record.rules import RULES, rules_of
-from pytest_pveha.sim_client.process import start
+from pytest_pveha.results import history as earlier
+from pytest_pveha.results.history import folder
+from tests.simulated.cli.commands.cli_kit import Shell
+from tests.support.timestamp_authority import Authority, serving
 
 PROVEN = {
     "24db915": {

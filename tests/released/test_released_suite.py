@@ -11,11 +11,11 @@ from typing import Any, NamedTuple
 import pytest
 from benches import new_bench
 from interface import lost
-from plugin_kit import Bench, Result
 from releases import COLLECTED_ON, RELEASES, of, unpack, unpacked
 
 from pytest_pveha.record.journal import Line, read
 from pytest_pveha.record.rules import RULES
+from tests.simulated.plugin.plugin_kit import Bench, Result
 
 PLAYED = ("test_looks", "test_power_loss")
 ROLES = {

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import ci_options
 import pytest
+
+from tests.support import ci_options
 
 MANY = """
 import pytest

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from fake_site import SOON, fake_node, fake_observer, fake_site, printed
 
 from pytest_pveha.errors import Unreachable
+from tests.support.fake_site import SOON, fake_node, fake_observer, fake_site, printed
 
 
 @pytest.mark.parametrize(

@@ -3,13 +3,28 @@
 from __future__ import annotations
 
 import ast
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
 from pathlib import Path
+from typing import TypeVar
 
 import pytest
 
+Key = TypeVar("Key")
+
 PACKAGE = Path(__file__).parents[2] / "pytest_pveha"
+
+INSIDE = {
+    "record": {"evidence"},
+    "handles": {"wire", "drivers", "sim_client", "programs"},
+    "observe": {"failover"},
+    "staging": {"provision", "moves", "trials", "healing"},
+    "results": {"report", "history", "comparison", "overview"},
+    "run": {"selection", "planning", "forecast", "update"},
+    "hooks": {"events"},
+    "cli": {"assess", "incident", "runbook", "describe"},
+}
+"""Package → its subpackages that are parts with rules of their own. Any other subpackage belongs to its package."""
 
 EVERYBODY = {"errors", "clock", "passes", "extensions", "whole_files", "site_commands", "linux", "terms", "programs"}
 """What every part may import; ``clock`` itself needs errors and passes alone."""
@@ -43,12 +58,14 @@ ALLOWED: dict[str, set[str]] = {
     "observe": {"inventory", "handles", "failover", "record"},
     "readiness": FIELD,
     "faults": FIELD,
+    "staging": set(),
     "provision": FIELD,
     "moves": {*FIELD, "provision", "faults"},
     "trials": {*FIELD, "provision", "moves"},
     "healing": {*FIELD, "moves", "faults", "sim_client"},
     "judge": {"record"},
     "evidence": {"record"},
+    "results": set(),
     "report": {"record", "judge", "evidence"},
     "history": {"record", "judge", "evidence"},
     "forecast": {"handles", "failover", "observe", "record", "history"},
@@ -93,9 +110,26 @@ CYCLES = {"inventory": 3, "sim": 8}
 may grow."""
 
 
-def part(path: Path, package: Path) -> str:
-    """The part a file belongs to: ``wire`` for ``wire/ssh.py``, ``clock`` for ``clock.py``."""
+def top(path: Path, package: Path) -> str:
+    """The package or module at the top: ``handles`` for ``handles/wire/ssh.py``, ``clock`` for ``clock.py``."""
     return path.relative_to(package).parts[0].removesuffix(".py")
+
+
+def part(path: Path, package: Path) -> str:
+    """The part a file belongs to: ``wire`` for ``handles/wire/ssh.py``, ``handles`` for ``handles/nodes/boot.py``."""
+    _, *below = path.relative_to(package).parts
+    outer = top(path, package)
+    return below[0] if below and below[0] in INSIDE.get(outer, ()) else outer
+
+
+def reached_from(start: Key, imports: Mapping[Key, set[Key]]) -> set[Key]:
+    """Everything to which a chain of imports leads."""
+    reached: set[Key] = set()
+    front = imports[start]
+    while front:
+        reached |= front
+        front = {target for each in front for target in imports.get(each, ())} - reached
+    return reached
 
 
 @cache
@@ -138,14 +172,18 @@ def in_circles(package: Path) -> dict[str, list[str]]:
         imports[path] = {target for target in targets if part(target, package) == part(path, package)}
     circles: dict[str, list[str]] = {}
     for path in sorted(imports):
-        reached: set[Path] = set()
-        front = imports[path]
-        while front:
-            reached |= front
-            front = {target for file in front for target in imports.get(file, ())} - reached
-        if path in reached:
+        if path in reached_from(path, imports):
             circles.setdefault(part(path, package), []).append(str(path.relative_to(package)))
     return circles
+
+
+def packages_in_circles(package: Path) -> list[str]:
+    """The packages at the top from which a chain of imports through others leads back to them."""
+    imports: dict[str, set[str]] = {}
+    for path in package.rglob("*.py"):
+        own = top(path, package)
+        imports.setdefault(own, set()).update({top(file, package) for _, file in imported_files(path, package)} - {own})
+    return sorted(name for name in imports if (package / name).is_dir() and name in reached_from(name, imports))
 
 
 def broken(package: Path) -> list[str]:
@@ -176,13 +214,21 @@ def test_every_part_has_a_rule() -> None:
 
 def test_rules_have_no_circles() -> None:
     """Below a part stands nothing that stands on it."""
-    for start in ALLOWED:
-        seen: set[str] = set()
-        front = {start}
-        while front:
-            front = {low for each in front for low in ALLOWED[each]} - seen
-            assert start not in front, start
-            seen |= front
+    assert [start for start in ALLOWED if start in reached_from(start, ALLOWED)] == []
+
+
+def test_packages_at_the_top_have_no_circle() -> None:
+    """The folders that a newcomer sees first are layers, too."""
+    assert packages_in_circles(PACKAGE) == []
+
+
+def test_planted_circle_of_packages_is_found(tmp_path: Path) -> None:
+    """A subpackage's imports count for its package."""
+    files = {"record/evidence/seal.py": "judge", "judge/verdict.py": "record.journal", "cli/verify.py": "judge"}
+    for name, imported in files.items():
+        (tmp_path / name).parent.mkdir(parents=True)
+        (tmp_path / name).write_text(f"import pytest_pveha.{imported}\n")
+    assert packages_in_circles(tmp_path) == ["judge", "record"]
 
 
 def test_files_of_a_part_do_not_import_each_other_in_a_circle() -> None:
@@ -221,12 +267,13 @@ def test_planted_circle_is_found(tmp_path: Path, text: str, circles: dict[str, l
         ("hooks.py", "from pytest_pveha.cli import main\n", "hooks.py:1: hooks imports cli"),
         ("strange.py", "from pytest_pveha import record\n", "strange.py:1: strange imports record"),
         ("wire/tls.py", "from pytest_pveha.errors import UsageError\nfrom pytest_pveha.wire import tcp\n", None),
+        ("handles/wire/tcp.py", "from .. import site\n", "handles/wire/tcp.py:1: wire imports handles"),
         ("cli/sim.py", "from pytest_pveha.sim.defects import DEFECTS\n", None),
     ],
 )
 def test_planted_import_is_found(tmp_path: Path, file: str, text: str, found: str | None) -> None:
     """Each kind of import, at any depth of a file, is seen when it breaks a rule, and only then."""
-    for each in ("wire", "handles", "judge", "sim", "cli", "inventory", "record"):
+    for each in ("wire", "handles", "handles/wire", "judge", "sim", "cli", "inventory", "record"):
         (tmp_path / each).mkdir()
     for name in ("errors.py", file):
         (tmp_path / name).write_text("")

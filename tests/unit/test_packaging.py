@@ -63,8 +63,8 @@ def test_wheel_holds_every_file_of_the_package(wheel: ZipFile) -> None:
     assert there == here | {"pytest_pveha/COMMIT"}
     assert {
         "pytest_pveha/py.typed",
-        "pytest_pveha/programs/ledger.sh",
-        "pytest_pveha/report/templates/report.html.j2",
+        "pytest_pveha/handles/programs/ledger.sh",
+        "pytest_pveha/results/report/templates/report.html.j2",
         "pytest_pveha/suites/nodes/test_power_loss.py",
         "pytest_pveha/inventories/sim-3node.yml",
     } <= there

@@ -9,18 +9,18 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from fake_site import ManualClock, fake_api, fake_node, fake_observer, reply
 
 from pytest_pveha.clock import Instant, LiveClock
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, Unreachable
-from pytest_pveha.handles.agent import inside
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.guests.agent import inside
+from pytest_pveha.handles.guests.guest import Nodes
+from pytest_pveha.handles.wire.pve_api import Endpoint, PveApi, Trust
+from pytest_pveha.handles.wire.ssh import Ssh, SshTarget
 from pytest_pveha.observe.answer import Answer, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import KEPT, Pass, as_of, in_parallel, once_per_pass, one_pass
-from pytest_pveha.wire.pve_api import Endpoint, PveApi, Trust
-from pytest_pveha.wire.ssh import Ssh, SshTarget
+from tests.support.fake_site import ManualClock, fake_api, fake_node, fake_observer, reply
 
 CLOCK = LiveClock()
 Ask = Callable[[], int]

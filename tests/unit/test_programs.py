@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha import programs
-from pytest_pveha.wire.pvesh import PveshShell
+from pytest_pveha.handles import programs
+from pytest_pveha.handles.wire.pvesh import PveshShell
 
 CHECKS = {".sh": ("sh", "-n"), ".pl": ("perl", "-c")}
 FILES = sorted(path for path in Path(programs.__file__).parent.iterdir() if path.is_file() and path.suffix != ".py")

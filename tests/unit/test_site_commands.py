@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 
 from pytest_pveha.clock import LiveClock
-from pytest_pveha.drivers.command import CommandPdu
 from pytest_pveha.errors import ProtocolError, Unreachable
 from pytest_pveha.handles import rack_operator
+from pytest_pveha.handles.drivers.command import CommandPdu
 from pytest_pveha.site_commands import LARGEST_OUTPUT, run_command
 
 

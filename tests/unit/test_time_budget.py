@@ -5,11 +5,10 @@ import time
 from types import SimpleNamespace
 
 import pytest
-import warm_start
-from whole_run import ROOT
 
-from tests import time_budget
-from tests.update.update_kit import until
+from tests.simulated.run.update.update_kit import until
+from tests.support import time_budget, warm_start
+from tests.support.whole_run import ROOT
 
 CASES = """
 import pytest
@@ -20,7 +19,7 @@ def test_new_case(new_seed): pass
 """
 KILLS = """
 import os, pytest
-from tests.time_budget import EQUAL
+from tests.support.time_budget import EQUAL
 
 @pytest.mark.xdist_group("run")
 @pytest.mark.parametrize("cell", ["first", "equal"])
@@ -37,8 +36,8 @@ def test_without_group(): pass
 def prove(pytester, monkeypatch):
     def play(*options, ends="NOTHING_ENDS"):
         files = {
-            "generated/test_cases": CASES,
-            "crash/test_kills": KILLS.format(ends=ends),
+            "proof/generated/test_cases": CASES,
+            "proof/crash/test_kills": KILLS.format(ends=ends),
             "test_a": "def test_a(): 1",
         }
         pytester.makepyfile(**{f"tests/{name}": text for name, text in files.items()})
@@ -47,7 +46,7 @@ def prove(pytester, monkeypatch):
         monkeypatch.setenv("PROOF_SEED", "1000")  # the group comes first among the kill cases
         for variable in ("PROOF_ENDS", "PROOF_KILLS_END", "PROOF_CUT"):
             monkeypatch.delenv(variable, raising=False)
-        return pytester.runpytest_subprocess("-v", "-p", "tests.time_budget", *options)
+        return pytester.runpytest_subprocess("-v", "-p", "tests.support.time_budget", *options)
 
     return play
 

@@ -20,11 +20,11 @@ from pytest_pveha.errors import HealFailed, ProtocolError, SiteError, Unreachabl
 from pytest_pveha.faults.fault import DeadMan, Undo
 from pytest_pveha.handles.bmc import NOT_INSTALLED
 from pytest_pveha.handles.fence_path import NO_SUCH_TOOL
-from pytest_pveha.handles.leftovers import LASTING
 from pytest_pveha.handles.node import UPTIME, Node, uptime_of
+from pytest_pveha.handles.nodes.leftovers import LASTING
+from pytest_pveha.handles.nodes.units import acted_for_good
 from pytest_pveha.handles.shell import into, quote
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.units import acted_for_good
 from pytest_pveha.observe.second_try import Tolerate
 from pytest_pveha.record.operator_questions import WORDS, Question, Said, is_step
 from pytest_pveha.terms.finding import Code

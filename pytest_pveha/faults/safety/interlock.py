@@ -46,7 +46,7 @@ NOW: tuple[Rule, ...] = (
 )  # fmt: skip
 
 RULES = LEFT + NOW
-"""All rules. For each a whole run shows its objection (tests/mutants/test_refusals.py)."""
+"""All rules. For each a whole run shows its objection (tests/proof/mutants/test_refusals.py)."""
 
 
 UNANSWERED = objection(

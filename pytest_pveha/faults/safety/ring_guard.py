@@ -9,7 +9,7 @@ from dataclasses import replace
 from pytest_pveha.clock import SECOND, heed_interrupt
 from pytest_pveha.errors import SiteError, StopAsked
 from pytest_pveha.faults.safety.sentinel import harm_seen
-from pytest_pveha.handles.ring_stats import TOKEN_WARNING, Stats, Timeouts, stats
+from pytest_pveha.handles.cluster.ring_stats import TOKEN_WARNING, Stats, Timeouts, stats
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.passes import one_pass
 from pytest_pveha.record.kinds import RingLine

@@ -9,8 +9,8 @@ from itertools import product
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import HarmSeen, SiteError, StopAsked
 from pytest_pveha.faults.fault import Reach
-from pytest_pveha.handles.cluster import GuestRow, Membership
-from pytest_pveha.handles.power_offs import powered_off
+from pytest_pveha.handles.cluster.cluster import GuestRow, Membership
+from pytest_pveha.handles.guests.power_offs import powered_off
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.observer import View
 from pytest_pveha.observe.second_try import Tolerate, with_second_try

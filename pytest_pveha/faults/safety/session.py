@@ -26,11 +26,11 @@ from pytest_pveha.faults.repairs import note_repair
 from pytest_pveha.faults.safety.dead_man import GRACE, Armed, DeadMen, Fired
 from pytest_pveha.faults.safety.sentinel import Sentinel
 from pytest_pveha.observe.answer import Answer, cant_tell, no
-from pytest_pveha.observe.boots import boot_time, learn_boot_times
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.progress import STALLED
-from pytest_pveha.observe.reachable import answering
+from pytest_pveha.observe.site_facts.boots import boot_time, learn_boot_times
+from pytest_pveha.observe.site_facts.reachable import answering
 from pytest_pveha.record.journal import Write
 from pytest_pveha.record.kinds import (
     FaultArm,

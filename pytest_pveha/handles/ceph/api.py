@@ -10,7 +10,7 @@ from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError, UnknownCertificate, Unreachable
 from pytest_pveha.handles.ceph.status import CephStatus, status_of
 from pytest_pveha.handles.json_reply import JsonObject, an_object, once, some_rows
-from pytest_pveha.wire.pve_api import TRY_SECONDS, PveApi, api_path
+from pytest_pveha.handles.wire.pve_api import TRY_SECONDS, PveApi, api_path
 
 _HAS_NONE: Final = ("binary not installed", "pveceph configuration not initialized")
 """Messages, with status 500, of a node without Ceph (pve-manager, Ceph/Tools.pm)."""

@@ -14,9 +14,9 @@ import re
 from dataclasses import dataclass
 from typing import Any, Final
 
-from pytest_pveha import programs
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError, UsageError
+from pytest_pveha.handles import programs
 from pytest_pveha.handles.json_reply import an_object
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import ending_by, quote

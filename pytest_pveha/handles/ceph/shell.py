@@ -29,7 +29,7 @@ from pytest_pveha.handles.ceph.status import CephStatus, status_of
 from pytest_pveha.handles.json_reply import JsonObject, an_object, some_rows
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import quote
-from pytest_pveha.wire import ceph_json
+from pytest_pveha.handles.wire import ceph_json
 
 CEPH_TIMEOUT: Final = 8
 """Seconds that the command may take to find a quorum of mons, and to get its answer."""

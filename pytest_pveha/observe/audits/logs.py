@@ -8,7 +8,7 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.audits import invariant
 from pytest_pveha.observe.audits.scene import Scene
-from pytest_pveha.observe.news import HEADLINES, UNREAD, Expected, scan
+from pytest_pveha.observe.logs.news import HEADLINES, UNREAD, Expected, scan
 from pytest_pveha.terms.finding import define
 
 RING_NEWS = ("token-late", "retransmits", "link-down", "member-lost", "held-up")

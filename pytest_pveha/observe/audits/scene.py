@@ -9,8 +9,8 @@ from dataclasses import dataclass, field
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.node import JournalLine, Node, Processes
-from pytest_pveha.observe.journals import Journals
-from pytest_pveha.observe.news import Expected
+from pytest_pveha.observe.logs.journals import Journals
+from pytest_pveha.observe.logs.news import Expected
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.snapshot import Snapshot
 

@@ -8,10 +8,10 @@ from functools import cache, partial
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import SiteError
-from pytest_pveha.observe.healed_run import HealedRun
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.second_try import twice
 from pytest_pveha.observe.state import settings
+from pytest_pveha.observe.state.healed_run import HealedRun
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.observe.state.traces import read_history, read_power_offs, read_requests, read_tasks
 from pytest_pveha.terms.changes import SLACK, STAYS, Cause, Change, Traces, who_did

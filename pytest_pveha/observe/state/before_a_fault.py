@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.handles.cluster import GuestRow
+from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.attribution import as_before_faults, as_people_left_it, keep_place, started_again
 from pytest_pveha.observe.state.snapshot import Snapshot, outline

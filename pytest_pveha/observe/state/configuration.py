@@ -13,13 +13,13 @@ from dataclasses import dataclass
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles import configuration
-from pytest_pveha.handles.boot import NETWORK
 from pytest_pveha.handles.ceph import shell
-from pytest_pveha.handles.configuration import ENABLED, MOUNTED, READ_ONLY, RUNS, SAME, USUAL
+from pytest_pveha.handles.cluster import configuration
+from pytest_pveha.handles.cluster.configuration import ENABLED, MOUNTED, READ_ONLY, RUNS, SAME, USUAL
 from pytest_pveha.handles.digests import difference, showing
 from pytest_pveha.handles.node import Node
-from pytest_pveha.observe.ceph_map import ASK, told_by
+from pytest_pveha.handles.nodes.boot import NETWORK
+from pytest_pveha.observe.ceph_facts.ceph_map import ASK, told_by
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.traces import read_requests, read_tasks
 from pytest_pveha.terms.changes import SLACK, Change, Traces, who_did

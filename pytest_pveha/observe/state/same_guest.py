@@ -17,9 +17,9 @@ from cryptography.x509.oid import NameOID
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.agent import Agent
-from pytest_pveha.handles.application import Page
-from pytest_pveha.handles.guest import Guest
+from pytest_pveha.handles.guests.agent import Agent
+from pytest_pveha.handles.guests.application import Page
+from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.finding import Finding, Premise, define
 

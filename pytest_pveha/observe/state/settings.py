@@ -6,10 +6,10 @@ from collections.abc import Collection, Iterable, Mapping
 
 from pytest_pveha.clock import READ
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles import leftovers
 from pytest_pveha.handles.ceph import shell
-from pytest_pveha.handles.cluster import Rules
-from pytest_pveha.observe.ceph_map import ASK, settled, told_by
+from pytest_pveha.handles.cluster.cluster import Rules
+from pytest_pveha.handles.nodes import leftovers
+from pytest_pveha.observe.ceph_facts.ceph_map import ASK, settled, told_by
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.changes import STAYS, Change, Traces, done_by, who_did
 from pytest_pveha.terms.ha_defaults import NOT_SET, same_setting, without_defaults

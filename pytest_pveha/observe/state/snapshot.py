@@ -9,9 +9,9 @@ from typing import Any
 
 from pytest_pveha.clock import READ, Instant
 from pytest_pveha.errors import CantTell, SiteError
-from pytest_pveha.handles.cluster import NOBODY, Manager
+from pytest_pveha.handles.cluster.cluster import NOBODY, Manager
 from pytest_pveha.handles.node import BOOT_ID, Node
-from pytest_pveha.handles.units import is_active
+from pytest_pveha.handles.nodes.units import is_active
 from pytest_pveha.observe.answer import Answer, yes
 from pytest_pveha.observe.clocks import wrong_clock
 from pytest_pveha.observe.condition import Condition, wait_until

@@ -7,8 +7,8 @@ from functools import partial
 from typing import Any
 
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles import software
 from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.nodes import software
 from pytest_pveha.observe.observer import Observer
 
 READING = 20.0

@@ -9,8 +9,8 @@ from itertools import takewhile
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles import start_all
-from pytest_pveha.handles.cluster import RecentTask
+from pytest_pveha.handles.cluster.cluster import RecentTask
+from pytest_pveha.handles.nodes import start_all
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.second_try import with_second_try
 from pytest_pveha.observe.state.snapshot import Snapshot

@@ -6,13 +6,13 @@ from collections.abc import Collection, Iterable, Sequence
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles import configuration
-from pytest_pveha.handles.cluster import RecentTask
+from pytest_pveha.handles.cluster import configuration
+from pytest_pveha.handles.cluster.cluster import RecentTask
+from pytest_pveha.handles.guests.power_offs import power_offs
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.power_offs import power_offs
 from pytest_pveha.handles.site import Site
-from pytest_pveha.observe.healed_run import HealedRun
 from pytest_pveha.observe.second_try import Tolerate, unrecorded, with_second_try
+from pytest_pveha.observe.state.healed_run import HealedRun
 from pytest_pveha.terms.changes import SLACK, own_power_offs
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.requests import ChangeRequest

@@ -9,8 +9,8 @@ from dataclasses import replace
 from typing import Final
 
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError
-from pytest_pveha.handles.agent import AgentAway, Inside
-from pytest_pveha.handles.guest import Guest, Guests
+from pytest_pveha.handles.guests.agent import AgentAway, Inside
+from pytest_pveha.handles.guests.guest import Guest, Guests
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.guest_id import GuestId

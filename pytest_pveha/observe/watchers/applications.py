@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from pytest_pveha.errors import ProtocolError, SiteError, Unreachable
-from pytest_pveha.handles.application import Client, Host, Page
-from pytest_pveha.handles.guest import TcpProbe
+from pytest_pveha.handles.guests.application import Client, Host, Page
+from pytest_pveha.handles.guests.guest import TcpProbe
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.sampler import PortTarget, asked_once
 

@@ -13,8 +13,8 @@ from typing import Final
 
 from pytest_pveha.clock import SECOND, Deadline, Task
 from pytest_pveha.errors import CantTell, NotMet, ProtocolError, SiteError
-from pytest_pveha.handles.canary import PART, Canary, ProgramFailed, WriterStatus, parse
-from pytest_pveha.handles.guest import Guest
+from pytest_pveha.handles.guests.canary import PART, Canary, ProgramFailed, WriterStatus, parse
+from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.observe.answer import Answer, cant_tell, no, together, wrong, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer

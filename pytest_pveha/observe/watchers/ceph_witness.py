@@ -11,7 +11,7 @@ from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ceph.maps import OsdMap
 from pytest_pveha.handles.ceph.status import CephStatus, serves, whole
 from pytest_pveha.observe.ceph import COPIES, LOST
-from pytest_pveha.observe.ceph_map import ASK, dated
+from pytest_pveha.observe.ceph_facts.ceph_map import ASK, dated
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.watchers.canary_writes import REBUILDING
 from pytest_pveha.observe.watchers.streaks import Streaks

@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.cluster import RecentTask
+from pytest_pveha.handles.cluster.cluster import RecentTask
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.state.traces import as_task, read_power_offs

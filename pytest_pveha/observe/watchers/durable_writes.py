@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.handles.canary import CENTI, Write, WriterStatus, parse
+from pytest_pveha.handles.guests.canary import CENTI, Write, WriterStatus, parse
 from pytest_pveha.record.kinds import LedgerCheck, LedgerRead
 
 LONG: Final = SECOND

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from math import inf
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.observe.news import Expected
+from pytest_pveha.observe.logs.news import Expected
 from pytest_pveha.observe.observer import Observer, View
 
 RESETS = 90.0

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError, Unreachable
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node, Processes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.process_tables import ANEW, begun
-from pytest_pveha.observe.reachable import answering
+from pytest_pveha.observe.site_facts.reachable import answering
 from pytest_pveha.observe.watchers.registry import Watchers, watcher
 from pytest_pveha.observe.watchers.streaks import Streaks
 from pytest_pveha.record.kinds import Seen

@@ -12,9 +12,9 @@ from functools import cache
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.guest import Guest
+from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.reachable import answering
+from pytest_pveha.observe.site_facts.reachable import answering
 from pytest_pveha.observe.state.addresses import Addresses
 from pytest_pveha.observe.watchers.guest_processes import GuestProcesses, guest_processes
 from pytest_pveha.observe.watchers.registry import Watchers, watcher

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.streaks import Streaks

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from pytest_pveha.handles.guest import Guests
+from pytest_pveha.handles.guests.guest import Guests
 
 BUDGET: Final = 1000
 """Connections a second up to which every port is probed fast. A larger site gets at most so many in addition to one for

@@ -9,7 +9,7 @@ from importlib import import_module
 from pkgutil import iter_modules
 from typing import Protocol, TypeVar, cast
 
-from pytest_pveha.handles.guest import Guest
+from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.observe import watchers
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.addresses import Addresses

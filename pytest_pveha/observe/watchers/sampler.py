@@ -17,7 +17,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 
 from pytest_pveha.clock import SECOND, Clock, Task
-from pytest_pveha.handles.port_probe import OURS, knock, learn
+from pytest_pveha.handles.network.port_probe import OURS, knock, learn
 from pytest_pveha.observe.watchers.streaks import Streak
 from pytest_pveha.record.journal import Write
 from pytest_pveha.record.kinds import Took, WatchLine

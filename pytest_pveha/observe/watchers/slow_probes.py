@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Protocol
 
 from pytest_pveha.clock import SECOND, Task
-from pytest_pveha.handles.guest import Guest
+from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.agents import AgentProbe, ProcessProbe
 from pytest_pveha.observe.watchers.applications import CommandProbe, ConnectProbe, EchoProbe, PageProbe

@@ -8,9 +8,9 @@ from contextlib import contextmanager, suppress
 
 from pytest_pveha.clock import READ
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles import multipath, timed_reads
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.storage_server import Served
+from pytest_pveha.handles.storage import multipath, timed_reads
+from pytest_pveha.handles.storage.storage_server import Served
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.kinds import Seen
 

@@ -13,7 +13,7 @@ from typing import Final
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.vm_counts import Counts
+from pytest_pveha.handles.guests.vm_counts import Counts
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.unobserved import note_unobserved
 from pytest_pveha.observe.watchers.registry import Watchers, watcher

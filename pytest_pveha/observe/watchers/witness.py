@@ -9,8 +9,8 @@ from contextlib import suppress
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles import corosync
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.cluster import corosync
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import PROCESSES, Node, Processes
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.watchers.polling import EVERY, Turns

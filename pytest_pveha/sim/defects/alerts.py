@@ -9,7 +9,7 @@ from pytest_pveha.sim.defects.definition import defect
 if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
 
-_TESTS = "tests/sim/test_alerts.py"
+_TESTS = "tests/simulated/suites/test_alerts.py"
 _LINK = "CorosyncLinkDown"
 
 

@@ -356,7 +356,7 @@ def two_mons_only(site: Site) -> None:
 @defect(
     "a node that has booted does not start its mon: Ceph serves on, with one less to lose (with a `ceph` block)",
     "its unit was started by hand once, and never enabled",
-    caught_by="tests/mutants/test_left_as_found.py",
+    caught_by="tests/proof/mutants/test_left_as_found.py",
     verdict="dirty",
 )
 def mon_stays_away(site: Site) -> None:

@@ -21,7 +21,7 @@ class Catch:
     cause: str = ""
     """A regular expression for the reason, in defects that were written before findings had codes."""
     site: str = ""
-    """Where it shows: a site of ``tests/mutants/sites.py``; none = the default site."""
+    """Where it shows: a site of ``tests/proof/mutants/sites.py``; none = the default site."""
     long: bool = False
     """Whether its run takes long: the proof plays it, not every test run."""
     rule: str = ""

@@ -188,7 +188,7 @@ def stays_off_after_outage(site: Site) -> None:
 @defect(
     "a BMC that was told to switch its machine on makes every later boot ask the network first",
     "a provisioning profile of the firmware, or a management server that installs whatever powers on",
-    caught_by="tests/mutants/test_left_as_found.py",
+    caught_by="tests/proof/mutants/test_left_as_found.py",
     verdict="accepted",
 )
 def power_cycle_sets_pxe(site: Site) -> None:

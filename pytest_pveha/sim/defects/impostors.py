@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
     from pytest_pveha.sim.world.model import Node
 
-_TEST = "tests/mutants/test_impostors.py"
+_TEST = "tests/proof/mutants/test_impostors.py"
 _POWER_LOSS = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]"
 
 

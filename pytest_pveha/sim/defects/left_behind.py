@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from pytest_pveha.sim.world.replication import Job
     from pytest_pveha.sim.world.storages import Storage
 
-_TEST = "tests/mutants/test_left_as_found.py"
+_TEST = "tests/proof/mutants/test_left_as_found.py"
 _POWER_LOSS = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]"
 
 

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 @defect(
     "the hardware watchdog of the last node alone never resets it",
     "its board was replaced, and the new one's no-reboot strap is set",
-    caught_by="tests/mutants/test_each_node.py",
+    caught_by="tests/proof/mutants/test_each_node.py",
     verdict="accepted",
 )
 def last_watchdog_never_bites(site: Site) -> None:
@@ -23,7 +23,7 @@ def last_watchdog_never_bites(site: Site) -> None:
 @defect(
     "HA never restarts the last guest when its process dies",
     "a stale pid file makes it look alive",
-    caught_by="tests/mutants/test_each_node.py",
+    caught_by="tests/proof/mutants/test_each_node.py",
     verdict="accepted",
 )
 def last_guest_stays_dead(site: Site) -> None:
@@ -33,7 +33,7 @@ def last_guest_stays_dead(site: Site) -> None:
 @defect(
     "the last guest under HA can't be migrated",
     "it has a device of its node that no setting shows",
-    caught_by="tests/mutants/test_each_node.py",
+    caught_by="tests/proof/mutants/test_each_node.py",
     verdict="accepted",
 )
 def last_guest_cannot_move(site: Site) -> None:

@@ -56,7 +56,7 @@ def operator_never_answers(site: Site) -> None:
 @defect(
     "the person at the rack is ready, and from then on neither answers nor does anything",
     "somebody else called them away; nobody knows whether they will still pull the cord",
-    caught_by="tests/sim/test_hand.py",
+    caught_by="tests/simulated/faults/test_hand.py",
     verdict="dirty",
 )
 def operator_vanishes(site: Site) -> None:

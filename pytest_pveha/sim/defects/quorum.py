@@ -329,7 +329,7 @@ def short_loss_resets(site: Site) -> None:
 @defect(
     "a node's timer is armed, says so, and never elapses: a dead-man that would not save anybody",
     "systemd hangs, or somebody masked what the timer starts",
-    caught_by="tests/sim/test_node_units.py",
+    caught_by="tests/simulated/sim/test_node_units.py",
     verdict="dirty",
     also=[
         Catch(
@@ -348,7 +348,7 @@ def timers_never_fire(site: Site) -> None:
 @defect(
     "both corosync links of the last node go over one network card",
     "the second link was added as a VLAN, for want of a free port",
-    caught_by="tests/mutants/test_missing_redundancy.py",
+    caught_by="tests/proof/mutants/test_missing_redundancy.py",
     verdict="not proven",
 )
 def links_on_one_card(site: Site) -> None:

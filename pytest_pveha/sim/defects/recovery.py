@@ -276,7 +276,7 @@ def guest_migration_fails(site: Site) -> None:
 @defect(
     "when the run begins the first HA guest is being moved to another node",
     "HA balances the nodes' load, or a colleague has just emptied one",
-    caught_by="tests/mutants/test_left_as_found.py",
+    caught_by="tests/proof/mutants/test_left_as_found.py",
     verdict="accepted",
 )
 def guest_on_its_way(site: Site) -> None:

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
     from pytest_pveha.sim.world.model import Guest, Node
 
-_TEST = "tests/mutants/test_left_as_found.py"
+_TEST = "tests/proof/mutants/test_left_as_found.py"
 
 
 @defect(

@@ -127,7 +127,7 @@ def san_failover_slow(site: Site) -> None:
 @defect(
     "multipath gives up after 20 s, so half a minute without storage would make guests read-only",
     "no_path_retry 4 was copied from a guide for a database cluster",
-    caught_by="tests/mutants/test_ruled_out.py",
+    caught_by="tests/proof/mutants/test_ruled_out.py",
     verdict="not applicable",
 )
 def san_queueing_short(site: Site) -> None:

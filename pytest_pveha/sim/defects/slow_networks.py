@@ -110,7 +110,7 @@ def own_filter_comes_first(site: Site) -> None:
 @defect(
     "the last node's kernel has no netem",
     "it was built by hand, or the node is a container",
-    caught_by="tests/mutants/test_ruled_out.py",
+    caught_by="tests/proof/mutants/test_ruled_out.py",
     verdict="not applicable",
 )
 def kernel_without_netem(site: Site) -> None:

@@ -125,7 +125,7 @@ def thin_pool_nearly_full(site: Site) -> None:
 @defect(
     "a node that has booted does not find its local storage for guests any more, and says so only when asked",
     "the thin pool's metadata wants to be repaired after a loss of power, or a volume waits for its passphrase",
-    caught_by="tests/mutants/test_left_as_found.py",
+    caught_by="tests/proof/mutants/test_left_as_found.py",
     verdict="dirty",
 )
 def thin_pool_lost_at_boot(site: Site) -> None:
@@ -348,7 +348,7 @@ def ha_thrashes_in_stall(site: Site) -> None:
 @defect(
     "the nodes fail an iSCSI request after 5 s without a path, so a short cut would make guests read-only",
     "somebody copied replacement_timeout = 5 from a guide for multipath",
-    caught_by="tests/mutants/test_ruled_out.py",
+    caught_by="tests/proof/mutants/test_ruled_out.py",
     verdict="not applicable",
 )
 def iscsi_path_timeout_short(site: Site) -> None:

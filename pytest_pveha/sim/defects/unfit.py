@@ -39,7 +39,7 @@ def _last_node_has(site: Site, path: str, text: str, *, more: bool = False) -> N
 @defect(
     "on the last node nothing can be written below /var, so that no undo can be left there",
     "its root file system is full, or was remounted read-only after an error",
-    caught_by="tests/sim/test_node_files.py",
+    caught_by="tests/simulated/sim/test_node_files.py",
     verdict="not proven",
 )
 def undo_store_read_only(site: Site) -> None:

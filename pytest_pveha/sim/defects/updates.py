@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
     from pytest_pveha.sim.world.model import Guest, Node
 
-_WATCH = "tests/cli/test_watch.py"
+_WATCH = "tests/simulated/cli/commands/test_watch.py"
 
 
 @defect(

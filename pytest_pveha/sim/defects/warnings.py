@@ -91,7 +91,7 @@ def token_late_at_night(site: Site) -> None:
 @defect(
     "a program of the last node writes an error that nobody knows, each time with another number",
     "it is the site's own, or newer than this product",
-    caught_by="tests/sim/test_warnings.py",
+    caught_by="tests/simulated/readiness/test_warnings.py",
     verdict="accepted",
 )
 def unknown_errors(site: Site) -> None:

@@ -1,7 +1,7 @@
 """The states of an HA service, and how the master's round moves it from one to the next.
 
 A round goes on until nothing changes, so that an acknowledged fence, the recovery and the start are one round.
-Source: pve-ha-manager 5.2 (Manager.pm); its test scenarios, replayed in tests/sim.
+Source: pve-ha-manager 5.2 (Manager.pm); its test scenarios, replayed in tests/simulated/sim.
 """
 
 from __future__ import annotations

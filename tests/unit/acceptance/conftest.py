@@ -11,16 +11,16 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from journal_builder import TEST, Entry, accepted_run, changed, run_open, seen
 
 from pytest_pveha.acceptance.record import combine
-from pytest_pveha.evidence.manifest import INCIDENT, write_manifest
 from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.judge.classic import CLASSICS
+from pytest_pveha.record.evidence.manifest import INCIDENT, write_manifest
 from pytest_pveha.record.rules import RULES
 from pytest_pveha.run.present import Present
 from pytest_pveha.scenario.objectives import as_json
-from tests.unit.history.test_coverage import sealed
+from tests.support.journal_builder import TEST, Entry, accepted_run, changed, run_open, seen
+from tests.unit.results.history.test_coverage import sealed
 
 POWER = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]"
 OTHERS = [{"id": f"suites/{path}", "reason": "not here"} for one in CLASSICS for path in one.tests if path not in POWER]

@@ -11,10 +11,10 @@ from unittest.mock import Mock
 import pytest
 
 from pytest_pveha.acceptance.needed_guests import restore_test
-from pytest_pveha.cli import acceptance
+from pytest_pveha.cli.commands import acceptance
 from pytest_pveha.errors import SiteError
-from pytest_pveha.evidence.manifest import MANIFEST
 from pytest_pveha.judge.classic import RESTORE
+from pytest_pveha.record.evidence.manifest import MANIFEST
 from pytest_pveha.record.journal import read
 from pytest_pveha.record.kinds import GuestOutlook
 from pytest_pveha.run import present
@@ -89,7 +89,7 @@ def test_an_earlier_run_says_nothing_about_a_new_vlan(lab: Lab) -> None:
 
 def test_the_restores_of_a_retired_vm_are_no_tries_for_its_successor(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
     lab.blocks["backup"], restore = BACKUP, restore_test("vm:102")
-    monkeypatch.setattr("pytest_pveha.history.entry._identities", lambda facts: {"vm:102": "old"})
+    monkeypatch.setattr("pytest_pveha.results.history.entry._identities", lambda facts: {"vm:102": "old"})
     turns(lab)
     for _ in range(2):
         lab.run(test=restore, judged=answers())
@@ -117,7 +117,7 @@ def test_a_container_that_comes_under_ha_gets_a_run(lab: Lab, boot: dict[str, An
 
 def test_a_container_with_a_reused_number_gets_a_run(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
     lab.guests["ct:200"] = "running@pve2"
-    monkeypatch.setattr("pytest_pveha.history.entry._identities", lambda facts: {"ct:200": "old"})
+    monkeypatch.setattr("pytest_pveha.results.history.entry._identities", lambda facts: {"ct:200": "old"})
     turns(lab, **answers(web={"guest": "ct:200"}))
     guests = {"ct:200": HaGuest("dns", "pve2", identity="new")}
     assert open_(lab, guests=guests) == {"ct:200": MISSING}

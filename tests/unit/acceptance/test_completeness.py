@@ -13,8 +13,8 @@ from pytest_pveha.acceptance.completeness import after_run
 from pytest_pveha.acceptance.needed_guests import restore_test
 from pytest_pveha.acceptance.repetition import Due, why_due
 from pytest_pveha.errors import UsageError
-from pytest_pveha.evidence.manifest import MANIFEST, write_manifest
 from pytest_pveha.inventory.consent import node_digest
+from pytest_pveha.record.evidence.manifest import MANIFEST, write_manifest
 from pytest_pveha.run.evacuations import MOVES_UNKNOWN, STOPS_NOT_GRANTED
 from pytest_pveha.run.present import HaGuest, Present
 from pytest_pveha.terms import left_out

@@ -18,9 +18,9 @@ from pytest_pveha.acceptance.document import document
 from pytest_pveha.acceptance.pdf import pdf
 from pytest_pveha.cli import parsed
 from pytest_pveha.errors import EvidenceError, UsageError
-from pytest_pveha.evidence import sshsig
 from pytest_pveha.judge.classic import CLASSICS
-from pytest_pveha.report.summary import summarise
+from pytest_pveha.record.evidence import sshsig
+from pytest_pveha.results.report.summary import summarise
 from tests.unit.acceptance.conftest import POWER, Lab
 
 MARKUP = '<img src="x"/> & <b>'

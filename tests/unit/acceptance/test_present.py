@@ -12,8 +12,8 @@ import pytest
 from pytest_pveha.acceptance import come_back
 from pytest_pveha.acceptance.document import document
 from pytest_pveha.acceptance.repetition import why_due
-from pytest_pveha.comparison.changes import updates
-from pytest_pveha.evidence.manifest import digest, write_manifest
+from pytest_pveha.record.evidence.manifest import digest, write_manifest
+from pytest_pveha.results.comparison.changes import updates
 from pytest_pveha.run import run_list
 from pytest_pveha.run.present import Present, unseen
 from pytest_pveha.run.run_list import ListedRun

@@ -9,12 +9,12 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from journal_builder import Entry
 
 from pytest_pveha.acceptance.document import document
 from pytest_pveha.acceptance.results import Result, Standing
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Code
+from tests.support.journal_builder import Entry
 from tests.unit.acceptance.conftest import OTHERS, POWER, Lab
 
 ACCEPTED = "accepted (simulated)"

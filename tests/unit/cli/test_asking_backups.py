@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import pytest
-from fake_site import fake, fake_observer
 
 from pytest_pveha.cli.asking_backups import _usage
 from pytest_pveha.errors import AuthRefused
-from pytest_pveha.handles.pbs import Pbs
+from pytest_pveha.handles.backup.pbs import Pbs
 from pytest_pveha.readiness.backups import server_agrees
+from tests.support.fake_site import fake, fake_observer
 
 GIB = 2**30
 

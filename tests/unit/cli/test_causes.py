@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import pytest
-from fake_site import ManualClock, membership
 
 from pytest_pveha.cli.causes import Causes, cut_off, nodes_down, token_refusals
-from pytest_pveha.cli.check import Screen
+from pytest_pveha.cli.commands.check import Screen
 from pytest_pveha.errors import AuthRefused, SiteError, UnknownCertificate, Unreachable
 from pytest_pveha.handles.bmc import PowerReading
-from pytest_pveha.planning.answer import PreflightAnswer
 from pytest_pveha.readiness.check import REGISTERED
 from pytest_pveha.readiness.storage import OFFLINE, disks
+from pytest_pveha.run.planning.answer import PreflightAnswer
+from tests.support.fake_site import ManualClock, membership
 
 NOW = ManualClock().now()
 ON, OFF = (PowerReading(on, NOW, NOW, "ipmi") for on in (True, False))

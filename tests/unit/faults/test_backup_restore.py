@@ -5,15 +5,15 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 
 import pytest
-from fake_site import NOW, fake_node, fake_observer, methods
 
 from pytest_pveha.errors import PreflightRefused, Unreachable
 from pytest_pveha.faults.backup_restore import GuestRestored
-from pytest_pveha.handles.cluster import RecentTask
-from pytest_pveha.handles.isolation import addresses, hazards, isolated, open_links
+from pytest_pveha.handles.backup.isolation import addresses, hazards, isolated, open_links
+from pytest_pveha.handles.backup.restored_guests import Created, TaskState, dead_man
+from pytest_pveha.handles.cluster.cluster import RecentTask
 from pytest_pveha.handles.node import Processes
-from pytest_pveha.handles.restored_guests import Created, TaskState, dead_man
 from pytest_pveha.observe.observer import Observer
+from tests.support.fake_site import NOW, fake_node, fake_observer, methods
 
 TAG = "pveha-0a1b2c3d-guest-restored-1"
 FAULT = GuestRestored(

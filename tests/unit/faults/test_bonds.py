@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import pytest
-from fake_site import fake_node, fake_observer, state
 
 from pytest_pveha.errors import PreflightRefused, ProtocolError
 from pytest_pveha.faults.bonds import BondMemberLoss
 from pytest_pveha.observe.observer import Observer
+from tests.support.fake_site import fake_node, fake_observer, state
 from tests.unit.handles.test_bonds import BACKUP, LACP
 
 LOSS = BondMemberLoss("n1", "bond0", "eno1")

@@ -10,7 +10,6 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
-from fake_site import NOW, fake_node, fake_observer, printed, rows, state
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PreflightRefused, Unreachable
@@ -20,8 +19,9 @@ from pytest_pveha.faults.verbs import Faults, FaultScenario
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ceph.daemon import OsdDaemon
 from pytest_pveha.handles.node import Processes
+from pytest_pveha.handles.wire.ssh import CommandResult
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.wire.ssh import CommandResult
+from tests.support.fake_site import NOW, fake_node, fake_observer, printed, rows, state
 
 RECORDED: dict[str, Any] = json.loads((Path(__file__).parents[1] / "recorded" / "ceph-16.2.15.json").read_text("utf-8"))
 DUMP = json.dumps(RECORDED["whole"]["osd dump"])

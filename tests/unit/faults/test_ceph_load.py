@@ -19,7 +19,7 @@ from pytest_pveha.handles.ceph.daemon import OsdDaemon
 from pytest_pveha.handles.ceph.scratch_image import ScratchImage
 from pytest_pveha.handles.json_reply import an_object, some_rows
 from pytest_pveha.inventory.storage import Ceph, CephLoad
-from pytest_pveha.observe.ceph_prediction import CephMap, host_rebuild, without
+from pytest_pveha.observe.ceph_facts.ceph_prediction import CephMap, host_rebuild, without
 
 GIB = 2**30
 WHOLE = json.loads((Path(__file__).parents[1] / "recorded" / "ceph-16.2.15.json").read_text("utf-8"))["whole"]

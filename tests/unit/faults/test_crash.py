@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 import pytest
-from fake_site import EPOCH, NOW, ManualClock, fake_node, fake_observer, manager, membership, methods, printed, state
 
 from pytest_pveha.clock import SECOND, Decided
 from pytest_pveha.errors import PreflightRefused, ProtocolError, RuledOut, Unreachable
@@ -18,12 +17,24 @@ from pytest_pveha.faults import resets as crash_resets
 from pytest_pveha.faults.crash import DaemonKilled, DaemonsFrozen, KernelCrash
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.network import Partition
-from pytest_pveha.handles.cluster import Lrm, Manager, Membership
+from pytest_pveha.handles.cluster.cluster import Lrm, Manager, Membership
 from pytest_pveha.handles.node import BmcIdentity, Node, uptime_of
-from pytest_pveha.observe.boots import SLOWEST, BootTime
+from pytest_pveha.handles.wire.bmc import NodeCommands, PowerReading, SelEntry
+from pytest_pveha.handles.wire.ssh import CommandResult
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.wire.bmc import NodeCommands, PowerReading, SelEntry
-from pytest_pveha.wire.ssh import CommandResult
+from pytest_pveha.observe.site_facts.boots import SLOWEST, BootTime
+from tests.support.fake_site import (
+    EPOCH,
+    NOW,
+    ManualClock,
+    fake_node,
+    fake_observer,
+    manager,
+    membership,
+    methods,
+    printed,
+    state,
+)
 
 IDENTITY = "journalctl -b -o cat --no-pager -u watchdog-mux"
 

@@ -6,7 +6,6 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 
 import pytest
-from fake_site import fake_node, fake_site, methods
 
 from pytest_pveha.clock import SECOND, Deadline, Instant, LiveClock
 from pytest_pveha.errors import PreflightRefused, ProtocolError, SiteError, Unreachable
@@ -17,6 +16,7 @@ from pytest_pveha.handles.shell import quote
 from pytest_pveha.handles.site import Site
 from pytest_pveha.record.operator_questions import Question, Said
 from pytest_pveha.terms.finding import carried_by
+from tests.support.fake_site import fake_node, fake_site, methods
 
 BOOT, OTHER = "5f76b90a-0d1c-4d8c-8a55-0b6a52e9b0aa", "11111111-0d1c-4d8c-8a55-0b6a52e9b0aa"
 START = LiveClock().now()

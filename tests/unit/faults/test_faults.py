@@ -9,8 +9,6 @@ from types import SimpleNamespace
 from typing import cast
 
 import pytest
-from fake_site import fake, fake_node, fake_observer, fake_site
-from faults_stub import STUB, stub
 
 from pytest_pveha.errors import PreflightRefused, StopAsked, UsageError
 from pytest_pveha.faults.backup_restore import GuestRestored
@@ -45,6 +43,8 @@ from pytest_pveha.judge import old_plans
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.record.kinds import AboutFault, FaultPlan
 from pytest_pveha.scenario.scenario import Scenario
+from tests.support.fake_site import fake, fake_node, fake_observer, fake_site
+from tests.support.faults_stub import STUB, stub
 
 SAMPLES: tuple[Fault, ...] = (
     PowerCut("n1"),
@@ -246,7 +246,7 @@ def test_a_verb_is_nobody_else_s() -> None:
 
 
 def test_stub_names_every_verb() -> None:
-    """Editors and type checkers know each verb. If this fails, type ``python tests/faults_stub.py``."""
+    """Editors and type checkers know each verb. If this fails, type ``python tests/support/faults_stub.py``."""
     assert STUB.read_text(encoding="utf-8") == stub()
 
 

@@ -8,10 +8,8 @@ from itertools import product
 from typing import Any
 
 import pytest
-from fuzzing import tries
 from hypothesis import given
 from hypothesis import strategies as st
-from known_site import KnownSite, Wanted, codes, replace
 
 from pytest_pveha.errors import PreflightRefused, RuledOut, Unreachable
 from pytest_pveha.faults.fault import Act, CephLoss, GuestLoss, QuorumLoss, Reach, Restoring
@@ -23,11 +21,13 @@ from pytest_pveha.faults.safety.objections.manager import busy
 from pytest_pveha.faults.safety.objections.ourselves import needs
 from pytest_pveha.faults.safety.objections.words import target
 from pytest_pveha.faults.shutdown import CleanReboot
-from pytest_pveha.handles.cluster import GuestRow, RunningTask, Totem
+from pytest_pveha.handles.cluster.cluster import GuestRow, RunningTask, Totem
 from pytest_pveha.handles.node import ClockOffset, Votes
-from pytest_pveha.observe.ceph_prediction import Prediction
+from pytest_pveha.observe.ceph_facts.ceph_prediction import Prediction
 from pytest_pveha.terms.finding import Code, carried_by
-from tests.proof import quick_first
+from tests.support.fuzzing import tries
+from tests.support.known_site import KnownSite, Wanted, codes, replace
+from tests.support.proof import quick_first
 
 GIB = 1 << 30
 NODES = ("n1", "n2", "n3", "n4", "n5")

@@ -8,10 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import pytest
-from fuzzing import tries
 from hypothesis import given
 from hypothesis import strategies as st
-from known_site import KnownSite, replace
 
 from pytest_pveha.faults.fault import Act, CephLoss, GuestLoss, QuorumLoss, Reach, Restoring
 from pytest_pveha.faults.safety import interlock
@@ -19,9 +17,11 @@ from pytest_pveha.faults.safety.interlock import objections
 from pytest_pveha.faults.safety.objections.backups import NEARFULL, RestoreSource
 from pytest_pveha.faults.safety.objections.manager import SETTLED
 from pytest_pveha.faults.safety.objections.storages import HEALTH_UNKNOWN, NOT_HEALTHY
-from pytest_pveha.handles.cluster import RunningTask, Totem
+from pytest_pveha.handles.cluster.cluster import RunningTask, Totem
 from pytest_pveha.handles.node import ClockOffset, Votes
 from pytest_pveha.terms.finding import Code
+from tests.support.fuzzing import tries
+from tests.support.known_site import KnownSite, replace
 from tests.unit.faults.test_interlock import CEPH, GIB, HEALTHY, MINE, ONE, TWO, all_say, guest, table
 
 Case = tuple[KnownSite, Reach, bool]

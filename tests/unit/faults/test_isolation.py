@@ -12,8 +12,8 @@ import pytest
 from pytest_pveha.errors import NoEffect, PreflightRefused
 from pytest_pveha.faults import isolation, rules
 from pytest_pveha.faults.isolation import Isolation
-from pytest_pveha.handles import units
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.guests.guest import Nodes
+from pytest_pveha.handles.nodes import units
 
 TAG = "pveha-0a1b2c3d-isolation-1"
 

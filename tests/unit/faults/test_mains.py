@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from fake_site import ManualClock, fake_node, fake_observer
-
-from pytest_pveha.drivers.command import CommandPdu
 from pytest_pveha.faults.fault import DeadMan
 from pytest_pveha.faults.mains import MainsCut
+from pytest_pveha.handles.drivers.command import CommandPdu
 from pytest_pveha.handles.pdu import FromNodes
-from pytest_pveha.wire.bmc import NodeCommands
+from pytest_pveha.handles.wire.bmc import NodeCommands
+from tests.support.fake_site import ManualClock, fake_node, fake_observer
 
 WAY = FromNodes(("curl", "--config", "{secret}", "on"), ("curl", "--config", "{secret}"), lambda: "pdu-word")
 BMC = dict(

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
-from fake_site import fake_node, fake_observer, fake_site, manager
-
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import Unreachable
 from pytest_pveha.faults.maintenance import Maintenance
 from pytest_pveha.faults.verbs import Faults
 from pytest_pveha.handles.node import Node
+from tests.support.fake_site import fake_node, fake_observer, fake_site, manager
 
 HELD = 10.0 + 2.0
 """Seconds that ha-manager may wait for the lock (pve-cluster, Cluster.pm, cfs_lock), and takes to start and write."""

@@ -6,15 +6,15 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from fake_site import ManualClock, fake_node, fake_observer
 
 from pytest_pveha.clock import LiveClock
-from pytest_pveha.drivers.command import CommandPdu
-from pytest_pveha.drivers.fence_agent import AgentPower
 from pytest_pveha.errors import PartlyUndone
 from pytest_pveha.faults.mains import has_mains, outlets_on
 from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.faults.rooms import RoomPowerCut
+from pytest_pveha.handles.drivers.command import CommandPdu
+from pytest_pveha.handles.drivers.fence_agent import AgentPower
+from tests.support.fake_site import ManualClock, fake_node, fake_observer
 
 
 @pytest.mark.parametrize(("status_of_b", "verdict"), [(0, "yes"), (2, "no"), (1, "no")])

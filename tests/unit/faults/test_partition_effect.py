@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from fake_site import fake_node, fake_observer, printed
-
 from pytest_pveha.faults.network import Partition
 from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.wire.ssh import CommandResult
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.wire.ssh import CommandResult
+from tests.support.fake_site import fake_node, fake_observer, printed
 
 CUT = Partition("pveha-0a1b2c3d-partition-1", ("n3",), ("n1", "n2"), ())
 

@@ -8,17 +8,17 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from fake_site import ManualClock, fake_node, fake_site, manager, state
 
 from pytest_pveha.clock import SECOND, Decided
 from pytest_pveha.errors import HarmSeen, PreflightRefused, Unreachable, WrongMachine
 from pytest_pveha.faults.pulled_cords import CordPulled
-from pytest_pveha.handles.cluster import Exchange, Membership
+from pytest_pveha.handles.cluster.cluster import Exchange, Membership
 from pytest_pveha.handles.rack_operator import RackOperator
+from pytest_pveha.handles.wire.bmc import PowerReading
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.questions import Contact
 from pytest_pveha.record.operator_questions import Desk
-from pytest_pveha.wire.bmc import PowerReading
+from tests.support.fake_site import ManualClock, fake_node, fake_site, manager, state
 
 CORD = CordPulled("n1", "cord-pulled-1")
 READY, PULL, PLUG = (f"cord-pulled-1-{word}" for word in ("ready", "pull", "plug"))

@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 import pytest
-from fake_site import fake_node, fake_observer
-from known_site import replace
 
 from pytest_pveha.clock import LiveClock
-from pytest_pveha.drivers.command import CommandPdu
 from pytest_pveha.faults import rooms
 from pytest_pveha.faults.rooms import FeedCut, RoomCut, RoomPowerCut, outward_only, unshared
 from pytest_pveha.faults.safety.interlock import objections
 from pytest_pveha.handles.ceph.maps import Mons
+from pytest_pveha.handles.drivers.command import CommandPdu
 from pytest_pveha.handles.layout import DEVICE, Layout, Ways
 from pytest_pveha.handles.pdu import FromNodes
+from tests.support.fake_site import fake_node, fake_observer
+from tests.support.known_site import replace
 from tests.unit.faults.test_interlock import HEALTHY
 from tests.unit.faults.test_rules import fake
 

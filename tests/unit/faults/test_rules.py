@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from fake_site import fake_node
 
 from pytest_pveha.clock import Deadline, LiveClock
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.faults import rules
+from tests.support.fake_site import fake_node
 
 TAG = "pveha-0a1b2c3d-partition-1"
 TRAFFIC = rules.Traffic(("10.0.0.2", "fd00::2"), (111, 112))

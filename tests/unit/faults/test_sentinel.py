@@ -8,19 +8,19 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import pytest
-from fake_site import NOW, ManualClock, fake_node, fake_site, manager, membership
 
 from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.errors import HarmSeen, SiteBusy, StopAsked, Unreachable
 from pytest_pveha.faults.fault import GuestLoss, QuorumLoss, Reach
 from pytest_pveha.faults.safety.sentinel import Sentinel
 from pytest_pveha.handles.ceph import CephStatus
-from pytest_pveha.handles.cluster import GuestRow, RecentTask
+from pytest_pveha.handles.cluster.cluster import GuestRow, RecentTask
 from pytest_pveha.handles.node import Processes
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.observer import View
 from pytest_pveha.record.lease import Lease
 from pytest_pveha.terms.finding import carried_by
+from tests.support.fake_site import NOW, ManualClock, fake_node, fake_site, manager, membership
 
 ALL = frozenset({"n1", "n2", "n3"})
 RAN = {sid: GuestRow(sid, sid, node, "running", None, 1) for sid, node in (("vm:101", "n1"), ("vm:107", "n3"))}

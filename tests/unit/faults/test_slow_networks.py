@@ -8,22 +8,22 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from fake_site import fake_node
 from hypothesis import given
 from hypothesis import strategies as st
-from journal_builder import TEST, Entry, accepted_run, chained
 
 from pytest_pveha.errors import Inconclusive, PreflightRefused, RuledOut, UsageError
 from pytest_pveha.faults import saturation
 from pytest_pveha.faults.saturation import Saturation, streams_in
 from pytest_pveha.faults.slow_network import SlowNetwork, excess, impairment
-from pytest_pveha.handles.guest import Nodes
-from pytest_pveha.handles.ring_stats import Link, Timeouts
+from pytest_pveha.handles.cluster.ring_stats import Link, Timeouts
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.inventory.people import Consent, NeverTouch
 from pytest_pveha.judge.measured import compare
 from pytest_pveha.judge.measures import ring_margin
 from pytest_pveha.judge.records import TestFacts, gather
 from pytest_pveha.record.kinds import RingLine
+from tests.support.fake_site import fake_node
+from tests.support.journal_builder import TEST, Entry, accepted_run, chained
 
 BOTH = {"nodes": ["n1", "n2"]}
 

@@ -11,25 +11,26 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from fake_site import fake, fake_node, fake_observer, state
 
 from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.errors import PreflightRefused, SiteError
 from pytest_pveha.faults import rules, storage_paths
 from pytest_pveha.faults.catalogue import Faults
-from pytest_pveha.handles import multipath, ring_cards
-from pytest_pveha.handles.cluster import GuestRow
-from pytest_pveha.handles.guest_devices import Drive, Hardware
-from pytest_pveha.handles.multipath import Lun, Path, PhysicalVolume, San, Session
-from pytest_pveha.handles.storage_failover import Failover
-from pytest_pveha.handles.storage_health import HealthCommand
-from pytest_pveha.handles.storage_server import Link, Served, served
-from pytest_pveha.handles.storages import Defined
+from pytest_pveha.handles.cluster.cluster import GuestRow
+from pytest_pveha.handles.guests.guest_devices import Drive, Hardware
+from pytest_pveha.handles.network import ring_cards
+from pytest_pveha.handles.storage import multipath
+from pytest_pveha.handles.storage.multipath import Lun, Path, PhysicalVolume, San, Session
+from pytest_pveha.handles.storage.storage_failover import Failover
+from pytest_pveha.handles.storage.storage_health import HealthCommand
+from pytest_pveha.handles.storage.storage_server import Link, Served, served
+from pytest_pveha.handles.storage.storages import Defined
 from pytest_pveha.judge.measures.storage import judge_failed_reads, judge_storage_stall
 from pytest_pveha.judge.records import FaultRecord, TestFacts
 from pytest_pveha.observe.storages import paths_back
 from pytest_pveha.readiness.checks import checks_about
 from pytest_pveha.record.kinds import Seen
+from tests.support.fake_site import fake, fake_node, fake_observer, state
 
 IMAGES = frozenset({"images"})
 LVM = Defined("vault", "lvm", True, IMAGES, group="san")

@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from fake_site import ManualClock, fake, fake_node, fake_site, printed, state
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import PreflightRefused, Unreachable
@@ -17,10 +16,11 @@ from pytest_pveha.handles.bmc import Bmc
 from pytest_pveha.handles.layout import Layout
 from pytest_pveha.handles.node import Node, SshAddresses
 from pytest_pveha.handles.rack_operator import RackOperator
+from pytest_pveha.handles.wire.ssh import CommandResult
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.questions import Contact
 from pytest_pveha.record.operator_questions import Desk
-from pytest_pveha.wire.ssh import CommandResult
+from tests.support.fake_site import ManualClock, fake, fake_node, fake_site, printed, state
 
 PULLED = SwitchPulled("sw-ring", "switch-pulled-1", ("n1", "n2"), (0,), (1,), device=False)
 READY, TAKE, BACK = (f"switch-pulled-1-{word}" for word in ("ready", "take", "back"))

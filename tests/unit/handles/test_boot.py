@@ -5,12 +5,12 @@ from __future__ import annotations
 import re
 
 import pytest
-from fake_site import SOON, fake_node, printed
 
 from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles import boot
 from pytest_pveha.handles.node import Node
-from pytest_pveha.wire.ssh import CommandResult
+from pytest_pveha.handles.nodes import boot
+from pytest_pveha.handles.wire.ssh import CommandResult
+from tests.support.fake_site import SOON, fake_node, printed
 
 
 def node(**answers: tuple[int, str] | tuple[int, str, str]) -> Node:

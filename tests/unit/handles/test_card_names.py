@@ -11,12 +11,12 @@ from collections.abc import Mapping
 from pathlib import Path
 
 import pytest
-from fake_site import fake_node, fake_observer, printed
 
-from pytest_pveha.handles.card_names import cards
+from pytest_pveha.handles.network.card_names import cards
+from pytest_pveha.handles.wire.ssh import CommandResult
 from pytest_pveha.observe.answer import Answer
 from pytest_pveha.readiness.boot import finds_cards
-from pytest_pveha.wire.ssh import CommandResult
+from tests.support.fake_site import fake_node, fake_observer, printed
 
 COMMANDS = """
 ip() { cat links; }

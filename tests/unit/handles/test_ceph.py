@@ -13,8 +13,8 @@ from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.ceph import Ceph, serves, shell
 from pytest_pveha.handles.ceph.maps import CrushStep, Mons, Osd, Pg, Pool, Take
 from pytest_pveha.handles.node import Node
-from pytest_pveha.wire.pve_api import PveApi, Reply
-from pytest_pveha.wire.ssh import CommandResult, Ssh
+from pytest_pveha.handles.wire.pve_api import PveApi, Reply
+from pytest_pveha.handles.wire.ssh import CommandResult, Ssh
 
 DEGRADED: dict[str, Any] = {
     "health": {"status": "HEALTH_WARN", "checks": {"OSD_DOWN": {"severity": "HEALTH_WARN"}}},

@@ -6,13 +6,13 @@ from collections.abc import Mapping
 from typing import Any, cast
 
 import pytest
-from fake_site import fake_api
 
 from pytest_pveha.clock import Deadline, Instant, LiveClock
 from pytest_pveha.errors import ProtocolError, Unreachable
 from pytest_pveha.handles.ceph import Ceph
-from pytest_pveha.handles.cluster import Cluster, GuestRow
-from pytest_pveha.wire.pve_api import Endpoint, PveApi, Reply
+from pytest_pveha.handles.cluster.cluster import Cluster, GuestRow
+from pytest_pveha.handles.wire.pve_api import Endpoint, PveApi, Reply
+from tests.support.fake_site import fake_api
 
 MIGRATED = ProtocolError("n1 answered: 500 cannot index groups: ha groups have been migrated to rules", status=500)
 ABSENT = ProtocolError("n1 answered: 501 Method 'GET /cluster/ha/rules' not implemented", status=501)

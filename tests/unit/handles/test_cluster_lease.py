@@ -12,11 +12,11 @@ import pytest
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import SiteBusy, SiteError, Unreachable
-from pytest_pveha.handles import cluster_lease
-from pytest_pveha.handles.cluster_lease import ClusterLease, lease_holder
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.cluster import cluster_lease
+from pytest_pveha.handles.cluster.cluster_lease import ClusterLease, lease_holder
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node
-from pytest_pveha.wire.ssh import CommandResult, Ssh
+from pytest_pveha.handles.wire.ssh import CommandResult, Ssh
 
 CLOCK = LiveClock()
 

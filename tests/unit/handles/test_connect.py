@@ -7,15 +7,15 @@ import sys
 from pathlib import Path
 
 import pytest
-from inventory_texts import REAL
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import UsageError
 from pytest_pveha.handles.connect import connect
+from pytest_pveha.handles.wire.ipmi import IpmiBmc
+from pytest_pveha.handles.wire.redfish import RedfishBmc
 from pytest_pveha.inventory import load
 from pytest_pveha.sim.servers.certs import Authority
-from pytest_pveha.wire.ipmi import IpmiBmc
-from pytest_pveha.wire.redfish import RedfishBmc
+from tests.support.inventory_texts import REAL
 
 PIN = ":".join(["AB"] * 32)
 
@@ -93,7 +93,7 @@ def test_the_driver_chooses_the_client(tmp_path: Path) -> None:
 
 def test_redfish_without_its_package_says_what_to_type(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Where sushy is not installed one message names the file, the key and the command."""
-    monkeypatch.delitem(sys.modules, "pytest_pveha.wire.redfish", raising=False)
+    monkeypatch.delitem(sys.modules, "pytest_pveha.handles.wire.redfish", raising=False)
     monkeypatch.setitem(sys.modules, "sushy", None)
     with pytest.raises(
         UsageError, match=r"nodes.pve1.bmc.driver: redfish needs .*pip install 'pytest-pveha\[redfish\]'"

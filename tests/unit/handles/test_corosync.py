@@ -8,11 +8,11 @@ import pytest
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles import corosync
-from pytest_pveha.handles.cluster import Cluster
+from pytest_pveha.handles.cluster import corosync
+from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.handles.json_reply import JsonObject
 from pytest_pveha.handles.node import Node
-from pytest_pveha.wire.ssh import CommandResult, Ssh
+from pytest_pveha.handles.wire.ssh import CommandResult, Ssh
 
 CLOCK = LiveClock()
 

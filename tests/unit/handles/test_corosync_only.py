@@ -5,18 +5,18 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from inventory_texts import REAL
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import InventoryError, NoProxmox, ProtocolError
-from pytest_pveha.handles.cluster import Exchange, GuestRow, Membership
+from pytest_pveha.handles.cluster.cluster import Exchange, GuestRow, Membership
+from pytest_pveha.handles.cluster.corosync_only import BareCluster, NoApi, nodelist
 from pytest_pveha.handles.connect import connect
-from pytest_pveha.handles.corosync_only import BareCluster, NoApi, nodelist
 from pytest_pveha.handles.json_reply import JsonObject
 from pytest_pveha.inventory import load
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.record.journal import Line
 from pytest_pveha.run.plan import live_scene
+from tests.support.inventory_texts import REAL
 
 API = REAL[REAL.index("  api:") : REAL.index("nodes:")]
 BARE = REAL.replace(API, "  proxmox: false\n")

@@ -12,19 +12,19 @@ from pathlib import Path
 from typing import Any, cast
 
 import pytest
-from fuzzing import budget, deep, spoilt, spoilt_bytes, tries
 from hypothesis import given
 from hypothesis import strategies as st
 
 from pytest_pveha.clock import Clock, Deadline, Instant, LiveClock
 from pytest_pveha.errors import ProtocolError, Unreachable
-from pytest_pveha.handles.agent import Agent, Container, ProgramResult
-from pytest_pveha.handles.canary import parse, said
 from pytest_pveha.handles.ceph import shell
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.guests.agent import Agent, Container, ProgramResult
+from pytest_pveha.handles.guests.canary import parse, said
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node
-from pytest_pveha.wire.pve_api import PveApi, Reply
-from pytest_pveha.wire.ssh import CommandResult, Ssh
+from pytest_pveha.handles.wire.pve_api import PveApi, Reply
+from pytest_pveha.handles.wire.ssh import CommandResult, Ssh
+from tests.support.fuzzing import budget, deep, spoilt, spoilt_bytes, tries
 
 CLOCK = LiveClock()
 NOW = CLOCK.now()

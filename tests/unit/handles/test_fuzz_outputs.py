@@ -10,20 +10,20 @@ from ipaddress import ip_address
 from typing import Any, cast
 
 import pytest
-from fake_site import fake_site
-from fuzzing import budget, spoilt_bytes, tries
 from hypothesis import given
 from hypothesis import strategies as st
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.safety.dead_man import remembered
-from pytest_pveha.handles import leftovers
-from pytest_pveha.handles.cluster_lease import UNKNOWN, Holder, lease_holder
-from pytest_pveha.handles.guest import Nodes
-from pytest_pveha.handles.leftovers import RulesAndUnits
+from pytest_pveha.handles.cluster.cluster_lease import UNKNOWN, Holder, lease_holder
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import JournalLine, Node, Processes, SshAddresses, Votes
-from pytest_pveha.wire.ssh import CommandResult, Ssh
+from pytest_pveha.handles.nodes import leftovers
+from pytest_pveha.handles.nodes.leftovers import RulesAndUnits
+from pytest_pveha.handles.wire.ssh import CommandResult, Ssh
+from tests.support.fake_site import fake_site
+from tests.support.fuzzing import budget, spoilt_bytes, tries
 
 CLOCK = LiveClock()
 

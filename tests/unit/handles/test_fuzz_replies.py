@@ -9,19 +9,19 @@ from pathlib import Path
 from typing import Any, cast
 
 import pytest
-from fuzzing import budget, deep, spoilt, tries
 from hypothesis import given
 from hypothesis import strategies as st
 
 from pytest_pveha.clock import SECOND, Instant, LiveClock
 from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles.backups import Backups
+from pytest_pveha.handles.backup.backups import Backups
+from pytest_pveha.handles.backup.pbs import Pbs
+from pytest_pveha.handles.backup.restored_guests import RestoredGuests
 from pytest_pveha.handles.ceph import Ceph
-from pytest_pveha.handles.cluster import Cluster, GuestRow, Manager
-from pytest_pveha.handles.pbs import Pbs
-from pytest_pveha.handles.restored_guests import RestoredGuests
+from pytest_pveha.handles.cluster.cluster import Cluster, GuestRow, Manager
+from pytest_pveha.handles.wire.pve_api import PveApi, Reply
 from pytest_pveha.inventory.storage import Backup as BackupBlock
-from pytest_pveha.wire.pve_api import PveApi, Reply
+from tests.support.fuzzing import budget, deep, spoilt, tries
 
 CLOCK = LiveClock()
 NOW = CLOCK.now()

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from fake_site import SOON, fake_node
 
-from pytest_pveha.handles.guest_devices import hardware
-from pytest_pveha.handles.guest_paths import host_paths, on_own_disk
+from pytest_pveha.handles.guests.guest_devices import hardware
+from pytest_pveha.handles.guests.guest_paths import host_paths, on_own_disk
+from tests.support.fake_site import SOON, fake_node
 
 
 @pytest.mark.parametrize(

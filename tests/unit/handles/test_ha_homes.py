@@ -5,8 +5,8 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pytest_pveha.handles.cluster import Rules
-from pytest_pveha.handles.ha_homes import (
+from pytest_pveha.handles.cluster.cluster import Rules
+from pytest_pveha.handles.cluster.ha_homes import (
     company,
     failback_to_lift,
     homes,

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import pytest
-from fake_site import SOON, fake, fake_node, methods, printed
 
 from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles import leftovers
 from pytest_pveha.handles.bmc import Bmc
+from pytest_pveha.handles.nodes import leftovers
 from pytest_pveha.handles.shell_reading import Answers, Reading
-from pytest_pveha.wire.ssh import CommandResult
+from pytest_pveha.handles.wire.ssh import CommandResult
+from tests.support.fake_site import SOON, fake, fake_node, methods, printed
 
 NFT = "table inet filter\ntable inet pveha_cut_1\n"
 IPTABLES = """-P INPUT ACCEPT

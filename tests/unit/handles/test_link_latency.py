@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from fake_site import fake_node, printed
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles.link_latency import echoes, latencies
+from pytest_pveha.handles.network.link_latency import echoes, latencies
 from pytest_pveha.handles.node import Node
+from tests.support.fake_site import fake_node, printed
 
 HEAD = "PING 10.0.0.2 (10.0.0.2) 56(84) bytes of data.\n"
 GOOD = f"""{HEAD}64 bytes from 10.0.0.2: icmp_seq=1 ttl=64 time=0.345 ms

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_pveha.handles.cluster import Lrm
+from pytest_pveha.handles.cluster.cluster import Lrm
 
 
 @pytest.mark.parametrize(

@@ -8,14 +8,14 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from fake_site import fake_node
 
 from pytest_pveha.clock import SECOND, Instant
 from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles import multipath, timed_reads
-from pytest_pveha.handles.storage_server import Served
+from pytest_pveha.handles.storage import multipath, timed_reads
+from pytest_pveha.handles.storage.storage_server import Served
+from pytest_pveha.handles.wire.ssh import CommandResult
 from pytest_pveha.scenario.objectives import Objective
-from pytest_pveha.wire.ssh import CommandResult
+from tests.support.fake_site import fake_node
 
 DISKS = """\
 /dev/sda sda  disk 0x5002 sata\x20

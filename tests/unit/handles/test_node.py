@@ -6,13 +6,13 @@ import subprocess
 from typing import cast
 
 import pytest
-from fake_site import fake_node, printed
 
 from pytest_pveha.clock import Deadline, LiveClock
 from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles import watchdog
 from pytest_pveha.handles.node import JournalLine, Node, SshAddresses, Votes
-from pytest_pveha.wire.ssh import CommandResult, Ssh, quote
+from pytest_pveha.handles.nodes import watchdog
+from pytest_pveha.handles.wire.ssh import CommandResult, Ssh, quote
+from tests.support.fake_site import fake_node, printed
 
 PS = """\
 3f0f2b6e-5a5c-4c7d-9d9e-0b1a2c3d4e5f

@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from fake_site import fake_node, printed
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.node import Node, Votes
+from tests.support.fake_site import fake_node, printed
 
 # as recorded on a PVE 9.1.9 control plane, abridged
 STATUS = """Quorum information

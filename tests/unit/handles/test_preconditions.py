@@ -6,12 +6,12 @@ import json
 from pathlib import Path
 
 import pytest
-from fake_site import fake
 
-from pytest_pveha.handles.guest_process import unconnected
+from pytest_pveha.handles.cluster.preconditions import Preconditions, parse
+from pytest_pveha.handles.guests.guest_process import unconnected
 from pytest_pveha.handles.json_reply import an_object
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.preconditions import Preconditions, parse
+from tests.support.fake_site import fake
 
 RECORDED = json.loads((Path(__file__).parents[1] / "recorded" / "migrate-preconditions.json").read_text())
 

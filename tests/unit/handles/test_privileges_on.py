@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from fake_site import fake_api, reply
 
-from pytest_pveha.handles.access import privileges, privileges_on
-from pytest_pveha.wire.pve_api import PveApi, Reply
+from pytest_pveha.handles.cluster.access import privileges, privileges_on
+from pytest_pveha.handles.wire.pve_api import PveApi, Reply
+from tests.support.fake_site import fake_api, reply
 
 ALL, LOOK = {"VM.Audit": 1, "VM.PowerMgmt": 1}, {"VM.Audit": 1}
 PATHS = ["/vms/101", "/vms/102", "/vms/103"]

@@ -6,13 +6,12 @@ import json
 from pathlib import Path
 from typing import Any
 
-from fake_site import fake_api, reply
-
 from pytest_pveha.clock import LiveClock
-from pytest_pveha.handles.backups import Backups
-from pytest_pveha.handles.isolation import foreign_volumes, kept_volumes, new_volumes
-from pytest_pveha.handles.restored_guests import RestoredGuests
+from pytest_pveha.handles.backup.backups import Backups
+from pytest_pveha.handles.backup.isolation import foreign_volumes, kept_volumes, new_volumes
+from pytest_pveha.handles.backup.restored_guests import RestoredGuests
 from pytest_pveha.inventory.storage import Backup
+from tests.support.fake_site import fake_api, reply
 
 RECORDED = json.loads((Path(__file__).parents[1] / "recorded" / "restores-pve-9.2.11.json").read_text("utf-8"))
 DEADLINE = LiveClock().deadline(60)

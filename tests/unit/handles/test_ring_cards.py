@@ -6,9 +6,9 @@ import json
 from typing import Any
 
 import pytest
-from fake_site import SOON, fake_node
 
-from pytest_pveha.handles.ring_cards import cards_alone, only_card
+from pytest_pveha.handles.network.ring_cards import cards_alone, only_card
+from tests.support.fake_site import SOON, fake_node
 
 
 def link(name: str, address: str = "", **more: Any) -> dict[str, Any]:

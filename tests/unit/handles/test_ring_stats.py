@@ -1,9 +1,9 @@
 """Corosync's counters."""
 
 import pytest
-from fake_site import fake_node
 
-from pytest_pveha.handles.ring_stats import stats
+from pytest_pveha.handles.cluster.ring_stats import stats
+from tests.support.fake_site import fake_node
 
 
 @pytest.mark.parametrize("wraps", [0, 1, 7])

@@ -8,20 +8,23 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from fuzzing import NASTY_TEXTS
 
 from pytest_pveha.handles.shell import all_of, each_of, into, one_of, quote, whatever_comes
+from tests.support.fuzzing import NASTY_TEXTS
 
 PACKAGE = Path(__file__).parents[3] / "pytest_pveha"
 
-FOREIGN = {"wire/testinfra_host.py"}
+FOREIGN = {"handles/wire/testinfra_host.py"}
 """Hands on what testinfra made, which quotes by itself and only reads."""
 
 
 MAKERS = {"quote", "into", "piped", "all_of", "one_of", "each_of", "whatever_comes", "in_one_session", "one_by_one"}
 """What makes a ShellLine of words, and of other such lines; that those are lines already is for the type checker."""
 
-HOMES = {"wire/ssh.py", "handles/shell.py"}
+NO_HANDLES = ("handles/wire/", "handles/drivers/", "handles/sim_client/")
+"""Their methods ``_ask`` and ``_act`` take no command lines."""
+
+HOMES = {"handles/wire/ssh.py", "handles/shell.py"}
 """Where a text is declared to be a ShellLine."""
 
 
@@ -41,7 +44,7 @@ def _commands(call: ast.Call, attr: str, name: str) -> Iterator[ast.expr | None]
     """What a call hands over as commands; None where it should and does not."""
     if attr == "run" and any(each.arg == "deadline" for each in call.keywords):
         yield call.args[0] if call.args else None
-    if attr in ("_ask", "_act") and name.startswith("handles/"):
+    if attr in ("_ask", "_act") and name.startswith("handles/") and not name.startswith(NO_HANDLES):
         yield call.args[1] if len(call.args) > 1 else None
     words = [each.value if isinstance(each, ast.Constant) else None for each in call.args]
     for place, word in enumerate(words):

@@ -9,7 +9,7 @@ import pytest
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.shell_reading import Answers, Reading, in_one_session, parted, printed
-from pytest_pveha.wire.ssh import CommandResult
+from pytest_pveha.handles.wire.ssh import CommandResult
 
 
 def answered(*readings: Reading[str]) -> Answers:

@@ -5,18 +5,16 @@ from __future__ import annotations
 from typing import Any, cast
 
 import pytest
-from fake_site import fake_node
-from known_site import KnownSite
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import Inconclusive, PreflightRefused, ProtocolError
 from pytest_pveha.faults.fault import GuestLoss, Reach
 from pytest_pveha.faults.safety.interlock import objections
 from pytest_pveha.faults.storage import StorageCut
-from pytest_pveha.handles import replication, storages
-from pytest_pveha.handles.cluster import Totem
-from pytest_pveha.handles.guest_devices import hardware
-from pytest_pveha.handles.storages import Mount, Storages
+from pytest_pveha.handles.cluster.cluster import Totem
+from pytest_pveha.handles.guests.guest_devices import hardware
+from pytest_pveha.handles.storage import replication, storages
+from pytest_pveha.handles.storage.storages import Mount, Storages
 from pytest_pveha.judge.measured import compare
 from pytest_pveha.judge.measures.storage import (
     judge_failed_requests,
@@ -28,6 +26,8 @@ from pytest_pveha.judge.measures.storage import (
 )
 from pytest_pveha.judge.records import FaultRecord, TestFacts
 from pytest_pveha.record.kinds import Samples, Seen
+from tests.support.fake_site import fake_node
+from tests.support.known_site import KnownSite
 
 S = 1_000_000_000
 NFS = (

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import pytest
-from fake_site import SOON, fake_node, printed
 
 from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles import system
-from pytest_pveha.wire.ssh import CommandResult
+from pytest_pveha.handles.nodes import system
+from pytest_pveha.handles.wire.ssh import CommandResult
+from tests.support.fake_site import SOON, fake_node, printed
 
 
 def told(status: int, out: str) -> str:

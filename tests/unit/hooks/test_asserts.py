@@ -8,8 +8,8 @@ from collections.abc import Callable
 import pytest
 
 from pytest_pveha.handles import shown_values
+from pytest_pveha.handles.wire import redaction
 from pytest_pveha.hooks.asserts import reword
-from pytest_pveha.wire import redaction
 
 SECRET = "7c1f09d2-55ab-4e63-b8d4-a06e91f3c742"
 

@@ -7,13 +7,13 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from journal_builder import accepted_run, chained
 
 from pytest_pveha.errors import Interrupted
 from pytest_pveha.hooks.conclusion import how_to_boot_old_kernel, site_afterwards
 from pytest_pveha.judge.verdict import Left
 from pytest_pveha.record.kinds import NodeUpdate
 from pytest_pveha.run.ending import Ending
+from tests.support.journal_builder import accepted_run, chained
 
 AS_FOUND = Left(compared=True)
 

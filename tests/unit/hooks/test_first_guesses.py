@@ -12,7 +12,7 @@ from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import SiteError, UsageError
 from pytest_pveha.faults import catalogue
 from pytest_pveha.faults.verbs import Faults
-from pytest_pveha.handles.guest import Guest, Guests
+from pytest_pveha.handles.guests.guest import Guest, Guests
 from pytest_pveha.handles.node import Node
 from pytest_pveha.hooks.asserts import assert_counts
 from pytest_pveha.hooks.first_guesses import OF_GUESTS, OF_NODES, OF_PDUS, advice

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.handles.guest import Guest, Guests
+from pytest_pveha.handles.guests.guest import Guest, Guests
 from pytest_pveha.hooks.outages import Outage, Outages, rows
 from pytest_pveha.inventory import load
 from pytest_pveha.record.kinds import Samples

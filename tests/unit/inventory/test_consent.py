@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from inventory_texts import CONSENT, REAL, SIMULATED
 
 from pytest_pveha.inventory import InventoryFile, consent_refusal, grants, load, node_digest
 from pytest_pveha.inventory.consent import purpose_refusal, unnamed_purpose
 from pytest_pveha.terms.purposes import PURPOSES
+from tests.support.inventory_texts import CONSENT, REAL, SIMULATED
 
 NOON = datetime(2026, 3, 1, 22, 0, tzinfo=UTC)
 DIGEST = node_digest(["pve1", "pve2"])

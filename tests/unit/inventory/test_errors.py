@@ -6,10 +6,10 @@ import os
 from pathlib import Path
 
 import pytest
-from inventory_texts import CONSENT, REAL, SIMULATED
 
 from pytest_pveha.errors import InventoryError
 from pytest_pveha.inventory import document, load
+from tests.support.inventory_texts import CONSENT, REAL, SIMULATED
 
 
 def refusal(folder: Path, text: str | bytes) -> str:

@@ -11,10 +11,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from fuzzing import budget, tries
 from hypothesis import given
 from hypothesis import strategies as st
-from inventory_texts import CONSENT, REAL, SIMULATED
 from pydantic import ValidationError
 
 from pytest_pveha.errors import InventoryError
@@ -22,6 +20,8 @@ from pytest_pveha.inventory import Inventory, InventoryFile, document, load, par
 from pytest_pveha.inventory.load import checked
 from pytest_pveha.inventory.values import host_port, joined
 from pytest_pveha.sim.spec import SiteSpec
+from tests.support.fuzzing import budget, tries
+from tests.support.inventory_texts import CONSENT, REAL, SIMULATED
 
 ROOT = Path(__file__).parents[3]
 SIM = ROOT / "inventories" / "sim-3node.yml"

@@ -5,10 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from inventory_texts import SIMULATED
 
 from pytest_pveha.errors import InventoryError
 from pytest_pveha.inventory import load
+from tests.support.inventory_texts import SIMULATED
 
 BRIDGED = "ids: [9100, 9139], bridge: vmbr0"
 RESTORES = "backup: {storage: pbs, restore: {ids: [9000, 9099], storage: shared}}\n"

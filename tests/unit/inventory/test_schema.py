@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from inventory_texts import REAL, SIMULATED
 from jsonschema import Draft202012Validator
 from pydantic import BaseModel
 from pydantic.fields import FieldInfo
@@ -18,6 +17,7 @@ from pytest_pveha.inventory import Inventory, document, json_schema
 from pytest_pveha.inventory.base import meaning
 from pytest_pveha.inventory.driver import Driver
 from pytest_pveha.inventory.findings import inner_type
+from tests.support.inventory_texts import REAL, SIMULATED
 
 ROOT = Path(__file__).parents[3]
 

@@ -6,10 +6,10 @@ import pickle
 from pathlib import Path
 
 import pytest
-from inventory_texts import REAL
 
 from pytest_pveha.errors import InventoryError
 from pytest_pveha.inventory import SecretRef, load, secrets
+from tests.support.inventory_texts import REAL
 
 
 def refused(reference: str, base: Path) -> str:

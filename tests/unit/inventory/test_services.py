@@ -9,7 +9,7 @@ import pytest
 from pytest_pveha.errors import InventoryError
 from pytest_pveha.handles.connect import probed
 from pytest_pveha.inventory import InventoryFile, load
-from pytest_pveha.selection.targets import targets
+from pytest_pveha.run.selection.targets import targets
 
 SITE = """
 site: {name: lab}

@@ -8,8 +8,6 @@ from dataclasses import dataclass, replace
 from typing import Any, cast
 
 import pytest
-from fake_site import ManualClock, fake_site
-from journal_builder import FAULT_AT, TEST, Entry, accepted_run, chained, changed, fault, ns, replaced, seen
 
 from pytest_pveha.errors import Unreachable
 from pytest_pveha.faults.catalogue import FAULTS
@@ -20,11 +18,24 @@ from pytest_pveha.faults.network import LinkLoss, Partition, QdeviceLoss
 from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.faults.storage import StorageCut
 from pytest_pveha.handles.monitoring import Alert, Monitoring
+from pytest_pveha.handles.wire.alertmanager import alerts_in
 from pytest_pveha.judge.verdict import Verdict, judge
 from pytest_pveha.observe.alerts import AlertListener
-from pytest_pveha.report.terminal import summary_lines
+from pytest_pveha.results.report.terminal import summary_lines
 from pytest_pveha.terms.alerts import DEVICE, TOPICS, Names
-from pytest_pveha.wire.alertmanager import alerts_in
+from tests.support.fake_site import ManualClock, fake_site
+from tests.support.journal_builder import (
+    FAULT_AT,
+    TEST,
+    Entry,
+    accepted_run,
+    chained,
+    changed,
+    fault,
+    ns,
+    replaced,
+    seen,
+)
 
 EPOCH = 1_800_000_000
 NAMES = {"pve1": ["pve1", "10.0.0.1"], "pve2": ["pve2"], "vm:101": ["qemu/101"], DEVICE: ["witness"]}

@@ -7,7 +7,6 @@ from dataclasses import replace
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from journal_builder import HOME, SCENE, TEST, Entry, accepted_run, chained, changed, ns, runs, samples, seen
 
 from pytest_pveha.judge import classic, one_test
 from pytest_pveha.judge.measures.durations import judge_downtime, judge_recovery_time
@@ -15,6 +14,19 @@ from pytest_pveha.judge.records import TestFacts, gather
 from pytest_pveha.record.rules import RULES
 from pytest_pveha.terms import figures
 from pytest_pveha.terms.levels import Levels
+from tests.support.journal_builder import (
+    HOME,
+    SCENE,
+    TEST,
+    Entry,
+    accepted_run,
+    chained,
+    changed,
+    ns,
+    runs,
+    samples,
+    seen,
+)
 
 VICTIM, BYSTANDER = "tcp:vm:101", "tcp:vm:102"
 END = 900

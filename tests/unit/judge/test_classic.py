@@ -13,8 +13,8 @@ from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.registry import MEASURES
 from pytest_pveha.judge.requirements import is_named
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.planning import catalogue
 from pytest_pveha.record.kinds import ClaimLine
+from pytest_pveha.run.planning import catalogue
 from tests.corpus.journals import journal
 
 MINORITY, WITHOUT_DEVICE, SPLIT = CLASSICS[2].tests

@@ -8,17 +8,17 @@ from typing import Any
 import pytest
 from jsonschema import validate
 
-from pytest_pveha.history.entry import Entry as Summary
-from pytest_pveha.history.entry import entry
 from pytest_pveha.judge.records import gather
 from pytest_pveha.judge.recovery_times import measured, updated
 from pytest_pveha.judge.schema import verdict_schema
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.record.kinds import ExpectLine, GuestOutlook, OutlookLine, RecoveryTimes, Timed, Trial
-from pytest_pveha.report import come_back
-from pytest_pveha.report.summary import summarise
+from pytest_pveha.results.history.entry import Entry as Summary
+from pytest_pveha.results.history.entry import entry
+from pytest_pveha.results.report import come_back
+from pytest_pveha.results.report.summary import summarise
 from pytest_pveha.terms.expectations import COPY_BOOTS, COPY_RUNS
-from tests.unit.journal_builder import TEST, Entry, accepted_run, chained, changed, claim, fault, ns, seen, task
+from tests.support.journal_builder import TEST, Entry, accepted_run, chained, changed, claim, fault, ns, seen, task
 
 DB = "vm:200"
 GUEST = GuestOutlook("db", ha=True, restarts=True, nodes=["pve2"], rto=300)

@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from found import codes
-from journal_builder import TEST, Entry, accepted_run, chained, changed, without
-
 from pytest_pveha.judge.timeline import timelines
 from pytest_pveha.judge.verdict import judge
+from tests.support.found import codes
+from tests.support.journal_builder import TEST, Entry, accepted_run, chained, changed, without
 
 EVENT = "power_loss[crm-master]"
 OTHER = "suites/nodes/test_failback.py::test_failback[crm-master]"

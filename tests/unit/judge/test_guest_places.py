@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pytest_pveha.errors import Inconclusive
-from pytest_pveha.handles.guest import Guest
+from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.judge import Measure, claims, failed_requests, time_home
 from pytest_pveha.judge.measured import Measured, counted
 from pytest_pveha.judge.measures import guest_places

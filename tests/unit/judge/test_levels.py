@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from journal_builder import TEST, Entry, accepted_run, chained, changed
 
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.record.rules import RULES
 from pytest_pveha.terms.finding import Code, Finding
+from tests.support.journal_builder import TEST, Entry, accepted_run, chained, changed
 
 ODD = Code("odd", "{subject} looks odd", "Look closer", "warning")
 

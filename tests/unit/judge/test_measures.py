@@ -9,7 +9,6 @@ from typing import Any
 import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
-from journal_builder import TEST, Entry, S, accepted_run, chained, changed, fault, ns, samples, seen
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge import collateral_resets, downtime, lost_writes, not_before_death, recovery_time, violations
@@ -20,6 +19,7 @@ from pytest_pveha.judge.phases import phases
 from pytest_pveha.judge.records import TestFacts, gather
 from pytest_pveha.judge.registry import Definition
 from pytest_pveha.record.kinds import Samples
+from tests.support.journal_builder import TEST, Entry, S, accepted_run, chained, changed, fault, ns, samples, seen
 
 LIMIT = 2 * S
 MS = 1_000_000

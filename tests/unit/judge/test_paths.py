@@ -7,14 +7,14 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from journal_builder import TEST, Entry, S, accepted_run, chained
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.measured import compare
 from pytest_pveha.judge.measures import paths
 from pytest_pveha.judge.records import TestFacts, gather
 from pytest_pveha.record.kinds import PathLine
-from pytest_pveha.report.paths import matrix
+from pytest_pveha.results.report.paths import matrix
+from tests.support.journal_builder import TEST, Entry, S, accepted_run, chained
 
 NODES = ["n1", "n2", "n3"]
 PAIRS = [(peer, bmc) for peer in NODES for bmc in NODES if peer != bmc]

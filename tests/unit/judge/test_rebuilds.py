@@ -9,7 +9,6 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from journal_builder import TEST, Entry, accepted_run, chained, fault, ns, seen
 
 from pytest_pveha.judge.claims import ClaimVerdict, evaluate
 from pytest_pveha.judge.measures.rebuilds import BEFORE, REBUILDING, Writes
@@ -19,6 +18,7 @@ from pytest_pveha.judge.requirements import REQUIREMENTS, answers
 from pytest_pveha.record import latency
 from pytest_pveha.record.kinds import ClaimLine, ExpectLine, LoadLine, LoadWindow, RunOpen
 from pytest_pveha.terms.levels import Levels
+from tests.support.journal_builder import TEST, Entry, accepted_run, chained, fault, ns, seen
 
 GIB = 2**30
 LOAD = LoadLine("pve1", "rbd", GIB, 2**14, 100, 8)

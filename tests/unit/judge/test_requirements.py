@@ -9,7 +9,6 @@ from pathlib import Path as File
 from typing import Any
 
 import pytest
-from journal_builder import TEST, accepted_run, chained
 
 from pytest_pveha.cli.named_tests import suite_tests
 from pytest_pveha.judge.records import Facts, FaultRecord, TestFacts
@@ -20,6 +19,7 @@ from pytest_pveha.record.kinds import ClaimLine, GateCheck, HistoryLine, PathLin
 from pytest_pveha.record.rules import RULES
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Code, Finding
+from tests.support.journal_builder import TEST, accepted_run, chained
 
 SUITES = File(__file__).parents[3] / "suites"
 

@@ -8,12 +8,12 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from journal_builder import TEST, Entry, S, accepted_run, chained
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.measured import compare
 from pytest_pveha.judge.measures import room_latency, steps
 from pytest_pveha.judge.records import TestFacts, gather
+from tests.support.journal_builder import TEST, Entry, S, accepted_run, chained
 
 WAYS = [["n1", "n3"], ["n3", "n1"]]
 ALL = {"ways": WAYS}

@@ -8,8 +8,18 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from found import codes, subjects
-from journal_builder import (
+
+from pytest_pveha.judge.measures import durations
+from pytest_pveha.judge.measures.durations import judge_downtime
+from pytest_pveha.judge.records import SECOND, gather
+from pytest_pveha.judge.rules import RULES, SINCE, WATCHERS
+from pytest_pveha.judge.verdict import judge
+from pytest_pveha.observe.watchers.registry import named
+from pytest_pveha.record.kinds import SceneGuest, SceneLine, TaskRecord, Took
+from pytest_pveha.record.latency import step
+from pytest_pveha.results.report.terminal import summary_lines
+from tests.support.found import codes, subjects
+from tests.support.journal_builder import (
     HOME,
     TEST,
     Entry,
@@ -25,16 +35,6 @@ from journal_builder import (
     task,
     without,
 )
-
-from pytest_pveha.judge.measures import durations
-from pytest_pveha.judge.measures.durations import judge_downtime
-from pytest_pveha.judge.records import SECOND, gather
-from pytest_pveha.judge.rules import RULES, SINCE, WATCHERS
-from pytest_pveha.judge.verdict import judge
-from pytest_pveha.observe.watchers.registry import named
-from pytest_pveha.record.kinds import SceneGuest, SceneLine, TaskRecord, Took
-from pytest_pveha.record.latency import step
-from pytest_pveha.report.terminal import summary_lines
 
 
 def judged(entries: Iterable[Entry]) -> dict[str, Any]:

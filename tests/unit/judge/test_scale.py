@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TypeVar
 
-from journal_builder import TEST, Entry, accepted_run, chained, claim, samples, seen
-
 from pytest_pveha.judge import claims
 from pytest_pveha.judge.phases import phases
 from pytest_pveha.judge.records import TestFacts, gather
+from tests.support.journal_builder import TEST, Entry, accepted_run, chained, claim, samples, seen
 
 T = TypeVar("T")
 

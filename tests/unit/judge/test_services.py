@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from journal_builder import SCENE, TEST, Entry, accepted_run, chained, changed, ns, samples, task
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.incident import begin_of
@@ -16,7 +15,8 @@ from pytest_pveha.judge.records import TestFacts, gather
 from pytest_pveha.judge.rules import RULES
 from pytest_pveha.judge.timeline import timelines
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.report.html import render
+from pytest_pveha.results.report.html import render
+from tests.support.journal_builder import SCENE, TEST, Entry, accepted_run, chained, changed, ns, samples, task
 
 DNS = "service:dns"
 PROBE = f"tcp:{DNS}"

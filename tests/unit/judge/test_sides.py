@@ -8,7 +8,6 @@ from dataclasses import replace
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from journal_builder import TEST, Entry, accepted_run, chained, fault, ns, samples, seen
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge import claims
@@ -19,6 +18,7 @@ from pytest_pveha.judge.phases import phases
 from pytest_pveha.judge.records import TestFacts, gather
 from pytest_pveha.judge.registry import MEASURES
 from pytest_pveha.record.kinds import AuditLine, ClaimLine
+from tests.support.journal_builder import TEST, Entry, accepted_run, chained, fault, ns, samples, seen
 
 NODES = {"nodes": ["pve1", "pve2"]}
 SIDES = {"one": ["pve1"], "other": ["pve2"]}

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import pytest
-from journal_builder import TEST, Entry, accepted_run, chained, samples, seen
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.measures import start_order
 from pytest_pveha.judge.records import TestFacts, gather
+from tests.support.journal_builder import TEST, Entry, accepted_run, chained, samples, seen
 
 PARAMS = {"node": "pve1", "guests": ["vm:101", "vm:102", "vm:103", "vm:104"]}
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pytest
-from journal_builder import TEST, Entry, accepted_run, chained, changed, ns, runs, samples, seen
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.guest_outages import guest_outages
@@ -11,6 +10,7 @@ from pytest_pveha.judge.incident import begin_of
 from pytest_pveha.judge.measures.durations import judge_downtime, judge_recovery_time
 from pytest_pveha.judge.records import TestFacts, gather
 from pytest_pveha.judge.rules import RULES
+from tests.support.journal_builder import TEST, Entry, accepted_run, chained, changed, ns, runs, samples, seen
 
 SID = "vm:101"
 

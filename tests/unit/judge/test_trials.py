@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import pytest
-from journal_builder import Entry, chained, run_open
 
 from pytest_pveha.judge.verdict import EMPTY, judge
 from pytest_pveha.record.kinds import TestClose, TestOpen, Trial
 from pytest_pveha.terms import left_out
+from tests.support.journal_builder import Entry, chained, run_open
 
 STEP = "hardware_trial[all]"
 

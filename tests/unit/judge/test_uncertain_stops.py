@@ -1,11 +1,11 @@
 """What the run couldn't see of a guest's end or pause is left open, and isn't reported as harmless."""
 
 import pytest
-from journal_builder import TEST, Entry, accepted_run, chained, runs, samples, seen
 
 from pytest_pveha.judge import guest_outages, guest_stops
 from pytest_pveha.judge.records import gather
 from tests.corpus import journals
+from tests.support.journal_builder import TEST, Entry, accepted_run, chained, runs, samples, seen
 
 SID = "vm:101"
 

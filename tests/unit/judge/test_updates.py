@@ -7,14 +7,25 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from journal_builder import SCENE, Entry, chained, claim, read_processes, run_open, runs, samples, seen, task
 
-from pytest_pveha.comparison.baseline import choose
-from pytest_pveha.history.entry import entry
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.report import files
-from pytest_pveha.report.findings import findings
-from pytest_pveha.report.terminal import summary_lines
+from pytest_pveha.results.comparison.baseline import choose
+from pytest_pveha.results.history.entry import entry
+from pytest_pveha.results.report import files
+from pytest_pveha.results.report.findings import findings
+from pytest_pveha.results.report.terminal import summary_lines
+from tests.support.journal_builder import (
+    SCENE,
+    Entry,
+    chained,
+    claim,
+    read_processes,
+    run_open,
+    runs,
+    samples,
+    seen,
+    task,
+)
 
 DOWN_100 = (("good", -30, -0.1), ("bad", 0, 100), ("good", 100.1, 300))
 STAYS = (*runs("vm:101", "pve1", -20, 0, 90),)

@@ -9,7 +9,14 @@ from typing import Any
 import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
-from journal_builder import (
+from jsonschema import Draft202012Validator
+
+from pytest_pveha.judge.schema import verdict_schema
+from pytest_pveha.judge.timeline import timelines
+from pytest_pveha.judge.verdict import Verdict, dump, exit_code, judge
+from pytest_pveha.record.kinds import KINDS
+from pytest_pveha.terms.finding import Finding
+from tests.support.journal_builder import (
     TEST,
     Entry,
     S,
@@ -26,13 +33,6 @@ from journal_builder import (
     seen,
     without,
 )
-from jsonschema import Draft202012Validator
-
-from pytest_pveha.judge.schema import verdict_schema
-from pytest_pveha.judge.timeline import timelines
-from pytest_pveha.judge.verdict import Verdict, dump, exit_code, judge
-from pytest_pveha.record.kinds import KINDS
-from pytest_pveha.terms.finding import Finding
 
 
 def judged(entries: list[Entry]) -> Verdict:

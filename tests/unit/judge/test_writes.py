@@ -5,13 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from fuzzing import tries
 from hypothesis import given
 from hypothesis import strategies as st
-from journal_builder import FAULT_AT, TEST, S, accepted_run, chained, changed, claim, ns
 
 from pytest_pveha.errors import Inconclusive
-from pytest_pveha.handles.guest import Guest
+from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.judge import data_loss, lost_writes, rebuild_slowdown, write_stall
 from pytest_pveha.judge.measures import writes as measures
 from pytest_pveha.judge.records import FaultRecord, TestFacts
@@ -21,6 +19,8 @@ from pytest_pveha.judge.rules.harm_to_bystanders import harm_to_bystanders
 from pytest_pveha.judge.rules.runs_on_two_nodes import _lives_at_once
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.record.kinds import KINDS, ClaimLine, LedgerLine, SceneCanary, SceneGuest, SceneLine, Seen, TaskRecord
+from tests.support.fuzzing import tries
+from tests.support.journal_builder import FAULT_AT, TEST, S, accepted_run, chained, changed, claim, ns
 
 SID = "vm:101"
 OLD, NEW = "old", "new"

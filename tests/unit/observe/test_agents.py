@@ -8,17 +8,17 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from fake_site import NODES, ManualClock, fake, fake_observer, guest, membership, rows
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, Unreachable
-from pytest_pveha.handles.agent import AgentAway, Inside
-from pytest_pveha.handles.cluster import GuestState
-from pytest_pveha.handles.guest import Guests
+from pytest_pveha.handles.cluster.cluster import GuestState
+from pytest_pveha.handles.guests.agent import AgentAway, Inside
+from pytest_pveha.handles.guests.guest import Guests
 from pytest_pveha.observe.ha import answering
 from pytest_pveha.observe.watchers import applications
 from pytest_pveha.observe.watchers.agents import EVERY, lacks_agent
 from pytest_pveha.observe.watchers.slow_probes import SlowProbes, slow_probes
+from tests.support.fake_site import NODES, ManualClock, fake, fake_observer, guest, membership, rows
 
 
 class Agent:

@@ -10,13 +10,13 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from fake_site import fake_observer
 
 from pytest_pveha.clock import LiveClock
-from pytest_pveha.handles.application import Host, Page
+from pytest_pveha.handles.guests.application import Host, Page
 from pytest_pveha.observe.watchers import applications
 from pytest_pveha.observe.watchers.applications import EchoProbe, PageProbe
 from pytest_pveha.sim.servers.certs import Authority
+from tests.support.fake_site import fake_observer
 
 OBSERVER = fake_observer(clock=LiveClock())
 

@@ -5,15 +5,15 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from fake_site import ManualClock, fake_observer, state
 
-from pytest_pveha.handles.cluster import RecentTask
+from pytest_pveha.handles.cluster.cluster import RecentTask
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import attribution, traces
 from pytest_pveha.observe.state.at_the_end import moved
 from pytest_pveha.observe.state.attribution import as_people_left_it, set_by_people, settings_as_left
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.terms.requests import ChangeRequest
+from tests.support.fake_site import ManualClock, fake_observer, state
 
 FOUND = Snapshot(
     "c",

@@ -5,15 +5,15 @@ from __future__ import annotations
 from itertools import count
 
 import pytest
-from fake_site import NOW, fake_node, fake_observer, manager, rows
 
 from pytest_pveha.handles.node import Processes
 from pytest_pveha.observe import audits
 from pytest_pveha.observe.answer import Answer, yes
 from pytest_pveha.observe.audits import CLUSTER, Scene, asked
-from pytest_pveha.observe.journals import Journals
+from pytest_pveha.observe.logs.journals import Journals
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.passes import once_per_pass
+from tests.support.fake_site import NOW, fake_node, fake_observer, manager, rows
 
 FOUND = Snapshot(
     "c", True, {"n1": "online"}, {}, {"vm:101": "running@n1", "vm:102": "running@n1"}, {}, wanted={"vm:101": "started"}

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from fake_site import fake_node, fake_observer, state
-
 from pytest_pveha.errors import Unreachable
 from pytest_pveha.handles.bmc import SelEntry
 from pytest_pveha.observe.watchers.bmc_log import BmcLogs
+from tests.support.fake_site import fake_node, fake_observer, state
 
 OLD = SelEntry("1", 100.0, "watchdog reset", "Watchdog 2", "an earlier one")
 RESET = SelEntry("2", 200.0, "watchdog reset", "Watchdog 2", "asserted")

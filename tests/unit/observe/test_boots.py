@@ -6,9 +6,9 @@ import json
 from itertools import accumulate
 
 import pytest
-from fake_site import ManualClock, fake_node, printed
 
-from pytest_pveha.observe.boots import BootTime, read_boot_time
+from pytest_pveha.observe.site_facts.boots import BootTime, read_boot_time
+from tests.support.fake_site import ManualClock, fake_node, printed
 
 REAL = (
     '[{"index":-2,"boot_id":"63eed33f85d546aea0acb30d875c442a","first_entry":1798384322233335,'

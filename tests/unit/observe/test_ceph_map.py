@@ -5,15 +5,16 @@ from __future__ import annotations
 from contextlib import nullcontext, suppress
 
 import pytest
-from fake_site import NODES, ManualClock, fake_observer, membership
 
 from pytest_pveha.errors import SiteError, Unreachable
 from pytest_pveha.handles.ceph import CephStatus, shell
 from pytest_pveha.handles.ceph.maps import Mons
-from pytest_pveha.observe import ceph, ceph_map
-from pytest_pveha.observe.ceph_map import settled, told_by
+from pytest_pveha.observe import ceph
+from pytest_pveha.observe.ceph_facts import ceph_map
+from pytest_pveha.observe.ceph_facts.ceph_map import settled, told_by
 from pytest_pveha.passes import once_per_pass, one_pass
-from tests.sim.provision_kit import Played
+from tests.support.fake_site import NODES, ManualClock, fake_observer, membership
+from tests.support.provision_kit import Played
 
 
 @pytest.mark.parametrize(

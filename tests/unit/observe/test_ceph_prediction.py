@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from fake_site import ManualClock, fake_observer
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -33,7 +32,8 @@ from pytest_pveha.handles.ceph.maps import (
     stored_of,
 )
 from pytest_pveha.handles.json_reply import an_object, some_rows
-from pytest_pveha.observe.ceph_prediction import CephMap, room_for, without
+from pytest_pveha.observe.ceph_facts.ceph_prediction import CephMap, room_for, without
+from tests.support.fake_site import ManualClock, fake_observer
 
 RECORDED: dict[str, Any] = json.loads((Path(__file__).parents[1] / "recorded" / "ceph-16.2.15.json").read_text("utf-8"))
 GIB = 2**30

@@ -12,8 +12,8 @@ from pytest_pveha.observe.answer import no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.ceph_witness import MAP_EVERY, CephWitness
-from tests.sim.provision_kit import Played
-from tests.sim.servers_kit import shell
+from tests.support.provision_kit import Played
+from tests.support.servers_kit import shell
 
 
 def wait_for_something_else(observer, seconds):

@@ -3,10 +3,9 @@
 import json
 from typing import Any
 
-from fake_site import EPOCH, fake_node, fake_observer
-
-from pytest_pveha.handles.cluster import RecentTask
+from pytest_pveha.handles.cluster.cluster import RecentTask
 from pytest_pveha.observe.watchers.cluster_tasks import ClusterTasks
+from tests.support.fake_site import EPOCH, fake_node, fake_observer
 
 LOG = (
     "starting migration of VM 101 to node 'n2'",

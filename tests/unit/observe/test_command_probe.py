@@ -9,14 +9,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from fake_site import fake_observer
 
 from pytest_pveha.clock import SECOND, LiveClock
-from pytest_pveha.handles.application import Client
-from pytest_pveha.handles.guest import Guest
+from pytest_pveha.handles.guests.application import Client
+from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.inventory.secrets import SecretRef
 from pytest_pveha.observe.watchers.applications import CommandProbe
 from pytest_pveha.observe.watchers.slow_probes import SlowProbes, slow_probes
+from tests.support.fake_site import fake_observer
 
 CLOCK = LiveClock()
 

@@ -10,12 +10,11 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from fake_site import SOON, fake, fake_node, fake_observer, printed
 
 from pytest_pveha.errors import ProtocolError, Unreachable
-from pytest_pveha.handles import configuration as files
-from pytest_pveha.handles.cluster import RecentTask
-from pytest_pveha.handles.configuration import MOUNTED, OTHER, RUNS, SAME, digests
+from pytest_pveha.handles.cluster import configuration as files
+from pytest_pveha.handles.cluster.cluster import RecentTask
+from pytest_pveha.handles.cluster.configuration import MOUNTED, OTHER, RUNS, SAME, digests
 from pytest_pveha.handles.shell_reading import Answers, Reading
 from pytest_pveha.observe import audits
 from pytest_pveha.observe.audits import as_found
@@ -26,6 +25,7 @@ from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.terms.changes import Change
 from pytest_pveha.terms.requests import ChangeRequest
 from pytest_pveha.terms.tasks import What
+from tests.support.fake_site import SOON, fake, fake_node, fake_observer, printed
 
 GUEST = """/etc/pve/nodes/{node}/qemu-server/101.conf:#notes
 /etc/pve/nodes/{node}/qemu-server/101.conf:memory: {memory}

@@ -6,15 +6,14 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from fake_site import NODES, SOON, fake_api, fake_node, fake_observer, reply, rows, state
 
 from pytest_pveha.errors import NotMet, PreflightRefused
-from pytest_pveha.handles.agent import AgentAway
-from pytest_pveha.handles.backups import Backup
-from pytest_pveha.handles.cluster import RecentTask
-from pytest_pveha.handles.guest import Guest
+from pytest_pveha.handles.backup.backups import Backup
+from pytest_pveha.handles.backup.restored_guests import RestoredGuests, TaskState
+from pytest_pveha.handles.cluster.cluster import RecentTask
+from pytest_pveha.handles.guests.agent import AgentAway
+from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.node import ClockOffset
-from pytest_pveha.handles.restored_guests import RestoredGuests, TaskState
 from pytest_pveha.observe.copies import (
     Original,
     RestoredCopy,
@@ -28,6 +27,7 @@ from pytest_pveha.observe.copies import (
 )
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.copies import untouched
+from tests.support.fake_site import NODES, SOON, fake_api, fake_node, fake_observer, reply, rows, state
 
 TAG = "pveha-0a1b2c3d-guest-restored-1"
 COPY = RestoredCopy("vm:9000", "n1", Guest("vm:101", "gold", None, ()), TAG, 100, Original("n2", "d", 812, {}))
@@ -180,7 +180,7 @@ def test_a_backup_of_the_original_is_no_change(
     monkeypatch: pytest.MonkeyPatch, change: dict[str, str], pid: int, task: str, verdict: str
 ) -> None:
     here, pids = observer(), [pid, 812]
-    monkeypatch.setattr("pytest_pveha.handles.guest_process.pid", lambda node, sid: pids.pop())
+    monkeypatch.setattr("pytest_pveha.handles.guests.guest_process.pid", lambda node, sid: pids.pop())
     tasks = (RecentTask(task, "", "root@pam", node="n2"),)
     state(here.site.cluster, guests=rows("vm:101", node="n2"), recent_tasks=tasks)
     copy = replace(COPY, original=original(here, COPY.of))

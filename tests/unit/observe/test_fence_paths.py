@@ -5,15 +5,15 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from fake_site import fake_node, fake_observer, printed
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import AuthRefused
 from pytest_pveha.handles.bmc import BmcAccess, LoginRefused
 from pytest_pveha.handles.node import BmcIdentity
-from pytest_pveha.observe.fence_paths import survey
-from pytest_pveha.wire.bmc import NodeCommands
-from pytest_pveha.wire.ssh import CommandResult
+from pytest_pveha.handles.wire.bmc import NodeCommands
+from pytest_pveha.handles.wire.ssh import CommandResult
+from pytest_pveha.observe.site_facts.fence_paths import survey
+from tests.support.fake_site import fake_node, fake_observer, printed
 
 NO_SESSION = "Error: Unable to establish IPMI v2 / RMCP+ session\n"
 SAID = {

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from fake_site import fake_observer, manager
 
-from pytest_pveha.handles.cluster import Lrm
+from pytest_pveha.handles.cluster.cluster import Lrm
 from pytest_pveha.observe.ha import guarding
+from tests.support.fake_site import fake_observer, manager
 
 SINCE = 1000.5
 

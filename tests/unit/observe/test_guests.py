@@ -6,7 +6,6 @@ from collections.abc import Iterable
 from itertools import pairwise
 
 import pytest
-from fake_site import FakeObserver, fake_node, fake_observer, guest, manager
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import NotMet
@@ -15,6 +14,7 @@ from pytest_pveha.observe.answer import cant_tell, never, no, yes
 from pytest_pveha.observe.condition import Condition, each_of, wait_until
 from pytest_pveha.observe.guests import runs_on
 from pytest_pveha.terms.finding import carried_by
+from tests.support.fake_site import FakeObserver, fake_node, fake_observer, guest, manager
 
 ABORTED = "<root@pam> end task UPID:n1:0001D26B:00036F6D:69294A1B:qmigrate:101:root@pam: migration aborted"
 ARRIVED = "<root@pam> end task UPID:n1:0001D26B:00036F6D:69294A1B:qmigrate:101:root@pam: OK"

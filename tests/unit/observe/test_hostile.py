@@ -5,14 +5,14 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from fake_site import EPOCH, fake_node, fake_observer, manager, membership, state
 
-from pytest_pveha.handles.cluster import Lrm
+from pytest_pveha.handles.cluster.cluster import Lrm
 from pytest_pveha.handles.node import ClockOffset, JournalLine, Node
 from pytest_pveha.observe.answer import Answer
 from pytest_pveha.observe.condition import Condition, ask
 from pytest_pveha.observe.ha import find_in_journals, membership_lost, online, quorum_whole
 from pytest_pveha.readiness.checks import CHECKS
+from tests.support.fake_site import EPOCH, fake_node, fake_observer, manager, membership, state
 
 
 def machine(name: str, *, calls_itself: str = "", id: str = "", offset: float = 0, error: float = 0) -> Node:

@@ -7,14 +7,14 @@ from typing import Any
 from uuid import UUID
 
 import pytest
-from fake_site import fake_node, fake_observer, printed
 
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.node import BmcIdentity, Node
-from pytest_pveha.observe import identity
+from pytest_pveha.handles.wire.ssh import CommandResult
 from pytest_pveha.observe.answer import Answer
-from pytest_pveha.observe.identity import own_bmc, own_marks
-from pytest_pveha.wire.ssh import CommandResult
+from pytest_pveha.observe.site_facts import identity
+from pytest_pveha.observe.site_facts.identity import own_bmc, own_marks
+from tests.support.fake_site import fake_node, fake_observer, printed
 
 GUID = "00112233-4455-6677-8899-aabbccddeeff"
 MIXED = "33221100-5544-7766-8899-aabbccddeeff"

@@ -5,18 +5,18 @@ from __future__ import annotations
 import re
 
 import pytest
-from fake_site import SOON, ManualClock, fake_node, fake_observer, manager, membership, printed, state
 
 from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles.guest import Nodes
-from pytest_pveha.handles.logs import whole_journal
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import JournalLine
-from pytest_pveha.observe.journals import Journals
-from pytest_pveha.observe.news import Expected, expected
+from pytest_pveha.handles.nodes.logs import whole_journal
+from pytest_pveha.handles.wire.ssh import CommandResult
+from pytest_pveha.observe.logs.journals import Journals
+from pytest_pveha.observe.logs.news import Expected, expected
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.explained import RESETS, SETTLES, Explained
-from pytest_pveha.wire.ssh import CommandResult
+from tests.support.fake_site import SOON, ManualClock, fake_node, fake_observer, manager, membership, printed, state
 
 HINT = "Hint: You are currently not seeing messages from other users and the system.\n"
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pytest_pveha.handles.node import JournalLine
-from pytest_pveha.observe.news import unexpected
+from pytest_pveha.observe.logs.news import unexpected
 from pytest_pveha.readiness.warnings import unexplained, warned
 
 HARM = """\

@@ -5,15 +5,15 @@ from __future__ import annotations
 from ipaddress import ip_interface
 
 import pytest
-from fake_site import ManualClock, fake, fake_observer, state
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.handles.application import Host
-from pytest_pveha.handles.guest import Guest, TcpProbe
-from pytest_pveha.handles.services import Cards, cards
+from pytest_pveha.handles.guests.application import Host
+from pytest_pveha.handles.guests.guest import Guest, TcpProbe
+from pytest_pveha.handles.network.services import Cards, cards
 from pytest_pveha.observe.state.addresses import Addresses, successor
 from pytest_pveha.observe.watchers.guest_processes import GuestProcesses
 from pytest_pveha.observe.watchers.new_addresses import NewAddresses
+from tests.support.fake_site import ManualClock, fake, fake_observer, state
 
 MAC = "bc:24:11:00:00:65"
 OLD, NEW, TAKEN = "192.0.2.7", "192.0.2.8", "192.0.2.9"

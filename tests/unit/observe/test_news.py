@@ -11,10 +11,10 @@ from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import ProtocolError, UsageError
 from pytest_pveha.faults.catalogue import FAULTS
 from pytest_pveha.faults.news import FENCED
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import JournalLine, Node
 from pytest_pveha.observe.answer import Answer
-from pytest_pveha.observe.news import HEADLINES, Expected, expected, quoted, scan, unexpected
+from pytest_pveha.observe.logs.news import HEADLINES, Expected, expected, quoted, scan, unexpected
 
 LINES = {
     "watchdog-expired": ("watchdog-mux", "client (PID 1137) watchdog expired - disable watchdog updates"),

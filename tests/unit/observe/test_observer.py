@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from fake_site import NOW, fake_node, fake_observer
 
 from pytest_pveha.clock import SECOND, Instant
 from pytest_pveha.handles.node import Processes
+from tests.support.fake_site import NOW, fake_node, fake_observer
 
 
 @pytest.mark.parametrize(

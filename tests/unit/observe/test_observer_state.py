@@ -5,16 +5,16 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from fake_site import ManualClock, fake, fake_observer
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import HarmSeen, Unreachable
-from pytest_pveha.handles.guest import Guest
-from pytest_pveha.observe.ceph_memory import CephMemory
+from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.observe.ceph_facts.ceph_memory import CephMemory
+from pytest_pveha.observe.fault_times import Incident
 from pytest_pveha.observe.guest_answers import GuestAnswers
-from pytest_pveha.observe.incident import Incident
 from pytest_pveha.observe.observer import View
 from pytest_pveha.observe.watchers.slow_probes import SlowProbes
+from tests.support.fake_site import ManualClock, fake, fake_observer
 
 
 def test_when_an_inner_fault_is_over_the_outer_one_is_the_incident() -> None:

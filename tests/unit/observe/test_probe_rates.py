@@ -8,7 +8,6 @@ from itertools import pairwise
 from typing import Any
 
 import pytest
-from fake_site import ManualClock
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -17,6 +16,7 @@ from pytest_pveha.observe.watchers import sampler
 from pytest_pveha.observe.watchers.probe_rates import BUDGET, rates
 from pytest_pveha.observe.watchers.sampler import FAST, PROBE_TIMEOUT, PortTarget, Sampler
 from pytest_pveha.observe.watchers.sampler_process import SamplerProcess
+from tests.support.fake_site import ManualClock
 
 
 def ports(guests: int) -> dict[str, int]:

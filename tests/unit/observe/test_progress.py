@@ -9,8 +9,9 @@ import pytest
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import Unreachable
 from pytest_pveha.handles.ceph.status import CephStatus
-from pytest_pveha.handles.cluster import GuestRow, RecentTask, Service
-from pytest_pveha.observe import ceph_map, progress
+from pytest_pveha.handles.cluster.cluster import GuestRow, RecentTask, Service
+from pytest_pveha.observe import progress
+from pytest_pveha.observe.ceph_facts import ceph_map
 
 MEMORY = "2026-03-01 02:00:{:02} migration active, transferred {} GiB of 96.0 GiB VM-state, 112.3 MiB/s"
 DISK = "drive-scsi0: transferred {1} GiB of 32.0 GiB (3.00%) in {0}s"

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import pytest
-from fake_site import fake_observer
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import NotMet, Unreachable
 from pytest_pveha.observe.answer import no, yes
 from pytest_pveha.observe.condition import Condition, each_of, wait_until
 from pytest_pveha.terms.finding import carried_by
+from tests.support.fake_site import fake_observer
 
 
 def work(done_after, stalls_after):

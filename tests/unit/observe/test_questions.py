@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import cast
 
 import pytest
-from fake_site import ManualClock, fake_observer
 
 from pytest_pveha.clock import SECOND, Clock, LiveClock
 from pytest_pveha.errors import PreflightRefused, ProtocolError, SiteError, StopAsked
@@ -16,6 +15,7 @@ from pytest_pveha.handles.rack_operator import RackOperator
 from pytest_pveha.observe.operator import ask_operator
 from pytest_pveha.observe.questions import Contact, Questions
 from pytest_pveha.record.operator_questions import Desk, Question, Said
+from tests.support.fake_site import ManualClock, fake_observer
 
 RUN = "0a1b2c3d"
 

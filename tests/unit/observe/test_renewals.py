@@ -11,13 +11,13 @@ from typing import Any, cast
 
 import pytest
 
+from pytest_pveha.cli.describe.lasting_trust import host_for
 from pytest_pveha.clock import SECOND, Instant
-from pytest_pveha.describe.lasting_trust import host_for
 from pytest_pveha.errors import AuthRefused, PreflightRefused
-from pytest_pveha.handles.cluster import Cluster
+from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.inventory import load
-from pytest_pveha.observe.renewals import expiring, require_lasting_token
-from tests.sim.moves_kit import CONSENT, INVENTORY
+from pytest_pveha.observe.site_facts.renewals import expiring, require_lasting_token
+from tests.support.moves_kit import CONSENT, INVENTORY
 
 NOW = datetime(2027, 3, 1, tzinfo=UTC)
 

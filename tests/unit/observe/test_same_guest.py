@@ -11,15 +11,15 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
-from fake_site import ManualClock, fake_observer
 
 from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.errors import Unreachable
-from pytest_pveha.handles.application import Page
-from pytest_pveha.handles.guest import Guest
+from pytest_pveha.handles.guests.application import Page
+from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.handles.wire.web_page import WebPage
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.same_guest import Marks, compare, issued_to, read_marks, texts_of, unobserved
-from pytest_pveha.wire.web_page import WebPage
+from tests.support.fake_site import ManualClock, fake_observer
 
 URL = "http://shop/"
 SHOP = "<html><head><title>Shop</title></head><body><h1>Shoes</h1><p>{}</p></body></html>"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pytest_pveha.handles.node import JournalLine
-from pytest_pveha.observe.shutdowns import ending
+from pytest_pveha.observe.logs.shutdowns import ending
 
 RUNNING = ("systemd-journald: Journal started", "pve-ha-lrm: starting server", "pve-ha-lrm: watchdog active")
 ASKED = "pve-ha-lrm: got shutdown request with shutdown policy 'conditional'"

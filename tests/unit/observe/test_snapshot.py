@@ -6,7 +6,6 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from fake_site import ManualClock, fake_observer
 
 from pytest_pveha.errors import SiteError, Unreachable
 from pytest_pveha.observe.observer import Observer
@@ -14,6 +13,7 @@ from pytest_pveha.observe.state import snapshot
 from pytest_pveha.observe.state.at_the_end import surroundings, without_trace
 from pytest_pveha.observe.state.settings import changed
 from pytest_pveha.observe.state.snapshot import Snapshot, differences, take_with_retries
+from tests.support.fake_site import ManualClock, fake_observer
 
 FOUND = Snapshot(
     cluster="c",

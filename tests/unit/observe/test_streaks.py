@@ -7,11 +7,11 @@ from typing import Any
 
 from hypothesis import given
 from hypothesis import strategies as st
-from journal_builder import TEST, Entry, chained
 
 from pytest_pveha.judge.records import SECOND, gather
 from pytest_pveha.observe.watchers.streaks import Streaks
 from pytest_pveha.record.kinds import KINDS
+from tests.support.journal_builder import TEST, Entry, chained
 
 EVERY = 2 * SECOND
 

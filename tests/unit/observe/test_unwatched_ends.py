@@ -10,7 +10,7 @@ from pytest_pveha.judge.guest_stops import guest_stops
 from pytest_pveha.judge.records import gather
 from pytest_pveha.observe.watchers.guest_processes import GuestProcesses
 from tests.corpus import journals
-from tests.sim.provision_kit import Played
+from tests.support.provision_kit import Played
 
 CONTAINER = {"vmid": 101, "name": "dns", "node": "pve1", "kind": "ct"}
 

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import pytest
-from fake_site import fake_node, fake_observer, guest, manager
 
-from pytest_pveha.handles.cluster import Lrm
-from pytest_pveha.handles.guest import Guests, Nodes
+from pytest_pveha.handles.cluster.cluster import Lrm
+from pytest_pveha.handles.guests.guest import Guests, Nodes
 from pytest_pveha.observe import ha, upkeep
 from pytest_pveha.observe.condition import Condition
 from pytest_pveha.observe.state.snapshot import Snapshot
+from tests.support.fake_site import fake_node, fake_observer, guest, manager
 
 LATER = 2**40
 """A stamp (epoch s) after any question of this test."""

@@ -1,10 +1,10 @@
 """What QEMU's counters show: pauses, reboots from inside, and failed disk requests."""
 
 import pytest
-from fake_site import ManualClock, fake_observer
 
-from pytest_pveha.handles.vm_counts import Counts
+from pytest_pveha.handles.guests.vm_counts import Counts
 from pytest_pveha.observe.watchers.vm_counters import VmCounters
+from tests.support.fake_site import ManualClock, fake_observer
 
 
 def after_ten_minutes(before, now):

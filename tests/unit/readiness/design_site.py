@@ -4,16 +4,15 @@ from __future__ import annotations
 
 from typing import Any
 
-from fake_site import EPOCH, SOON, fake, fake_api, fake_node, fake_observer, printed, reply, state
-
 from pytest_pveha.handles.layout import Layout
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell_reading import Answers
+from pytest_pveha.handles.wire.pve_api import Reply
+from pytest_pveha.handles.wire.ssh import CommandResult
 from pytest_pveha.observe.condition import ask
 from pytest_pveha.readiness.check import Check, CheckResult
 from pytest_pveha.terms.finding import Finding
-from pytest_pveha.wire.pve_api import Reply
-from pytest_pveha.wire.ssh import CommandResult
+from tests.support.fake_site import EPOCH, SOON, fake, fake_api, fake_node, fake_observer, printed, reply, state
 
 GIB = 2**30
 

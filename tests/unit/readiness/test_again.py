@@ -4,7 +4,6 @@ from itertools import count
 from types import SimpleNamespace
 
 import pytest
-from fake_site import fake_observer
 
 from pytest_pveha.observe.answer import no, wrong, yes
 from pytest_pveha.passes import once_per_pass
@@ -12,6 +11,7 @@ from pytest_pveha.readiness import again
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.terms.finding import Code
 from pytest_pveha.terms.levels import Levels
+from tests.support.fake_site import fake_observer
 
 ADVICE, UNSAFE, BROKEN = (Code(level, "{subject}", "", level) for level in ("warning", "unsafe", "fail"))
 

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import pytest
-from fake_site import fake_node, fake_observer, printed
 
-from pytest_pveha.handles import boot
+from pytest_pveha.handles.nodes import boot
 from pytest_pveha.readiness.boot import comes_back, starts_all
 from pytest_pveha.terms.finding import Finding
+from tests.support.fake_site import fake_node, fake_observer, printed
 
 FSTAB = """\
 # <file system> <mount point> <type> <options> <dump> <pass>

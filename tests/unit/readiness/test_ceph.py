@@ -12,22 +12,22 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
-from inventory_texts import SIMULATED
 
 from pytest_pveha.clock import SECOND, Clock, Instant, LiveClock
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.ceph import Ceph
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
+from pytest_pveha.handles.wire.pve_api import PveApi, Reply
+from pytest_pveha.handles.wire.ssh import CommandResult, Ssh
 from pytest_pveha.inventory import load
-from pytest_pveha.observe import ceph_map
+from pytest_pveha.observe.ceph_facts import ceph_map
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.readiness import ceph
 from pytest_pveha.readiness.check import Check, CheckResult
 from pytest_pveha.readiness.checks import checks_about
-from pytest_pveha.wire.pve_api import PveApi, Reply
-from pytest_pveha.wire.ssh import CommandResult, Ssh
+from tests.support.inventory_texts import SIMULATED
 
 
 class Patient(LiveClock):

@@ -8,12 +8,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from fake_site import fake_observer
 
 from pytest_pveha.handles.layout import Layout
 from pytest_pveha.observe.answer import yes
 from pytest_pveha.readiness.check import PARTS, REGISTERED, Check, check
 from pytest_pveha.readiness.checks import checks_about, run_checks
+from tests.support.fake_site import fake_observer
 
 ROOT = Path(__file__).parents[3]
 

@@ -6,13 +6,13 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from fake_site import fake_observer
 
 from pytest_pveha.clock import LiveClock
-from pytest_pveha.handles.application import Client
-from pytest_pveha.handles.clustered_service import ClusteredService
-from pytest_pveha.handles.guest import Guest
+from pytest_pveha.handles.guests.application import Client
+from pytest_pveha.handles.guests.clustered_service import ClusteredService
+from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.readiness.check import REGISTERED
+from tests.support.fake_site import fake_observer
 
 
 def found(needs: int, *members: str) -> list[tuple[str, str]]:

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from collections import Counter
 
-from fake_site import fake_observer
-
-from pytest_pveha.handles.cluster import Rules
+from pytest_pveha.handles.cluster.cluster import Rules
 from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.readiness.check import PARTS, by_subject
 from pytest_pveha.readiness.checks import checks_about
 from pytest_pveha.readiness.placed import Places, wherever_allowed
 from pytest_pveha.terms.finding import Code
+from tests.support.fake_site import fake_observer
 
 OURS = [check for part in PARTS for check in checks_about(part) if check.ask.__module__.startswith("pytest_pveha.")]
 TIED = Code("tied", "{subject} is tied to its node", "Untie it")

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import pytest
-from fake_site import fake_node, fake_observer
 
-from pytest_pveha.handles.cluster import Rules
-from pytest_pveha.handles.guest_devices import hardware
-from pytest_pveha.handles.replication import Job
-from pytest_pveha.handles.storages import Defined, Found
+from pytest_pveha.handles.cluster.cluster import Rules
+from pytest_pveha.handles.guests.guest_devices import hardware
+from pytest_pveha.handles.storage.replication import Job
+from pytest_pveha.handles.storage.storages import Defined, Found
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.readiness.storage import disks, pools_whole, room
+from tests.support.fake_site import fake_node, fake_observer
 
 NODES = ("n1", "n2")
 STORAGES = {

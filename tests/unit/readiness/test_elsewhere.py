@@ -5,13 +5,13 @@ from __future__ import annotations
 from unittest.mock import ANY
 
 import pytest
-from fake_site import fake_node, fake_observer, printed
 
-from pytest_pveha.handles.cluster import Rules
-from pytest_pveha.handles.guest_devices import hardware
+from pytest_pveha.handles.cluster.cluster import Rules
+from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.processor_types import LEVELS, needed_features
+from pytest_pveha.handles.nodes.processor_types import LEVELS, needed_features
 from pytest_pveha.readiness.elsewhere import needs
+from tests.support.fake_site import fake_node, fake_observer, printed
 
 LINKS = """\
 1: lo: <LOOPBACK,UP,LOWER_UP> mtu 65536 qdisc noqueue state UNKNOWN mode DEFAULT group default qlen 1000

@@ -7,17 +7,17 @@ from dataclasses import replace
 from typing import Any, NoReturn
 
 import pytest
-from fake_site import NODES, SOON, fake_api, fake_node, fake_observer, guest, manager, rows
 
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, Unreachable
-from pytest_pveha.handles.agent import AgentAway
-from pytest_pveha.handles.cluster import Cluster, GuestRow, Rules, Totem
-from pytest_pveha.handles.corosync import Ring
-from pytest_pveha.handles.ha_homes import homes
+from pytest_pveha.handles.cluster.cluster import Cluster, GuestRow, Rules, Totem
+from pytest_pveha.handles.cluster.corosync import Ring
+from pytest_pveha.handles.cluster.ha_homes import homes
+from pytest_pveha.handles.guests.agent import AgentAway
 from pytest_pveha.observe.answer import Answer
 from pytest_pveha.readiness.checks import CHECKS
 from pytest_pveha.readiness.cluster import brought_home
 from pytest_pveha.readiness.silent import each_node_asked
+from tests.support.fake_site import NODES, SOON, fake_api, fake_node, fake_observer, guest, manager, rows
 
 
 def ask(name: str, **site: Any) -> Answer:

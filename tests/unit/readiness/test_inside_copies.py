@@ -10,16 +10,15 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from fake_site import NOW, SOON, fake, fake_api, fake_observer, fake_site, reply
 
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.faults.backup_restore import node_with_newest
-from pytest_pveha.handles import guest_system
-from pytest_pveha.handles.agent import Agent, AgentAway, CannotRun, Inside, ProgramResult
-from pytest_pveha.handles.backups import Backup
-from pytest_pveha.handles.canary import Canary, NoShell
-from pytest_pveha.handles.guest import Guest
-from pytest_pveha.handles.storages import Defined
+from pytest_pveha.handles.backup.backups import Backup
+from pytest_pveha.handles.guests import guest_system
+from pytest_pveha.handles.guests.agent import Agent, AgentAway, CannotRun, Inside, ProgramResult
+from pytest_pveha.handles.guests.canary import Canary, NoShell
+from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.handles.storage.storages import Defined
 from pytest_pveha.observe.answer import Answer
 from pytest_pveha.observe.condition import ask
 from pytest_pveha.observe.copies import Original, RestoredCopy
@@ -27,6 +26,7 @@ from pytest_pveha.readiness.copies import same_content
 from pytest_pveha.readiness.inside_copies import application
 from pytest_pveha.scenario.restores import Budget
 from pytest_pveha.terms.startup import start_order
+from tests.support.fake_site import NOW, SOON, fake, fake_api, fake_observer, fake_site, reply
 
 WEB = Guest("vm:101", "gold", None, ())
 COPY = RestoredCopy("vm:9000", "n1", WEB, "tag", 100, Original("n2", "d", 8, {}), compared=True, patience=60)

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import pytest
-from fake_site import fake_node, fake_observer
 
 from pytest_pveha.clock import SECOND, Instant
-from pytest_pveha.handles.cluster import Exchange, Lrm, Manager, Service
+from pytest_pveha.handles.cluster.cluster import Exchange, Lrm, Manager, Service
 from pytest_pveha.handles.node import ClockOffset
 from pytest_pveha.observe.clocks import wrong_clock
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.checks import CHECKS
+from tests.support.fake_site import fake_node, fake_observer
 
 STAMP = 1795811098
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import pytest
-from fake_site import NODES, fake_node, fake_observer, printed
 
 from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.guests.guest import Nodes
+from pytest_pveha.handles.wire.ssh import CommandResult
 from pytest_pveha.readiness.migration import ways
-from pytest_pveha.wire.ssh import CommandResult
+from tests.support.fake_site import NODES, fake_node, fake_observer, printed
 
 CHANGED = b"@ WARNING: REMOTE HOST IDENTIFICATION HAS CHANGED! @\r\nHost key verification failed.\r\n"
 OVER = {"network": "10.1.2.0/24"}

@@ -7,13 +7,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from fake_site import ManualClock, fake_observer
-from inventory_texts import SIMULATED
 
 from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness import organisation
 from pytest_pveha.readiness.check import Check
+from tests.support.fake_site import ManualClock, fake_observer
+from tests.support.inventory_texts import SIMULATED
 
 NOW = datetime(2026, 3, 1, 12, tzinfo=UTC)
 DAY = 86400.0

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from fake_site import fake_observer
 
-from pytest_pveha.handles.guest_devices import hardware
+from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.readiness import alike
+from tests.support.fake_site import fake_observer
 
 COMMON = "fpu sse sse2 pni ssse3 sse4_1 sse4_2 popcnt cx16 aes avx avx2 bmi1 bmi2 f16c fma abm movbe xsave"
 INTEL, AMD = "vmx hle rtm mpx pcid invpcid", "svm sse4a misalignsse sha_ni"

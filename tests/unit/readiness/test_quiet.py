@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import pytest
-from fake_site import fake_node, fake_observer, printed
 
 from pytest_pveha.handles.node import ClockOffset
+from pytest_pveha.handles.wire.ssh import CommandResult
 from pytest_pveha.observe.answer import Answer
 from pytest_pveha.readiness.quiet import quiet
-from pytest_pveha.wire.ssh import CommandResult
+from tests.support.fake_site import fake_node, fake_observer, printed
 
 BEGAN = 1766329200.0
 """15:00 UTC, by our clock; the node's is ten seconds ahead."""

@@ -5,14 +5,14 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from fake_site import fake_node, fake_observer
 
 from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles import services
 from pytest_pveha.handles.layout import Layout
-from pytest_pveha.handles.storages import Defined
+from pytest_pveha.handles.network import services
+from pytest_pveha.handles.storage.storages import Defined
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.readiness.services import lifelines, services_outside
+from tests.support.fake_site import fake_node, fake_observer
 
 DEVICE = "10.9.9.9"
 MAC = "bc:24:11:00:00:07"

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from fake_site import fake_node, fake_observer, manager, rows
-
 from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles.cluster import GuestRow
+from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.observe.condition import ask
 from pytest_pveha.readiness.backups import outside
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.readiness.storage import replicas
+from tests.support.fake_site import fake_node, fake_observer, manager, rows
 
 
 def answer(check: Check, **site: Any) -> tuple[str, str]:

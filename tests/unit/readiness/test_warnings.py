@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import pytest
-from fake_site import EPOCH, fake_node, fake_observer, printed, state
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.node import JournalLine
+from pytest_pveha.handles.wire.ssh import CommandResult
 from pytest_pveha.readiness.warnings import MOST, grave, unexplained, unknown, warned, warnings
-from pytest_pveha.wire.ssh import CommandResult
+from tests.support.fake_site import EPOCH, fake_node, fake_observer, printed, state
 
 NOW = EPOCH
 HOUR = 3600.0

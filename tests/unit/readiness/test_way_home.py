@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_pveha.failover.obstacles import left_behind
-from pytest_pveha.handles.guest_volumes import parse
-from pytest_pveha.handles.storages import Defined
+from pytest_pveha.handles.guests.guest_volumes import parse
+from pytest_pveha.handles.storage.storages import Defined
+from pytest_pveha.observe.failover.obstacles import left_behind
 
 STORAGES = {
     "vault": Defined("vault", "rbd", True, frozenset({"images"})),

@@ -8,21 +8,21 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from fuzzing import NASTY, NASTY_TEXTS, budget, spoilt, spoilt_bytes, tries
 from hypothesis import given
 from hypothesis import strategies as st
-from journal_builder import Entry, accepted_run, chained
 
-from pytest_pveha.cli.judge import judged
+from pytest_pveha.cli.commands.judge import judged
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import EvidenceError
-from pytest_pveha.evidence.seal import seal
-from pytest_pveha.evidence.verify import verify_run
 from pytest_pveha.judge.timeline import timelines
 from pytest_pveha.judge.verdict import dump, judge
+from pytest_pveha.record.evidence.seal import seal
+from pytest_pveha.record.evidence.verify import verify_run
 from pytest_pveha.record.journal import Journal, read
 from pytest_pveha.record.open_runs import open_faults
-from pytest_pveha.report.html import render
+from pytest_pveha.results.report.html import render
+from tests.support.fuzzing import NASTY, NASTY_TEXTS, budget, spoilt, spoilt_bytes, tries
+from tests.support.journal_builder import Entry, accepted_run, chained
 
 
 def content(entries: list[Entry] | None = None) -> bytes:

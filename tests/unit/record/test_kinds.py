@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from journal_builder import TEST, Entry, accepted_run, chained
 
 from pytest_pveha.judge.records import gather
 from pytest_pveha.judge.verdict import judge
@@ -27,6 +26,7 @@ from pytest_pveha.record.kinds import (
     TaskRecord,
     TasksLine,
 )
+from tests.support.journal_builder import TEST, Entry, accepted_run, chained
 
 WRONG: list[Any] = [None, True, "7", 1.5, 1 << 70, [None], [[1]], {"a": None}]
 

@@ -11,17 +11,17 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from inventory_texts import CONSENT, REAL
 
 from pytest_pveha.cli import main
-from pytest_pveha.cli.approve import RISKS_UNKNOWN
+from pytest_pveha.cli.commands.approve import RISKS_UNKNOWN
 from pytest_pveha.errors import UnsafeTarget, UsageError
-from pytest_pveha.evidence import sshsig
 from pytest_pveha.inventory import InventoryFile, load, node_digest
+from pytest_pveha.record.evidence import sshsig
 from pytest_pveha.run.approval import NAMESPACE, approve, approved, needed
 from pytest_pveha.run.plan import PlanScene, Subject, canonical, plan
 from pytest_pveha.scenario.destructive_marker import Declared
-from tests.unit.selection.stand_ins import planned
+from tests.support.inventory_texts import CONSENT, REAL
+from tests.unit.run.selection.stand_ins import planned
 
 NOON = datetime(2026, 3, 1, 22, 0, tzinfo=UTC)
 BOSS = "boss@example.org"

@@ -5,14 +5,14 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from fake_site import EPOCH, FakeObserver, ManualClock, fake_observer, state
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import NotMet, PreflightRefused, SiteError, StopAsked, Unreachable
-from pytest_pveha.handles.cluster import BackupJob, RunningTask
+from pytest_pveha.handles.cluster.cluster import BackupJob, RunningTask
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.run import backup_jobs
 from pytest_pveha.run.backup_jobs import wait_for_backups
+from tests.support.fake_site import EPOCH, FakeObserver, ManualClock, fake_observer, state
 
 
 def nightly(begins: float, takes: float = 900) -> FakeObserver:

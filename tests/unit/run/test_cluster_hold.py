@@ -5,12 +5,12 @@ from __future__ import annotations
 from types import SimpleNamespace
 
 import pytest
-from fake_site import ManualClock
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteBusy, Unreachable
 from pytest_pveha.run import cluster_hold
 from pytest_pveha.run.cluster_hold import ClusterHold
+from tests.support.fake_site import ManualClock
 
 
 class Night:

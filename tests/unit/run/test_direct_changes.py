@@ -10,19 +10,23 @@ from typing import Any
 from unittest.mock import Mock
 
 import pytest
-from fake_site import fake_observer
 
 from pytest_pveha.errors import UnsafeTarget
 from pytest_pveha.handles.bmc import Bmc
-from pytest_pveha.handles.cluster import Cluster
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.cluster.cluster import Cluster
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.pdu import Pdu
-from pytest_pveha.healing.direct_undos import DirectUndo
 from pytest_pveha.run.direct_changes import CHANGING, DirectChanges
 from pytest_pveha.scenario.destructive_marker import Declared
+from pytest_pveha.staging.healing.direct_undos import DirectUndo
+from tests.support.fake_site import fake_observer
 
 PACKAGE = Path(__file__).parents[3] / "pytest_pveha"
-SOURCES = [*PACKAGE.glob("handles/**/*.py"), *PACKAGE.glob("scenario/site_*.py")]
+NO_HANDLES = {"wire", "drivers", "sim_client", "programs"}
+SOURCES = [
+    *(path for path in PACKAGE.glob("handles/**/*.py") if path.parent.name not in NO_HANDLES),
+    *PACKAGE.glob("scenario/site_*.py"),
+]
 
 ACTS = {"post", "put", "delete", "act", "_act", "_ask", "set_power", "switch"}
 """Calls by which a handle changes something."""

@@ -8,14 +8,14 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
-from fake_site import FakeObserver, fake_observer
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.faults.power import PowerCut
-from pytest_pveha.history import History
+from pytest_pveha.results.history import History
 from pytest_pveha.run.first_loss import is_first_loss, refused
 from pytest_pveha.run.guard import Guard
 from pytest_pveha.run.run import Run
+from tests.support.fake_site import FakeObserver, fake_observer
 
 
 def run_with(

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.history import History
 from pytest_pveha.judge.coverage import Cell, Proof
-from pytest_pveha.planning.preview import first_loss_notice
+from pytest_pveha.results.history import History
+from pytest_pveha.run.planning.preview import first_loss_notice
 from pytest_pveha.scenario.destructive_marker import Declared
-from tests.unit.selection.stand_ins import stand_in
+from tests.unit.run.selection.stand_ins import stand_in
 
 PROVEN = History(proofs=(Proof(Cell("power-cut", "", "pve1"), "2026-03-01", "a"),))
 

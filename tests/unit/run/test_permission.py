@@ -7,7 +7,6 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
-from known_site import replace
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PreflightRefused, UnsafeTarget
@@ -22,6 +21,7 @@ from pytest_pveha.run import permission as permission_module
 from pytest_pveha.run.permission import Permission
 from pytest_pveha.run.stop_requests import WINDOW_END, StopRequests
 from pytest_pveha.scenario.destructive_marker import Declared
+from tests.support.known_site import replace
 from tests.unit.faults.test_interlock import HEALTHY
 
 SITE = Reach(frozenset({"n1", "n2", "n3"}), quorum=QuorumLoss(intended=True))

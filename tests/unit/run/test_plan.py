@@ -11,12 +11,11 @@ from typing import Any
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from inventory_texts import CONSENT, REAL, SIMULATED
 
 from pytest_pveha.errors import UsageError
 from pytest_pveha.inventory import InventoryFile, load, node_digest
 from pytest_pveha.inventory.rooms import third_room
-from pytest_pveha.report.plan import PlanPage
+from pytest_pveha.results.report.plan import PlanPage
 from pytest_pveha.run.plan import (
     Document,
     PlanScene,
@@ -30,7 +29,8 @@ from pytest_pveha.run.plan import (
 )
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.roles import Cast, Fit, Fits, cast, cast_side, leaders, possible
-from tests.unit.selection.stand_ins import planned
+from tests.support.inventory_texts import CONSENT, REAL, SIMULATED
+from tests.unit.run.selection.stand_ins import planned
 
 NOON = datetime(2026, 3, 1, 22, 0, tzinfo=UTC)
 FULL = CONSENT.replace("ticket:", f"node_digest: {node_digest(['pve1', 'pve2'])}\n  ticket:")

@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 
 from pytest_pveha.faults.catalogue import by_kind
-from pytest_pveha.planning.answer import PreflightAnswer
-from pytest_pveha.report.one_screen import ROWS, with_short_lists
-from pytest_pveha.report.plan import PlanPage
-from pytest_pveha.report.price import HEADING, SIDE_EFFECTS
+from pytest_pveha.results.report.one_screen import ROWS, with_short_lists
+from pytest_pveha.results.report.plan import PlanPage
+from pytest_pveha.results.report.price import HEADING, SIDE_EFFECTS
+from pytest_pveha.run.planning.answer import PreflightAnswer
 from pytest_pveha.terms.price import DAMAGE, STOPS
 
 IDS = [f"vm:{101 + number}" for number in range(40)]

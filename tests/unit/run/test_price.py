@@ -7,20 +7,20 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from inventory_texts import CONSENT, REAL
 
 from pytest_pveha.inventory import load
-from pytest_pveha.planning.price import Rates, price
-from pytest_pveha.planning.strikes import Strikes
-from pytest_pveha.report.price import price_lines
+from pytest_pveha.results.report.price import price_lines
 from pytest_pveha.run.plan import PlanScene, Resident
+from pytest_pveha.run.planning.price import Rates, price
+from pytest_pveha.run.planning.strikes import Strikes
+from pytest_pveha.run.selection.suite_test import Pin
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.roles import Fit, any_node
 from pytest_pveha.scenario.target_needs import harmless_cut, no_ha_guests, other_nodes
-from pytest_pveha.selection.suite_test import Pin
 from pytest_pveha.terms.price import DAMAGE, STOPS
 from pytest_pveha.terms.shutdown_policies import POLICIES
-from tests.unit.selection.stand_ins import planned, stand_in
+from tests.support.inventory_texts import CONSENT, REAL
+from tests.unit.run.selection.stand_ins import planned, stand_in
 
 SCENE = PlanScene(
     "prod1",

@@ -3,10 +3,10 @@
 import pytest
 
 from pytest_pveha.faults.ceph import CephNetworkCut
-from pytest_pveha.planning.reaches import ways
 from pytest_pveha.run.plan import PlanScene, Resident
+from pytest_pveha.run.planning.reaches import ways
 from pytest_pveha.scenario.destructive_marker import Declared
-from tests.unit.selection.stand_ins import stand_in
+from tests.unit.run.selection.stand_ins import stand_in
 
 
 @pytest.mark.parametrize(

@@ -8,13 +8,13 @@ from typing import Any
 from unittest.mock import Mock
 
 import pytest
-from fake_site import fake_observer
 
 from pytest_pveha.errors import Unreachable
 from pytest_pveha.faults.safety.dead_man import STOP, STORE
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.record.lease import Lease
 from pytest_pveha.run.stop_requests import ASK_NODES, StopRequests
+from tests.support.fake_site import fake_observer
 
 RUN = "0a1b2c3d"
 WITHOUT_CONSENT: Any = SimpleNamespace(model=SimpleNamespace(consent=None))

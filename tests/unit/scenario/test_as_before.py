@@ -3,13 +3,13 @@
 from types import SimpleNamespace
 
 import pytest
-from fake_site import fake, fake_observer, guest
 
 from pytest_pveha.observe.audits import Scene
 from pytest_pveha.observe.state.same_guest import AGENT_OR_PAGE_SILENT, OTHER_NAME, Marks
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.scenario import as_before
 from pytest_pveha.terms.levels import Levels
+from tests.support.fake_site import fake, fake_observer, guest
 
 HOME = {"vm:101": "n1", "vm:102": "n1"}
 BEFORE = Snapshot("c", True, {}, dict.fromkeys(HOME, "started@n1"), {}, {})

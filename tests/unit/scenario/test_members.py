@@ -5,15 +5,15 @@ from __future__ import annotations
 from contextlib import nullcontext
 
 import pytest
-from fake_site import fake_observer
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PreflightRefused
-from pytest_pveha.handles.clustered_service import ClusteredService
 from pytest_pveha.handles.connect import probed
+from pytest_pveha.handles.guests.clustered_service import ClusteredService
 from pytest_pveha.inventory.workload import Probe
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.scenario import watch as watching
+from tests.support.fake_site import fake_observer
 
 
 @pytest.mark.parametrize(

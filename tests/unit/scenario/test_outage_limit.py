@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Any, cast
 
 import pytest
-from fake_site import fake_node, fake_observer, state
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.handles.corosync import Quorum
+from pytest_pveha.handles.cluster.corosync import Quorum
 from pytest_pveha.scenario.objectives import Objective
 from pytest_pveha.scenario.scenario import Scenario
+from tests.support.fake_site import fake_node, fake_observer, state
 
 CUT = 1000
 """The second of the cut."""

@@ -7,12 +7,11 @@ from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
-from fake_site import fake, fake_node, fake_observer, guest, manager
 
 import pytest_pveha
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import CantTell, NotMet, UsageError
-from pytest_pveha.handles.guest import Guests, Nodes
+from pytest_pveha.handles.guests.guest import Guests, Nodes
 from pytest_pveha.observe import ha
 from pytest_pveha.observe.answer import no
 from pytest_pveha.observe.condition import Condition, wait_until
@@ -20,6 +19,7 @@ from pytest_pveha.observe.guest_answers import GuestAnswers
 from pytest_pveha.scenario import patience
 from pytest_pveha.scenario.objectives import Objective
 from pytest_pveha.scenario.patience import Patience
+from tests.support.fake_site import fake, fake_node, fake_observer, guest, manager
 
 DB = guest("vm:101")
 

@@ -6,7 +6,6 @@ from contextlib import nullcontext
 from typing import Any
 
 import pytest
-from fake_site import fake, fake_observer, manager
 
 from pytest_pveha.errors import HarmSeen, NotMet
 from pytest_pveha.faults.fault import Reach
@@ -17,6 +16,7 @@ from pytest_pveha.scenario import injection
 from pytest_pveha.scenario.injection import Injection
 from pytest_pveha.scenario.watch import Watch
 from pytest_pveha.terms.finding import carried_by
+from tests.support.fake_site import fake, fake_observer, manager
 
 DATA = "all placement groups are active+clean"
 

@@ -3,12 +3,12 @@
 from types import SimpleNamespace
 
 import pytest
-from fake_site import ManualClock, fake, fake_observer, guest
 
 from pytest_pveha.judge.measured import Measured
 from pytest_pveha.observe.audits import Scene
 from pytest_pveha.scenario import speed
 from pytest_pveha.scenario.objectives import Default
+from tests.support.fake_site import ManualClock, fake, fake_observer, guest
 
 
 @pytest.fixture

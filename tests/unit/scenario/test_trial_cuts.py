@@ -3,7 +3,7 @@
 import pytest
 
 from pytest_pveha.faults.fault import QuorumLoss, Reach
-from pytest_pveha.handles.corosync import Ring
+from pytest_pveha.handles.cluster.corosync import Ring
 from pytest_pveha.scenario.injection import is_tried_first
 
 USUAL, SLOW = Ring(4.95, device=False), Ring(17.7, device=False)

@@ -12,8 +12,8 @@ from pytest_pveha.faults.safety.objections.codes import Cause, Objections, objec
 from pytest_pveha.faults.safety.objections.survey import Survey, Terms
 from pytest_pveha.faults.safety.objections.words import gib, only
 from pytest_pveha.handles.ceph.status import serves, whole
-from pytest_pveha.observe.ceph_map import STATUS_TIMEOUT, read, settled
-from pytest_pveha.observe.ceph_prediction import CephMap, Prediction, without
+from pytest_pveha.observe.ceph_facts.ceph_map import STATUS_TIMEOUT, read, settled
+from pytest_pveha.observe.ceph_facts.ceph_prediction import CephMap, Prediction, without
 from pytest_pveha.observe.observer import Observer
 
 STOPPING_FLAGS = frozenset(

@@ -6,16 +6,16 @@ from collections.abc import Mapping
 from dataclasses import replace
 from functools import cached_property
 
-from pytest_pveha.failover.model import Loss, Outcome, failover
-from pytest_pveha.failover.placement import NOWHERE, places
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.objections.codes import Cause, Objections, objection
 from pytest_pveha.faults.safety.objections.survey import Survey
-from pytest_pveha.handles import replication
-from pytest_pveha.handles.access import HOW
-from pytest_pveha.handles.cluster import GuestRow
+from pytest_pveha.handles.cluster.access import HOW
+from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.node import PROCESSES
-from pytest_pveha.observe.cluster_state import ClusterState
+from pytest_pveha.handles.storage import replication
+from pytest_pveha.observe.failover.model import Loss, Outcome, failover
+from pytest_pveha.observe.failover.placement import NOWHERE, places
+from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.terms.finding import Finding, literal
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.left_out import RULED_OUT

@@ -8,9 +8,9 @@ from functools import cached_property
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.objections.codes import Cause, Objections, objection
 from pytest_pveha.faults.safety.objections.guests import GuestSurvey, touched
-from pytest_pveha.handles.cluster import NOBODY, GuestRow, Manager, RunningTask
+from pytest_pveha.handles.cluster.cluster import NOBODY, GuestRow, Manager, RunningTask
 from pytest_pveha.handles.node import ClockOffset
-from pytest_pveha.handles.units import bare
+from pytest_pveha.handles.nodes.units import bare
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.tasks import task_type

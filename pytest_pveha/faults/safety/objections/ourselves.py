@@ -13,10 +13,10 @@ from pytest_pveha.faults.safety.objections.codes import Cause, Objections, objec
 from pytest_pveha.faults.safety.objections.guests import hit
 from pytest_pveha.faults.safety.objections.survey import Survey
 from pytest_pveha.faults.safety.objections.words import listed, only
-from pytest_pveha.handles.access import HOW
-from pytest_pveha.handles.cluster import GuestRow
+from pytest_pveha.handles.cluster.access import HOW
+from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.node import ADDRESSES, VOTES, WAY
-from pytest_pveha.observe.identity import own_marks
+from pytest_pveha.observe.site_facts.identity import own_marks
 from pytest_pveha.terms.finding import literal
 from pytest_pveha.terms.guest_id import GuestId
 

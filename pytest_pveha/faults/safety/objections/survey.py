@@ -10,12 +10,12 @@ from typing import TypeVar
 
 from pytest_pveha.clock import READ, Deadline
 from pytest_pveha.errors import SiteError
-from pytest_pveha.failover import memory
 from pytest_pveha.faults.fault import Reach
-from pytest_pveha.handles.cluster import GuestRow, Membership, Rules, RunningTask
-from pytest_pveha.handles.guest import Nodes
+from pytest_pveha.handles.cluster.cluster import GuestRow, Membership, Rules, RunningTask
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import ADDRESSES, PROCESSES, VOTES, WAY, Node
 from pytest_pveha.handles.shell_reading import Answers, Reading, printed
+from pytest_pveha.observe.failover import memory
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.tasks import MIGRATIONS, task_type

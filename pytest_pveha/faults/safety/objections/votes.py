@@ -10,8 +10,8 @@ from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.objections.codes import Cause, Objections, objection
 from pytest_pveha.faults.safety.objections.survey import CONFIG, Survey
 from pytest_pveha.faults.safety.objections.words import only
-from pytest_pveha.handles import corosync
-from pytest_pveha.handles.cluster import Totem
+from pytest_pveha.handles.cluster import corosync
+from pytest_pveha.handles.cluster.cluster import Totem
 from pytest_pveha.handles.node import VOTES, Node, Votes
 
 TWO_NODE = "2Node"

@@ -1,0 +1,185 @@
+"""Ask the readiness checks, and sort their answers by what this access and this inventory let them know."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from typing import Literal
+
+from pytest_pveha.cli.assess.interlock_rules import interlock_rules
+from pytest_pveha.cli.assess.subject import Subject, observer_of
+from pytest_pveha.errors import AuthRefused, SiteError
+from pytest_pveha.handles.cluster.migration import known_by_file, refusals
+from pytest_pveha.handles.node import Node
+from pytest_pveha.inventory.rooms import room_count
+from pytest_pveha.observe.condition import ask
+from pytest_pveha.readiness import backups, ceph, migration, organisation, outage, quiet, storage, storage_paths
+from pytest_pveha.readiness.bmcs import bmcs_respond
+from pytest_pveha.readiness.check import PARTS, Check, CheckResult
+from pytest_pveha.readiness.checks import checks_about
+from pytest_pveha.readiness.unseen import NO_RIGHT, UNDECLARED
+from pytest_pveha.terms.finding import Finding
+
+Need = Literal["ssh", "inventory", "bmc"]
+
+OF_DECLARATIONS = frozenset({"nodes-named", "answering", "homes", "power-control", "redundant-server", "replica-rpo"})
+"""Checks that compare the site with what only an inventory can say."""
+
+OF_THE_MANAGER = frozenset({"master", "lrms", "armed"})
+"""Checks that don't apply to a cluster without HA resources, whose manager rightly sleeps."""
+
+GRAVE = frozenset({"corosync-one-link", "corosync-one-switch", "corosync-one-nic", "capacity-tight", "no-bond"})
+"""Warnings of a single failure that HA doesn't make good."""
+REMOTE = frozenset({"maintenance-quorum", "ceph-maintenance", "softdog", "unmoved", "backups-unverifiable"})
+"""Warnings that matter only in a rare case, such as two failures at once."""
+
+
+@dataclass(slots=True)
+class Checked:
+    """What the checks say."""
+
+    findings: list[Finding] = field(default_factory=list)
+    """Failures, objections of the interlock and warnings, worst first."""
+    passed: list[str] = field(default_factory=list)
+    """The checks' short names, as in the next two."""
+    needs: dict[Need, list[str]] = field(default_factory=dict)
+    untold: dict[str, list[str]] = field(default_factory=dict)
+    """Why the site didn't answer what this access should see → the checks."""
+    may_hide_failure: bool = False
+    """Whether one of those is more than advice."""
+
+    def lacks(self, need: Need, check: Check) -> None:
+        self.needs.setdefault(need, []).append(_name(check))
+
+
+def check_all(subject: Subject, tell: Callable[[str], None]) -> Checked:
+    """Ask every check that applies and logs in to no BMC. ``tell`` gets a line before each."""
+    checked = Checked(untold={why: [part.capitalize()] for part, why in subject.unread.items()})
+    checked.may_hide_failure = bool(subject.unread)
+    checks = list(_askable(subject, checked))
+    found = [(True, finding) for finding in _refused_logins(subject)]
+    for number, check in enumerate(checks, 1):
+        tell(f"check {number} of {len(checks)}: {_name(check)}")
+        found += [(check.blocks, finding) for finding in _sorted_in(subject, check, checked)]
+    found.sort(key=lambda pair: _rank(*pair))
+    checked.findings = list({(one.code, one.text): one for _, one in found}.values())
+    return checked
+
+
+def _rank(blocks: bool, finding: Finding) -> tuple[bool, ...]:
+    """Return a key by which the worst comes first: what blocks tests before advice, the cluster before one guest."""
+    code = finding.code
+    level = finding.level != "fail", not finding.counts
+    return *level, code not in GRAVE, code in REMOTE, not blocks, bool(finding.subject)
+
+
+def _name(check: Check) -> str:
+    return check.short or check.title
+
+
+def _askable(subject: Subject, checked: Checked) -> Iterator[Check]:
+    """Yield the checks that can be asked, and note what the others need."""
+    site, inventory = subject.site, subject.inventory
+    managed = bool(site.cluster.wanted())
+    parts = [part for part, there in PARTS.items() if there(site) and (part != "rooms" or room_count(inventory) == 2)]
+    with suppress(SiteError):  # the checks of storages report that
+        if "storage paths" not in parts and storage_paths.candidates(site):
+            parts.append("storage paths")
+    for check in (check for part in parts for check in checks_about(part)):
+        if check is bmcs_respond or (check.name in OF_THE_MANAGER and not managed):
+            continue
+        if check in (storage.replicas, storage.replica_rpo) and site.replica_age is None:
+            continue
+        if check.name in OF_DECLARATIONS and not subject.declared:
+            checked.lacks("inventory", check)
+        else:
+            yield check
+    yield from interlock_rules(inventory)
+    yield quiet.quiet(subject.observer.tested, subject.observer.opened)
+    if site.has_ceph:
+        yield from (ceph.failure_domain(inventory), ceph.networks(inventory))
+    if not subject.declared:
+        checked.lacks("inventory", organisation.runbook(inventory))
+    elif inventory.model.organisation is not None:
+        yield organisation.runbook(inventory)
+    if "bmc" in inventory.model.networks and isinstance(apart := organisation.fence_network(inventory), Check):
+        yield apart
+    if not subject.declared or any(node.bmc for node in site.nodes):
+        for check in (bmcs_respond, outage.after_outage(site.nodes)):
+            checked.lacks("bmc" if subject.declared else "inventory", check)
+    if site.backups is None and subject.logins:
+        yield backups.covered
+    elif site.backups is None:  # PVEAuditor doesn't see backups in a storage
+        for check in checks_about("backups"):
+            checked.lacks("ssh", check)
+
+
+def _refused_logins(subject: Subject) -> Iterator[Finding]:
+    """Yield what the check of migrations can't: a node that refuses the first one is also closed to us."""
+    site = subject.site
+    first, *others = site.nodes
+    closed = {node.name: login for node in others if isinstance(login := subject.logins.get(node.name), AuthRefused)}
+    if subject.declared or not closed:
+        return
+    said = [str(login) for login in closed.values()]
+    with suppress(SiteError):  # what the first node saw stands without the others
+        addresses = site.cluster.addresses()
+        # /etc/pve is the same on all nodes, so the first one can look for the keys of a closed one
+        ways = {
+            name: (addresses.get(name, name), known_by_file(Node(name, first.ssh, None, site.clock, ())))
+            for name in closed
+        }
+        for node in others:
+            if isinstance(subject.logins[node.name], str):
+                said += [f"{node.name} to {name}: {why}" for name, why in refusals(node, ways).items() if why]
+    yield migration.ways.code("", "; ".join(said))
+
+
+def _sorted_in(subject: Subject, check: Check, checked: Checked) -> list[Finding]:
+    """Ask the check; note whether it passed or lacked something, and return its failures and warnings."""
+    before = subject.denials.count
+    answer = ask(check.ask, subject.observer)
+    if answer.verdict == "not_there":
+        return []
+    every = CheckResult(check, answer).findings
+    denied = subject.denials.count > before or (not subject.logins and any(one.code == NO_RIGHT.name for one in every))
+    unknown = [one for one in every if one.verdict == "inconclusive"]
+    undeclared = [one for one in every if one.code in (UNDECLARED.name, backups.PLACE_UNKNOWN.name)]
+    seen = [one for one in every if one not in unknown and one not in undeclared]
+    if denied:
+        checked.lacks("ssh", check)
+        seen = [one.at("warning") for one in seen]  # what it couldn't see might have excused this
+    elif unknown and subject.declared and check is backups.covered and subject.site.backups is None:
+        checked.lacks("inventory", check)  # its token needn't see backups
+    elif unknown:
+        checked.may_hide_failure |= any(one.counts for one in unknown)
+        for why in dict.fromkeys(one.details if not answer.findings else one.text for one in unknown):
+            checked.untold.setdefault(why, []).append(_name(check))
+    elif undeclared and not seen:
+        checked.lacks("inventory", check)
+    elif not seen:
+        checked.passed.append(_name(check))
+    if subject.declared:
+        return subject.inventory.levels.of(seen)
+    return list(_without_promises(subject, check, seen))
+
+
+def _without_promises(subject: Subject, check: Check, found: list[Finding]) -> Iterator[Finding]:
+    """Yield the findings as they hold for a site that has promised nothing."""
+    site = subject.site
+    for one in found:
+        if one.code == backups.NO_BACKUP.name:  # the check of HA guests warns of that
+            continue
+        if one.code == ceph.DOMAIN.name:
+            remedy = "Give the pool a CRUSH rule by host and 3 replicas (`ceph osd pool set POOL crush_rule RULE`)"
+            yield replace(one, headline="Ceph would stop serving data if one host fails", remedy=remedy)
+        elif one.code == storage.replicas.name:
+            # a job that fails is a fact, and the limit of a replica's age is a guess
+            broken = ask(check.ask, observer_of(replace(site, replica_age=math.inf))).findings
+            certain = any(other.subject == one.subject for other in broken)
+            failed = replace(one, headline=f"{one.subject} has no current replica")
+            yield failed if certain else storage.REPLICA_LATE(one.subject, one.details)
+        else:
+            yield one

@@ -1,0 +1,57 @@
+"""The interlock's rules that are about the cluster itself and not about one fault, as checks."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+
+from pytest_pveha.faults.fault import Reach
+from pytest_pveha.faults.safety.interlock import Rule, SiteSurvey
+from pytest_pveha.faults.safety.objections import guests, manager, votes
+from pytest_pveha.faults.safety.objections.codes import Cause, Objections, cause_of
+from pytest_pveha.handles.storage import replication
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.observe.answer import Answer, unless, yes
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.readiness.check import Ask, Check
+from pytest_pveha.run.gate import site_terms
+
+
+def interlock_rules(inventory: InventoryFile) -> Iterator[Check]:
+    """Yield the checks."""
+
+    def objections(observer: Observer, losses: Iterable[Sequence[str]], *rules: Rule) -> Answer:
+        surveys = [SiteSurvey(observer, site_terms(inventory), Reach(frozenset(lost))) for lost in losses]
+        found = [one for survey in surveys for rule in rules for one in rule(survey, survey.reach)]
+        # other objections are about work that passes, or about a run
+        lasting = [one for one in found if cause_of(one) is Cause.SITE]
+        untold = [
+            replace(one, level="warning", verdict="inconclusive") for one in found if cause_of(one) is Cause.UNKNOWN
+        ]
+        return unless([*lasting, *untold], yes(""))
+
+    def of_cluster(short: str, title: str, *rules: Rule) -> Check:
+        return _check(short, title, lambda observer: objections(observer, [observer.site.nodes.names], *rules))
+
+    def replicas(observer: Observer) -> Answer:
+        nodes = observer.site.nodes
+        nodes.each(replication.snapshots)  # the rule takes a node that doesn't answer for one without replicas
+        return objections(observer, [[name] for name in nodes.names], guests.replicas)
+
+    yield of_cluster(
+        "Corosync votes", "Corosync runs as configured", _all_counted, votes.two_halves, votes.override, votes.config
+    )
+    yield of_cluster("Membership time", "A new membership forms before watchdogs fire", votes.membership_time)
+    yield of_cluster("Guest locks", "No lock was left behind", manager.busy)
+    if inventory.model.replication is not None:
+        yield _check("Replicas on targets", "Each replica is on its target", replicas)
+
+
+def _all_counted(survey: SiteSurvey, reach: Reach) -> Objections:
+    """The rules about votes leave out a node that doesn't answer."""
+    if silent := sorted(survey.online - survey.counted.keys()):
+        yield replace(votes.VOTES_UNKNOWN(), headline=f"`pvecm status` gave no answer on {', '.join(silent)}")
+
+
+def _check(short: str, title: str, ask: Ask) -> Check:
+    return Check("interlock", title, "", ask, blocks=True, level="warning", short=short)

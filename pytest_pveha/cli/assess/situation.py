@@ -1,0 +1,204 @@
+"""An outage in words: what is down, what HA does about it, and how long to wait. Pure."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from typing import Final
+
+from pytest_pveha.cli.assess.outage import Outage
+from pytest_pveha.run.forecast import timing
+from pytest_pveha.run.forecast.words import about, listed
+from pytest_pveha.terms import ha_timers
+from pytest_pveha.terms.durations import length
+
+_SAID: Final = {
+    "restarted": ("{guests} runs on {node} again.", "{guests} run on {node} again."),
+    "starting": ("HA is starting {guests} on {node}.",) * 2,
+    "waiting": ("{guests} waits until HA has fenced {node}.", "{guests} wait until HA has fenced {node}."),
+    "no-node": ("HA has found no node for {guests}, and keeps trying.",) * 2,
+    "error": ("HA has given up {guests} on {node}; the start tasks there say why.",) * 2,
+    "frozen": ("HA has frozen {guests}, as for a reboot, and does nothing until {node} returns.",) * 2,
+    "disarmed": ("{guests} stays down (HA is disarmed).", "{guests} stay down (HA is disarmed)."),
+    "not-ha": ("{guests} stays down (not under HA).", "{guests} stay down (not under HA)."),
+    "no-quorum": ("{guests} is down on {node}.", "{guests} are down on {node}."),
+    "unknown": ("We can't tell whether {guests} of {node} runs.", "We can't tell whether {guests} of {node} run."),
+}
+"""A guest's state → its sentence for one guest and for several. The only other state is ``running``."""
+RUNS: Final = ("running", "restarted")
+
+
+@dataclass(frozen=True, slots=True)
+class GuestNow:
+    sid: str
+    name: str
+    node: str
+    ha: bool
+    state: str
+
+
+@dataclass(frozen=True, slots=True)
+class Situation:
+    """What the people on call need to know."""
+
+    headline: str
+    lines: tuple[str, ...]
+    quorate: bool
+    nodes: dict[str, str]
+    """Node → ``online``, ``down``, ``cut off``, ``out of reach`` or ``being fenced``."""
+    guests: tuple[GuestNow, ...]
+    """All but those that seem to be stopped on purpose."""
+    wait: float | None
+    """The most seconds until HA begins to start the waiting guests; 0 if it is overdue, None if no guest waits."""
+
+    def nodes_that_are(self, *states: str) -> set[str]:
+        return {node for node, state in self.nodes.items() if state in states}
+
+
+def situation(outage: Outage) -> Situation:
+    nodes = {name: _node_state(outage, name) for name in sorted(outage.view.online)}
+    guests, quorate = tuple(_guests(outage)), outage.view.quorate
+    wait = _wait(outage, {guest.node for guest in guests if guest.state == "waiting"})
+    paragraphs = (
+        () if quorate else _no_quorum(outage),
+        *(_node(outage, name, nodes[name]) for name in outage.lost),
+        _of_guests(guests),
+        _patience(outage, guests, wait),
+        (*_ceph(outage), "Don't reboot another node."),
+        _caution(nodes, guests, quorate=quorate),
+        outage.unread,
+    )
+    headline = ", ".join(
+        about(
+            [name for name in nodes if nodes[name] == state], "{nodes} is {state}", "{nodes} are {state}", state=state
+        )
+        for state in sorted({*nodes.values()} - {"online"})
+    )
+    headline = headline if quorate else f"no quorum on {listed(outage.members)}"
+    return Situation(headline, tuple(filter(None, map(" ".join, paragraphs))), quorate, nodes, guests, wait)
+
+
+def _node_state(outage: Outage, node: str) -> str:
+    if node in outage.members:
+        return "being fenced" if node in outage.lost else "online"
+    return "cut off" if node in outage.responding else "down" if outage.view.quorate else "out of reach"
+
+
+def _guests(outage: Outage) -> Iterator[GuestNow]:
+    services, count = outage.manager.services, Counter(row.name for row in outage.guests.values())
+    for sid, row in outage.guests.items():
+        node = services[sid].node if sid in services else row.node
+        if state := _guest_state(outage, sid, node, row.status):
+            yield GuestNow(sid, row.name if row.name and count[row.name] == 1 else sid, node, sid in services, state)
+
+
+def _guest_state(outage: Outage, sid: str, node: str, status: str) -> str:
+    """Return its state; empty if it is stopped on purpose. HA's states: pve-ha-manager 5.2, Manager.pm."""
+    service, here = outage.manager.services.get(sid), node in outage.members
+    listed_as = "unknown" if not here else {"running": "running", "stopped": "no-quorum"}.get(status, "unknown")
+    maybe_reset = here and not outage.view.quorate
+    if outage.wanted.get(sid) in ("stopped", "disabled") or (not service and status == "stopped" and not maybe_reset):
+        return ""
+    if not outage.view.quorate:  # HA's status is as old as the loss
+        return listed_as
+    if service is None:
+        return listed_as if here or node in outage.responding or outage.wanted.get(sid) == "started" else "not-ha"
+    if service.state in ("error", "recovery"):
+        return "error" if service.state == "error" else "no-node"
+    if node in outage.lost:
+        held = outage.manager.disarmed and service.state != "fence"
+        return "disarmed" if held else "frozen" if service.state == "freeze" else "waiting"
+    # after a reset, HA's flag is still set from before (seen on PVE 9.2)
+    if service.state == "started" and (not service.running or status == "stopped"):
+        return "starting"
+    return "unknown" if status != "running" else "restarted" if sid in outage.restarted else "running"
+
+
+def _wait(outage: Outage, nodes: set[str]) -> float | None:
+    if not nodes:
+        return None
+    lost = [outage.last_seen(node) or outage.now for node in {*nodes, outage.manager.master}.intersection(outage.lost)]
+    same_master = outage.elected is not None and max(outage.elected, outage.quorate_since) < min(lost)
+    _, fenced = timing.fenced(master=False if same_master else None, noticed=outage.settles)
+    left = max(*lost, outage.quorate_since) + fenced + ha_timers.STARTED[1] - outage.now
+    return max(0.0, ha_timers.ROUND * math.ceil(left / ha_timers.ROUND))
+
+
+def _moment(outage: Outage, at: float) -> str:
+    then, now = (datetime.fromtimestamp(epoch, UTC) for epoch in (at, outage.now))
+    return f"{then:%H:%M:%S} UTC" if then.date() == now.date() else f"{then:%Y-%m-%d %H:%M:%S} UTC"
+
+
+def _no_quorum(outage: Outage) -> Iterator[str]:
+    yield f"There is no quorum on {listed(outage.members)}, so no guest can be started or recovered there."
+    recent = outage.now - ha_timers.RESET - ha_timers.ROUND
+    if soon := [node for node in outage.guarded if outage.last_seen(node) > recent]:
+        one = "Unless it returns, {nodes} resets itself by {at}, and its guests stop."
+        several = "Unless it returns, {nodes} reset themselves by {at}, and their guests stop."
+        yield about(soon, one, several, at=_moment(outage, max(map(outage.last_seen, soon)) + ha_timers.RESET))
+
+
+def _node(outage: Outage, node: str, state: str) -> Iterator[str]:
+    if node in outage.members:
+        yield f"{node} is back, but HA is still fencing it."
+    elif node in outage.left:
+        yield f"{node} has been {state} since {_moment(outage, outage.left[node])}."
+    else:
+        yield f"{node} is {state}."
+        if seen := outage.last_seen(node):
+            yield f"HA last heard from it at {_moment(outage, seen)}."
+    if node in outage.fenced:
+        yield f"HA fenced it at {_moment(outage, outage.fenced[node])}."
+    if node in outage.manager.maintenance:
+        yield "It is in maintenance."
+    if state == "cut off":
+        yield "It responds, so check corosync and its network."
+
+
+def _of_guests(guests: Sequence[GuestNow]) -> Iterator[str]:
+    for state, (one, several) in _SAID.items():
+        for node in sorted({guest.node for guest in guests if guest.state == state}):
+            names = [guest.name for guest in guests if (guest.state, guest.node) == (state, node)]
+            every = listed([", ".join(names[:-1]), names[-1]])  # somebody has to look after each of them
+            yield (several if names[1:] else one).format(guests=every, node=node)
+    if running := [guest.name for guest in guests if guest.state == "running"]:
+        yield about(running, "{guests} is running.", "{guests} are running.")
+
+
+def _patience(outage: Outage, guests: Sequence[GuestNow], wait: float | None) -> Iterator[str]:
+    if wait:
+        yield f"Wait: HA should begin to start guests within {length(wait)}. Don't unlock, disable or move them."
+    elif wait is not None:
+        yield "HA takes longer than its timers explain. Read `journalctl -u pve-ha-crm` on the remaining nodes."
+    elif sizes := [outage.guests[guest.sid].memory for guest in guests if guest.state == "starting"]:
+        yield f"Wait: a start may take up to {length(ha_timers.start_or_stop(max(sizes)))}, plus the guest's boot."
+
+
+def _ceph(outage: Outage) -> Iterator[str]:
+    if (status := outage.ceph) is None:
+        return
+    words = {word for state in status.pgs for word in state.split("+")}
+    sizes = {(pool.min_size, pool.size) for name, pool in outage.pools.items() if name != ".mgr"}
+    if not status.told_all or words & {"stale", "unknown"}:
+        yield "Ceph doesn't know the state of all its data, so guests on it may hang."
+    elif status.inactive:
+        yield f"Ceph doesn't serve {status.inactive} of {sum(status.pgs.values())} placement groups: guests may hang."
+    elif not words & {"undersized", "degraded"}:
+        yield "Ceph reports no missing copy, but may need a minute to notice one."
+    elif sizes == {(2, 3)}:  # an active group has min_size, so only here the number is certain
+        yield "Ceph serves with 2 of 3 copies."
+    else:
+        yield "Ceph serves with fewer copies than it should have."
+    if words & {"recovering", "backfilling"}:
+        yield "It is rebuilding."
+
+
+def _caution(nodes: dict[str, str], guests: Sequence[GuestNow], *, quorate: bool) -> Iterator[str]:
+    if not quorate:
+        yield "Bring back the missing nodes, the quorum device or their network."
+        yield "Never type `pvecm expected` unless the missing nodes are certainly off: guests would run twice."
+    elif homes := sorted({one.node for one in guests if not one.ha and nodes.get(one.node) != "online"}):
+        yield f"Start no guest of {listed(homes, 'or')} elsewhere by hand unless that node is certainly off."

@@ -1,0 +1,161 @@
+"""The three ways into a cluster without an inventory: SSH to one node, a node itself, and a token for its API."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass, field
+from typing import Any
+
+from pytest_pveha.clock import Clock, Deadline
+from pytest_pveha.errors import AuthRefused, SiteError, Unreachable
+from pytest_pveha.handles.cluster.cluster import Cluster
+from pytest_pveha.handles.cluster.migration import known_by_file
+from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.wire.piped_shell import Onward, PipedShell, Way
+from pytest_pveha.handles.wire.pve_api import Endpoint, PveApi, Reply, Trust
+from pytest_pveha.handles.wire.pvesh import Pvesh, PveshShell
+from pytest_pveha.handles.wire.ssh import CommandResult, Ssh
+from pytest_pveha.passes import AT_ONCE, in_parallel, one_pass
+
+AUDITS = ("Sys.Audit", "VM.Audit", "Datastore.Audit")
+"""Privileges of the role PVEAuditor. Without one of them, the API leaves things out of its lists and doesn't say so."""
+
+
+@dataclass(slots=True)
+class Denials:
+    """Counts the questions that a token alone can't answer. A check during which it grows has not seen everything."""
+
+    count: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class WayIn:
+    """An open way into a cluster."""
+
+    cluster: str
+    api: PveApi
+    shells: Mapping[str, Ssh]
+    """By node. The node that we came in by is the first."""
+    clock: Clock
+    denials: Denials = field(default_factory=Denials)
+    has_shells: bool = True
+
+
+@contextmanager
+def as_root(who: str, way: Way, clock: Clock, tell: Callable[[str], None] = lambda line: None) -> Iterator[WayIn]:
+    """Yield the cluster of the node that this way leads to: its API by pvesh, and the other nodes through this one.
+
+    ``tell`` gets a line of progress, but none while ssh may ask on the terminal.
+    """
+
+    def log_in(shell: PipedShell) -> None:
+        tell(f"logging in: {shell.who}")
+        with suppress(SiteError):  # the shell remembers it, and the checks report it
+            shell.open()
+
+    def by_file(node: str) -> bool:
+        with suppress(SiteError):  # /etc/pve is the same on all nodes
+            return known_by_file(Node(node, plain, None, clock, ()))
+        return True
+
+    with ExitStack() as stack:
+        stack.callback(way.close)
+        first, plain = PveshShell(who, way, clock), PipedShell(who, way, clock)
+        stack.callback(plain.close)
+        stack.callback(first.close)
+        with one_pass(clock):
+            cluster = Cluster(Pvesh({who: first}))
+            name, local, *others = _members(cluster)
+            addresses = cluster.addresses()
+            ways = {node: Onward(way, node, addresses.get(node, node), by_file=by_file(node)) for node in others}
+            apis = {local: first} | {node: PveshShell(f"{node} (from {local})", ways[node], clock) for node in others}
+            shells = {local: plain}
+            shells |= {node: PipedShell(f"{node} (from {local})", ways[node], clock) for node in others}
+            for shell in (*apis.values(), *shells.values()):
+                stack.callback(shell.close)
+            online = cluster.membership().online
+            missing = [apis[node] for node in others if not online[node]]  # they may only be cut off
+            members = [kind[node] for kind in (apis, shells) for node in others if online[node]]
+            in_parallel((*missing, *members), log_in, at_once=AT_ONCE + len(missing))
+        yield WayIn(name, Pvesh(apis), shells, clock)
+
+
+@contextmanager
+def by_token(
+    place: tuple[str, int], token_id: str, secret: Callable[[], str], trust: Trust, clock: Clock
+) -> Iterator[WayIn]:
+    """Yield the cluster whose API answers there. No other address is contacted.
+
+    Raises:
+        AuthRefused: the token is wrong, or lacks a privilege of PVEAuditor.
+    """
+    api = PveApi([Endpoint("the API", *place)], token_id, secret, trust, clock)
+    try:
+        held = Cluster(api).privileges("/")
+        if lacking := [privilege for privilege in AUDITS if not held.get(privilege)]:
+            user = token_id.partition("!")[0]
+            raise AuthRefused(
+                f"the token {token_id} lacks {', '.join(lacking)} on /, so it would see only a part of the cluster. "
+                f"Type on any node: pveum acl modify / --users {user} --tokens '{token_id}' --roles PVEAuditor"
+            )
+        name, *nodes = _members(Cluster(api))
+    finally:
+        api.close()
+    auditor = _Auditor([Endpoint(nodes[0], *place)], token_id, secret, trust, clock)
+    try:
+        shells = dict.fromkeys(nodes, _NoShell(auditor.denials))
+        yield WayIn(name, auditor, shells, clock, auditor.denials, has_shells=False)
+    finally:
+        auditor.close()
+
+
+def _members(cluster: Cluster) -> tuple[str, ...]:
+    """Return the cluster's name, the node that answers, and the other nodes."""
+    view = cluster.membership()
+    if not view.local:
+        raise SiteError(f"{view.asked.endpoint} doesn't say which node it is; look at `pvecm status` there")
+    return view.cluster, view.local, *sorted(view.online.keys() - {view.local})
+
+
+class _Auditor(PveApi):
+    """The API for a token that may only look. It waits only once for a node that is gone."""
+
+    def __init__(
+        self, endpoints: Sequence[Endpoint], token_id: str, secret: Callable[[], str], trust: Trust, clock: Clock
+    ) -> None:
+        super().__init__(endpoints, token_id, secret, trust, clock)
+        self.denials = Denials()
+        self._gone: dict[str, Unreachable] = {}
+
+    def get(self, path: str, /, *, deadline: Deadline | None = None, at: str | None = None, **params: Any) -> Reply:
+        if path == "/access/permissions":  # a check asks that only if it misses something in a list
+            self.denials.count += 1
+        node = path.split("/")[2] if path.startswith("/nodes/") else ""
+        if node in self._gone:
+            raise self._gone[node]
+        try:
+            return super().get(path, deadline=deadline, at=at, **params)
+        except Unreachable as error:
+            if node and "/storage" not in path:  # a living node is slow to list a silent storage
+                self._gone[node] = error
+            raise
+        except AuthRefused:
+            self.denials.count += 1
+            raise
+
+
+class _NoShell(Ssh):
+    """The shell of a node for whoever has only a token."""
+
+    exists = False
+
+    def __init__(self, denials: Denials) -> None:
+        self._denials = denials
+
+    def run(self, command: str, **how: Any) -> CommandResult:
+        self._denials.count += 1
+        raise SiteError("a token gives no shell on the nodes")
+
+    def close(self) -> None:
+        """There is no connection."""

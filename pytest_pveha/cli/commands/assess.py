@@ -1,0 +1,253 @@
+"""``pveha assess``: what is wrong with a cluster's HA, and what happens if a part of it fails. It only reads."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import re
+import shutil
+import sys
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from pytest_pveha.cli.commands.init import TOKEN, api_endpoint
+from pytest_pveha.cli.output import complain, say
+from pytest_pveha.cli.questions import confirm
+from pytest_pveha.errors import PvehaError, UsageError, printable
+
+if TYPE_CHECKING:
+    from pytest_pveha.cli.assess.assessment import Assessment
+    from pytest_pveha.cli.assess.ways_in import WayIn
+    from pytest_pveha.clock import Clock
+    from pytest_pveha.handles.wire.piped_shell import Way
+
+EXITS = {"ok": 0, "warning": 0, "fail": 1, "unknown": 6}
+PLUGIN_EXITS = {"ok": 0, "warning": 1, "fail": 2, "unknown": 3}
+"""The exit codes of a monitoring plugin (Monitoring Plugins Development Guidelines, "Plugin Return Codes")."""
+TOKEN_ID = "pveha@pve!assess"
+
+_LOGIN = re.compile(
+    r"(?:ssh://)?(?:(?P<user>\w[\w.@-]*)@)?(?:\[(?P<v6>[0-9A-Fa-f:.]+)\]|(?P<host>\w[\w.-]*))(?::(?P<port>[0-9]{1,5}))?"
+)
+_OPTIONS = {
+    "SSH": ("ssh_key", "ssh_config"),
+    "the API": ("token_id", "token_file", "fingerprint", "ca_file"),
+    "an inventory": ("reports",),
+}
+"""The options that belong to only one kind of target."""
+_PATIENCE = 10.0
+"""Seconds between two lines of progress in a log."""
+
+
+def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    parser = commands.add_parser(
+        "assess",
+        help="read a cluster, and say what is wrong and what a failure would do",
+        description=(
+            "Runs the readiness checks and forecasts each single failure. It needs no inventory, writes nothing on the "
+            "cluster, takes no lease and logs in to no BMC. Exit code 0: no failure; 1: a failure; 4: the target or a "
+            "file can't be used; 6: the cluster doesn't answer, or not to everything."
+        ),
+    )
+    parser.add_argument(
+        "target",
+        metavar="TARGET",
+        nargs="?",
+        help="[USER@]NODE for SSH, https://NODE:8006 for the API, or an inventory; default: this node",
+    )
+    parser.add_argument("--html", metavar="FILE", type=Path, help="also write the page, with a drawing of the cluster")
+    form = parser.add_mutually_exclusive_group()
+    form.add_argument("--json", action="store_true", help="print the result as JSON")
+    form.add_argument(
+        "--monitoring",
+        action="store_true",
+        help="print one line, and exit as a Nagios plugin: 0 OK, 1 warning, 2 critical, 3 unknown",
+    )
+    parser.add_argument("--strict", action="store_true", help="exit with 1 for warnings too")
+    parser.add_argument("--quiet", action="store_true", help="for cron: print nothing if the exit code is 0")
+    parser.add_argument("--ssh-key", metavar="FILE", type=Path, help="the private key; default: what ssh uses")
+    parser.add_argument("--ssh-config", metavar="FILE", type=Path, help="read this instead of ~/.ssh/config")
+    parser.add_argument("--token-id", metavar="ID", help=f"a token with the role PVEAuditor; default: {TOKEN_ID}")
+    parser.add_argument("--token-file", metavar="FILE", type=Path, help=f"its secret; default: the variable {TOKEN}")
+    trust = parser.add_mutually_exclusive_group()
+    trust.add_argument("--fingerprint", metavar="SHA256", help="the certificate, as `pvenode cert info` shows it")
+    trust.add_argument("--ca-file", metavar="FILE", type=Path, help="instead: a copy of /etc/pve/pve-root-ca.pem")
+    parser.add_argument("--reports", metavar="DIR", type=Path, help="where an inventory's runs are; default: reports")
+    parser.set_defaults(run=run)
+
+
+def run(options: argparse.Namespace) -> int:
+    """Print the result; return its exit code."""
+    from pytest_pveha.cli.assess import page, text
+
+    try:
+        if options.html is not None and not options.html.absolute().parent.is_dir():
+            raise UsageError(f"{options.html.parent}: there is no such folder; make it first")
+        result = _assess(options)
+        if options.html is not None:
+            write_page(options.html, page.page(result))
+    except PvehaError as error:
+        if not options.monitoring:
+            raise
+        say(f"HA UNKNOWN - {str(error).replace('|', '/')}")
+        return PLUGIN_EXITS["unknown"]
+    if options.monitoring:
+        code = PLUGIN_EXITS[result.verdict]
+        lines = [text.status_line(result)]
+    else:
+        code = EXITS["fail" if options.strict and result.verdict == "warning" else result.verdict]
+        width = min(shutil.get_terminal_size((120, 0)).columns, 140)
+        lines = json.dumps(result.to_json(), indent=1).split("\n") if options.json else text.page(result, width)
+    for line in lines if code or not options.quiet else ():
+        say(line)
+    return code
+
+
+def write_page(path: Path, page: str) -> None:
+    from pytest_pveha.whole_files import rewrite
+
+    try:
+        rewrite(path, page.encode())
+    except OSError as error:
+        raise UsageError(f"{path}: cannot be written: {error.strerror}") from None
+
+
+def _assess(options: argparse.Namespace) -> Assessment:
+    from pytest_pveha import extensions
+    from pytest_pveha.cli.assess.assessment import assess_cluster, assess_inventory
+    from pytest_pveha.clock import LiveClock
+    from pytest_pveha.inventory import load
+
+    kind, clock = _kind(options.target), LiveClock()
+    for other, names in _OPTIONS.items():
+        if other != kind and (given := next((name for name in names if getattr(options, name)), "")):
+            raise UsageError(f"--{given.replace('_', '-')} is for {other}, and the target is {kind}; leave it out")
+    extensions.load()
+    with progress(clock, silent=options.quiet or options.monitoring) as tell:
+        if kind == "an inventory":
+            return assess_inventory(load(Path(options.target)), options.reports or Path("reports"), tell)
+        with _by_token(options, clock) if kind == "the API" else as_root_at(options, clock, tell, "assess") as way:
+            return assess_cluster(way, tell)
+
+
+def _kind(target: str | None) -> str:
+    if target is None:
+        return "this node"
+    if "://" in target:
+        return "SSH" if target.startswith("ssh://") else "the API"
+    is_file = target.endswith((".yml", ".yaml", ".json")) or "/" in target or os.path.isfile(target)  # noqa: PTH113
+    return "an inventory" if is_file else "SSH"
+
+
+def as_root_at(
+    options: argparse.Namespace, clock: Clock, tell: _Progress, command: str
+) -> AbstractContextManager[WayIn]:
+    from pytest_pveha.cli.assess.ways_in import as_root
+    from pytest_pveha.handles.wire.piped_shell import Here
+
+    if options.target is not None:
+        return as_root(*_login(options, clock), clock, tell)
+    if shutil.which("pvesh") is None:
+        raise UsageError(f"this machine is no node of Proxmox VE; name one: pveha {command} root@NODE")
+    if os.geteuid() != 0:
+        raise UsageError(f"only root can read the cluster on a node; type: sudo pveha {command}")
+    return as_root("this node", Here(), clock, tell)
+
+
+def _login(options: argparse.Namespace, clock: Clock) -> tuple[str, Way]:
+    from pytest_pveha.handles.wire.piped_shell import own_ssh
+
+    login = _LOGIN.fullmatch(options.target)
+    if login is None or not 0 < int(login["port"] or 22) < 2**16:
+        raise UsageError(f"{options.target!r} is no target; expected root@NODE, https://NODE:8006 or an inventory")
+    if login["port"] == "8006":
+        raise UsageError(f"8006 is the port of the API; type: pveha assess https://{options.target.rpartition('@')[2]}")
+    words = ["-p", login["port"]] if login["port"] else []
+    for flag, path in (("-i", options.ssh_key), ("-F", options.ssh_config)):
+        if path is not None and not path.is_file():
+            raise UsageError(f"{path}: there is no such file")
+        words += [] if path is None else [flag, str(path)]
+    way = own_ssh(login["user"] or "", login["v6"] or login["host"], words, clock, asks=_may_ask())
+    return way.who, way
+
+
+def _by_token(options: argparse.Namespace, clock: Clock) -> AbstractContextManager[WayIn]:
+    from pytest_pveha.cli.assess.ways_in import by_token
+    from pytest_pveha.handles.wire.tls import Trust
+    from pytest_pveha.inventory.secrets import SecretRef
+
+    place, token = api_endpoint(options.target), options.token_id or TOKEN_ID
+    if not options.token_file and not os.environ.get(TOKEN):
+        from pytest_pveha.run.planning.token_roles import under_policy
+
+        user, _, name = TOKEN_ID.partition("!")
+        otherwise = "\n".join(under_policy(TOKEN_ID, "PVEAuditor"))
+        raise UsageError(
+            "the API needs a token that may read. Type this on any node; the last command prints the secret:\n"
+            f"  pveum user add {user}\n"
+            f"  pveum acl modify / --users {user} --roles PVEAuditor\n"
+            f"  pveum user token add {user} {name} --privsep 0\n{otherwise}\n"
+            f"Then put the secret into the variable {TOKEN}, or name its file with --token-file"
+        )
+    secret = SecretRef.parse(f"file:{options.token_file}" if options.token_file else f"env:{TOKEN}")
+    pins = () if options.ca_file else (options.fingerprint or _confirmed(*place, clock),)
+    trust = Trust(ca_file=options.ca_file, fingerprints=pins)
+    return by_token(place, token, lambda: secret.resolve(Path.cwd()), trust, clock)
+
+
+def _may_ask() -> bool:
+    return sys.stdin is not None and sys.stdin.isatty()
+
+
+def _confirmed(host: str, port: int, clock: Clock) -> str:
+    """Return the fingerprint of the certificate that the API shows, once the user has confirmed it."""
+    from contextlib import redirect_stdout
+
+    from pytest_pveha.cli.describe.access import CONTACT
+    from pytest_pveha.handles.wire.first_contact import certificate
+
+    shown = certificate(host, port, clock, clock.deadline(CONTACT))
+    shows = f"{host}:{port} shows the certificate {shown}"
+    if not _may_ask():
+        raise UsageError(f"{shows}; if `pvenode cert info` prints it on that node, repeat with --fingerprint {shown}")
+    complain(shows, prefix="")
+    with redirect_stdout(sys.stderr):  # standard output may be the JSON
+        if not confirm("Is it right? (`pvenode cert info` prints it on that node)"):
+            raise UsageError("the token was not sent; find out who answers at that address")
+    return shown
+
+
+@contextmanager
+def progress(clock: Clock, *, silent: bool) -> Iterator[_Progress]:
+    shown = _Progress(clock, silent)
+    try:
+        yield shown
+    finally:
+        shown.clear()
+
+
+class _Progress:
+    """Shows on standard error what is being read: in one line on a terminal, and every ten seconds in a log."""
+
+    def __init__(self, clock: Clock, silent: bool) -> None:
+        self._clock, self._silent = clock, silent
+        self._next = clock.deadline(_PATIENCE)
+        self._shown = False
+
+    def __call__(self, what: str) -> None:
+        if self._silent:
+            return
+        if sys.stderr.isatty():
+            self._shown = True
+            line = printable(what)[: shutil.get_terminal_size().columns - 1]
+            print(f"\r\x1b[K{line}", end="", file=sys.stderr, flush=True)
+        elif self._next.expired():
+            self._next = self._clock.deadline(_PATIENCE)
+            complain(what, prefix="")
+
+    def clear(self) -> None:
+        if self._shown:
+            print("\r\x1b[K", end="", file=sys.stderr, flush=True)

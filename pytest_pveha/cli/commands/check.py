@@ -1,0 +1,261 @@
+"""``pveha check``: check the inventory, and whether its site matches it and is ready to be tested. Changes nothing."""
+
+from __future__ import annotations
+
+import argparse
+import re
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from pytest_pveha.cli.output import COLUMN, instructions, prose, say
+from pytest_pveha.results.report.wrapping import wrapped
+from pytest_pveha.terms.counts import counted
+from pytest_pveha.terms.packages import install_lines
+from pytest_pveha.terms.pasting import shell_word
+
+if TYPE_CHECKING:
+    from pytest_pveha.inventory import InventoryFile
+    from pytest_pveha.run.planning.answer import PreflightAnswer
+
+READY, NOT_READY, CANT_TELL = 0, 1, 6
+
+_WIDTH, _HEIGHT = 80, 25
+"""The screen on which the result for a healthy site fits."""
+_LAST_ROWS = 5
+"""The rows that warnings leave free: for the number of further ones, the hint and the result."""
+_ADVICE_TO_CHECK = re.compile(r"[.;] (Run “pveha check”|`pveha check` lists).*")
+"""Remedies are written for runs and sealed in their verdicts. Some send the reader to this very command."""
+
+
+def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    parser = commands.add_parser(
+        "check",
+        help="check an inventory, and whether its site is ready",
+        description=(
+            "Checks the inventory, then asks every API endpoint, node, BMC and the backup server once, read-only, "
+            "and runs the readiness checks of a destructive run. Also asks what the granted faults and trials need: "
+            "the token's rights, programs on the nodes, their way to each other's BMCs, and free VMIDs. A "
+            "simulated site that is not running is started for the check and ended again. Exit code 0: ready; 1: not "
+            "ready; 4: the inventory is wrong; 6: can't tell."
+        ),
+    )
+    parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the site's inventory")
+    parser.add_argument(
+        "--no-connect",
+        action="store_true",
+        help="check only the inventory: no other file is opened, no secret is resolved, no host is contacted",
+    )
+    parser.add_argument("-v", "--verbose", action="store_true", help="print every answer, and warnings with remedies")
+    parser.set_defaults(run=run)
+
+
+def run(options: argparse.Namespace) -> int:
+    """Print what needs attention, and count the rest."""
+    from pytest_pveha.inventory import load
+
+    site = load(options.inventory)
+    if site.model.alerts is not None:
+        from pytest_pveha.run.planning.alerts import check_expected
+
+        check_expected(site)
+    screen = Screen(verbose=options.verbose or options.no_connect)
+    _describe(screen, site, options.inventory)
+    if options.no_connect:
+        return READY
+    from pytest_pveha import extensions
+    from pytest_pveha.cli.asking import ask_site
+
+    extensions.load()
+    with closing(ask_site(site)) as asking:  # closes a site that was started for the check, whatever ends us
+        answers = screen.show(asking)
+    say()
+    instructions(install_lines(_missing_packages(answers)))
+    if options.verbose:
+        command = f"pveha run {shell_word(options.inventory)} -m readiness"
+        prose(f"A destructive run asks these checks. For a report of all: {command}")
+    else:
+        prose("Add -v to see every answer, and what to do about each warning.")
+    return _conclude(answers)
+
+
+class Screen:
+    """Prints each obstacle in full and at once, and then as many warnings as fit."""
+
+    def __init__(self, *, verbose: bool) -> None:
+        self.verbose = verbose
+        self._free_rows = _HEIGHT - _LAST_ROWS
+
+    def row(self, word: str, text: str) -> None:
+        self._free_rows -= _height(text)
+        prose(f"{word:<{COLUMN}}{text}", COLUMN)
+
+    def show(self, asking: Iterable[PreflightAnswer]) -> list[PreflightAnswer]:
+        """Print the answers that need attention, and return all."""
+        answers = []
+        for answer in asking:
+            answers.append(answer)
+            is_obstacle = answer.verdict in ("no", "cant_tell") and not answer.warns
+            if self.verbose or (is_obstacle and not answer.follows):
+                self.row(_word(answer), _told(answer))
+        if self.verbose:
+            return answers
+        if folded := sum(answer.follows for answer in answers):
+            self.row("", f"That is also the cause of {counted(folded, 'other answer')}, which -v shows.")
+        self._warn([answer for answer in answers if answer.warns and not answer.follows])
+        return answers
+
+    def _warn(self, answers: list[PreflightAnswer]) -> None:
+        """Print each headline once: several checks may lack the same fact."""
+        rows = {answer.finding.headline if answer.finding else str(answer): _word(answer) for answer in answers}
+        for shown, (text, word) in enumerate(rows.items()):
+            if _height(text) > self._free_rows:
+                self.row("WARNING", f"and {len(rows) - shown} more")
+                return
+            self.row(word, text)
+
+
+def _told(answer: PreflightAnswer) -> str:
+    """Return its text. One command at the end installs all packages, so no answer advises that."""
+    if answer.finding is not None and answer.finding.fields.get("package"):
+        return f"{answer.what}: {answer.finding.text}"
+    return _ADVICE_TO_CHECK.sub("", str(answer))
+
+
+def _missing_packages(answers: Iterable[PreflightAnswer]) -> dict[str, set[str]]:
+    packages: dict[str, set[str]] = {}
+    for fields in (answer.finding.fields for answer in answers if answer.finding is not None):
+        for node in fields["nodes"] if fields.get("package") else ():
+            packages.setdefault(node, set()).add(fields["package"])
+    return dict(sorted(packages.items()))
+
+
+def _height(text: str) -> int:
+    return len(wrapped(text, _WIDTH - COLUMN, indent=0))
+
+
+def _describe(screen: Screen, site: InventoryFile, path: Path) -> None:
+    """Print what the inventory alone tells."""
+    from pytest_pveha.inventory import node_digest
+
+    model = site.model
+    kind = "SIMULATED: no real system is touched" if site.simulated else "real"
+    screen.row("site", f"{site.name} ({kind}), cluster {model.cluster.name}")
+    if screen.verbose:
+        screen.row("inventory", f"{path}: valid, sha256 {site.sha256}")
+        screen.row("nodes", ", ".join(model.nodes))
+        say(f"node_digest {node_digest(list(model.nodes))}")
+        guests = [guest.id for guest in model.guests] if model.standby is None else list(model.standby.guests)
+        if model.find_guests is not None:
+            guests.append("the HA guests that each run finds")
+        screen.row("guests", ", ".join(guests) or "none")
+        if model.services:
+            screen.row("services", ", ".join(model.services))
+    screen.row("consent", consent(site))
+    for warning in warnings(site):
+        screen.row("warning", warning)
+
+
+WORDS = {"yes": "OK", "no": "NO", "cant_tell": "CAN'T TELL", "not_there": "NOT PROVEN"}
+
+
+def _word(answer: PreflightAnswer) -> str:
+    """``UNKNOWN`` is a question without an answer that refuses no test."""
+    if not answer.warns:
+        return WORDS[answer.verdict]
+    return "UNKNOWN" if answer.verdict == "cant_tell" else "WARNING"
+
+
+def _consequence(bad: list[PreflightAnswer]) -> str:
+    """Say what these answers mean for a run."""
+    blocking = [answer for answer in bad if answer.blocks]
+    if not blocking:
+        harmless = all(answer.rejects for answer in bad)
+        return f"no test will be refused{'' if harmless else ', but tests that need it will not pass'}"
+    if not (lasting := [answer for answer in blocking if not answer.passes]):
+        return "destructive tests will be refused unless the work that is under way ends in time"
+    if all(answer.only for answer in lasting):
+        names = ", ".join(sorted({name for answer in lasting for name in answer.only}))
+        return f"tests that take down or move {names} will be refused; `pveha plan` lists them"
+    if all(answer.only or answer.refuses_some for answer in lasting):
+        return "only some tests will be refused; `pveha plan` lists them"
+    return "destructive tests will be refused"
+
+
+def _conclude(given: list[PreflightAnswer]) -> int:
+    answers = [answer for answer in given if not answer.warns]
+    words = Counter(map(_word, given))
+    count, warned, untold = len(answers), words["WARNING"], words["UNKNOWN"]
+    wrong = [answer for answer in answers if answer.verdict == "no"]
+    unknown = [answer for answer in answers if answer.verdict == "cant_tell"]
+    then = _consequence([*wrong, *unknown])
+    if any(answer.rejects for answer in wrong):
+        then = f"every destructive run will be rejected; {then}"
+    if wrong:
+        causes = [answer for answer in wrong if not answer.follows] or wrong
+        prose(f"NOT READY: {len(causes)} of {count} answers are NO; {then}")
+        return NOT_READY
+    if unknown:
+        prose(f"CAN'T TELL: {len(unknown)} of {count} questions have no answer; {then}")
+        return CANT_TELL
+    apart = sum(answer.verdict == "not_there" for answer in answers)
+    rest = f"; {apart} questions are about parts that the site doesn't have" if apart else ""
+    rest += f"; {warned} warning{'s' * (warned > 1)}" if warned else ""
+    rest += (
+        f"; {untold} question{'s have' if untold > 1 else ' has'} no answer, which refuses no test" if untold else ""
+    )
+    prose(f"READY: {'' if untold else 'all '}{count - apart} answers are OK{rest}")
+    return READY
+
+
+def consent(site: InventoryFile) -> str:
+    """Return what may be broken now, as far as the inventory alone can tell."""
+    from pytest_pveha.clock import LiveClock
+    from pytest_pveha.inventory import consent_refusal
+
+    given = site.model.consent
+    if site.simulated and given is None:
+        return "not needed, the site is simulated"
+    if given is None or not (given.destructive or site.simulated):
+        return "none, so only readiness tests can run; `pveha plan INVENTORY --consent` prints the block to add"
+    when = given.next_use(LiveClock().utc())
+    refusal = consent_refusal(site, now=when, cluster_name=None, node_names=None, fault=None, target=None)
+    if refusal is not None:
+        return f"REFUSED: {refusal}"
+    return (
+        f"by {given.granted_by}, ticket {given.ticket}, until {given.not_after.isoformat()}, "
+        f"{f'{given.window}, ' if given.window else ''}"
+        f"{f'purpose {given.purpose}, ' if given.purpose else ''}"
+        f"for {', '.join(given.faults)} on {', '.join(given.targets)}"
+        f"{', with a second signature (consent.approval)' if given.approval else ''}"
+    )
+
+
+def warnings(site: InventoryFile) -> Iterator[str]:
+    """Yield valid settings that limit what a run proves, or that apply to no test."""
+    from pytest_pveha.cli.named_tests import unknown_tests
+    from pytest_pveha.inventory.power import controls
+    from pytest_pveha.terms.site_size import too_large
+
+    yield from unknown_tests(site)
+    if size := too_large(len(site.model.nodes), len(site.model.guests)):
+        yield f"the inventory has {size}; runs may be slow, and may end with “can't tell”"
+    if site.model.standby is not None:  # the rest is about tests that don't apply to it
+        return
+    if bare := [name for name, has in controls(site.model).items() if not any(has)]:
+        yield (
+            f"{', '.join(bare)}: no power control, so tests lose a node by isolation and cut no power; "
+            "add nodes.NAME.bmc, pdu or operator"
+        )
+    for name, node in site.model.nodes.items():
+        if node.operator is not None and site.model.simulator is not None and site.model.simulator.operator is None:
+            yield (
+                f"nodes.{name}.operator: the simulator plays no operator, so no one will answer; add simulator.operator"
+            )
+        for key, device in (("bmc", node.bmc), ("pdu", node.pdu)):
+            if device is not None and (lacks := device.unusable()):
+                yield f"nodes.{name}.{key}.driver: {lacks}"
+    if site.model.backup is not None and site.model.backup.pbs is None and not site.simulated:
+        yield "backup.pbs: missing, so the backup server itself isn't checked; if you have one, add a read-only token"

@@ -1,0 +1,95 @@
+"""``pveha compare``: say what is better or worse in one run than in another, and what changed on the site between."""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from pytest_pveha.cli.commands.judge import folder_of
+from pytest_pveha.cli.output import reading, row, say
+from pytest_pveha.errors import EvidenceError, UsageError
+
+if TYPE_CHECKING:
+    from pytest_pveha.results.history import Entry
+
+NOT_WORSE, WORSE = 0, 1
+
+
+def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    parser = commands.add_parser(
+        "compare",
+        help="compare two runs, or pin the one to compare with",
+        description=(
+            "Compares the phases and measures of two runs, and says what changed on the site between them. The "
+            "accepted runs before OLD show which differences are usual. Exit code 1: something became worse."
+        ),
+    )
+    parser.add_argument("old", metavar="OLD", type=Path, help="a run folder")
+    parser.add_argument("new", metavar="NEW", type=Path, nargs="?", help="a later run folder")
+    pins = parser.add_mutually_exclusive_group()
+    pins.add_argument("--pin", action="store_true", help="compare all later runs of the site with OLD")
+    pins.add_argument("--unpin", action="store_true", help="compare them with the last accepted run again")
+    parser.set_defaults(run=run)
+
+
+def run(options: argparse.Namespace) -> int:
+    """Print the comparison; return the exit code."""
+    from pytest_pveha import extensions
+
+    if options.new is None and not (options.pin or options.unpin):
+        raise UsageError("name two run folders: pveha compare OLD NEW")
+    extensions.load()  # verdicts may contain measures of theirs
+    old = folder_of(options.old).resolve()
+    if options.pin or options.unpin:
+        _pin(old, pin=options.pin)
+    if options.new is None:
+        return NOT_WORSE
+    new = folder_of(options.new).resolve()
+    return _compare(old, new)
+
+
+def _pin(old: Path, *, pin: bool) -> None:
+    from pytest_pveha.results.comparison import baseline
+
+    try:
+        if pin:
+            _entry(old)
+            baseline.pin(old)
+        else:
+            baseline.unpin(old.parent)
+    except OSError as error:
+        raise UsageError(f"{old.parent}: cannot be written: {error.strerror}") from None
+    say(f"later runs of {old.parent.name} are compared with {old.name if pin else 'the last accepted one'}")
+
+
+def _compare(old: Path, new: Path) -> int:
+    from pytest_pveha.results.comparison.comparison import between
+    from pytest_pveha.results.history import read_runs
+    from pytest_pveha.results.report.compared import row_in_words, since
+
+    before, after = _entry(old), _entry(new)
+    same = [
+        entry
+        for entry in read_runs(old.parent, reading).entries
+        if (entry.site, entry.cluster, entry.simulated) == (before.site, before.cluster, before.simulated)
+    ]
+    comparison = between(new, after, old, before, same)
+    content = comparison.to_json()
+    for compared in content["rows"]:
+        row(compared["state"], row_in_words(compared))
+    for change in comparison.changes:
+        row("changed", change)
+    if (short := since(content, after.past.verdict)) is not None:
+        say(f"{short.sentence}.")
+    return WORSE if comparison.is_regression else NOT_WORSE
+
+
+def _entry(folder: Path) -> Entry:
+    """Return the run in short. UsageError if its folder was changed."""
+    from pytest_pveha.results.history.folder import read_folder
+
+    try:
+        return read_folder(folder)
+    except EvidenceError as error:
+        raise UsageError(f"{folder}: {error}") from None

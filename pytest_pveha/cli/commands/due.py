@@ -1,0 +1,93 @@
+"""``pveha due``: list what must be tested again, when, and why."""
+
+from __future__ import annotations
+
+import argparse
+from datetime import datetime, timedelta
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from pytest_pveha.cli.output import complain, say
+from pytest_pveha.cli.sites import add_sites, load_sites
+from pytest_pveha.errors import UsageError
+from pytest_pveha.whole_files import rewrite
+
+if TYPE_CHECKING:
+    from pytest_pveha.results.overview.site import SiteStatus
+
+NOTHING_DUE, SOMETHING_DUE, UNUSABLE = 0, 1, 4
+
+
+def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    parser = commands.add_parser(
+        "due",
+        help="list what must be tested again, when and why",
+        description="Lists for each site what must be tested again: because the promised interval has passed, because "
+        "Proxmox VE was updated or the configuration changed since the last proof, or because the last test wasn't "
+        "accepted. Reads run folders and connects to nothing, so it knows the site as the newest run found it. "
+        "Exit code 0: nothing is due; 1: something is; 4: an inventory can't be used.",
+    )
+    add_sites(parser)
+    parser.add_argument(
+        "--within", metavar="DURATION", default="", help='also what is due soon, such as within "30 days"'
+    )
+    parser.add_argument("--calendar", metavar="FILE", type=Path, help="write the dates as an iCalendar file")
+    parser.set_defaults(run=run)
+
+
+def run(options: argparse.Namespace) -> int:
+    """Print what is due; return the exit code."""
+    from pytest_pveha.clock import LiveClock
+    from pytest_pveha.results.overview.calendar import calendar
+    from pytest_pveha.results.overview.site import DeclaredSite, standing
+
+    now = datetime.fromisoformat(LiveClock().now().iso())
+    until = now + timedelta(seconds=_seconds(options.within))
+    sites, whole = load_sites(options.sites)
+    standings = [standing(options.reports, DeclaredSite.by(site)) for site in sites]
+    for status in standings:
+        for line in lines(status, until):
+            say(line)
+    if options.calendar is not None:
+        try:
+            rewrite(options.calendar, calendar(standings, now))
+        except OSError as error:
+            raise UsageError(f"--calendar {options.calendar}: {error.strerror}") from None
+    if not whole:
+        complain("the list is incomplete: see the inventories above")
+        return UNUSABLE
+    return SOMETHING_DUE if any(status.overdue(until) for status in standings) else NOTHING_DUE
+
+
+def lines(standing: SiteStatus, until: datetime) -> list[str]:
+    """Return the site's line, and one for each reason."""
+    site = f"{standing.declared.site}{' (SIMULATED)' if standing.declared.simulated else ''}"
+    rows = []
+    if standing.proof is None:
+        rows.append(f"DUE         {site}: no run that counts has proven anything yet")
+    elif standing.overdue(until):
+        rows.append(f"DUE         {site}")
+    elif standing.next_due is not None:
+        rows.append(f"OK          {site}: next test due on {_day(standing.next_due)}")
+    else:
+        rows.append(f"OK          {site}: no next date, because the inventory has no organisation block")
+    for test in standing.due:
+        rows.append(f"  {_day(test.moment)}  {', '.join(test.faults)}: {test.why}")
+    if standing.uncounted:
+        rows.append(f"  {standing.uncounted} run folders don't count: changed, never sealed, or of another cluster")
+    if standing.extended:
+        rows.append(f"  runs that count as far as they were sealed, without a later heal's lines: {standing.extended}")
+    return rows
+
+
+def _day(moment: datetime) -> str:
+    return moment.astimezone().date().isoformat()
+
+
+def _seconds(duration: str) -> float:
+    from pytest_pveha.inventory import parse_duration
+
+    try:
+        return parse_duration(duration) if duration else 0.0
+    except ValueError as error:
+        raise UsageError(f"--within {duration}: {error}") from None

@@ -1,0 +1,67 @@
+"""``pveha heal``: undo the faults that a killed run left."""
+
+from __future__ import annotations
+
+import argparse
+import contextlib
+import signal
+from pathlib import Path
+
+from pytest_pveha.cli.output import complain, say
+from pytest_pveha.errors import EvidenceError
+
+HEALED, NOT_HEALED = 0, 7
+
+
+def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    parser = commands.add_parser(
+        "heal",
+        help="heal what a killed run left broken",
+        description="Undoes every fault that earlier runs left on this site, then waits until the site is as it was "
+        "found. It can be repeated. Exit code 0: healed, or nothing to heal; 6: the site does not respond; 7: not "
+        "healed.",
+    )
+    site = parser.add_mutually_exclusive_group(required=True)
+    site.add_argument("site", metavar="INVENTORY", type=Path, nargs="?", help="the site to heal")
+    site.add_argument("--inventory", metavar="INVENTORY", type=Path, help="the same, as pytest has it")
+    parser.add_argument(
+        "--accept",
+        action="store_true",
+        help=(
+            "undo every fault, and accept the remaining differences from the original site: for changes that were made "
+            "in the meantime and should stay"
+        ),
+    )
+    parser.add_argument(
+        "--release", action="store_true", help="bring production back to a node that `pveha update` couldn't prove"
+    )
+    parser.set_defaults(run=run)
+
+
+def run(options: argparse.Namespace) -> int:
+    """Heal the site; return the exit code."""
+    from pytest_pveha.staging.healing.heal_all import heal_site
+
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)  # closing the terminal mustn't leave a half-healed site
+    last = ""
+
+    def tell(line: str) -> None:
+        nonlocal last
+        if line != last:  # a wait of minutes reports the same line every few seconds
+            with contextlib.suppress(OSError):  # healing goes on if the output's reader is gone
+                say(line)
+        last = line
+
+    try:
+        healed = heal_site(
+            options.site or options.inventory,
+            by="pveha heal",
+            tell=tell,
+            accept=options.accept,
+            release=options.release,
+        )
+    except EvidenceError as error:
+        complain(str(error))
+        return NOT_HEALED
+    say(f"healed: {healed} run{'s' if healed > 1 else ''}" if healed else "nothing to heal")
+    return HEALED

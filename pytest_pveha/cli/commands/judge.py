@@ -1,0 +1,173 @@
+"""``pveha judge``: judge a run again from its journal, and compare the result with the stored verdict."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from pytest_pveha.cli.output import complain, say
+from pytest_pveha.errors import EvidenceError, UsageError
+from pytest_pveha.terms.pasting import shell_word
+from pytest_pveha.terms.sealed import is_sealed
+from pytest_pveha.whole_files import write_whole
+
+if TYPE_CHECKING:
+    from pytest_pveha.judge.verdict import Verdict
+
+SAME, DIFFERENT, CANT_TELL = 0, 1, 6
+
+
+def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    parser = commands.add_parser(
+        "judge",
+        help="judge a run again, from its journal alone",
+        description="Judges a run again from its journal.jsonl alone and compares with its verdict.json, byte for "
+        "byte. Exit code 0: the same; 1: different; 6: the run used a site's own measure that isn't installed here. "
+        "If verdict.json or report.html is missing or empty in a folder without a seal, as after a full disk, it is "
+        "written. "
+        "The verdict itself doesn't change the exit code.",
+    )
+    parser.add_argument("run_folder", metavar="RUN", type=Path, help="a run folder, as reports/latest, or its journal")
+    parser.add_argument(
+        "--print",
+        action="store_true",
+        dest="print_json",
+        help="print what verdict.json should be on standard output, and write nothing",
+    )
+    parser.set_defaults(run=run)
+
+
+def run(options: argparse.Namespace) -> int:
+    """Compare the verdicts; return the exit code."""
+    from pytest_pveha.judge.verdict import dump
+    from pytest_pveha.record.evidence.manifest import extended_by_heal
+    from pytest_pveha.record.rules import other_rules, rules_of
+    from pytest_pveha.results.report.terminal import detail_lines, summary_lines
+
+    folder = folder_of(options.run_folder)
+    verdict = judged(folder)
+    again, path = dump(verdict), folder / "verdict.json"
+    written = _bytes(path) or None  # an empty file means that the disk was full
+    report = partial(complain, prefix="") if options.print_json else say
+    other = other_rules(rules_of(folder / "journal.jsonl"))
+    if options.print_json:
+        sys.stdout.buffer.write(again)
+    else:
+        for line in [*detail_lines(verdict.to_json()), *summary_lines(verdict.to_json())]:
+            say(line)
+    if extended := extended_by_heal(folder):
+        report(str(extended))
+    if other:
+        report(f"this run was {other}")
+    if written != again and (missing := lacking_for(folder)):
+        report(f"can't tell whether the journal gives {path}, and nothing was written: {missing}")
+        return SAME if other and written else CANT_TELL  # under other rules, the sealed verdict counts anyway
+    if written is None:
+        if options.print_json:
+            report(f"{path}: there is none to compare with")
+            return SAME
+        if is_sealed(folder):
+            report(
+                f"{path} is missing or empty, and a sealed folder must not change. Restore the file from a copy, or "
+                f"write the reports beside the folder with: pveha report {shell_word(folder)}"
+            )
+            return DIFFERENT
+        _write(path, again)
+        report(f"{path}: there was none; written")
+        _write_report(folder, verdict)
+        return SAME
+    if written == again:
+        if not options.print_json:
+            _write_report(folder, verdict)
+        report(f"same: the journal gives {path}, byte for byte")
+        return SAME
+    if other:
+        report(
+            f"{path} follows those rules, and the verdict above this version's. The difference doesn't "
+            f"mean that a file was changed: `pveha verify {shell_word(folder)}` checks that"
+        )
+        return SAME
+    report(
+        f"different: the journal does not give {path}. One of the two was changed; "
+        f"compare with: pveha judge --print {shell_word(options.run_folder)}"
+    )
+    return DIFFERENT
+
+
+def _write_report(folder: Path, verdict: Verdict) -> None:
+    """Write the reports from the journal and, if it exists, environment.json, unless the page or a seal is there."""
+    from pytest_pveha.record.journal import read
+    from pytest_pveha.results.report.files import environment_of, reports
+
+    if _bytes(folder / "report.html") or is_sealed(folder):
+        return
+    lines = read(folder / "journal.jsonl")
+    for name, content in reports(verdict.to_json(), lines, environment_of(folder, lines)).items():
+        _write(folder / name, content)
+        say(f"{folder / name}: there was none; written")
+
+
+def folder_of(given: Path) -> Path:
+    """Return the run folder for a path to the folder or to its journal.
+
+    Raises:
+        UsageError: the path is neither.
+    """
+    if given.is_dir():
+        if not (given / "journal.jsonl").exists():
+            raise UsageError(f"{given}: no run folder, there is no journal.jsonl in it; name one, as reports/latest")
+        return given
+    if not given.exists():
+        raise UsageError(f"{given}: does not exist; name a run folder, as reports/latest")
+    if given.name != "journal.jsonl":
+        raise UsageError(f"{given}: neither a run folder nor its journal.jsonl; name one, as reports/latest")
+    return given.parent
+
+
+def judged(folder: Path) -> Verdict:
+    """Judge the folder's journal, with the measures of installed extensions.
+
+    Raises:
+        EvidenceError: the journal can't be read, or was changed.
+    """
+    from pytest_pveha.extensions import load_usable
+    from pytest_pveha.judge.verdict import judge
+    from pytest_pveha.record.evidence.manifest import read_as_sealed
+
+    load_usable(complain)
+    try:
+        return judge(read_as_sealed(folder))
+    except EvidenceError as error:
+        raise EvidenceError(
+            f"{error}. This journal can't be judged. If the run was killed and is on a site's register, "
+            "`pveha heal` repairs the journal's end; otherwise restore the folder from a copy"
+        ) from None
+
+
+def lacking_for(folder: Path) -> str:
+    """Return which measures of the folder's journal aren't installed here, and what to do; empty if all are."""
+    from pytest_pveha.judge.own_measures import lacking
+    from pytest_pveha.record.evidence.manifest import read_as_sealed
+
+    return lacking(read_as_sealed(folder))
+
+
+def _bytes(path: Path) -> bytes | None:
+    try:
+        return path.read_bytes()
+    except FileNotFoundError:
+        return None
+    except OSError as error:
+        raise UsageError(f"{path}: cannot be read ({error.strerror})") from None
+
+
+def _write(path: Path, content: bytes) -> None:
+    try:
+        write_whole(path, content, 0o644)
+    except OSError as error:
+        raise UsageError(
+            f"{path}: is missing and cannot be written ({error.strerror}); try: pveha judge --print"
+        ) from None

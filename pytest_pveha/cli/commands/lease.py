@@ -1,0 +1,50 @@
+"""``pveha lease``: show which run holds the cluster, or break its lease."""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+
+from pytest_pveha.cli.output import say
+
+FREE, HELD = 0, 1
+
+
+def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    parser = commands.add_parser(
+        "lease",
+        help="show, or break, a run's lease of a cluster",
+        description="A destructive run holds its cluster by a directory in the cluster file system, which every "
+        "controller sees. Exit code 0: no run holds it; 1: a run does; 6: the site doesn't respond.",
+    )
+    parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the site's inventory")
+    parser.add_argument(
+        "--break",
+        dest="breaks",
+        action="store_true",
+        help="break the lease. Use it only if that run is known to be dead, and then type `pveha heal`",
+    )
+    parser.set_defaults(run=run)
+
+
+def run(options: argparse.Namespace) -> int:
+    """Show the holder; with ``--break``, release the cluster."""
+    from pytest_pveha.handles.cluster.cluster_lease import break_lease, lease_holder, seconds_left
+    from pytest_pveha.inventory import load
+    from pytest_pveha.run.read_only import visited
+    from pytest_pveha.staging.healing.heal_all import may_live
+
+    with visited(load(options.inventory), begin=False) as site:
+        holder = lease_holder(site.lease_on, site.clock, site.lease_folder)
+        if holder is None:
+            say("no run holds this cluster")
+            return FREE
+        left = seconds_left(holder, site.lease_on, site.clock)
+        say(f"held by {holder}, {f'for {left} s more' if left > 0 else 'and no longer renewed'}")
+        if not may_live(site, holder):
+            say("that run has ended; `pveha heal` heals its faults and releases the cluster")
+        if not options.breaks:
+            return HELD
+        break_lease(site.lease_on, site.clock, site.lease_folder)
+        say("the lease was broken; to heal what that run left, type: pveha heal")
+        return FREE

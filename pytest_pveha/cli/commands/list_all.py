@@ -1,0 +1,66 @@
+"""``pveha list``: show the tests, the readiness checks, or the codes of findings."""
+
+from __future__ import annotations
+
+import argparse
+
+from pytest_pveha.cli.output import say
+
+
+def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    parser = commands.add_parser(
+        "list",
+        help="show all tests and checks, with duration and risk",
+        description=(
+            "Shows the tests of the suites, those that risk least first, and the readiness checks. It connects to "
+            "nothing. A duration is for one target; `pveha plan` adds them up for your site."
+        ),
+    )
+    parser.add_argument("--codes", action="store_true", help="show the codes of findings and their levels instead")
+    parser.add_argument("--verbose", action="store_true", help="also show each test's id and promise")
+    parser.set_defaults(run=run)
+
+
+def run(options: argparse.Namespace) -> int:
+    from pytest_pveha import extensions
+
+    extensions.load()
+    if options.codes:
+        _codes()
+    else:
+        _tests(verbose=options.verbose)
+        _checks(verbose=options.verbose)
+    return 0
+
+
+def _tests(*, verbose: bool) -> None:
+    from itertools import groupby
+
+    from pytest_pveha.results.report.words import scenario
+    from pytest_pveha.run.planning import catalogue
+
+    for risk, tests in groupby(catalogue.tests(), lambda test: test.risk):
+        say(f"tests that risk {risk}:" if risk else "tests that only look:")
+        for test in tests:
+            say(f"  {scenario(test.id):<44} {test.takes}")
+            if verbose:
+                say(f"      {test.id}")
+                say(f"      {test.promise}")
+        say()
+
+
+def _checks(*, verbose: bool) -> None:
+    from pytest_pveha.run.planning import catalogue
+
+    say("readiness checks; they only look, and * marks those that can refuse faults:")
+    for check in catalogue.checks():
+        say(f"  {'*' if check.blocks else ' '} {check.code.name:<24} {check.level:<8} {check.short}")
+        if verbose:
+            say(f"      {check.title}. If not: {check.advice}")
+
+
+def _codes() -> None:
+    from pytest_pveha.run.planning.codes import every_code
+
+    for name, code in sorted(every_code().items()):
+        say(f"{name:<32} {code.level:<8} {code.meaning}")

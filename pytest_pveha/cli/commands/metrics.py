@@ -1,0 +1,47 @@
+"""``pveha metrics``: write the state of all sites for Prometheus."""
+
+from __future__ import annotations
+
+import argparse
+from datetime import datetime
+from pathlib import Path
+
+from pytest_pveha.cli.sites import add_sites, load_sites
+from pytest_pveha.errors import UsageError
+
+UNUSABLE = 4
+
+
+def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    parser = commands.add_parser(
+        "metrics",
+        help="write the state of all sites for Prometheus",
+        description="Writes verdict, last proof, recovery times, coverage and due date of each site into a file for "
+        "the textfile collector of Prometheus' node exporter. Reads run folders and connects to nothing. Needs "
+        "prometheus-client: pip install 'pytest-pveha[metrics]'. Exit code 4: an inventory or the file can't be used.",
+    )
+    add_sites(parser)
+    parser.add_argument(
+        "--output", metavar="FILE", type=Path, required=True, help="a file in the collector's folder, as pveha.prom"
+    )
+    parser.set_defaults(run=run)
+
+
+def run(options: argparse.Namespace) -> int:
+    """Write the file; return the exit code."""
+    from pytest_pveha.clock import LiveClock
+    from pytest_pveha.results.overview.site import DeclaredSite, standing
+
+    try:
+        from pytest_pveha.results.overview.metrics import write_metrics
+    except ModuleNotFoundError:
+        raise UsageError("prometheus-client is missing: pip install 'pytest-pveha[metrics]'") from None
+    if options.output.suffix != ".prom":
+        raise UsageError(f"--output {options.output}: the collector only reads files that end in .prom")
+    sites, whole = load_sites(options.sites)
+    standings = [standing(options.reports, DeclaredSite.by(site)) for site in sites]
+    try:
+        write_metrics(options.output, standings, datetime.fromisoformat(LiveClock().now().iso()))
+    except OSError as error:
+        raise UsageError(f"--output {options.output}: {error.strerror}") from None
+    return 0 if whole else UNUSABLE

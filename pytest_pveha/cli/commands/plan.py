@@ -1,0 +1,107 @@
+"""``pveha plan``: list what a run would break, by pytest's own selection, without breaking anything."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+from pytest_pveha.terms.production import MODES
+from pytest_pveha.terms.purposes import SCOPES
+
+
+def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    parser = commands.add_parser(
+        "plan",
+        help="list what a run would break, without breaking anything",
+        description=(
+            "Says on one screen what pytest would do with the same arguments in the same folder: what happens to "
+            "production, what breaks, for how long, whether it is granted now, and what to do next. No test is run; "
+            "the site is only read, and a simulated one that is not running is started for the plan and ended again. "
+            "Exit code 0: every test is granted; 1: some will or may be refused, or are known to fail; 4: the "
+            "inventory or a test cannot be used; 5: no test is selected; 6: the site does not respond."
+        ),
+    )
+    parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the site's inventory")
+    parser.add_argument(
+        "tests", metavar="TEST", nargs="*", help="paths or ids as pytest takes them; after --, any argument of pytest"
+    )
+    parser.add_argument("-m", metavar="MARKS", default="destructive", help="as pytest's -m; default: destructive")
+    parser.add_argument("-k", metavar="NAMES", help="as pytest's -k")
+    parser.add_argument("-v", "--verbose", action="store_true", help="print all details: each test, trial and move")
+    parser.add_argument(
+        "--scope", "--pveha-scope", metavar="SCOPE", choices=SCOPES, help="which targets are tested, as in a run"
+    )
+    parser.add_argument(
+        "--preset", "--pveha-preset", metavar="PRESET", choices=("quick",), help="only the classic tests, as in a run"
+    )
+    parser.add_argument("--pveha-restore-all", action="store_true", help="restore every HA guest, as in a run")
+    parser.add_argument("--node", "--pveha-node", metavar="NAME", help="only the tests of this node, as in a run")
+    parser.add_argument(
+        "--production", "--pveha-production", metavar="MODE", choices=MODES, help="spare, once or all, as in a run"
+    )
+    parser.add_argument(
+        "--json", metavar="FILE", help="write the plan to this file, for pveha approve and for programs"
+    )
+    parser.add_argument(
+        "--consent", action="store_true", help="also print the inventory's block consent that this plan needs"
+    )
+    parser.add_argument(
+        "--standing",
+        metavar="WINDOW",
+        help='as --consent, for a year and a recurring window like "sat,sun 22:00-04:00 Europe/Berlin"',
+    )
+    parser.add_argument(
+        "--shutdowns", action="store_true", help="with --consent: ask to shut down guests that can't leave their node"
+    )
+    parser.add_argument(
+        "--site-reset", action="store_true", help="also plan the tests that may reset all nodes, and ask for them"
+    )
+    parser.add_argument(
+        "--no-connect",
+        action="store_true",
+        help="plan from the inventory alone: roles have no nodes yet, and guests are on their preferred nodes",
+    )
+    parser.set_defaults(run=run)
+
+
+def run(options: argparse.Namespace) -> int:
+    """Print the plan; return pytest's exit code."""
+    from pytest_pveha.run.selection.rest import TYPED
+
+    sys.stdout.flush()
+    return subprocess.run(command(options), check=False, env={**os.environ, TYPED: planned_run(options)}).returncode
+
+
+def planned_run(options: argparse.Namespace) -> str:
+    """Return the command that starts the planned run."""
+    values = {f"--{name}": getattr(options, name) for name in ("preset", "scope", "node", "production")}
+    values |= {"-m": "" if options.m == "destructive" else options.m, "-k": options.k}
+    words = [word for name, value in values.items() if value for word in (name, value)]
+    words += ["--pveha-restore-all"] if options.pveha_restore_all else []
+    words += ["--if-due"] if options.standing else []
+    return shlex.join(["pveha", "run", str(options.inventory), *words, *options.tests])
+
+
+def command(options: argparse.Namespace) -> list[str]:
+    """Return pytest's command line, with the arguments of the planned run."""
+    from pytest_pveha.cli.pytest_command import pytest_command, with_paths
+
+    words = ["--pveha-plan", f"--pveha-inventory={options.inventory.absolute()}", "-m", options.m]
+    words += [f"-k={options.k}"] if options.k else []
+    words += [f"--pveha-scope={options.scope}"] if options.scope else []
+    words += [f"--pveha-preset={options.preset}"] if options.preset else []
+    words += [f"--pveha-node={options.node}"] if options.node else []
+    words += [f"--pveha-production={options.production}"] if options.production else []
+    words += [f"--pveha-plan-json={options.json}"] if options.json else []
+    words += ["--pveha-plan-consent"] if options.consent or options.standing else []
+    words += [f"--pveha-plan-standing={options.standing}"] if options.standing else []
+    words += ["--pveha-plan-shutdowns"] if options.shutdowns else []
+    words += ["--pveha-plan-site-reset"] if options.site_reset else []
+    words += ["--pveha-restore-all"] if options.pveha_restore_all else []
+    words += ["--pveha-no-connect"] if options.no_connect else []
+    detail = "-v" if options.verbose else "-qq"
+    return [*pytest_command(options.tests), detail, "--no-header", *words, *with_paths(options.tests)]

@@ -1,0 +1,131 @@
+"""``pveha report``: create the reports of a run again, from its journal."""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from pytest_pveha import __version__
+from pytest_pveha.cli.commands.judge import folder_of
+from pytest_pveha.cli.output import complain, say
+from pytest_pveha.errors import EvidenceError, UsageError
+from pytest_pveha.terms.sealed import sealed_around
+from pytest_pveha.whole_files import write_whole
+
+if TYPE_CHECKING:
+    from pytest_pveha.judge.verdict import Verdict
+
+WRITTEN = 0
+
+FRAMEWORKS: Final = ("dora", "nis2", "iso22301", "iso27001", "soc2", "bsi200-4")
+"""The keys of ``results/report/controls.toml``, which is read only when needed."""
+
+
+def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    parser = commands.add_parser(
+        "report",
+        help="create a run's reports again, from its journal",
+        description="Creates the reports of a run again from its journal, for example after an interrupted run, or for "
+        "an audit. A sealed folder isn't changed: the reports go into a folder beside it. Exit code 0: written; 4: the "
+        "folder can't be used; 6: the journal can't be read, or a run is still writing it.",
+    )
+    parser.add_argument("run_folder", metavar="RUN", type=Path, help="a run folder, as reports/latest, or its journal")
+    parser.add_argument(
+        "--output",
+        metavar="DIR",
+        type=Path,
+        help="write here; default: RUN itself, or RUN.report beside it if RUN is sealed",
+    )
+    parser.add_argument(
+        "--controls",
+        choices=FRAMEWORKS,
+        help="add the requirements of this law or standard, with their results",
+    )
+    parser.add_argument("--pdf", action="store_true", help="also write report.pdf; needs the extra 'pdf' (WeasyPrint)")
+    parser.set_defaults(run=run)
+
+
+def run(options: argparse.Namespace) -> int:
+    """Write the reports; return the exit code."""
+    from pytest_pveha.clock import LiveClock
+    from pytest_pveha.extensions import load_usable
+    from pytest_pveha.judge.own_measures import lacking
+    from pytest_pveha.judge.verdict import dump, judge
+    from pytest_pveha.record.evidence.manifest import (
+        MANIFEST,
+        RENDERED,
+        SIGNATURE,
+        SIMULATED,
+        SIMULATED_TEXT,
+        read_as_sealed,
+    )
+    from pytest_pveha.record.journal import being_written
+    from pytest_pveha.results.report.files import environment_of, reports
+
+    if options.pdf:
+        from pytest_pveha.results.report.pdf import require
+
+        require()
+    folder = folder_of(options.run_folder).resolve()
+    journal, sealed = folder / "journal.jsonl", (folder / MANIFEST).exists()
+    output = options.output or (folder.with_name(f"{folder.name}{RENDERED}") if sealed else folder)
+    if sealed_around(output):
+        raise UsageError(f"--output {output}: is in a sealed folder, which must not change; name another folder")
+    if output == folder and being_written(journal):
+        raise EvidenceError(f"{folder}: a run is still writing here; wait until it has ended, or name --output DIR")
+    lines = read_as_sealed(folder, tolerant_tail=True)
+    load_usable(complain)
+    verdict = judge(lines)
+    rendered = _rendered(folder, verdict, str(LiveClock().utc()), sealed=sealed)
+    if missing := lacking(lines):
+        rendered += f". The verdict may differ from the run's own, because {missing}"
+        complain(f"the verdict may differ from the run's own, because {missing}")
+    known = environment_of(folder, lines) | {"controls": options.controls, "rendered_again": rendered}
+    if not (folder / SIGNATURE).exists():
+        known["signer"] = None
+    files = {"verdict.json": dump(verdict), **reports(verdict.to_json(), lines, known)}
+    if verdict.simulated:
+        files[SIMULATED] = SIMULATED_TEXT.encode()
+    if options.pdf:
+        from pytest_pveha.results.report.pdf import pdf
+
+        files["report.pdf"] = pdf(files)
+    _write(output, files)
+    for name in files:
+        say(str(output / name))
+    return WRITTEN
+
+
+def _rendered(folder: Path, verdict: Verdict, now: str, *, sealed: bool) -> str:
+    """Return when and from what the reports were created again, and what differs from the sealed ones."""
+    from pytest_pveha.record.rules import other_rules, rules_of
+    from pytest_pveha.results.report import words
+
+    text = f"{words.moment(now)}, from the journal, by pytest-pveha {__version__}"
+    if not sealed:
+        return text
+    text += f". This copy isn't sealed; the evidence is in {folder.name}"
+    if other := other_rules(rules_of(folder / "journal.jsonl")):
+        text += f". The run was {other}: then “{_sealed_verdict(folder)}”, today “{verdict.verdict}”"
+    return text
+
+
+def _sealed_verdict(folder: Path) -> Any:
+    import json
+
+    try:
+        return json.loads((folder / "verdict.json").read_bytes())["verdict"]
+    except (OSError, ValueError, KeyError, TypeError, RecursionError):
+        return "unreadable"
+
+
+def _write(output: Path, files: dict[str, bytes]) -> None:
+    try:
+        output.mkdir(mode=0o700, parents=True, exist_ok=True)
+        for name, content in files.items():
+            write_whole(output / name, content, 0o600)
+    except OSError as error:
+        raise UsageError(
+            f"{error.filename or output}: cannot be written ({error.strerror}); name another folder with --output DIR"
+        ) from None

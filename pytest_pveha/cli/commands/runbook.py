@@ -1,0 +1,69 @@
+"""``pveha runbook``: write a draft of the site's runbook. It only reads the site."""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+
+from pytest_pveha.cli.output import say
+from pytest_pveha.errors import UsageError
+
+
+def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    parser = commands.add_parser(
+        "runbook",
+        help="draft what the people on call do after a failure",
+        description=(
+            "Reads the site, and writes a runbook in Markdown with its names and measured times, and with marked gaps "
+            "for people and decisions. It never overwrites an edited file."
+        ),
+    )
+    parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the site's inventory")
+    parser.add_argument(
+        "--output", metavar="FILE", type=Path, help="default: organisation.runbook, or SITE-runbook.md by the inventory"
+    )
+    parser.add_argument(
+        "--reports", metavar="DIR", type=Path, default=Path("reports"), help="where its runs are; default: reports"
+    )
+    parser.set_defaults(run=run)
+
+
+def run(options: argparse.Namespace) -> int:
+    from pytest_pveha import extensions
+    from pytest_pveha.cli.runbook.draft import draft
+    from pytest_pveha.inventory import load
+    from pytest_pveha.readiness.organisation import GAP
+    from pytest_pveha.results.history import history
+    from pytest_pveha.run.found_guests import with_found_guests
+    from pytest_pveha.run.read_only import visited
+    from pytest_pveha.whole_files import rewrite
+
+    extensions.load()
+    inventory = load(options.inventory)
+    team = inventory.model.organisation
+    path = options.output or (inventory.file(team.runbook) if team else inventory.base / f"{inventory.name}-runbook.md")
+    _refuse_taken(path)
+    past = history(options.reports, inventory.name, inventory.model.cluster.name, simulated=inventory.simulated)
+    inventory = with_found_guests(inventory)
+    with visited(inventory, probes=False) as site:
+        content = draft(inventory, site, past)
+    _refuse_taken(path)  # somebody may have saved it meanwhile
+    try:
+        rewrite(path, content)
+    except OSError as error:
+        raise UsageError(f"{path}: cannot be written: {error.strerror}") from None
+    say(f"Wrote {path}. Review it, and fill in the {content.count(GAP.encode())} gaps marked {GAP}.")
+    say("Then enter it, and who has read it, in the inventory's block `organisation`.")
+    return 0
+
+
+def _refuse_taken(path: Path) -> None:
+    from pytest_pveha.cli.runbook.draft import is_untouched
+
+    try:
+        if not path.absolute().parent.is_dir():
+            raise UsageError(f"{path.parent}: there is no such folder; make it first")
+        if path.exists() and not (path.is_file() and is_untouched(path.read_bytes())):
+            raise UsageError(f"{path} was edited, or is no draft, so it stays; name another file with --output")
+    except OSError as error:
+        raise UsageError(f"{path}: cannot be read: {error.strerror}") from None

@@ -1,0 +1,61 @@
+"""``pveha simulate``: make a simulated copy of a described site, to rehearse a night with the site's own names."""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+
+from pytest_pveha.cli.output import say
+from pytest_pveha.errors import UsageError
+from pytest_pveha.terms.counts import counted
+from pytest_pveha.terms.pasting import shell_word
+
+
+def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    parser = commands.add_parser(
+        "simulate",
+        help="make a simulated copy of a described site",
+        description=(
+            "Writes the inventory of a simulated site with the names, nodes, guests, storages, links, bonds and HA "
+            "rules of a real one, as `pveha init` found them. It connects to nothing and overwrites no file. With "
+            "--start it also runs the copy in the foreground, as `pveha sim` does."
+        ),
+    )
+    parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the real site's inventory")
+    parser.add_argument(
+        "--output", metavar="FILE", type=Path, help="the copy; default: INVENTORY's name, .rehearsal.yml"
+    )
+    parser.add_argument("--start", action="store_true", help="also start the copy, to look around in it")
+    parser.set_defaults(run=run)
+
+
+def run(options: argparse.Namespace) -> int:
+    """Write the copy, and start it if asked to."""
+    from pytest_pveha.cli.describe.draft import Draft, by_id
+    from pytest_pveha.cli.describe.files import data_of, record_of, recorded, write_new
+    from pytest_pveha.cli.describe.rehearsal import rehearsal
+    from pytest_pveha.cli.describe.yaml_text import YamlText
+    from pytest_pveha.inventory import load, simulator_spec
+
+    inventory: Path = options.inventory
+    site = load(inventory)
+    if site.simulated or not site.model.cluster.proxmox:
+        kind = "simulated already" if site.simulated else "without Proxmox VE, which the simulator always plays"
+        raise UsageError(f"{inventory}: the site is {kind}, so there is nothing to copy")
+    found = recorded(inventory)
+    if found is None:
+        say(f"{record_of(inventory)} is missing, so HA's rules, storages and guests without HA aren't known")
+        say(f"`pveha init --update --write {shell_word(inventory)}` reads them from the site")
+    copy = rehearsal(by_id(data_of(inventory)), found["simulator"] if found else None)
+    output: Path = options.output or inventory.with_name(f"{inventory.stem}.rehearsal.yml")
+    head = (f"A simulated copy of {site.name}, made by `pveha simulate {inventory.name}`. Nothing real is touched.",)
+    text = YamlText(Draft(copy)).inventory(head)
+    guests = simulator_spec(load(output, text.encode()).written)["guests"]
+    write_new(output, text)
+    say(f"written: {output} (SIMULATED, {len(site.model.nodes)} nodes, {counted(len(guests), 'guest')})")
+    if not options.start:
+        say(f"next:    pveha run {shell_word(output)} --pveha-scope covering")
+        return 0
+    from pytest_pveha.cli.commands import sim
+
+    return sim.run(argparse.Namespace(what=str(output.absolute()), speed=None))

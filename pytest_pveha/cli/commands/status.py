@@ -1,0 +1,76 @@
+"""``pveha status``: the last results of all sites of an organisation."""
+
+from __future__ import annotations
+
+import argparse
+from datetime import datetime
+from typing import TYPE_CHECKING
+
+from pytest_pveha.cli.output import say
+from pytest_pveha.cli.sites import add_sites, load_sites
+from pytest_pveha.errors import UsageError
+
+if TYPE_CHECKING:
+    from pytest_pveha.results.overview.site import SiteStatus
+
+UNUSABLE = 4
+
+
+def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    parser = commands.add_parser(
+        "status",
+        help="show all sites: last verdict, coverage, next test, trend",
+        description="Shows each site's last test, coverage, next due date and trend, from its run folders. Connects to "
+        "nothing. Without SITE, it shows all sites in the folder of reports as their last runs left them. "
+        "Exit code 0, whatever the verdicts are; 4: an inventory can't be used.",
+    )
+    add_sites(parser, optional=True)
+    parser.add_argument("--html", action="store_true", help="also write index.html into the folder of reports")
+    parser.set_defaults(run=run)
+
+
+def run(options: argparse.Namespace) -> int:
+    """Print a line for each site; return the exit code."""
+    from pytest_pveha.clock import LiveClock
+    from pytest_pveha.results.overview.index import known_sites, write_index
+    from pytest_pveha.results.overview.site import DeclaredSite, standing
+
+    now = datetime.fromisoformat(LiveClock().now().iso())
+    sites, whole = load_sites(options.sites)
+    standings = [standing(options.reports, DeclaredSite.by(site)) for site in sites]
+    shown = standings if options.sites else known_sites(options.reports)
+    if not shown and whole:
+        say(f"no run has written its results to {options.reports} yet")
+    for line in table(shown, now):
+        say(line)
+    for site in shown:
+        if site.regression:
+            say(f"{site.declared.site}: {site.regression}")
+    if options.html:
+        try:
+            say(f"page: {write_index(options.reports, standings, now).absolute()}")
+        except OSError as error:
+            raise UsageError(f"{error.filename or options.reports}: cannot be written: {error.strerror}") from None
+    return 0 if whole else UNUSABLE
+
+
+def table(standings: list[SiteStatus], now: datetime) -> list[str]:
+    """Return the table's lines. The last runs are signs, as in the reports: ✓ accepted, ✗ rejected."""
+    from pytest_pveha.results.overview.index import changes, when_due
+    from pytest_pveha.results.report.badges import of_run
+
+    rows = [("SITE", "LAST TEST", "COVERAGE", "DUE", "TREND")] if standings else []
+    for site in standings:
+        last = site.tested[-1] if site.tested else None
+        signs = "".join(of_run(run.verdict).sign for run in site.tested)
+        rows.append(
+            (
+                site.declared.site,
+                "none" if last is None else f"{last.at[:10]} {last.verdict}",
+                f"{site.proven} of {site.provable}" if site.provable else "none",
+                when_due(site, now),
+                "  ".join([signs, *changes(site)[:1]]),
+            )
+        )
+    widths = [max(len(row[column]) for row in rows) for column in range(4)] if rows else []
+    return ["  ".join([*map(str.ljust, row[:4], widths), row[4]]).rstrip() for row in rows]

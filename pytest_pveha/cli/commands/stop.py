@@ -1,0 +1,64 @@
+"""``pveha stop``: ask the run on a site to heal its faults and end."""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from pytest_pveha.cli.output import say
+
+if TYPE_CHECKING:
+    from pytest_pveha.inventory import InventoryFile
+
+ASKED, NOBODY = 0, 1
+
+
+def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    parser = commands.add_parser(
+        "stop",
+        help="ask the run on a site to heal and end",
+        description=(
+            "The run on this site, on this machine or on another, heals what it broke, lists the tests that it didn't "
+            "run as not proven, and ends. Exit code 0: it was asked; 1: no run is on the site."
+        ),
+    )
+    parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the site's inventory")
+    parser.add_argument("--why", metavar="TEXT", default="pveha stop", help="the reason, for the record")
+    parser.set_defaults(run=run)
+
+
+def run(options: argparse.Namespace) -> int:
+    from pytest_pveha.inventory import load
+    from pytest_pveha.record.lease import Lease
+
+    inventory = load(options.inventory)
+    lease = Lease(inventory.key)
+    if (holder := lease.holder()) is not None:
+        lease.ask_to_stop(options.why)
+        say(f"process {holder} was asked to heal and end; it does so when it next checks the site")
+        return ASKED
+    if inventory.simulated:  # a simulated site and its runs are always on this machine
+        say("no run is on this site")
+        return NOBODY
+    return _ask_elsewhere(inventory, options.why)
+
+
+def _ask_elsewhere(inventory: InventoryFile, why: str) -> int:
+    """Leave the request on the nodes for a run of another machine."""
+    from pytest_pveha.faults.safety.dead_man import ask_to_stop
+    from pytest_pveha.handles.cluster.cluster_lease import lease_holder
+    from pytest_pveha.run.read_only import visited
+    from pytest_pveha.staging.healing.heal_all import may_live
+
+    with visited(inventory) as site:
+        holder = lease_holder(site.lease_on, site.clock, site.lease_folder)
+        if holder is None:
+            say("no run is on this site")
+            return NOBODY
+        if not may_live(site, holder):
+            say(f"no run is on this site: {holder} has ended but still holds the cluster; type `pveha heal`")
+            return NOBODY
+        asked = ask_to_stop(site, holder.run, why)
+        say(f"{holder} was asked, on {', '.join(asked)}, to heal and end; it begins within seconds")
+        return ASKED

@@ -1,0 +1,159 @@
+"""``pveha update``: update node by node with the user's command, and prove each node before production returns."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import re
+import shlex
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from pytest_pveha.cli.output import say
+from pytest_pveha.errors import HealFailed, SiteBusy, UsageError
+from pytest_pveha.terms.updates import COMMAND, FENCES, FIRST, PLACEHOLDER, WAIT
+
+if TYPE_CHECKING:
+    from pytest_pveha.inventory import InventoryFile
+
+_EXAMPLE = "pveha update my-site.yml -- ansible-playbook -i hosts.ini upgrade.yml --limit {node}"
+
+
+def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    parser = commands.add_parser(
+        "update",
+        help="update node by node, and prove each before its guests return",
+        usage="pveha update INVENTORY [OPTION ...] -- COMMAND ...",
+        description=(
+            "Empties each node in turn, runs COMMAND on this machine with {node} and {address} replaced, reboots the "
+            "node, proves it with test guests, and brings production back. It stops at the first failure, and never "
+            "interrupts COMMAND. Exit code 0: the nodes of this run are proven; 1: a node has failed, and production "
+            "stays away from it; 4: wrong inventory or option; 6: not proven; 7: a node or a guest is still down."
+        ),
+    )
+    parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the site's inventory")
+    parser.add_argument("--plan", action="store_true", help="print the order and the price, and change nothing")
+    parser.add_argument("--consent", action="store_true", help="print the plan with the consent that it needs")
+    parser.add_argument(
+        "--shutdowns", action="store_true", help="with --consent: ask to shut down guests that can't leave their node"
+    )
+    parser.add_argument("--json", metavar="FILE", help="write the plan to this file, for pveha approve")
+    parser.add_argument(
+        "--continue", dest="continues", action="store_true", help="skip the nodes that the last update has finished"
+    )
+    parser.add_argument(
+        "--node", dest="nodes", metavar="NODE", action="append", default=[], help="update only this node; repeatable"
+    )
+    parser.add_argument(
+        "--if-due", action="store_true", help="skip nodes that have no pending package and run their newest kernel"
+    )
+    parser.add_argument(
+        "--fence", choices=FENCES, default=FIRST, help=f"which updated nodes HA must also fence; default: {FIRST}"
+    )
+    parser.add_argument(
+        "--wait", metavar="TIME", default=WAIT, help=f"how long to watch production on the first node; default: {WAIT}"
+    )
+    parser.add_argument("--reports", metavar="DIR", type=Path, default=Path("reports"), help="where run folders go")
+    parser.add_argument("--signing-key", metavar="FILE", help="the OpenSSH key that signs the evidence")
+    parser.add_argument("-v", "--verbose", action="store_true", help="print every step")
+    parser.set_defaults(run=run, command=[])
+
+
+def run(options: argparse.Namespace) -> int:
+    """Become pytest, so that Ctrl-C and other signals reach the run itself."""
+    from pytest_pveha.inventory import load
+    from pytest_pveha.run.selection.rest import TYPED
+    from pytest_pveha.run.update.record import last_update
+
+    inventory = load(options.inventory)
+    if not _only_plans(options):
+        _check_command(options.command)
+    continued = last_update(options.reports.absolute() / inventory.name) if options.continues else None
+    if continued and not _only_plans(options):
+        _hand_over(inventory, continued)
+    os.environ[COMMAND] = json.dumps(options.command)  # the evidence has pytest's arguments, and these may be secret
+    typed = ["pveha", "update", str(options.inventory), *_choices(options, "--"), *_places(options, "--")]
+    os.environ[TYPED] = shlex.join(typed)
+    words = _pytest(options, continued)
+    sys.stdout.flush()
+    return os.execv(words[0], words)
+
+
+def _only_plans(options: argparse.Namespace) -> bool:
+    return bool(options.plan or options.consent or options.json or options.shutdowns)
+
+
+def _check_command(words: list[str]) -> None:
+    from pytest_pveha.run.user_command import UserCommand
+
+    if not words:
+        raise UsageError(f"the command that updates a node is missing. Type it after --, as in: {_EXAMPLE}")
+    UserCommand(words)
+    if not re.search(PLACEHOLDER, " ".join(words)):
+        raise UsageError(
+            "the command contains neither {node} nor {address}, so it might update nodes that run production. "
+            f"Nothing was started. Name the node, as in: {_EXAMPLE}"
+        )
+
+
+def _hand_over(inventory: InventoryFile, continued: Path) -> None:
+    """Heal the stopped update, but leave production off its failed node. The new run takes that over."""
+    from pytest_pveha.record.lease import Lease
+    from pytest_pveha.record.open_runs import open_runs
+    from pytest_pveha.run.update.record import can_be_taken_over
+    from pytest_pveha.staging.healing.heal_all import heal_site
+
+    if (holder := Lease(inventory.key).holder()) is not None:
+        raise SiteBusy(f"process {holder} is using this site; wait until it has ended")
+    if continued.resolve() not in open_runs(inventory.key, os.environ).list() or can_be_taken_over(continued):
+        return
+    say(f"healing what the update in {continued} has left")
+    try:
+        heal_site(inventory.path, by="pveha update", tell=lambda line: None, only=continued)
+    except HealFailed:
+        if not can_be_taken_over(continued):
+            raise
+
+
+def _choices(options: argparse.Namespace, prefix: str) -> list[str]:
+    """Return the options that say what the update does, as far as they differ from the defaults."""
+    chosen = {
+        **{f"node={node}": True for node in options.nodes},
+        "if-due": options.if_due,
+        f"fence={options.fence}": options.fence != FIRST,
+        f"wait={options.wait}": options.wait != WAIT,
+    }
+    return [f"{prefix}{word}" for word, is_chosen in chosen.items() if is_chosen]
+
+
+def _places(options: argparse.Namespace, prefix: str) -> list[str]:
+    key = [f"{prefix}signing-key={options.signing_key}"] if options.signing_key else []
+    return [f"{prefix}reports={options.reports}", *key]
+
+
+def _pytest(options: argparse.Namespace, continued: Path | None) -> list[str]:
+    from pytest_pveha.cli.pytest_command import pytest_command
+    from pytest_pveha.run.selection.suite_files import SUITES
+    from pytest_pveha.run.update.turns import TESTS
+
+    words = [
+        *pytest_command((), own_tests=False),
+        "--no-header",
+        *(str(SUITES / test) for test in TESTS),
+        f"--pveha-inventory={options.inventory.absolute()}",
+        f"--pveha-update={continued or ''}",
+        *("-m", "destructive", "--pveha-scope=all", "--pveha-production=spare"),
+        *_choices(options, "--pveha-update-"),
+        *_places(options, "--pveha-"),
+    ]
+    asked = {
+        "--pveha-plan": _only_plans(options),
+        "--pveha-plan-consent": options.consent,
+        "--pveha-plan-shutdowns": options.shutdowns,
+        f"--pveha-plan-json={options.json}": options.json,
+        "-qq": _only_plans(options) and not options.verbose,
+        "-v": options.verbose,
+    }
+    return [*words, *(word for word, wanted in asked.items() if wanted)]

@@ -1,0 +1,207 @@
+"""Describe the HA guests: their tiers, and how to see from outside that they answer."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Mapping
+from dataclasses import replace
+from ipaddress import ip_address
+from typing import Any
+
+from pytest_pveha.cli.describe.applications import SSH, Proposal, proposal
+from pytest_pveha.cli.describe.draft import Draft
+from pytest_pveha.cli.describe.forwards import Place
+from pytest_pveha.cli.describe.open_ports import open_ports
+from pytest_pveha.cli.describe.source import Source
+from pytest_pveha.cli.describe.yaml_text import in_line
+from pytest_pveha.errors import PvehaError, SiteError
+from pytest_pveha.handles.cluster.cluster import Rules
+from pytest_pveha.handles.json_reply import JsonObject, some_rows
+from pytest_pveha.handles.network.services import reported
+from pytest_pveha.handles.wire.ping import pinged
+from pytest_pveha.handles.wire.pve_api import api_path
+from pytest_pveha.passes import in_parallel
+from pytest_pveha.terms.guest_id import GuestId
+
+PORTS = (443, 80, 8443, 8080, 5432, 3306, 1433, 6379, 389, 636, 445, 25, 993, 53, 3389, 8000, 3000, 9000)
+"""Ports of usual applications, in the order of preference. Not port 22: OpenSSH 9.8 blocks addresses that only
+connect."""
+MOST_COMMANDS, MOST_PAGES = 20, 100
+"""Probes of applications that are written. Many more would slow this machine down, which looks like an outage."""
+_KNOCKING, _PINGING = 2.0, 2.0
+"""Seconds for answers."""
+_MAC = re.compile(r"(?:[0-9a-f]{2}:){5}[0-9a-f]{2}")
+GOLD, SILVER = "gold", "silver"
+
+
+def guests(source: Source, draft: Draft) -> None:
+    """Describe each guest that HA keeps running."""
+    with draft.reading("guests"):
+        tested = source.tested()
+        names = Counter(source.guests[sid].name for sid in tested)
+        addresses = {sid: sorted(_addresses(source, sid), key=_first_v4) for sid in tested}
+        reached = {
+            (address, port): place
+            for some in addresses.values()
+            for address in some
+            for port in (*PORTS, SSH)
+            if (place := source.access.forwards.to(address, port)) is not None
+        }
+        answering = open_ports(reached.values(), source.clock, _KNOCKING)
+        doors = {
+            sid: [
+                (port, reached[address, port])
+                for port in (*PORTS, SSH)
+                for address in addresses[sid]
+                if reached.get((address, port)) in answering
+            ]
+            for sid in tested
+        }
+        tried = in_parallel(tested, lambda sid: proposal(doors[sid], source.clock))
+        proposals = affordable({sid: found for sid, found in tried.items() if found})
+        homes = _homes(source.ha)
+        for sid in tested:
+            if names[source.guests[sid].name] == 1 and source.guests[sid].name:
+                draft.put("guests", sid, "name", value=source.guests[sid].name)
+            _tier(source, draft, sid)
+            if sid in homes:
+                draft.put("guests", sid, "preferred_node", value=homes[sid])
+            door = next((place for port, place in doors[sid] if port != SSH), None)
+            _probes(source, draft, sid, addresses[sid], door, proposals.get(sid))
+
+
+def as_rules(draft: Draft, *, keep_list: bool) -> None:
+    """Have each run find the guests, with the tiers that were guessed for them."""
+    draft.put("find_guests", "tier", value=GOLD)
+    if draft.get("objectives", "tiers", SILVER):
+        draft.put("find_guests", "rules", value=[{"replicated": True, "tier": SILVER}])
+    if not keep_list:
+        draft.data.pop("guests", None)
+
+
+def affordable(proposals: Mapping[str, Proposal]) -> dict[str, Proposal]:
+    """Return the proposals, with those that are too many as advice."""
+    left = {"command": MOST_COMMANDS, "http": MOST_PAGES}
+    kept = {}
+    for sid, found in proposals.items():
+        (kind,) = found.probe
+        left[kind] -= not found.but
+        kept[sid] = found if found.but or left[kind] >= 0 else replace(found, but="if this machine can take more")
+    return kept
+
+
+def _addresses(source: Source, sid: str) -> frozenset[str]:
+    """Return the addresses of the guest's network cards: those in its configuration, and those that it reports."""
+    try:
+        marks = source.cluster.guest_addresses(sid, source.guests[sid].node, source.deadline())
+    except SiteError:
+        return frozenset()
+    macs = {mark for mark in marks if _MAC.fullmatch(mark)}
+    try:
+        cards = _cards(source, sid)
+    except SiteError:  # without an agent a VM reports none
+        cards = []
+    # a guest's own bridges, like docker0, have addresses that lead elsewhere from here
+    own = [card for card in cards if (card.word("hardware-address", "") or card.word("hwaddr", "")).lower() in macs]
+    return (marks - macs).union(*(reported(dict(card.values)) for card in own))
+
+
+def _cards(source: Source, sid: str) -> list[JsonObject]:
+    """Return the network cards that a running guest reports."""
+    kind, number = GuestId.of(sid)
+    below = ("qemu", number, "agent", "network-get-interfaces") if kind == "vm" else ("lxc", number, "interfaces")
+    path = api_path("nodes", source.guests[sid].node, *below)
+    reply = source.api.get(path, deadline=source.deadline()).value
+    return some_rows(reply.get("result") if isinstance(reply, dict) else reply, f"GET {path}")
+
+
+def _first_v4(address: str) -> tuple[int, str]:
+    return ip_address(address).version, address
+
+
+def _tier(source: Source, draft: Draft, sid: str) -> None:
+    disks = source.disks_of(sid)
+    copied = any(job.vmid == GuestId.of(sid).vmid for job in source.jobs.values())
+    if copied and not all(disk.shared for disk in disks):
+        draft.put("guests", sid, "tier", value=SILVER, guess="its disks are replicated, not shared")
+        minutes = draft.get("replication", "max_age") or "30 min"
+        tier: dict[str, Any] = {"rto": "10 min", "rpo": minutes}
+        draft.put("objectives", "tiers", SILVER, value=tier, guess="what you promise for guests on replicated disks")
+    else:
+        draft.put("guests", sid, "tier", value=GOLD, guess="how much it matters")
+
+
+def _probes(
+    source: Source, draft: Draft, sid: str, addresses: list[str], door: Place | None, asked: Proposal | None
+) -> None:
+    probes: list[dict[str, Any]] = []
+    guess = ""
+    if door is not None:
+        probes.append({"tcp": {"host": door[0], "port": door[1]}})
+        guess = "the first open port of a usual application"
+    elif echo := next((address for address in addresses if _echoes(source, address)), None):
+        probes.append({"icmp": {"host": echo}})
+        guess = "no port of a usual application is open; name the port that its users need"
+    if asked is not None and not asked.but:
+        probes = [asked.probe] if asked.alone and asked.place == door else [*probes, asked.probe]
+        guess = f"{asked.application} answers there"
+        if "command" in asked.probe:
+            guess += f"; the machine that runs the tests needs {asked.probe['command']['run'][0]}"
+    if _agent_answers(source, sid):
+        probes.append({"agent": True})
+    if not probes:
+        probes.append({"process": True})
+        guess = "no port or agent responds, so only its process is observed; name the port that its users need"
+    elif not guess:
+        guess = "it has no open port that this machine reaches; name the port that its users need"
+    if asked is not None and asked.but:
+        guess += f". To ask {asked.application}, add {in_line(asked.probe)} {asked.but}"
+    draft.put("guests", sid, "probes", value=probes, guess=guess)
+
+
+def _echoes(source: Source, address: str) -> bool:
+    if source.access.forwards.places:  # a port forwarder forwards no pings
+        return False
+    try:
+        return pinged(address, source.clock, source.clock.deadline(_PINGING))
+    except PvehaError:
+        return False
+
+
+def _agent_answers(source: Source, sid: str) -> bool:
+    """Return whether a VM's guest agent answers. A container needs none."""
+    if GuestId.of(sid).is_container:
+        return True
+    path = api_path("nodes", source.guests[sid].node, "qemu", GuestId.of(sid).number, "agent", "ping")
+    try:
+        source.api.query(path, deadline=source.deadline())
+    except SiteError:
+        return False
+    return True
+
+
+def _homes(ha: Rules) -> dict[str, str]:
+    """Return the node that an HA rule or group prefers for a guest, for guests that return to it by themselves."""
+    wishes = {
+        sid: rule.get("nodes", "")
+        for rule in ha.followed.values()
+        if rule.get("type") == "node-affinity"
+        for sid in rule.get("resources", "").split(",")
+    }
+    for sid, resource in ha.resources.items():
+        group = (ha.groups or {}).get(resource.get("group", ""))
+        if group is not None and group.get("nofailback") not in ("1", "true"):
+            wishes[sid] = group.get("nodes", "")
+    return {
+        sid: home
+        for sid, nodes in wishes.items()
+        if (home := _best(nodes)) and ha.resources.get(sid, {}).get("failback", "1") != "0"
+    }
+
+
+def _best(nodes: str) -> str:
+    """Return the only node with the highest priority of ``n1:2,n2``; empty if there are several."""
+    priorities = {node: int(priority or 0) for node, _, priority in (word.partition(":") for word in nodes.split(","))}
+    best = [node for node, priority in priorities.items() if priority == max(priorities.values())]
+    return best[0] if len(best) == 1 else ""

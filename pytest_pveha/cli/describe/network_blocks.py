@@ -1,0 +1,175 @@
+"""Describe the networks, the quorum device and the BMCs."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections import Counter
+from contextlib import suppress
+from ipaddress import ip_address, ip_interface
+from typing import Any
+
+from pytest_pveha.cli.describe.draft import Draft, Machine
+from pytest_pveha.cli.describe.source import Source
+from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.handles.cluster.cluster import FFSPLIT
+from pytest_pveha.handles.fence_path import NO_SUCH_TOOL
+from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.wire.first_contact import certificate, speaks_ipmi
+from pytest_pveha.handles.wire.pve_api import api_path
+
+IPMI_PORT, REDFISH_PORT = 623, 443
+IPMI_DEVICE = "/dev/ipmi0"
+"""A node with a BMC has it (ipmitool(1), OPEN INTERFACE)."""
+QNETD_PORT = "5403"
+_LAN = re.compile(r"^(IP Address|Subnet Mask|MAC Address)\s*: (\S+)\s*$", re.MULTILINE)
+"""Lines of ``ipmitool lan print``."""
+_CEPH = re.compile(r"^\s*(public|cluster)[ _]network\s*=\s*(\S+)\s*$", re.MULTILINE)
+"""Lines of ceph.conf with one network."""
+
+
+def quorum_device(source: Source, draft: Draft) -> None:
+    """Describe the quorum device: GET /cluster/config/qdevice (pve-cluster, API2/ClusterConfig.pm)."""
+    with draft.reading("quorum_device"):
+        device = source.object("/cluster/config/qdevice")
+        if not device.values:
+            return
+        host, _, port = device.word("QNetd host").rpartition(":")  # an IPv6 address has no brackets there
+        draft.put("quorum_device", "host", value=host)
+        if port != QNETD_PORT:
+            draft.put("quorum_device", "port", value=int(port))
+        algorithm = "ffsplit" if device.word("Algorithm") == FFSPLIT else "lms"
+        draft.put("quorum_device", "algorithm", value=algorithm)
+
+
+def networks(source: Source, draft: Draft) -> None:
+    """Describe the corosync links, and the networks of Ceph, guests and migrations."""
+    with draft.reading("networks"):
+        _corosync(source, draft)
+        if draft.get("ceph") is not None:
+            for kind, network in _CEPH.findall(_ceph_conf(source, draft)):
+                _network(draft, f"ceph_{kind}", network)
+        bridges = Counter(
+            bridge for sid in source.tested() if sid in source.hardware for bridge in source.hardware[sid].bridges
+        )
+        if bridges:
+            (bridge, _), *_ = bridges.most_common(1)
+            guess = "" if len(bridges) == 1 else "most HA guests use it"
+            draft.put("networks", "guest", "interface", value=bridge, guess=guess)
+        migration = source.cluster.options(source.deadline(), "migration").get("migration")
+        if isinstance(migration, dict) and migration.get("network"):
+            _network(draft, "migration", migration["network"])
+
+
+def _network(draft: Draft, name: str, text: str) -> None:
+    """Describe a network by one of its addresses and the prefix; Ceph's may have several."""
+    try:
+        draft.put("networks", name, "cidr", value=str(ip_interface(text).network))
+    except ValueError:
+        draft.lack("networks", line=f"{name}: {{cidr: NETWORK}}")
+
+
+def _ceph_conf(source: Source, draft: Draft) -> str:
+    """Return ceph.conf, as the first node that has Ceph shows it: GET /nodes/{node}/ceph/cfg/raw."""
+    refusal = SiteError("no node shows ceph.conf")
+    for name in draft.get("nodes"):
+        path = api_path("nodes", name, "ceph", "cfg", "raw")
+        try:
+            return str(source.api.get(path, deadline=source.deadline()).value)
+        except SiteError as error:
+            refusal = error
+    raise refusal
+
+
+def _corosync(source: Source, draft: Draft) -> None:
+    rings = source.cluster.ring_addresses(source.deadline())
+    try:
+        subnets = source.any_node(lambda node: _subnets(node, source))
+    except SiteError:
+        subnets = {}
+    for link in range(min(map(len, rings.values()))):
+        addresses = [rings[name][link] for name in rings]
+        known = next((subnets[address] for address in addresses if address in subnets), "")
+        try:
+            cidr = known or str(ip_interface(f"{ip_address(addresses[0])}/24").network)
+        except ValueError:  # corosync.conf may have host names
+            draft.lack("networks", line=f"corosync{link}: {{cidr: NETWORK}}")
+            continue
+        guess = "" if known else "the length of the prefix"
+        draft.put("networks", f"corosync{link}", "cidr", value=cidr, guess=guess)
+
+
+def _subnets(node: Node, source: Source) -> dict[str, str]:
+    """Return the network of each of the node's addresses, by ``ip -j -d addr show`` (ip-address(8))."""
+    text = node.command(source.deadline(), "ip", "-j", "-d", "addr", "show")
+    try:
+        rows = [row for link in json.loads(text) for row in link.get("addr_info", ())]
+        return {row["local"]: str(ip_interface(f"{row['local']}/{row['prefixlen']}").network) for row in rows}
+    except (ValueError, TypeError, KeyError, AttributeError):
+        raise ProtocolError(f"node {node.name}: `ip -j -d addr show` printed {text.strip()[:80]!r}") from None
+
+
+def bmcs(source: Source, draft: Draft) -> None:
+    """Describe the node's BMCs as the nodes themselves see them (``ipmitool lan print``)."""
+    found: set[str] = set()
+    for name, node in source.nodes.items():
+        with draft.reading("nodes", name, "bmc"):
+            has_bmc = False
+            try:
+                lan = dict(_LAN.findall(node.command(source.deadline(), "ipmitool", "lan", "print")))
+            except ProtocolError as error:
+                lan, has_bmc = {}, has_ipmi_device(node, source)
+                if has_bmc:
+                    is_missing = error.status == NO_SUCH_TOOL
+                    draft.unread["nodes", name, "bmc"] = "ipmitool isn't installed there" if is_missing else str(error)
+            if lan.get("IP Address", "0.0.0.0") == "0.0.0.0":
+                hypervisor = _said(node, source, "systemd-detect-virt", "--vm")  # fails on hardware
+                uuid = _said(node, source, "cat", "/sys/class/dmi/id/product_uuid")
+                draft.without_bmc[name] = Machine(hypervisor, uuid, has_bmc)
+                continue
+            _bmc(source, draft, name, lan)
+            with suppress(ValueError):
+                found.add(str(ip_interface(f"{lan['IP Address']}/{lan.get('Subnet Mask')}").network))
+    if len(found) == 1:
+        draft.put("networks", "bmc", "cidr", value=found.pop())
+
+
+def has_ipmi_device(node: Node, source: Source) -> bool:
+    """Return whether the node's kernel has found a BMC."""
+    return bool(_said(node, source, "ls", IPMI_DEVICE))
+
+
+def _said(node: Node, source: Source, *words: str) -> str:
+    """Return the command's output; empty if it fails."""
+    try:
+        return node.command(source.deadline(), *words).strip()
+    except ProtocolError:
+        return ""
+
+
+def _bmc(source: Source, draft: Draft, name: str, lan: dict[str, str]) -> None:
+    address, access = lan["IP Address"], source.access
+    ipmi, redfish = (access.forwards.to(address, port) for port in (IPMI_PORT, REDFISH_PORT))
+    block: dict[str, Any] = {"address": address}
+    guess = ""
+    if ipmi is not None and speaks_ipmi(*ipmi, seconds=2):
+        block = {"address": ipmi[0], **({"port": ipmi[1]} if ipmi[1] != IPMI_PORT else {})}
+    else:
+        try:
+            pin = certificate(*redfish, source.clock, source.clock.deadline(5)) if redfish else ""
+        except SiteError:
+            pin = ""
+        if redfish and pin:
+            port = {"port": redfish[1]} if redfish[1] != REDFISH_PORT else {}
+            block = {"driver": "redfish", "address": redfish[0], **port, "fingerprint": pin}
+            guess = "it responds by HTTPS, and not by IPMI"
+        else:
+            guess = "this machine gets no response from it"
+    login = {"user": access.bmc_user or "pveha", "password": access.bmc_password}
+    draft.put("nodes", name, "bmc", value={**block, **login})
+    if not access.bmc_user:
+        draft.guesses["nodes", name, "bmc", "user"] = "a user who may switch power"
+    if guess:
+        draft.guesses["nodes", name, "bmc", next(iter(block))] = guess
+    if "MAC Address" in lan:
+        draft.put("nodes", name, "bmc", "identity", "mac", value=lan["MAC Address"])

@@ -1,0 +1,39 @@
+"""Propose test guests for a new inventory. An update of an existing one never adds them."""
+
+from __future__ import annotations
+
+from pytest_pveha.cli.describe.draft import Draft
+from pytest_pveha.cli.describe.guest_blocks import SILVER
+from pytest_pveha.cli.describe.source import Source
+from pytest_pveha.cli.describe.storage_blocks import free_range, restores_onto, served
+from pytest_pveha.handles.storage.storages import PBS
+
+_FIRST, _FEWEST = 9100, 40
+
+
+def propose(source: Source, draft: Draft) -> None:
+    """Add test guests that spare production. Without HA guests, also add the storages that test guests can prove."""
+    with draft.reading("test_guests"):
+        fitting = [one for one in source.storages.values() if one.allocates and "images" in one.content]
+        shared = [storage for storage in fitting if storage.shared]
+        new = not source.tested()
+        replicable = [storage for storage in fitting if storage.replicable and (new or draft.get("replication"))]
+        if not (usable := shared or replicable):
+            draft.note("test_guests", line="left out, because no shared or replicated storage takes new disks of VMs")
+            return
+        if new:
+            served(source, draft, shared)
+            backups = [storage for storage in source.storages.values() if storage.takes_backups and storage.shared]
+            if backups:
+                best = min(backups, key=lambda one: (one.type != PBS, "images" in one.content, one.name))
+                draft.put("backup", "storage", value=best.name, guess="a test guest is backed up there")
+                restores_onto(source, draft, usable[0])
+        if new and not shared:
+            draft.put("replication", "max_age", value="30 min", guess="twice Proxmox's default interval of a job")
+            tier = {"rto": "10 min", "rpo": "30 min"}
+            draft.put("objectives", "tiers", SILVER, value=tier, guess="what you promise for replicated guests")
+        low, high = draft.get("backup", "restore", "ids") or (0, 0)
+        first, copies = max(_FIRST, high + 1), range(low, high + 1)
+        count = max(_FEWEST, len(draft.get("nodes")) * len(fitting))
+        draft.put("test_guests", "ids", value=free_range(source, first, count, copies), guess="free numbers")
+        draft.put("production", value="spare")

@@ -1,0 +1,160 @@
+"""Propose a standby's inventory if a storage has backups of guests that live elsewhere."""
+
+from __future__ import annotations
+
+from collections import Counter
+from contextlib import suppress
+from dataclasses import dataclass
+
+from pytest_pveha.cli.describe.draft import Draft
+from pytest_pveha.cli.describe.guest_blocks import GOLD
+from pytest_pveha.cli.describe.people import Person
+from pytest_pveha.cli.describe.source import Source
+from pytest_pveha.cli.describe.storage_blocks import COPIES, free_range
+from pytest_pveha.clock import SECOND
+from pytest_pveha.errors import SiteError
+from pytest_pveha.handles.backup.backups import Backup
+from pytest_pveha.handles.backup.restored_guests import RestoredGuests
+from pytest_pveha.handles.storage.storages import HOLDS_GUESTS, PBS, Defined, Storages
+from pytest_pveha.terms.counts import counted
+from pytest_pveha.terms.guest_id import GuestId
+
+WEEK = 7 * 86400
+_ABOUT_HA = ("guests", "storages", "replication", "backup", "objectives")
+"""The blocks of a draft that are about the cluster's own guests."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Found:
+    """A guest that lives elsewhere."""
+
+    newest: Backup
+    name: str
+    is_template: bool = False
+
+
+def propose_standby(source: Source, draft: Draft, person: Person | None) -> bool:
+    """Turn the draft into a standby's if the user says that it is one, and return whether it is.
+
+    A new cluster may also see the backups of the one that it replaces. So without a person, only a single node counts.
+    """
+    stored = _elsewhere(source, draft)
+    if not stored:
+        return False
+    guests = counted(len({sid for there in stored.values() for sid in there}), "guest")
+    seen = f"Storage {' and '.join(stored)} has backups of {guests} that this cluster doesn't have."
+    if person is None and len(draft.get("nodes")) > 1:
+        draft.note("standby", line=f"{seen} If it is their standby, run `pveha init` with questions.")
+        return False
+    if person is not None and not person.confirm(f"{seen} Is this inventory for taking them over as a standby?"):
+        return False
+    _drop_ha(draft)
+    others = _other_copies(stored, person)
+    found = {sid: one for storage in stored if storage not in others for sid, one in stored[storage].items()}
+    _put_standby(source, draft, dict(sorted(found.items(), key=lambda pair: GuestId.of(pair[0]).vmid)), others)
+    if person is not None and (name := person.ask("What do you call the site on which they run?")):
+        draft.put("standby", "first_site", value=name)
+    return True
+
+
+def _elsewhere(source: Source, draft: Draft) -> dict[str, dict[str, _Found]]:
+    """Return each storage that has backups of such guests, with these guests. Templates alone don't count."""
+    nodes, stored = list(draft.get("nodes")), dict[str, dict[str, _Found]]()
+    for storage in (one for one in source.storages.values() if one.takes_backups):
+        with suppress(SiteError):  # a storage that is offline must not hide the others
+            newest = {one.sid: one for one in reversed(Storages(source.api).backups_on(storage, nodes, ()))}
+            if not _is_fed_from_elsewhere(source, storage, [one for one in newest.values() if _is_new(source, one)]):
+                continue
+            node = next(filter(storage.on, nodes))
+            found = {sid: guest for sid, backup in newest.items() if (guest := _guest(source, backup, node))}
+            if not all(guest.is_template for guest in found.values()):
+                stored[storage.name] = found
+    return stored
+
+
+def _other_copies(stored: dict[str, dict[str, _Found]], person: Person | None) -> list[str]:
+    """Return the storages that don't count, because the standby's own has backups of the same guests.
+
+    One of them may be the first site's server, which would hide a dead sync. A copy is never ahead of that.
+    """
+    copies = Counter(sid for there in stored.values() for sid in there)
+    rivals = [name for name, there in stored.items() if any(copies[sid] > 1 for sid in there)]
+    if not rivals:
+        return []
+    own = min(rivals, key=lambda name: max(one.newest.taken for one in stored[name].values()))
+    question = f"{' and '.join(rivals)} have backups of the same guests. Which storage outlives the first site?"
+    if person is not None and (answer := person.ask(question, own)) in rivals:
+        own = answer
+    return [name for name in rivals if name != own]
+
+
+def _is_new(source: Source, backup: Backup) -> bool:
+    return backup.sid not in source.cluster.guests(source.deadline())
+
+
+def _is_fed_from_elsewhere(source: Source, storage: Defined, unknown: list[Backup]) -> bool:
+    """Return whether these backups of unknown guests are more than what the cluster's retired guests have left."""
+    if not unknown:
+        return False
+    if any(source.clock.now().utc / SECOND - backup.taken < WEEK for backup in unknown):
+        return True
+    return storage.type == PBS and all(job.storage != storage.name for job in source.cluster.backup_jobs(idle=True))
+
+
+def _guest(source: Source, backup: Backup, node: str) -> _Found | None:
+    """Return the backup's guest; None if it is, or may be, the cluster's own guest with that number."""
+    try:
+        contents = Storages(source.api).backups(backup.storage).contents(backup, node, source.deadline())
+    except SiteError:  # the checks will say why, such as a missing key
+        return _Found(backup, "") if _is_new(source, backup) else None
+    if row := source.cluster.guests(source.deadline()).get(backup.sid):
+        own = RestoredGuests(source.api).settings(backup.sid, row.node, source.deadline())
+        if not contents.is_of_another_site(own or {}):
+            return None
+    return _Found(backup, contents.settings.get("name") or contents.settings.get("hostname", ""), contents.is_template)
+
+
+def _drop_ha(draft: Draft) -> None:
+    """Remove what only the tests of HA need."""
+    for block in _ABOUT_HA:
+        draft.data.pop(block, None)
+    for node in draft.get("nodes").values():
+        node.pop("bmc", None)
+    for marks in (draft.guesses, draft.notes, draft.unread):
+        for where in [where for where in marks if where[0] in _ABOUT_HA or "bmc" in where]:
+            del marks[where]
+
+
+def _put_standby(source: Source, draft: Draft, found: dict[str, _Found], others: list[str]) -> None:
+    if "standby" not in (name := draft.get("site", "name")):  # the runs of its HA tests have a folder of their own
+        draft.put("site", "name", value=f"{name}-standby")
+    promise = {"rto": "4 h", "rpo": "48 h"}
+    draft.put("objectives", "tiers", GOLD, value=promise, guess="what you promise if the first site is lost")
+    startable = {sid: one for sid, one in found.items() if not one.is_template}
+    latest = max(one.newest.taken for one in startable.values())
+    current = {sid: one for sid, one in startable.items() if latest - one.newest.taken < WEEK}
+    storages = [one.newest.storage for one in current.values()]
+    usual = max(storages, key=storages.count)
+    rivals = f", but {' or '.join(others)} may be that copy" if others else ""
+    draft.put("backup", "storage", value=usual, guess=f"it must be a copy that outlives the first site{rivals}")
+    copies = free_range(source, 9000, COPIES, [GuestId.of(sid).vmid for sid in found])
+    draft.put("backup", "restore", "ids", value=copies, guess="free numbers")
+    draft.put("backup", "restore", "storage", value=_largest(source, draft), guess="it has the most free space")
+    draft.note("backup", "restore", line='to check an application, add guests: {"vm:101": {command: [PROGRAM]}}')
+    for sid, one in current.items():
+        keys = {"name": one.name, "tier": GOLD, "storage": one.newest.storage if one.newest.storage != usual else ""}
+        draft.put("standby", "guests", sid, value={key: value for key, value in keys.items() if value})
+    draft.guesses["standby", "guests"] = "give each guest its tier, or move it to `left_out`"
+    if retired := [sid for sid in found if sid not in current]:
+        draft.put("standby", "left_out", value=retired, guess="they are templates, or their backups have stopped")
+
+
+def _largest(source: Source, draft: Draft) -> str:
+    """Return the storage with the most free space, if possible of those that take both VMs and containers."""
+    free: dict[str, int] = {}
+    with draft.reading("backup", "restore", "storage"):
+        states = Storages(source.api).found(next(iter(draft.get("nodes"))), source.deadline())
+        free = {name: state.total - state.used for name, state in states.items()}
+    fitting = [storage for storage in source.storages.values() if storage.allocates]
+    best = max(fitting, key=lambda one: (one.content >= HOLDS_GUESTS, free.get(one.name, 0)), default=None)
+    return best.name if best else "local-lvm"

@@ -1,0 +1,153 @@
+"""Describe Ceph, shared storages, backups and replication."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from itertools import chain
+
+from pytest_pveha.cli.describe.draft import Draft
+from pytest_pveha.cli.describe.source import Source
+from pytest_pveha.clock import SECOND
+from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.handles.backup.backups import Backup
+from pytest_pveha.handles.ceph import Ceph, shell
+from pytest_pveha.handles.ceph.api import has_none
+from pytest_pveha.handles.cluster import next_id
+from pytest_pveha.handles.storage.replication import Replication
+from pytest_pveha.handles.storage.storages import PBS, SERVED, Defined, Storages
+from pytest_pveha.inventory.storage import MAX_AGE
+from pytest_pveha.terms.guest_id import GuestId
+
+_ROOMS = ("room", "datacenter", "rack")
+"""Buckets of Ceph's CRUSH map that are failure domains above hosts, in the order to look for them."""
+COPIES = 100
+"""Guest numbers to reserve for restored copies."""
+
+
+def ceph(source: Source, draft: Draft) -> None:
+    """Describe Ceph, if the nodes have it. Its CRUSH map may name the nodes' rooms."""
+    rbd = {storage.pool for storage in source.storages.values() if storage.type == "rbd" and storage.pool}
+    try:
+        Ceph(source.api).status(source.deadline())
+    except SiteError as error:
+        if not (isinstance(error, ProtocolError) and has_none(error)):
+            draft.unread["ceph",] = str(error)
+        return
+    draft.put("ceph", value={"pools": sorted(rbd)} if rbd else {})
+    with draft.reading("ceph", "failure_domain"):
+        rules = source.any_node(lambda node: shell.rules(node, source.deadline()))
+        pools = source.any_node(lambda node: shell.osd_map(node, source.deadline())).pools.values()
+        domains = {rules[pool.rule].failure_domain for pool in pools if pool.name in rbd and pool.rule in rules}
+        if len(domains) == 1 and domains != {"osd"}:
+            draft.put("ceph", "failure_domain", value=domains.pop())
+        for place in source.any_node(lambda node: shell.places(node, source.deadline())).values():
+            room = next((place.where[kind] for kind in _ROOMS if kind in place.where), "")
+            if room and place.host in source.nodes:
+                draft.put("nodes", place.host, "room", value=room, guess="from Ceph's CRUSH map")
+
+
+def storages(source: Source, draft: Draft) -> None:
+    """Describe the NFS, iSCSI and shared LVM storages that hold disks of HA guests. A base stands for its LVM."""
+    with draft.reading("storages"):
+        served(source, draft, [storage for sid in source.tested() for storage in source.disks_of(sid)])
+
+
+def served(source: Source, draft: Draft, used: Collection[Defined]) -> None:
+    """Describe the servers and SANs behind these storages."""
+    bases = {storage.base for storage in used}
+    for storage in source.storages.values():
+        tested = storage.type in SERVED or (storage.may_be_on_san and storage.base not in source.storages)
+        if tested and not storage.disabled and (storage in used or storage.name in bases):
+            draft.put("storages", storage.name, value={})
+            line = "redundant: true  # if no single machine, switch or cable can take it away"
+            draft.lack("storages", storage.name, line=line)
+            line = "failover: {operator: {who: NAME}}  # if it has a second controller, to test that"
+            draft.lack("storages", storage.name, line=line)
+
+
+def backup(source: Source, draft: Draft) -> None:
+    """Describe the storage with backups of the most HA guests, and where to restore copies."""
+    with draft.reading("backup"):
+        if not (useful := _with_backups(source)):
+            return
+        storage = useful[0]
+        certain = storage.type == PBS and len(useful) == 1
+        draft.put(
+            "backup", "storage", value=storage.name, guess="" if certain else "it has backups of the most HA guests"
+        )
+        if storage.type == PBS:
+            draft.lack("backup", line=_server(Storages(source.api).backups(storage.name).storage(source.deadline())))
+        if (onto := _for_copies(source)) is not None:
+            restores_onto(source, draft, onto)
+
+
+def free_range(source: Source, least: int, count: int, besides: Collection[int] = ()) -> list[int]:
+    """Return the first and the last of so many numbers that no guest has, if possible where ``next-id`` allows."""
+    allowed = next_id.policy(source.cluster).numbers
+    numbers = {GuestId.of(sid).vmid for sid in source.guests} | {*besides}
+    inside = range(max(least, allowed.start), allowed.stop - count + 1, count)
+    firsts = chain(inside, range(allowed.stop - count, allowed.start - 1, -count), range(least, 10**9, count))
+    first = next(first for first in firsts if numbers.isdisjoint(range(first, first + count)))
+    return [first, first + count - 1]
+
+
+def restores_onto(source: Source, draft: Draft, onto: Defined) -> None:
+    """Describe restores to that storage."""
+    draft.put("backup", "restore", "ids", value=free_range(source, 9000, COPIES), guess="free numbers")
+    draft.put("backup", "restore", "storage", value=onto.name, guess="it takes disks like those of HA guests")
+    line = "checksum_file: /etc/os-release  # a constant file of every guest; a larger one proves more"
+    draft.lack("backup", "restore", line=line)
+    line = "`check_inside: true` compares units and ports with the original's; `budget: 2 h` restores more guests"
+    draft.note("backup", "restore", line=line)
+    draft.put("objectives", "restore_rto", value="1 h", guess="what you promise")
+
+
+def _with_backups(source: Source) -> list[Defined]:
+    """Return the backup servers, and the other storages on which our token sees backups of HA guests.
+
+    The first has recent backups of the most HA guests, or else any; a backup server wins a tie.
+    """
+    tested, now = set(source.tested()), source.clock.now().utc / SECOND
+    online = [node for node, member in source.cluster.membership(source.deadline()).online.items() if member]
+    ranks = {}
+    for storage in filter(lambda one: one.takes_backups, source.storages.values()):
+        found: list[Backup] = []
+        with suppress(SiteError):  # a storage that is offline must not hide the others
+            found = Storages(source.api).backups_on(storage, sorted(online), sorted(tested))
+        recent = tested & {backup.sid for backup in found if now - backup.taken <= MAX_AGE}
+        if (saved := tested & {backup.sid for backup in found}) or storage.type == PBS:
+            ranks[storage] = (-len(recent), -len(saved), storage.type != PBS, storage.name)
+    return sorted(ranks, key=ranks.__getitem__)
+
+
+def _server(configured: Mapping[str, str]) -> str:
+    """Return the line ``pbs:`` for the inventory, with placeholders for the token, which the cluster doesn't show."""
+    keys = ("server", "datastore", "port", "namespace")
+    words = ", ".join(f"{key}: {configured[key]}" for key in keys if configured.get(key))
+    pin = configured.get("fingerprint") or "SHA-256"
+    return f'pbs: {{{words}, fingerprint: "{pin}", token_id: USER@pbs!NAME, token_secret: "env:NAME"}}'
+
+
+def _for_copies(source: Source) -> Defined | None:
+    """Return a storage for new disks: if possible for all kinds of HA guests, and with most of their disks."""
+    disks = [storage for sid in source.tested() for storage in source.disks_of(sid)]
+    needed = {"images" if GuestId.of(sid).is_vm else "rootdir" for sid in source.tested()}
+    fitting = [storage for storage in source.storages.values() if disks and storage.allocates]
+    return max(fitting, key=lambda one: (needed <= one.content, disks.count(one), one.type != "dir"), default=None)
+
+
+def replication(source: Source, draft: Draft) -> None:
+    """Describe the replication of HA guests by their jobs' schedules."""
+    with draft.reading("replication"):
+        tested = {GuestId.of(sid).vmid for sid in source.tested()}
+        jobs = [job for job in source.jobs.values() if job.vmid in tested]
+        if not jobs:
+            return
+        schedules = Replication(source.api)
+        intervals = {job.id: schedules.interval(job.schedule, source.deadline) for job in jobs}
+        if ending := [job for job, seconds in intervals.items() if math.isinf(seconds)]:
+            raise SiteError(f"the schedule of replication job {ending[0]} has no more runs, or soon won't")
+        minutes = round(max(intervals.values()) / 60)
+        draft.put("replication", "max_age", value=f"{2 * minutes} min", guess="twice the longest interval of a job")

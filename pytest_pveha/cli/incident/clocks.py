@@ -1,0 +1,64 @@
+"""Bring the journals to one clock. All members log a new corosync membership at the same moment, with the same id."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Mapping, Sequence
+from statistics import median_low
+
+from pytest_pveha.cli.incident.boots import AT, SLACK, Boot, Journals
+from pytest_pveha.terms.durations import duration
+
+Anchor = tuple[float, float]
+"""A moment by a node's clock, and how far that clock was ahead then."""
+
+
+def align(journals: Journals) -> None:
+    """Move all lines to the clock that agrees best with the others, and note which clocks differed."""
+    nodes = journals.boots
+    if len(nodes) < 2:
+        return
+    rings = {node: _rings(boots) for node, boots in nodes.items()}
+
+    def rank(node: str) -> tuple[int, float, int]:
+        shared = filter(None, (_anchors(nodes[node], other) for other in rings.values()))
+        apart = [round(abs(median_low(ahead for _, ahead in anchors))) for anchors in shared]
+        return -len(apart), sum(apart), len(nodes[node])
+
+    reference, *others = sorted(nodes, key=rank)
+    known = rings[reference]
+    for node in others:
+        anchors = _anchors(nodes[node], known)
+        if not anchors:
+            if any(rings.values()):
+                journals.notes.append(f"The clock of {node} couldn't be compared with that of {reference}.")
+            continue
+        for boot in nodes[node]:
+            _shift(boot, _anchors([boot], known) or anchors)
+        nodes[node].sort(key=lambda boot: boot.first)
+        known = _rings(nodes[node]) | known
+        if abs(most := max((ahead for _, ahead in anchors), key=abs)) > 2 * SLACK:
+            journals.notes.append(
+                f"The clock of {node} was up to {duration(abs(most))} {'ahead of' if most > 0 else 'behind'} that of "
+                f"{reference}. Its times are corrected."
+            )
+
+
+def _rings(boots: Sequence[Boot]) -> dict[str, float]:
+    return {event.about[0]: event.at for boot in boots for event in boot.of("ring")}
+
+
+def _anchors(boots: Sequence[Boot], known: Mapping[str, float]) -> list[Anchor]:
+    return sorted((at, at - known[ring]) for ring, at in _rings(boots).items() if ring in known)
+
+
+def _shift(boot: Boot, anchors: Sequence[Anchor]) -> None:
+    def corrected(at: float) -> float:
+        place = bisect_left(anchors, (at,))
+        _, ahead = min(anchors[max(0, place - 1) : place + 1], key=lambda anchor: abs(anchor[0] - at))
+        return at - ahead if abs(ahead) > SLACK else at
+
+    for event in boot.events:
+        event.at = corrected(event.at)
+    boot.events.sort(key=AT)
+    boot.first, boot.last = corrected(boot.first), corrected(boot.last)

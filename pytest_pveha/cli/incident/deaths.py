@@ -1,0 +1,122 @@
+"""Find the guests that died or couldn't be started while their node kept running."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from math import inf
+from typing import NamedTuple
+
+from pytest_pveha.cli.incident.boots import AT, SLACK, Boot, Event, around, between
+from pytest_pveha.cli.incident.guests import LIFE, Guests, Restart
+from pytest_pveha.cli.incident.members import Members
+from pytest_pveha.terms.ha_timers import ROUND
+from pytest_pveha.terms.tasks import MIGRATIONS
+
+DEATHS = {
+    "out-of-memory": "{node} ran out of memory, and killed {sid}.",
+    "guest-crash": "The process of {sid} on {node} crashed or was killed.",
+    "guest-stopped": "{sid} stopped on {node} without a task, and HA had to start it.",
+    "ha-error": "HA couldn't start {sid}, and gave it up.",
+    "start-failed": "{sid} should have started with {node}, but its start failed.",
+}
+_UNNAMED = {"vm-oom": "out-of-memory", "vm-crashed": "guest-crash"}
+"""The lines of the kernel and of QEMU that name only a process."""
+_REQUESTS = ("stopping", "restarting", "work")
+_ENDS_WITHIN = 3 * ROUND
+"""Seconds from a process's death to the end of its unit, and again to HA's reaction."""
+
+
+class Death(NamedTuple):
+    kind: str
+    guest: Restart
+
+
+class _Evidence(NamedTuple):
+    kind: str
+    sid: str
+    lines: list[Event]
+
+
+def deaths(members: Members, guests: Guests, lost: Sequence[Restart]) -> list[Death]:
+    """Return them. If HA gives up a guest that is down already, such as one of ``lost``, that guest gets the line."""
+    found: list[Death] = []
+    for boots in members.journals.boots.values():
+        for kind, sid, lines in (evidence for boot in boots for evidence in _died(boot)):
+            # with no line of the death itself: a container's unit ended 6 s after it (seen on PVE 9.2)
+            unseen = ROUND if kind == "guest-stopped" else 0
+            stopped = around(lines[0].at - unseen, lines[-1].at)
+            found.append(Death(kind, guests.after_death(sid, lines, stopped, ran=True)))
+    for line in between(members.events, -inf, inf, "given-up"):
+        sid = line.about[0]
+        known = (*lost, *(death.guest for death in found))
+        if guest := next((one for one in reversed(known) if one.sid == sid and one.down_at(line.at)), None):
+            guest.lines.append(line)
+            continue
+        lines = [*guests.failed_starts(sid, line.at)[:1], line]
+        found.append(Death("ha-error", guests.after_death(sid, lines, around(-inf, lines[0].at), ran=False)))
+    return [*found, *_failed_at_boot(members, guests, lost)]
+
+
+def _failed_at_boot(members: Members, guests: Guests, lost: Sequence[Restart]) -> Iterator[Death]:
+    """Yield the guests with "Start at boot" that didn't start. Nothing tries again, even after a planned reboot."""
+    latest: dict[str, Restart] = {}
+    for line in between(members.events, -inf, inf, "not-started"):
+        sid = line.about[0]
+        at_boot = line.unit == "pve-guests" or line.text.startswith("Starting ")
+        if not at_boot or (sid in latest and latest[sid].down_at(line.at)):
+            continue
+        ran = any(one.sid == sid and one.ran and one.down_at(line.at) for one in lost)
+        latest[sid] = guests.after_death(sid, [line], around(-inf, line.at), ran=ran)
+        yield Death("start-failed", latest[sid])
+
+
+def _died(boot: Boot) -> Iterator[_Evidence]:
+    """Yield each death once, although the kernel and systemd write several lines about it."""
+    by_guest: dict[str, list[Event]] = defaultdict(list)
+    for line in boot.of(*LIFE, *_REQUESTS, "work-done", "guest-oom", "guest-killed"):
+        by_guest[_number(line)].append(line)
+    unclaimed = boot.of(*_UNNAMED)
+    died: dict[str, float] = {}
+    for line in boot.of("guest-oom", "guest-killed", "ended", "spawned"):
+        sid = line.about[0]
+        if line.kind == "spawned":
+            died.pop(sid, None)
+            continue
+        if line.unit not in ("kernel", "systemd") or line.at < died.get(sid, -inf) + _ENDS_WITHIN:
+            continue
+        # the kernel's lines may reach the journal seconds after systemd's
+        hints = between(unclaimed, line.at - _ENDS_WITHIN, line.at + ROUND) if sid.startswith("vm:") else []
+        if kind := _kind(line, by_guest[_number(line)], hints):
+            died[sid] = line.at
+            hints = [hint for hint in hints if _UNNAMED[hint.kind] == kind]
+            if hints:
+                unclaimed.remove(hints[0])
+            yield _Evidence(kind, sid, sorted([*hints[:1], line], key=AT))
+
+
+def _number(line: Event) -> str:
+    return line.about[-1].rpartition(":")[2]
+
+
+def _kind(end: Event, own: Sequence[Event], hints: Sequence[Event]) -> str | None:
+    """Return how the guest died at that line; None if it may have been stopped on purpose."""
+    if end.kind == "guest-oom" or "'oom-kill'" in end.text:
+        return "out-of-memory"
+    place = own.index(end)
+    previous = own[place - 1].kind if place else None
+    if previous in ("stopping", "restarting"):
+        return None
+    if end.kind == "guest-killed":
+        return "guest-crash"
+    migrated = previous == "work" and own[place - 1].about[0] in MIGRATIONS
+    if hints and hints[0].at <= end.at + SLACK and not migrated:
+        return _UNNAMED[hints[0].kind]
+    # A QEMU that gets SIGKILL leaves no line of its own (seen on PVE 9.2). Only HA's start shows that it should run.
+    if previous in ("work", "starting", "not-started", "ended") or end is own[-1]:
+        return None
+    if between(own, end.at - _ENDS_WITHIN, end.at, "work-done"):
+        return None
+    then = own[place + 1]
+    restarted = (then.kind, then.unit) == ("starting", "pve-ha-lrm") and then.at < end.at + _ENDS_WITHIN
+    return "guest-stopped" if restarted else None

@@ -1,0 +1,149 @@
+"""Read exported journals line by line, however they were compressed, encoded or pasted."""
+
+from __future__ import annotations
+
+import bz2
+import codecs
+import gzip
+import io
+import lzma
+import subprocess
+import tarfile
+import zipfile
+import zlib
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import ExitStack
+from functools import lru_cache, partial
+from itertools import islice, pairwise
+from pathlib import Path
+from typing import Any
+
+from pytest_pveha.cli.incident.boots import Boot, Journals, joined
+from pytest_pveha.cli.incident.formats import LONGEST, NEW_BOOT, Entry, Parser
+from pytest_pveha.cli.incident.patterns import MARK
+from pytest_pveha.cli.incident.troubles import LISTED
+from pytest_pveha.errors import UsageError
+
+_EXPORT = "journalctl --since yesterday -o json > NODE.json"
+_PACKED: dict[bytes, Callable[[Any], Any]] = {b"\x1f\x8b": gzip.open, b"\xfd7zXZ": lzma.open, b"BZh": bz2.open}
+_DAMAGED = (OSError, EOFError, RuntimeError, lzma.LZMAError, zlib.error, zipfile.BadZipFile, tarfile.TarError)
+_FIRST_WORDS = ("[    0.000000] ", "Command line: ")
+_ENDINGS = ("gone-down", "watchdog-expired", "daemon-ended")
+
+
+def read_files(paths: Sequence[Path], now: float) -> Journals:
+    """Return the journals in these files. UsageError if one can't be read, or has no line of a journal."""
+    parts: list[Boot] = []
+    notes: list[str] = []
+    undated: list[str] = []
+    cut = 0
+    for path in paths:
+        parser, before = Parser(now), len(parts)
+        try:
+            for name, text in _texts(path):
+                lines = iter(partial(text.readline, LONGEST), "")
+                for part in _boots(_oldest_first(parser.entries(lines), path), name.partition(".")[0]):
+                    parts.append(part)  # a damaged file keeps what was read
+        except _DAMAGED as error:
+            why = getattr(error, "strerror", None) or error
+            if len(parts) == before:
+                raise UsageError(f"{path}: cannot be read: {why}") from None
+            notes.append(f"{path.name} is damaged, so only its beginning was read: {why}.")
+        if len(parts) == before:
+            raise UsageError(f"{path}: has no log line with a date that can be read; type on each node: {_EXPORT}")
+        undated += [text for kind, text in parser.without_date.items() if kind in LISTED]
+        if parser.cut:
+            cut += parser.cut
+            notes.append(
+                f'{parser.cut} lines of {path.name} end in ">", because a pager has cut them. An outage may be missing '
+                f"or incomplete. Write the journal to a file instead: {_EXPORT}"
+            )
+        if parser.unread:
+            notes.append(f"Lines of {path.name} that aren't log lines were skipped: {parser.unread}.")
+        if parser.undated:
+            notes.append("Lines without a time zone or year were read as this machine's (TZ), in the last 12 months.")
+    return Journals(joined(parts), list(dict.fromkeys(notes)), undated=undated, cut=cut)
+
+
+def _texts(path: Path) -> Iterator[tuple[str, io.TextIOWrapper]]:
+    """Yield the file's name and text, or those of each file in an archive."""
+    with ExitStack() as stack:
+        stream: Any = stack.enter_context(path.open("rb"))
+        head, zstd = stream.peek(8), None
+        if head.startswith(b"LPKSHHRH"):
+            raise UsageError(f"{path}: is journald's own file; export it: journalctl --file FILE -o json > NODE.json")
+        if head.startswith(b"PK\x03\x04"):
+            archive = stack.enter_context(zipfile.ZipFile(stream))
+            yield from ((Path(name).name, _decoded(archive.open(name))) for name in archive.namelist())
+            return
+        if head.startswith(b"\x28\xb5\x2f\xfd"):
+            try:
+                zstd = subprocess.Popen(["zstd", "-dcfqq", "--", path], stdout=subprocess.PIPE)
+            except FileNotFoundError:
+                raise UsageError(f"{path}: needs the program zstd; install it, or unpack the file") from None
+            stream = stack.enter_context(zstd).stdout
+        stream = _unpacked(stream)
+        if stream.peek(512)[257:262] == b"ustar":
+            tar = stack.enter_context(tarfile.open(fileobj=stream, mode="r|"))
+            yield from ((Path(one.name).name, _decoded(tar.extractfile(one))) for one in tar if one.isfile())
+        else:
+            yield path.name, _decoded(stream)
+            if zstd and zstd.wait():
+                raise EOFError("zstd can't unpack it")
+
+
+def _unpacked(stream: Any) -> Any:
+    return next((unpack(stream) for magic, unpack in _PACKED.items() if stream.peek(8).startswith(magic)), stream)
+
+
+def _decoded(packed: Any) -> io.TextIOWrapper:
+    stream = _unpacked(packed)
+    stream.seekable = lambda: False  # a member of a streamed tar can't answer that
+    wide = stream.peek(2).startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))  # PowerShell's `>`
+    return io.TextIOWrapper(stream, encoding="utf-16" if wide else "utf-8-sig", errors="replace")
+
+
+def _oldest_first(entries: Iterator[Entry], path: Path) -> Iterator[Entry]:
+    head = []
+    for entry in islice(entries, 300):
+        head.append(entry)
+        yield entry
+    falls = [later.at < one.at for one, later in pairwise(head) if one.at != later.at and one.host == later.host]
+    if sum(falls) > max(2, 0.8 * len(falls)):
+        raise UsageError(f"{path}: has its newest line first; export it without --reverse: {_EXPORT}")
+    yield from entries
+
+
+def _boots(entries: Iterable[Entry], name: str) -> Iterator[Boot]:
+    """Yield each boot at its first line, and then fill it. ``name`` is the node of lines that name none."""
+    current: dict[str, Boot] = {}
+    by_id: dict[str, Boot] = {}
+    for at, host, boot_id, marked, unit, text in entries:
+        node = _node(host) or name
+        boot = by_id.get(boot_id) if boot_id else current.get(node)
+        fresh = not boot_id and (marked or _begins_boot(boot, at, unit, text))
+        if marked and (ended := current.get(node)) and at <= ended.first:  # by their times, both would be one boot
+            ended.add(ended.last, MARK, NEW_BOOT)
+        if boot is None or fresh:
+            boot = by_id[boot_id] = Boot(node, boot_id, fresh or marked)
+            yield boot
+        elif boot.node in (name, "localhost") and host:  # its first lines had no name yet
+            boot.node = node
+        current[node] = boot
+        boot.add(at, unit, text)
+
+
+@lru_cache(maxsize=64)
+def _node(host: str) -> str:
+    """Return the name without its domain. A syslog server may write an address instead."""
+    name = host.partition(".")[0]
+    return host if name.isdigit() else name
+
+
+def _begins_boot(boot: Boot | None, at: float, unit: str, text: str) -> bool:
+    """Return whether a line shows a new boot that journalctl hasn't marked, as in syslog's files or with --quiet."""
+    if unit == "kernel" and ("Linux version " in text[:32] or text.startswith(_FIRST_WORDS)):
+        return boot is None or not boot.fresh or abs(at - boot.first) > 10
+    if boot and unit == "systemd-journald" and text.startswith("Journal started"):  # an update restarts it, too
+        return any(event.at > boot.last - 20 for event in boot.of(*_ENDINGS))
+    return False

@@ -1,0 +1,197 @@
+"""Parse journalctl's output: JSON in any layout, and the ``short`` forms with a date, which syslog has too."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from datetime import UTC, datetime
+from functools import lru_cache
+from typing import Any, NamedTuple
+
+from pytest_pveha.cli.incident.patterns import MARK, UNITS, UPTIME, recognise
+
+LONGEST = 1 << 18
+"""Characters that are read at a time. A longer entry is skipped."""
+NEW_BOOT = "-- Reboot --"
+_LATEST = 2**33
+
+_NAMES = (
+    "jan ene gen jän", "feb fév fev", "mar mär mrz mrt", "apr avr abr", "may mai mag mei", "jun juin giu",
+    "jul juil lug", "aug aoû ago", "sep set", "oct okt ott out", "nov", "dec dez déc dic",
+)  # fmt: skip
+_RUSSIAN = ("янв", "фев", "мар", "апр", "мая", "июн", "июл", "авг", "сен", "окт", "ноя", "дек")
+_MONTHS = {name: number for number, names in enumerate(_NAMES, 1) for name in (*names.split(), _RUSSIAN[number - 1])}
+"""journalctl names the month in its user's language."""
+_SHORT = re.compile(
+    r"(?P<indent>[\s>|`]*)(?:(?P<epoch>\d{9,10}\.\d+)|"
+    r"(?:(?:[^\W\d]+ )?(?P<date>\d{4}-\d\d-\d\d)[T ]|(?P<month>[^\W\d]{3,5})\.?\s+(?P<day>\d\d?)\s+)"
+    r"(?P<minute>\d\d:\d\d):(?P<second>\d\d(?:\.\d+)?)(?P<zone>Z| ?[+-]\d\d:?(?:\d\d)?| [A-Z]{3,5}(?= [^\s:]+ \S+:))?)"
+    r"\s+(?:(?P<host>[\w.-]+)\s+(?:[a-z0-9]+\.[a-z]+ )?)?(?P<unit>[^\s\[:]+)(?:\[\d+\])?:\s?(?P<text>.*)"
+)
+_DMESG = re.compile(r"[\s>|]{0,12}\[\w+ (\w+) +(\d\d?) (\d\d:\d\d:\d\d) (\d{4})\] (.*)")
+"""As ``dmesg -T`` prints it."""
+_MARK = re.compile(r"[\s>|]{0,12}(?:--|[\u2013\u2014])\s(?:Boot\s([0-9a-f]{32})|Reboot)\s")
+_EARLIER_BOOT = re.compile(r"[#$] (?:sudo )?journalctl .*?(?:-b|--boot)[ =]?(-[1-9][0-9]*)")
+"""A prompt that was pasted with its output."""
+_WRITER = re.compile(r" ([\w-]+)(?:\[\d+\])?: ")
+_BRACKETED = re.compile(r"<[^<>]*>$")
+"""The end of a whole line, such as ``<TASK>`` in a call trace."""
+_MOST_SEARCHED = 10_000
+"""How many unreadable lines are searched for bad news. The file may be no log at all."""
+_COLOUR = re.compile(r"\x1b\[[0-9;:]*m|[\0\x1e\ufeff]")
+_WRITERS = {"init.scope": "systemd", "pve-cluster.service": "pmxcfs", "chrony.service": "chronyd"}
+"""``-o with-unit`` names units instead of programs."""
+_CONTINUED = 20
+"""journalctl indents the further lines of a message by more than that, whatever they look like."""
+_BETWEEN = " \t\r\n,[]"
+_DECODE = json.JSONDecoder().raw_decode
+
+
+class Entry(NamedTuple):
+    at: float
+    host: str
+    boot: str
+    marked: bool
+    """Whether journalctl's mark of another boot stands before it."""
+    unit: str
+    text: str
+
+
+class Parser:
+    """Parses one file, and counts what it can't."""
+
+    def __init__(self, now: float) -> None:
+        self._now = now
+        self.unread = 0
+        self.undated = False
+        """Whether a line lacked its time zone or its year."""
+        self.without_date: dict[str, str] = {}
+        """The first line of each known kind among those that have no readable date."""
+        self._widths = Counter[int]()
+        """The lengths of the lines that end in ``>``, which the pager less puts at the edge of its window."""
+        self._earlier_boot = ""
+        """The options by which the last pasted command chose a boot that has ended."""
+        self._open: list[str] = []
+        """The lines of a JSON object that hasn't ended yet."""
+
+    @property
+    def cut(self) -> int:
+        """How many lines a pager has cut. They all have the width of its window."""
+        return sum(count for count in self._widths.values() if count > 1)
+
+    def entries(self, lines: Iterable[str]) -> Iterator[Entry]:
+        mark, last = None, None
+        for raw in lines:
+            line = _COLOUR.sub("", raw) if "\x1b" in raw or raw[0] in "\0\x1e\ufeff" else raw
+            if short := _SHORT.match(line) or _from_dmesg(line):
+                if len(short["indent"]) < _CONTINUED and (at := self._moment(short)) is not None:
+                    unit = _WRITERS.get(short["unit"]) or short["unit"].removesuffix(".service")
+                    text = short["text"].replace("\xa0", " ")
+                    if text.rstrip().endswith(">") and not _BRACKETED.search(text.rstrip()):
+                        self._widths[len(line.rstrip())] += 1
+                    last = Entry(at, short["host"] or "", (mark and mark[1]) or "", bool(mark), unit, text)
+                    yield last
+                    mark = None
+            elif self._open or line[:_CONTINUED].lstrip(_BETWEEN).startswith("{"):
+                yield from self._json(line)
+            elif found := _MARK.match(line):
+                mark = found
+            elif line[:_CONTINUED].strip(_BETWEEN) and not line.startswith("-- "):
+                self._skip(line)
+        if last and mark:
+            yield Entry(last.at, last.host, "", False, MARK, NEW_BOOT)
+        elif last and self._earlier_boot:
+            yield Entry(last.at, last.host, "", False, MARK, self._earlier_boot)
+        self.unread += bool(self._open)
+        self._open, self._earlier_boot = [], ""
+
+    def _skip(self, line: str) -> None:
+        """Count an unreadable line, but keep its bad news: it may be wrapped, or come from dmesg."""
+        self.unread += 1
+        if self.unread > _MOST_SEARCHED:
+            return
+        unit, text = "kernel", line[:300].strip()
+        if "journalctl" in text:
+            chosen = _EARLIER_BOOT.search(text)
+            self._earlier_boot = f"-b {chosen[1]}" if chosen else ""
+            return
+        if (writer := _WRITER.search(f" {text}")) and writer[1] in UNITS:
+            unit, text = writer[1], text[writer.end() - 1 :]
+        if known := recognise(unit, UPTIME.sub("", text, count=1)):
+            self.without_date.setdefault(known[0], known[2])
+
+    def _moment(self, short: re.Match[str]) -> float | None:
+        if short["epoch"]:
+            return float(short["epoch"])
+        zone = (short["zone"] or "").strip()
+        zone = "Z" if zone in ("Z", "UTC", "GMT") else "" if zone.isalpha() else zone
+        self.undated |= not zone
+        minute = _minute(short["date"], short["month"], short["day"], short["minute"] + zone, self._now)
+        self.unread += minute is None
+        return None if minute is None else minute + float(short["second"])
+
+    def _json(self, line: str) -> Iterator[Entry]:
+        if self._open and (line.startswith("{") or len(self._open) > LONGEST or len(self._open[0]) > LONGEST):
+            self._open, self.unread = [], self.unread + 1
+        self._open.append(line)
+        if "}" not in line and len(line) < LONGEST:
+            return
+        text, self._open = "".join(self._open), []
+        while text := text.lstrip(_BETWEEN):
+            try:
+                fields, end = _DECODE(text)
+            except (ValueError, RecursionError):
+                self._open = [text]
+                return
+            text = text[end:]
+            try:
+                yield _entry(fields)
+            except (ValueError, TypeError, LookupError, OverflowError):
+                self.unread += 1
+
+
+def _from_dmesg(line: str) -> re.Match[str] | None:
+    if not (found := _DMESG.match(line)):
+        return None
+    month, day, time, year, text = found.groups()
+    return _SHORT.match(f"{year}-{_month(month):02}-{day:0>2} {time} kernel: {text}")
+
+
+def _month(name: str) -> int:
+    return _MONTHS.get(name[:4].lower()) or _MONTHS.get(name[:3].lower(), 0)
+
+
+def _entry(fields: Any) -> Entry:
+    at = int(fields["__REALTIME_TIMESTAMP"]) / 1e6
+    if not 0 <= at < _LATEST:
+        raise ValueError(at)
+    get = fields.get
+    unit = _text(get("SYSLOG_IDENTIFIER") or get("_COMM"))
+    return Entry(at, _text(get("_HOSTNAME")), _text(get("_BOOT_ID")), False, unit, _text(get("MESSAGE")))
+
+
+def _text(value: Any) -> str:
+    """Return a field. It is a list if it has several values or unprintable bytes, and null if it is long."""
+    if isinstance(value, str):
+        return value
+    if value and isinstance(value, list):
+        return bytes(value).decode(errors="replace") if isinstance(value[0], int) else _text(value[0])
+    return ""
+
+
+@lru_cache(maxsize=64)
+def _minute(date: str | None, month: str, day: str, time: str, now: float) -> float | None:
+    """Return when that minute began. Without a year, it is the latest one that isn't days in the future."""
+    dates = [date]
+    if date is None:
+        number = _month(month)
+        year = datetime.fromtimestamp(now, UTC).year
+        dates = [f"{year - back}-{number:02}-{day:0>2}" for back in range(-1, 5)]
+    for one in dates:
+        with suppress(ValueError, OverflowError):
+            if 0 <= (at := datetime.fromisoformat(f"{one}T{time}").timestamp()) < (_LATEST if date else now + 172800):
+                return at
+    return None

@@ -1,0 +1,200 @@
+"""When and where the guests of an outage were started again."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from math import inf
+
+from pytest_pveha.cli.incident.boots import SLACK, Bounds, Event, around, between
+from pytest_pveha.cli.incident.losses import CLEAN, Loss
+from pytest_pveha.cli.incident.members import DECISIONS, Members
+from pytest_pveha.cli.incident.patterns import OF_GUESTS
+from pytest_pveha.terms.ha_timers import LOCK, RECOVERED, ROUND
+
+LIFE = tuple(kind.name for kind in OF_GUESTS)
+
+
+@dataclass(slots=True)
+class Restart:
+    """What became of one guest."""
+
+    sid: str
+    source: str
+    ran: bool
+    """Whether a line shows that it ran before."""
+    stopped: Bounds
+    after: Bounds
+    """Seconds until its start: from the node's failure, or from its own stop in a clean shutdown."""
+    target: str | None = None
+    started: Bounds | None = None
+    lines: list[Event] = field(default_factory=list)
+    name: str = ""
+    rto: float | None = None
+    forecast: Bounds | None = None
+
+    @property
+    def down(self) -> Bounds | None:
+        """Seconds for which it didn't run. A node that is cut off runs its guests until the reset."""
+        return self.started and self.started.since(self.stopped)
+
+    def down_at(self, at: float) -> bool:
+        return self.stopped.low <= at and (self.started is None or at <= self.started.high)
+
+    @property
+    def rto_missed(self) -> bool:
+        """Whether that is proven. False proves nothing, because no log shows the guest's boot."""
+        return self.ran and self.rto is not None and self.after.low > self.rto
+
+    @property
+    def forecast_held(self) -> bool | None:
+        """Whether its bounds overlap the forecast; None without one, or if they are open."""
+        if self.forecast is None:
+            return None
+        if self.after.low > self.forecast.high or self.after.high < self.forecast.low:
+            return False
+        return True if self.after.low > 0 and self.after.high < inf else None
+
+
+class Guests:
+    """The lines about each guest."""
+
+    def __init__(self, members: Members) -> None:
+        self._members = members
+        self._lines: dict[str, list[Event]] = defaultdict(list)
+        for event in members.events:
+            if event.kind in (*LIFE, *DECISIONS, "was-off", "requested"):
+                self._lines[event.about[0]].append(event)
+            elif event.kind == "work-done" and event.about[0] == "qmigrate" and event.text.endswith(" OK"):
+                self._lines[f"vm:{event.about[1]}"].append(event)
+
+    def of(self, loss: Loss) -> Iterator[Restart]:
+        """Yield the guests that the loss stopped, as far as any line names them."""
+        if loss.stopped is None and loss.fenced is None:
+            return
+        for sid in sorted(self._lines, key=lambda sid: (len(sid), sid[3:])):
+            if restart := self._restart(sid, loss):
+                yield restart
+
+    def after_death(self, sid: str, evidence: list[Event], stopped: Bounds, *, ran: bool) -> Restart:
+        """Return what became of a guest that these lines show to be down on a running node."""
+        node = evidence[0].node
+        died = next(line.at for line in reversed(evidence) if sid in line.about)
+        attempt, failures = _start(between(self._lines[sid], died, inf, *LIFE))
+        shown = [*evidence, *failures[:1], *attempt[-1:]]
+        seen_until = max(died, min(self._members.journals.reach(one).high for one in self._members.nodes))
+        if not attempt:
+            return Restart(sid, node, ran, stopped, around(seen_until, inf).since(stopped), lines=shown)
+        first = attempt[0]
+        stayed = first.node == node and not failures  # after a failure, HA may have tried a node that we don't see
+        started = around(first.at if stayed else min(first.at, seen_until), attempt[-1].at)
+        return Restart(sid, node, ran, stopped, started.since(stopped), first.node, started, shown)
+
+    def failed_starts(self, sid: str, until: float) -> list[Event]:
+        """Return the failures in the minutes before that moment, since the guest last ran."""
+        lines = between(self._lines[sid], until - RECOVERED, until)
+        ran = max((line.at for line in lines if line.kind == "started"), default=-inf)
+        return between(lines, ran, until, "not-started")
+
+    def _restart(self, sid: str, loss: Loss) -> Restart | None:
+        lines, boot, stopped = self._lines[sid], loss.boot, loss.stopped or Bounds(loss.began.low, inf)
+        recovery = between(lines, loss.fenced.at - RECOVERED, loss.back + LOCK) if loss.fenced else []
+        recovery = [line for line in recovery if line.at >= loss.began.low]
+        decided = [line for line in recovery if line.kind in DECISIONS and line.about[1] == loss.node]
+        end = max(stopped.low + SLACK, loss.began.low)
+        own = (
+            [line for line in between(lines, boot.first, end, *LIFE, "work-done") if line.node == loss.node]
+            if boot
+            else []
+        )
+        during = between(own, loss.began.low, inf, "stopping", "ended", "work-done")
+        if any(line.kind in ("was-off", "work-done") for line in (*during, *recovery[:1])):
+            return None  # it was stopped, or left by live migration
+        earlier = between(lines, -inf, loss.began.low, "started", "spawned")
+        elsewhere = bool(earlier) and earlier[-1].node != loss.node
+        if elsewhere:  # a migration that failed leaves the guest where it was
+            ended = between(lines, earlier[-1].at, loss.began.low, "ended")
+            elsewhere = all(line.node != earlier[-1].node for line in ended)
+        ran = bool(decided or during) or (bool(own) and own[-1].kind in ("started", "spawned") and not elsewhere)
+        if ends := [line.at for line in during if line.kind == "ended"]:
+            stopped = around(during[0].at if during[0].kind == "stopping" else loss.began.low, ends[0])
+        elif during:
+            stopped = Bounds(during[0].at - SLACK, stopped.high)
+        attempt, failures = _start(between(lines, decided[0].at - SLACK if decided else stopped.low, inf, *LIFE))
+        if not ran and (own or elsewhere or not (attempt and self._at_boot(attempt[0], loss))):
+            return None
+        zero = stopped if loss.kind in CLEAN and during else loss.began
+        started, target = self._bounds(loss, stopped, decided, attempt)
+        shown = [*decided[:1], *decided[-1:], *failures[:1], *(attempt[-1:] if started.high < inf else ())]
+        seen = started if started.high < inf else None
+        return Restart(sid, loss.node, ran, stopped, started.since(zero), target, seen, shown)
+
+    def _bounds(
+        self, loss: Loss, stopped: Bounds, decided: list[Event], attempt: list[Event]
+    ) -> tuple[Bounds, str | None]:
+        """Return when and where a guest started. It may have done so unseen, on a node whose journal is missing."""
+        begin = decided[-1].at if decided else stopped.low
+        moved = decided[-1].about[-1] if decided and decided[-1].kind != "no-node" else None
+        first = attempt[0] if attempt else None
+        if moved and (first is None or first.node == moved):
+            possible = [moved]
+        elif first and not moved and (first.unit == "pve-guests" or first.at < loss.began.low + LOCK):
+            possible = [first.node]  # it isn't under HA, or no fence was possible yet
+        else:
+            possible = self._members.nodes
+        seen_until = min(self._seen_until(node, loss, begin) for node in possible)
+        if first and first.at <= seen_until:
+            return around(first.at, attempt[-1].at), first.node
+        if moved or first is None:
+            return around(seen_until if seen_until < inf else begin, inf), moved
+        return around(seen_until, attempt[-1].at), None
+
+    def _seen_until(self, node: str, loss: Loss, begin: float) -> float:
+        """Return until when a start on that node would show. The last lines of any boot may be lost."""
+        journals = self._members.journals
+        boots = journals.boots.get(node, [])
+        if node == loss.node:
+            begin = max(begin, loss.back)  # no guest starts without quorum
+        if not boots or boots[0].first > begin + ROUND:
+            return begin
+        possible = begin if node == loss.node else max(begin, loss.began.low + LOCK)
+        ends = (boot.last for boot in boots[:-1] if boot.last > possible and self._members.quorate(node, boot.last))
+        return next(ends, max(begin, journals.reach(node).high))
+
+    def _at_boot(self, line: Event, loss: Loss) -> bool:
+        """Return whether the node started the guest by itself when it was back."""
+        boots = self._members.journals.boots.get(loss.node, [])
+        if line.node != loss.node or not any(loss.booted == boot.first <= line.at <= boot.last for boot in boots):
+            return False
+        by_ha = line.unit == "pve-ha-lrm" and not loss.fenced and line.at <= loss.back + RECOVERED
+        other_reason = between(self._lines[line.about[0]], loss.booted, line.at, "recovered", "requested")
+        return (by_ha and not other_reason) or line.unit == "pve-guests"
+
+
+def _start(lines: list[Event]) -> tuple[list[Event], list[Event]]:
+    """Return the lines of the first start that succeeded, and the failures before it.
+
+    A start at boot logs no end of its task. Then the guest's unit counts, unless it ends at once.
+    """
+    attempt: list[Event] = []
+    failures: list[Event] = []
+    for line in lines:
+        spawned = bool(attempt) and attempt[-1].kind == "spawned"
+        here = bool(attempt) and line.node == attempt[0].node
+        if line.kind == "started" and here:
+            return [*attempt, line], failures
+        fails = (
+            line.kind == "ended"
+            and here
+            and (line.at < attempt[-1].at + ROUND or between(lines, line.at, line.at + ROUND, "not-started"))
+        )
+        if line.kind == "not-started" or fails:
+            attempt, failures = [], [*failures, line] if line.kind == "not-started" else failures
+        elif spawned:
+            break
+        elif line.kind == "starting":
+            attempt = [*attempt, line] if here else [line]
+        elif line.kind == "spawned" and here:
+            attempt.append(line)
+    return attempt if attempt and attempt[-1].kind == "spawned" else [], failures

@@ -1,0 +1,144 @@
+"""Read the journals from the nodes, which filter them. An inventory adds objectives, the forecast and the BMCs."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from math import inf
+
+from pytest_pveha.cli.incident.boots import Boot, Bounds, Journals, joined
+from pytest_pveha.cli.incident.losses import CLEAN, Loss
+from pytest_pveha.cli.incident.outages import LONGEST_TASK, Incident, Outage, examine
+from pytest_pveha.cli.incident.patterns import KINDS, OF_GUESTS
+from pytest_pveha.cli.incident.text import moment
+from pytest_pveha.clock import SECOND, Clock
+from pytest_pveha.errors import SiteError
+from pytest_pveha.handles.bmc import SelEntry
+from pytest_pveha.handles.cluster.cluster import Cluster
+from pytest_pveha.handles.guests.guest import Nodes
+from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.nodes import logs
+from pytest_pveha.handles.site import Site
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.observe.logs.news import search_options
+from pytest_pveha.observe.site_facts.cluster_state import ClusterState
+from pytest_pveha.passes import one_pass
+from pytest_pveha.run.forecast import timing
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.ha_timers import RESET, ROUND
+
+_SEARCH = 120.0
+"""Seconds for one search of a journal, or for a BMC's log."""
+_BMC_CLOCK = 300.0
+"""Seconds around an outage of which a BMC's entries are shown."""
+
+
+def of_cluster(cluster: Cluster, nodes: Nodes, clock: Clock, since: float) -> Incident:
+    """Return the outages in these nodes' journals. SiteError if none can be read."""
+    now = clock.now().utc / SECOND
+    with one_pass(clock):
+        read = nodes.tried(lambda node: _boots(node, clock, since - LONGEST_TASK))
+    missing = {name: str(error) for name, error in read.items() if isinstance(error, SiteError)}
+    if len(missing) == len(read):
+        raise SiteError(f"no journal can be read: {'; '.join(missing.values())}")
+    boots = joined(boot for some in read.values() if isinstance(some, list) for boot in some)
+    journals, names = Journals(boots, missing=missing, read_at=now), {}
+    with suppress(SiteError):  # the journals suffice
+        journals.ids = {str(number): node for node, number in cluster.node_ids().items()}
+        names = {sid: row.name for sid, row in cluster.guests().items() if row.name != sid}
+    result = examine(journals, since, now)
+    result.simulated = clock.simulated
+    for outage in result.outages:
+        for guest in outage.guests:
+            guest.name = names.get(guest.sid, "")
+    return result
+
+
+def _boots(node: Node, clock: Clock, since: float) -> list[Boot]:
+    listed, found, cut = logs.boots(node, clock.deadline(2 * ROUND)), [], f"@{max(0, int(since))}"
+    for place, (boot_id, first, _) in enumerate(listed):
+        ended = place + 1 < len(listed)
+        if ended and listed[place + 1][1] < since:
+            continue
+        lines = []
+        if ended and first < since:
+            with suppress(SiteError):  # its guests may have run for months
+                lines = logs.of_boot(node, boot_id, clock.deadline(_SEARCH), "--until", cut, *search_options(OF_GUESTS))
+        for words in (("--since", cut, *search_options(KINDS.values())), ("-n", "1")):
+            lines += logs.of_boot(node, boot_id, clock.deadline(_SEARCH), *words)
+        if lines:
+            found.append(Boot(node.name, boot_id, fresh=False, first=first))
+            for line in dict.fromkeys(lines):
+                found[-1].add(line.at, line.unit, line.text)
+    if not found:
+        raise SiteError(f"node {node.name}: its journal is empty")
+    return found
+
+
+def of_site(inventory: InventoryFile, site: Site, measured: timing.Measured, since: float) -> Incident:
+    """Return the outages of an inventory's site."""
+    model, result = inventory.model, of_cluster(site.cluster, site.nodes, site.clock, since)
+    result.site, result.cluster = inventory.name, model.cluster.name
+    rto = {guest.id: model.objectives.tier(guest.tier, "power_loss_of_one_node").rto for guest in model.ha_guests}
+    for guest in (guest for outage in result.outages if not outage.planned for guest in outage.guests):
+        guest.rto = rto.get(guest.sid)
+    try:
+        with one_pass(site.clock):
+            state = ClusterState(site)
+            for outage in result.outages:
+                _forecast(outage, state, measured)
+    except SiteError as error:
+        result.journals.notes.append(f"There is no forecast to compare with: {error}.")
+    unclear = [loss for outage in result.outages for loss in outage.losses if loss.kind in _UNCLEAR]
+    for node in site.nodes:
+        if node.bmc and (own := [loss for loss in unclear if loss.node == node.name]):
+            try:
+                entries = node.bmc.sel(site.clock.deadline(_SEARCH))
+            except SiteError as error:
+                result.journals.notes.append(f"The log of the BMC of {node.name} couldn't be read: {error}.")
+                continue
+            for loss in own:
+                add_bmc_log(loss, entries)
+    return result
+
+
+_UNCLEAR = ("no-trace", "unknown", "stopped-without-quorum", "unfinished-shutdown")
+
+
+def add_bmc_log(loss: Loss, entries: Sequence[SelEntry]) -> None:
+    """Add the entries of that time. Only one at the very moment decides the kind: people switch a hung node off."""
+    low, high = loss.began
+    end = min(loss.booted, loss.back, high + _BMC_CLOCK)
+    begin = (low if low > -inf else high) - _BMC_CLOCK
+    near = [(one.at, one) for one in entries if one.at is not None and begin <= one.at <= end]
+    loss.bmc = [f"Its BMC logged at {moment(at)}, by its own clock: {one.text}" for at, one in near[-20:]]
+    loss.bmc = loss.bmc or ["Its BMC logged nothing then, or its clock is wrong."]
+    if loss.kind in ("no-trace", "unknown") and high - low < RESET:
+        events = {one.event for at, one in near if low - ROUND / 2 <= at <= high + ROUND}
+        if any(event.startswith("watchdog") for event in events):
+            loss.kind = "watchdog"
+        elif "power off" in events:
+            loss.kind, loss.stopped = "power-off", Bounds(low, high + ROUND)
+
+
+def _forecast(outage: Outage, state: ClusterState, measured: timing.Measured) -> None:
+    """Add when HA should have started each guest. Its choice of nodes depended on a state that is gone."""
+    if (
+        outage.death
+        or any(loss.kind in CLEAN for loss in outage.losses)
+        or not all(loss.fenced for loss in outage.losses)
+    ):
+        return
+    fence = timing.fenced(
+        master=any(step.line.kind == "master" for step in outage.chain),
+        noticed=state.ring.settles,
+        lives_on=RESET if any(loss.kind in ("ha-daemon", "watchdog", "kernel-crash") for loss in outage.losses) else 0,
+    )
+    queues: dict[str | None, list[float]] = {}
+    for guest in sorted(outage.guests, key=lambda guest: guest.sid):
+        if any(line.kind == "recovered" for line in guest.lines):
+            task = timing.start_task(GuestId.of(guest.sid).number, state.start_tasks)
+            ahead = queues.setdefault(guest.target, [])
+            span = timing.started(fence, idle=True, task=task, ahead=ahead, workers=state.workers, measured=measured)
+            guest.forecast = Bounds(*span)
+            ahead.append(task)

@@ -1,0 +1,253 @@
+"""Find each time that the cluster lost a node, and its kind. Only lines decide the kind; likelihood never does."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from itertools import zip_longest
+from math import inf
+
+from pytest_pveha.cli.incident import causes
+from pytest_pveha.cli.incident.boots import SLACK, Boot, Bounds, Event, around, between, is_unfiltered
+from pytest_pveha.cli.incident.members import DECISIONS, NOTICED, Absence, Members
+from pytest_pveha.terms.ha_timers import FENCE_DELAY, LOCK, RECOVERED, RESET, ROUND, WATCHDOG_GIVEN_UP, WATCHDOG_RESETS
+
+KINDS = {
+    "reboot": ("{node} was rebooted cleanly.", ""),
+    "shutdown": ("{node} was shut down cleanly.", ""),
+    "unfinished-shutdown": (
+        "{node} began to shut down, and no line shows that it finished.",
+        "A filtered journal, or a file of syslog, also lacks the last lines of a clean shutdown.",
+    ),
+    "self-fenced": ("{node} lost quorum and fenced itself.", ""),
+    "ha-daemon": ("An HA daemon of {node} failed, and the watchdog reset the node.", ""),
+    "watchdog": ("The watchdog of {node} reset it.", "No line shows why the watchdog wasn't updated."),
+    "kernel-crash": ("The kernel of {node} crashed.", ""),
+    "stopped-without-quorum": (
+        "{node} lost quorum, and then stopped.",
+        "A node with HA guests then fences itself, but the journal ends before the watchdog's line.",
+    ),
+    "no-trace": (
+        "{node} stopped without a trace.",
+        "A power loss, a reset, a hang and a kernel panic look alike, and a journal may lose its last minutes.",
+    ),
+    "booted-again": (
+        "{node} booted again. We can't tell how it went down.",
+        "The text seems to be filtered or very short, so a clean reboot would look the same.",
+    ),
+    "power-off": ("{node} lost power or was switched off, says its BMC.", ""),
+    "cut-off": ("{node} was without quorum, and was not reset.", ""),
+    "left": ("Corosync on {node} was stopped, as in a clean shutdown.", "Its journal doesn't show the rest."),
+    "unknown": (
+        "{node} dropped out of the cluster.",
+        "Its journal is missing, ends too early or doesn't say why. More guests may be down than are listed.",
+    ),
+}
+"""Each kind's headline, and what can't be told."""
+CLEAN = ("reboot", "shutdown")
+_FIRES = ("watchdog-expired", "daemon-ended", "mux-ended")
+
+
+@dataclass(slots=True)
+class Loss:
+    """The loss of one node."""
+
+    node: str
+    kind: str
+    began: Bounds
+    """When the shutdown or the failure began."""
+    stopped: Bounds | None = None
+    """When the node stopped running; None unless that is known."""
+    boot: Boot | None = None
+    """The boot in which it began."""
+    booted: float = inf
+    back: float = inf
+    """When it was a member again."""
+    fenced: Event | None = None
+    bmc: list[str] = field(default_factory=list)
+    """Sentences about its BMC's log."""
+    cause: causes.Cause | None = None
+
+    @property
+    def planned(self) -> bool:
+        return self.kind in CLEAN and self.cause is None
+
+    @property
+    def headline(self) -> str:
+        """Its sentences, with the field ``node``."""
+        if self.cause is None:
+            return KINDS[self.kind][0]
+        what = "{node} stopped suddenly." if self.kind == "no-trace" else KINDS[self.kind][0]
+        return f"{what} {causes.CAUSES[self.cause.name]}"
+
+    @property
+    def brief(self) -> bool:
+        """Whether it was over too soon for HA to act, and no line shows a reset."""
+        return self.stopped is None and self.began.low > -inf and self.back - self.began.high < FENCE_DELAY
+
+
+def losses(members: Members) -> list[Loss]:
+    """Return all losses, oldest first."""
+    found: list[Loss] = []
+    for node in members.nodes:
+        boots, absences = members.journals.boots.get(node, []), members.absences[node]
+        ends = [loss for boot, then in zip_longest(boots, boots[1:]) if (loss := _end(members, boot, then))]
+        others = [one for one in absences if one.certain and not any(_explains(end, one) for end in ends)]
+        own = sorted(
+            [*ends, *(_absent(members, same) for same in _overlapping(others))], key=lambda one: one.began.high
+        )
+        for loss, later in zip_longest(own, own[1:]):
+            _add_fence(members, loss, min(loss.back + RECOVERED, later.began.high if later else inf))
+        found += own
+    return sorted(found, key=lambda loss: loss.began.high)
+
+
+def _explains(end: Loss, absence: Absence) -> bool:
+    return end.began.low <= absence.line.at <= end.booted + NOTICED and absence.line.at <= end.back
+
+
+def _overlapping(absences: Sequence[Absence]) -> Iterator[list[Absence]]:
+    same: list[Absence] = []
+    for absence in absences:
+        if same and absence.line.at > min(one.until for one in same):
+            yield same
+            same = []
+        same.append(absence)
+    if same:
+        yield same
+
+
+def _agreed(absences: Sequence[Absence]) -> Bounds:
+    """Return the narrowest bounds among the witnesses that noticed it first."""
+    first = min(one.began.high for one in absences)
+    return min((one.began for one in absences if one.began.low <= first), key=lambda began: began.high - began.low)
+
+
+def _absent(members: Members, same: Sequence[Absence]) -> Loss:
+    """Return the loss of a node whose journal shows no end of a boot."""
+    node, began, back = same[0].node, _agreed(same), min(one.until for one in same)
+    boots = members.journals.boots.get(node, [])
+    boot = next((boot for boot in reversed(boots) if boot.first <= began.high), None)
+    last = -inf if boot is None else members.journals.reach(node).high if boot is boots[-1] else boot.last
+    if any(one.line.node == node for one in same) and last >= min(back - SLACK, began.high + RESET):
+        kind = "cut-off"
+    else:
+        kind = "left" if all(one.announced for one in same) else "unknown"
+    if boots and began.high < (booted := boots[0].first) < back and boots[0].of("kernel", "journal"):
+        return Loss(node, kind, began, around(began.low, booted), booted=booted, back=back)  # only the new boot is kept
+    return Loss(node, kind, began, boot=boot, back=back)
+
+
+def _add_fence(members: Members, loss: Loss, until: float) -> None:
+    fences = between(members.events, loss.began.high - SLACK, until, "fenced")
+    loss.fenced = next((fence for fence in fences if fence.about[0] == loss.node), None)
+    if loss.fenced is None:
+        decisions = between(members.events, loss.began.high - SLACK, until, *DECISIONS)
+        loss.fenced = next((line for line in decisions if line.about[1] == loss.node), None)
+    if loss.fenced and loss.kind != "cut-off":  # its watchdog was armed
+        low, high = loss.stopped or (loss.began.low, inf)
+        latest = loss.fenced.at if "shutdown" in loss.kind or loss.kind == "reboot" else loss.began.high + RESET
+        loss.stopped = Bounds(low, min(high, latest) if latest > low + 2 * SLACK and high - low > RESET else high)
+
+
+def _end(members: Members, boot: Boot, then: Boot | None) -> Loss | None:
+    """Return how a boot ended; None if its journal just ends."""
+    booted = then.first if then else inf
+    absences = [
+        one
+        for one in members.absences[boot.node]
+        if boot.first <= one.line.at <= booted + NOTICED
+        and one.began.low <= booted
+        and one.until >= (booted if then else boot.last) - SLACK
+        and one.line.at >= boot.last - (LOCK if one.certain else SLACK)
+    ]
+    complete = _shows_shutdowns(members, boot, then, absences)
+    certain = [one for one in absences if one.certain]
+    kind, began, stopped = _kind(members, boot, certain or absences, booted, complete=complete)
+    if then is None and (stopped.high == inf or members.journals.live):
+        return None
+    stopped = Bounds(stopped.low, max(stopped.low, min(stopped.high, booted + SLACK)))
+    returns = [one.until for one in absences] + [line.at for line in (then.of("quorate") if then else ())]
+    cause = None
+    if boot.of("going-down", "gone-down"):
+        cause = causes.of_shutdown(boot, began.high)
+    elif kind not in ("self-fenced", "ha-daemon", "booted-again"):  # they name their cause, or may have been planned
+        cause = causes.of_stop(boot, then)
+    return Loss(boot.node, kind, began, stopped, boot, booted, min(returns, default=inf), cause=cause)
+
+
+def _shows_shutdowns(members: Members, boot: Boot, then: Boot | None, absences: Sequence[Absence]) -> bool:
+    """Return whether the lack of a shutdown's lines means that there was none."""
+    if then is None or members.journals.live or is_unfiltered([boot, then]):
+        return True
+    vanished = any(one.line.kind == "ring" and not one.announced for one in absences)
+    return vanished or any(line.kind == "unclean" for line in causes.reports(then))
+
+
+def _kind(
+    members: Members, boot: Boot, absences: Sequence[Absence], booted: float, *, complete: bool
+) -> tuple[str, Bounds, Bounds]:
+    """Return the kind of a boot's end, when that began, and when the node stopped.
+
+    Args:
+        complete: whether a shutdown would show. If not, the node may have run for days after its last line.
+    """
+    last = boot.last
+    dropped = _agreed(absences) if absences else None
+    alive = max(last, dropped.low) if dropped else last
+    open_end = around(alive, inf)
+    going, gone = boot.of("going-down", "gone-down"), boot.of("gone-down")
+    fires = between(boot.events, alive - 3 * WATCHDOG_RESETS, inf, *_FIRES)
+    witnesses = [one for one in absences if one.line.node != boot.node]
+    announced = any(one.announced for one in witnesses)
+    if going and (gone or not fires):
+        clean = "reboot" if any("reboot" in line.text.lower() for line in going) else "shutdown"
+        # a request takes seconds to reach logind
+        request = (between(boot.events, going[0].at - NOTICED, going[0].at, "key") or going)[0]
+        asked = around(request.at - ROUND, request.at)
+        finished = gone or announced or boot.last_line[1].startswith("Journal stopped")
+        # journald ends before the file systems are unmounted
+        return clean if finished else "unfinished-shutdown", asked, around(last, last + LOCK) if finished else open_end
+    lost = _lost_quorum(members, boot, fires[0].at if fires else last)
+    crashes = between(boot.events, alive - RESET, lost.line.at if lost else inf, "crashed")
+    ends_in_crash = complete and bool(crashes) and crashes[-1].at > last - ROUND
+    if crashes and (dropped or fires or "panic" in crashes[-1].text or ends_in_crash):
+        fatal = dropped or "Kernel panic" in crashes[-1].text
+        stopped = around(last, max(last, dropped.high if dropped else last) + RESET) if fatal else open_end
+        return "kernel-crash", around(crashes[0].at, crashes[0].at), stopped
+    if fires:
+        return *_why_fired(boot, fires[0], lost, dropped), around(last, max(last, fires[0].at + WATCHDOG_GIVEN_UP))
+    if not complete and between(boot.events, last - ROUND, inf, "cluster-stopped"):  # that costs its quorum, too
+        return "left", dropped or around(last, last), open_end
+    if lost and lost.until >= booted - SLACK:
+        warned = between(boot.events, lost.line.at, inf, "watchdog-near-miss")
+        if warned and booted < inf and last < (reset := warned[-1].at + ROUND + WATCHDOG_GIVEN_UP):
+            return "self-fenced", lost.began, around(last, reset)
+        return "stopped-without-quorum", lost.began, open_end
+    if dropped and dropped.low == -inf:
+        dropped = around(last, min(dropped.high, booted))
+    began = dropped or around(last, booted)
+    if announced:
+        return "left", began, open_end
+    return "no-trace" if complete else "booted-again", began, open_end
+
+
+def _lost_quorum(members: Members, boot: Boot, at: float) -> Absence | None:
+    """Return the loss of quorum from which the node's HA hadn't recovered at that moment."""
+    since = max([at - LOCK, boot.first, *(line.at for line in between(boot.events, at - LOCK, at, "averted"))])
+    own = [one for one in members.absences[boot.node] if one.line.node == boot.node and since <= one.line.at <= at]
+    return next((one for one in reversed(own) if one.until > at - 2 * ROUND), None)
+
+
+def _why_fired(boot: Boot, fire: Event, lost: Absence | None, dropped: Bounds | None) -> tuple[str, Bounds]:
+    if fire.kind != "watchdog-expired":
+        return "ha-daemon", around(fire.at, fire.at)
+    if lost:
+        return "self-fenced", lost.began
+    if dropped and dropped.high < fire.at - FENCE_DELAY / 2:  # its corosync hung, and so logged nothing
+        return "self-fenced", dropped
+    unfed = around(fire.at - FENCE_DELAY - ROUND, fire.at - FENCE_DELAY + ROUND)
+    troubled = between(boot.events, unfed.low, fire.at, "token", "retransmits", "messages-late", "lock-lost", "ring")
+    failed = between(boot.events, unfed.low, fire.at, "daemon-failed")
+    member = dropped is not None and dropped.low > fire.at - ROUND and not troubled
+    return "ha-daemon" if member or failed else "watchdog", unfed

@@ -1,0 +1,157 @@
+"""Who was a member of the cluster and had quorum, and when, as the journals show it."""
+
+from __future__ import annotations
+
+import re
+from bisect import bisect_right
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from itertools import pairwise
+from math import inf
+
+from pytest_pveha.cli.incident.boots import AT, SLACK, Bounds, Event, Journals, around, between
+from pytest_pveha.terms.ha_timers import RECOVERED, ROUND
+
+NOTICED = 60.0
+"""The most seconds that corosync takes to drop a node, if no line has its timeout: the default for 32 nodes is 50."""
+DECISIONS = ("recovered", "kept", "no-node")
+"""What HA does with a fenced node's guest. The groups are the guest and that node."""
+
+
+@dataclass(slots=True)
+class Absence:
+    """A time in which a node was out of the cluster, by one journal."""
+
+    node: str
+    line: Event
+    began: Bounds
+    certain: bool = True
+    """False if the witness had no quorum, so that it may be the one that was cut off."""
+    announced: bool = False
+    """Whether the node's corosync said that it leaves."""
+    until: float = inf
+
+
+class Members:
+    """The journals as one history."""
+
+    def __init__(self, journals: Journals) -> None:
+        self.journals = journals
+        self.own = {
+            node: sorted((event for boot in boots for event in boot.events), key=AT)
+            for node, boots in journals.boots.items()
+        }
+        self.events = sorted((event for own in self.own.values() for event in own), key=AT)
+        self._quorum = {node: sorted(self._changes(node), key=lambda change: change[0]) for node in self.own}
+        self._names = self._named()
+        self.absences: dict[str, list[Absence]] = defaultdict(list)
+        """By node, oldest first."""
+        for absence in self._absences():
+            self.absences[absence.node].append(absence)
+        listed = {one for event in self.events if event.kind == "members" for one in event.about[1].split()}
+        nodes = {*self.own, *journals.missing, *(node for node, some in self.absences.items() if some)}
+        self.nodes = sorted(nodes | set(map(self.name, listed)) if len(listed) > len(nodes) else nodes)
+
+    def name(self, node_id: str) -> str:
+        return self._names.get(node_id, f"node id {node_id}")
+
+    def quorate(self, node: str, at: float) -> bool:
+        """Return False if the node's journal shows that it had no quorum then."""
+        changes = self._quorum[node]
+        place = bisect_right(changes, (at, True))
+        return not place or changes[place - 1][1]
+
+    def _changes(self, node: str) -> Iterator[tuple[float, bool]]:
+        for boot in self.journals.boots[node]:
+            lines = boot.of("quorate", "quorum-lost")
+            gains = bool(lines) and (lines[0].kind, lines[0].unit) == ("quorate", "corosync")
+            yield boot.first, not (boot.fresh or gains)
+            yield from ((line.at, line.kind == "quorate") for line in lines)
+
+    def _named(self) -> dict[str, str]:
+        """Return the node of each id. Corosync logs only ids, and HA only names."""
+        names = dict(self.journals.ids)
+        possible = {node: _own_ids(events) for node, events in self.own.items()}
+        hints = list(possible.items())
+        away: dict[str, set[str]] = defaultdict(set)
+        for event in self.events:
+            if event.kind == "ring":
+                away[event.node] = (away[event.node] | set(event.about[2].split())) - set(event.about[1].split())
+            elif event.kind in ("offline", "fenced"):
+                hints.append((event.about[0], away[event.node]))
+            elif event.kind == "recovered":
+                hints.append((event.about[1], away[event.node]))
+        for node, boots in self.journals.boots.items():  # a paste may end before corosync starts
+            for ended, then in pairwise(boots):
+                rings = between(self.events, ended.last - NOTICED, then.first, "ring")
+                hints.append((node, {one for ring in rings if ring.node != node for one in ring.about[2].split()}))
+        while True:
+            left = ((node, ids - names.keys()) for node, ids in hints if node not in names.values())
+            if not (found := next(({min(ids): node} for node, ids in left if len(ids) == 1), None)):
+                return names
+            names |= found
+
+    def _absences(self) -> Iterator[Absence]:
+        """Yield each absence when it begins. Later lines set its end."""
+        pending: dict[tuple[str, str], Absence] = {}
+        for event in self.events:
+            for absence in self._begun(event, {node for node, _ in pending}):
+                if pending.setdefault((absence.node, event.node), absence) is absence:
+                    yield absence
+            if event.kind in ("offline", "fenced") and (confirmed := pending.get((event.about[0], event.node))):
+                confirmed.certain = True  # the witness has quorum again, and still misses the node
+            for key in [key for key, absence in pending.items() if self._ends(absence, event)]:
+                pending.pop(key).until = event.at
+
+    def _begun(self, event: Event, absent: set[str]) -> Iterator[Absence]:
+        own = self.own[event.node]
+        if event.kind == "quorum-lost":
+            yield Absence(event.node, event, self._began(event))
+        elif event.kind == "ring" and event.about[2]:
+            # with a quorum device, the votes are counted up to half a minute later
+            counted = next(iter(between(own, event.at, event.at + NOTICED, "members")), event)
+            silent = "".join(one.about[0] for one in between(own, event.at, event.at + SLACK, "vanished")).split()
+            timed_out = between(own, event.at - 10, event.at, "token")
+            for one in event.about[2].split():
+                announced = one not in silent and not timed_out
+                began = around(event.at, event.at) if announced else self._began(event)
+                yield Absence(self.name(one), event, began, self.quorate(event.node, counted.at + SLACK), announced)
+        elif event.kind in ("offline", "fenced") and event.about[0] not in absent:
+            node = event.about[0]
+            late = RECOVERED if event.kind == "fenced" else ROUND  # HA may still speak of an absence that is over
+            if not any(one.until > event.at - late for one in self.absences.get(node, ())[-1:]):
+                yield Absence(node, event, around(-inf, event.at))
+        elif event.kind in DECISIONS and not self.absences.get(event.about[1]):  # the text begins after the fence
+            yield Absence(event.about[1], event, around(-inf, event.at))
+
+    def _ends(self, absence: Absence, event: Event) -> bool:
+        if event.kind == "quorate":
+            return event.node == absence.node and event.at >= absence.line.at
+        if event.kind == "online":
+            return event.about[0] == absence.node
+        if event.kind not in ("ring", "members") or absence.node not in map(self.name, event.about[1].split()):
+            return False
+        if event.node == absence.node:
+            return False
+        if event.node == absence.line.node:
+            return True
+        return event.at > absence.line.at + SLACK and self.quorate(event.node, event.at + SLACK)
+
+    def _began(self, noticed: Event) -> Bounds:
+        """Return when the contact was lost that this line reports. The token's lines say since when it is missing."""
+        lines = between(self.own[noticed.node], noticed.at - NOTICED, noticed.at, "token", "ring", "quorate")
+        joins = [line.at for line in lines if line.kind == "ring" and line.about[1] and line.at < noticed.at]
+        tokens = [line for line in lines if line.kind == "token" and line.at > max(joins, default=-inf)]
+        well = max((line.at - ROUND for line in lines if line.kind == "quorate"), default=noticed.at - NOTICED)
+        low = min((line.at - int(line.about[0]) / 1000 for line in tokens), default=well)
+        alone = noticed.kind != "ring" or len(noticed.about[2].split()) == 1  # a second node may have failed later
+        return around(low, tokens[-1].at if tokens and alone else noticed.at)
+
+
+def _own_ids(events: Sequence[Event]) -> set[str]:
+    """Return the ids that a node may have: it is in all its lists of members, and never loses itself."""
+    lists = {event.about for event in events if event.kind == "members"}
+    whole = [set(ids.split()) for count, ids in lists if str(len(ids.split())) == count]
+    peers = {one for event in events if event.kind == "link-down" for one in re.findall(r"host: (\d+)", event.text)}
+    return set.intersection(*whole) - peers if whole else set()

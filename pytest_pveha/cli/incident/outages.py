@@ -1,0 +1,260 @@
+"""Join the losses that began together into outages, each with its chain of events and what ran before."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from math import inf
+
+from pytest_pveha.cli.incident import causes, clocks, patterns
+from pytest_pveha.cli.incident.boots import SLACK, Bounds, Event, Journals, between
+from pytest_pveha.cli.incident.deaths import DEATHS, Death, deaths
+from pytest_pveha.cli.incident.guests import Guests, Restart
+from pytest_pveha.cli.incident.losses import CLEAN, Loss, losses
+from pytest_pveha.cli.incident.members import Members
+from pytest_pveha.cli.incident.troubles import Trouble, troubles
+from pytest_pveha.terms import tasks
+from pytest_pveha.terms.ha_timers import RECOVERED, ROUND
+
+JUST_BEFORE = 600.0
+LONGEST_TASK = 86400.0
+_WORK = {"Backup": "backup", tasks.BACKUP: "backup job", **dict.fromkeys(tasks.MIGRATIONS, "migration")}
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """Something that happened, and the line that shows it."""
+
+    says: str
+    line: Event
+
+
+@dataclass(frozen=True, slots=True)
+class Outage:
+    losses: list[Loss]
+    guests: list[Restart]
+    chain: list[Step]
+    before: list[Step]
+    death: str | None = None
+    """How its only guest died, if no node was lost."""
+
+    @property
+    def began(self) -> Bounds:
+        return _began(self.losses) if self.losses else self.guests[0].stopped
+
+    @property
+    def planned(self) -> bool:
+        return bool(self.losses) and all(loss.planned for loss in self.losses)
+
+    @property
+    def over(self) -> bool:
+        """Whether lines show the return of all its nodes and guests."""
+        nodes_back = all(min(loss.back, loss.booted) < inf for loss in self.losses)
+        return nodes_back and all(guest.started for guest in self.guests)
+
+    @property
+    def headline(self) -> str:
+        if self.death:
+            return DEATHS[self.death].format(sid=self.guests[0].sid, node=self.guests[0].source)
+        said = []
+        for headline in dict.fromkeys(loss.headline for loss in self.losses):
+            first, *others = (loss.node for loss in self.losses if loss.headline == headline)
+            said.append(headline.format(node=first))
+            if others:
+                said.append(f"The same happened to {', '.join(others)}.")
+        return " ".join(said)
+
+
+@dataclass(slots=True)
+class Incident:
+    """The result of ``pveha incident``."""
+
+    journals: Journals
+    since: float
+    at: float
+    outages: list[Outage]
+    brief: list[Loss]
+    cluster: str = ""
+    site: str = ""
+    simulated: bool = False
+    troubles: list[Trouble] = field(default_factory=list)
+
+    @property
+    def doubts(self) -> list[Trouble]:
+        """The troubles that may have been outages."""
+        return [trouble for trouble in self.troubles if trouble.grave or trouble.open_end]
+
+    @property
+    def verdict(self) -> str:
+        """One of ``outage``, ``unknown``, ``warning`` and ``ok``."""
+        journals = self.journals
+        if self.outages:
+            return "outage"
+        ends_early = any(journals.reach(node).high < self.since for node in journals.boots)
+        if self.doubts or journals.undated or journals.cut or journals.missing or ends_early:
+            return "unknown"
+        return "warning" if self.troubles or self.brief else "ok"
+
+
+def examine(journals: Journals, since: float, now: float) -> Incident:
+    """Return the outages that weren't over at ``since``."""
+    clocks.align(journals)
+    members = Members(journals)
+    guests = Guests(members)
+    result, lost = Incident(journals, since, now, [], []), losses(members)
+    lasting = []
+    for group in _groups(loss for loss in lost if (loss.back if loss.back < inf else loss.booted) >= since):
+        if all(loss.brief for loss in group):
+            result.brief += group
+        else:
+            lasting.append((group, [restart for loss in group for restart in guests.of(loss)]))
+    for death in deaths(members, guests, [restart for _, restarts in lasting for restart in restarts]):
+        if (death.guest.started or death.guest.stopped).high >= since:
+            result.outages.append(_of_death(members, death))
+    for group, restarts in lasting:
+        before = _before(members, _began(group), {loss.node for loss in group})
+        result.outages.append(Outage(group, restarts, _chain(members, group, restarts), before))
+    result.outages.sort(key=lambda outage: outage.began.high)
+    shown = [step.line for outage in result.outages for step in (*outage.before, *outage.chain)]
+    down = [guest for outage in result.outages for guest in outage.guests]
+    result.troubles = troubles(members, lost, down, shown, since)
+    _note_gaps(members)
+    return result
+
+
+def _groups(lost: Iterable[Loss]) -> list[list[Loss]]:
+    groups: list[list[Loss]] = []
+    for loss in lost:
+        if groups and _together(groups[-1], loss):
+            groups[-1].append(loss)
+        else:
+            groups.append([loss])
+    return [sorted(group, key=lambda loss: loss.node) for group in groups]
+
+
+def _of_death(members: Members, death: Death) -> Outage:
+    guest = death.guest
+    return Outage(
+        [], [guest], _chain(members, [], [guest]), _before(members, guest.stopped, {guest.source}), death.kind
+    )
+
+
+def _note_gaps(members: Members) -> None:
+    journals = members.journals
+    latest = max((journals.reach(node).high for node in journals.boots), default=inf)
+    for node in members.nodes:
+        if node not in journals.boots:
+            journals.missing.setdefault(node, "no file has it")
+        elif between(members.events, journals.reach(node).high + ROUND, latest, "ring"):
+            journals.notes.append(f"The journal of {node} ends before the last change of the cluster's members.")
+        for boot in journals.boots.get(node, ()):
+            if between(boot.events, -inf, boot.last - RECOVERED, "watchdog-expired", "daemon-ended"):
+                journals.notes.append(f"The watchdog of {node} expired, but the node kept running. Test its fencing.")
+
+
+def _began(group: Sequence[Loss]) -> Bounds:
+    return Bounds(min(loss.began.low for loss in group), min(loss.began.high for loss in group))
+
+
+def _opening(began: Bounds) -> float:
+    low, high = began
+    return low if low > -inf else high - RECOVERED
+
+
+def _together(group: Sequence[Loss], loss: Loss) -> bool:
+    first = group[0].began.high
+    overlap = loss.stopped and group[0].stopped and -inf < loss.began.low <= first  # as when all lose power
+    return bool(overlap or loss.began.high <= first + 2 * ROUND) and all(one.node != loss.node for one in group)
+
+
+def _said(line: Event) -> Step:
+    return Step(patterns.meaning(line.kind, line.about), line)
+
+
+def _chain(members: Members, group: Sequence[Loss], restarts: Sequence[Restart]) -> list[Step]:
+    """Return the steps in order. Of those that say the same about one node, only the first is kept."""
+    steps = [step for loss in group for step in _steps(members, loss, {one.node for one in group})]
+    steps += [_said(line) for restart in restarts for line in restart.lines]
+    first: dict[tuple[str, str], Step] = {}
+    for step in sorted(steps, key=lambda step: step.line.at):
+        first.setdefault((step.says, step.line.node), step)
+    return list(first.values())
+
+
+def _steps(members: Members, loss: Loss, lost: set[str]) -> Iterator[Step]:
+    node, boot, begin = loss.node, loss.boot, _opening(loss.began)
+    end = min(loss.back + SLACK, loss.booted, begin + LONGEST_TASK)
+    hidden = {"ring", "offline", "master", "fenced", "recovered", "kept", "no-node"}
+    hidden |= {"vanished", "member-lost", "fencing", "was-off", "frozen", "reset-note"}
+    hidden |= {kind.name for kind in patterns.OF_GUESTS}
+    if loss.kind in CLEAN:
+        hidden |= {"quorum-lost", "link-down", "uplink-lost"}
+    if loss.cause and loss.cause.line.at < loss.booted:
+        yield _said(loss.cause.line)
+    for line in between(boot.events if boot else [], begin, end):
+        if line.kind == "link-down" and line.kind not in hidden:
+            yield _link(line)
+        elif line.kind == "ring" and line.about[2]:
+            yield Step(f"it lost contact with {', '.join(sorted(map(members.name, line.about[2].split())))}", line)
+        elif line.kind not in hidden and patterns.KINDS[line.kind].meaning:
+            yield _said(line)
+        if line.kind in ("watchdog-expired", "daemon-ended"):
+            hidden.add("mux-ended")
+    seen = (one for one in members.absences[node] if one.line.kind == "ring" and begin <= one.line.at <= end)
+    if witness := next((one.line for one in seen if one.certain or one.line.node not in lost), None):
+        for line in between(members.own[witness.node], begin, witness.at, "link-down"):
+            if members.name(line.text.partition("host: ")[2].split()[0]) == node:
+                yield _link(line, f" to {node}")
+        yield Step(f"{node} left the cluster", witness)
+    until = loss.fenced.at if loss.fenced else min(end, loss.began.high + RECOVERED)
+    for line in between(members.events, loss.began.high - SLACK, until, "master", "offline", "fenced"):
+        if line.about in ((), (node,)):
+            yield _said(line)
+    if boot and boot.last <= end and loss.kind not in (*CLEAN, "cut-off"):
+        yield Step("its journal ends", Event(boot.last, node, boot.last_line[0], "last", (), boot.last_line[1].strip()))
+    for then in members.journals.boots.get(node, ()):
+        if then.first == loss.booted:
+            first = between(then.events, -inf, then.first + ROUND, "kernel", "journal")
+            yield Step(
+                "it booted", first[0] if first else Event(then.first, node, "journal", "kernel", (), "-- Boot --")
+            )
+            routine = ("reset-note", "unclean") if loss.planned else ()
+            yield from (_said(line) for line in causes.reports(then) if line.kind not in routine)
+            yield from map(_said, [*then.of("dump")[:1], *then.of("quorate")[:1]])
+
+
+def _link(line: Event, to: str = "") -> Step:
+    number = line.text.partition(" is down")[0].rpartition(" ")[2]
+    return Step(f"corosync link {number}{to} went down", line)
+
+
+def _before(members: Members, began: Bounds, lost: set[str]) -> list[Step]:
+    """Return the work on any node, and the bad news of the lost ones, shortly before the outage."""
+    begin = _opening(began)
+    since = begin - JUST_BEFORE
+    found: dict[tuple[str, ...], Step] = {}
+    for line in between(members.events, since, begin, *patterns.TROUBLES, "link-down", "daemon-failed", "on-battery"):
+        if line.node in lost:
+            found[line.node, line.kind] = _said(line)
+    for node, boots in members.journals.boots.items():
+        boot = next((boot for boot in reversed(boots) if boot.first <= begin), None)
+        work = ("work", "backup", "work-done", "backup-done")
+        running: dict[tuple[str, ...], Event] = {}
+        for line in between(boot.events if boot else [], begin - LONGEST_TASK, began.high, *work):
+            if not line.kind.endswith("-done"):
+                running[line.about] = line
+                continue
+            running.pop(line.about, None)
+            if line.at >= since:
+                found[node, line.about[0], "last"] = Step(f"{_work(line)} ended", line)
+        for about, line in running.items():
+            if about[0] != tasks.BACKUP:
+                found[node, *about] = Step(f"{_work(line)} began, and had logged no end", line)
+            elif line.at >= since:
+                found[node, *about] = Step(f"{_work(line)} began", line)
+    return sorted(found.values(), key=lambda step: step.line.at)
+
+
+def _work(line: Event) -> str:
+    kind, subject = line.about
+    return f"a {_WORK.get(kind, f'task {kind}')}" + (f" of {subject}" if subject else "")

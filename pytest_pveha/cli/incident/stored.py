@@ -1,0 +1,133 @@
+"""Outages as JSON, and as a sealed folder beside the site's runs."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from itertools import count
+from math import isfinite
+from typing import Any
+
+from pytest_pveha import __version__
+from pytest_pveha.cli.incident import text
+from pytest_pveha.cli.incident.boots import AT, Bounds
+from pytest_pveha.cli.incident.guests import Restart
+from pytest_pveha.cli.incident.losses import Loss
+from pytest_pveha.cli.incident.outages import Incident, Step
+from pytest_pveha.cli.incident.page import page
+from pytest_pveha.cli.incident.troubles import Trouble
+from pytest_pveha.errors import UsageError, printable
+from pytest_pveha.record.evidence.manifest import INCIDENT, INCIDENTS, write_durably
+from pytest_pveha.run.result_files import Evidence
+
+
+def to_json(result: Incident) -> dict[str, Any]:
+    journals = result.journals
+    return {
+        "format": 1,
+        "pveha": __version__,
+        "site": result.site,
+        "cluster": result.cluster,
+        "simulated": result.simulated,
+        "at": _utc(result.at),
+        "since": _utc(result.since),
+        "journals": {node: _moments(journals.reach(node)) for node in journals.boots} | dict.fromkeys(journals.missing),
+        "verdict": result.verdict,
+        "notes": text.notes(result),
+        "outages": [
+            {
+                "at": _utc(outage.began.high),
+                "began": _moments(outage.began),
+                "headline": outage.headline,
+                "planned": outage.planned,
+                "death": outage.death,
+                "nodes": list(map(_loss, outage.losses)),
+                "guests": list(map(_guest, outage.guests)),
+                "before": _steps(outage.before),
+                "chain": _steps(outage.chain),
+            }
+            for outage in result.outages
+        ],
+        "brief": list(map(_loss, result.brief)),
+        "troubles": list(map(_trouble, result.troubles)),
+    }
+
+
+def keep(result: Incident, evidence: Evidence) -> list[str]:
+    """Write and seal a new folder, and return lines for the terminal. UsageError if it can't be written."""
+    parent, name = evidence.root / result.site / INCIDENTS, f"{datetime.fromtimestamp(result.at, UTC):%Y%m%dT%H%M%SZ}"
+    events = sorted((one for boots in result.journals.boots.values() for boot in boots for one in boot.events), key=AT)
+    lines = (printable(f"{_utc(one.at)} {one.node} {one.unit}: {one.text}") + "\n" for one in events)
+    try:
+        folders = (parent / (f"{name}-{number}" if number > 1 else name) for number in count(1))
+        folder = next(folder for folder in folders if not folder.exists())
+        folder.mkdir(mode=0o700, parents=True)
+        write_durably(folder / INCIDENT, json.dumps(to_json(result) | {"signer": evidence.signer()}, indent=1) + "\n")
+        write_durably(folder / "incident.html", page(result))
+        write_durably(folder / "lines.txt", "".join(lines))
+        return [f"page: {folder / 'incident.html'}", *evidence.seal_folder(folder)]
+    except OSError as error:
+        raise UsageError(f"{error.filename or parent}: cannot be written: {error.strerror}") from None
+
+
+def _utc(at: float) -> str | None:
+    return f"{datetime.fromtimestamp(at, UTC):%Y-%m-%dT%H:%M:%S.%f}"[:-5] + "Z" if isfinite(at) else None
+
+
+def _moments(bounds: Bounds | None) -> list[str | None] | None:
+    return None if bounds is None else list(map(_utc, bounds))
+
+
+def _seconds(bounds: Bounds | None) -> list[float | None] | None:
+    return None if bounds is None else [round(edge, 1) if isfinite(edge) else None for edge in bounds]
+
+
+def _loss(loss: Loss) -> dict[str, Any]:
+    return {
+        "node": loss.node,
+        "kind": loss.kind,
+        "cause": loss.cause and loss.cause.name,
+        "began": _moments(loss.began),
+        "stopped": _moments(loss.stopped),
+        "fenced": loss.fenced and _utc(loss.fenced.at),
+        "booted": _utc(loss.booted),
+        "back": _utc(loss.back),
+        "bmc": loss.bmc,
+    }
+
+
+def _guest(guest: Restart) -> dict[str, Any]:
+    return {
+        "sid": guest.sid,
+        "name": guest.name,
+        "ran": guest.ran or None,
+        "from": guest.source,
+        "to": guest.target,
+        "stopped": _moments(guest.stopped),
+        "started": _moments(guest.started),
+        "after": _seconds(guest.after),
+        "down": _seconds(guest.down),
+        "rto": guest.rto,
+        "rto_missed": guest.rto_missed or None,
+        "forecast": guest.forecast,
+        "forecast_held": guest.forecast_held,
+    }
+
+
+def _trouble(trouble: Trouble) -> dict[str, Any]:
+    (first,) = _steps([text.as_step(trouble)])
+    return first | {
+        "kind": trouble.first.kind,
+        "last": _utc(trouble.last.at),
+        "count": trouble.count,
+        "grave": trouble.grave,
+        "open_end": trouble.open_end,
+    }
+
+
+def _steps(steps: Sequence[Step]) -> list[dict[str, Any]]:
+    return [
+        {"at": _utc(one.line.at), "node": one.line.node, "what": one.says, "line": f"{one.line.unit}: {one.line.text}"}
+        for one in steps
+    ]

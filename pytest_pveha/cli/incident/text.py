@@ -1,0 +1,219 @@
+"""Outages in words, for the terminal and the page. Times are in this machine's time zone."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime
+from math import ceil, floor, inf
+
+from pytest_pveha.cli.incident.boots import Bounds
+from pytest_pveha.cli.incident.guests import Restart
+from pytest_pveha.cli.incident.losses import KINDS, Loss
+from pytest_pveha.cli.incident.outages import Incident, Outage, Step
+from pytest_pveha.cli.incident.patterns import meaning
+from pytest_pveha.cli.incident.troubles import OF_STORAGES, Trouble
+from pytest_pveha.terms.durations import length, span
+
+BOOT_UNSEEN = "Logs show a guest's start, but not its boot. So they can prove a missed RTO, but not a met one."
+BEFORE = "Just before (facts, not causes)"
+BRIEF = "Out of the cluster for less than a minute"
+TROUBLE = "Trouble that belongs to no known outage"
+_DAY = 86400
+_MOST_BRIEF = 10
+
+
+def _local(at: float) -> datetime:
+    return datetime.fromtimestamp(at, UTC).astimezone()
+
+
+def moment(at: float, day: float | None = None) -> str:
+    """Return date and time, or only the time if it is on the same day as ``day``."""
+    same = day is not None and _local(day).date() == _local(at).date()
+    return f"{_local(at):%H:%M:%S}" if same else f"{_local(at):%Y-%m-%d %H:%M:%S}"
+
+
+def when(bounds: Bounds, day: float | None = None) -> str:
+    low, high = bounds
+    if low == -inf:
+        return f"before {moment(ceil(high), day)}"
+    if high == inf:
+        return f"after {moment(low, day)}"
+    return f"between {moment(low, day)} and {moment(ceil(high), low)}"
+
+
+def title(outage: Outage) -> str:
+    low, high = outage.began
+    return moment((low + high) / 2) if high - low < 20 else when(outage.began)
+
+
+def tally(result: Incident) -> str:
+    count, planned = len(result.outages), sum(outage.planned for outage in result.outages)
+    if count:
+        said = f"{count} outage{'s' * (count > 1)}" + (f", {planned} by a clean reboot or shutdown" if planned else "")
+        if unseen := sum({loss.kind for loss in outage.losses} == {"booted-again"} for outage in result.outages):
+            said += f", {unseen} of which may have been planned"
+        return f"{said}, and other trouble" if result.doubts or result.journals.undated else said
+    if result.journals.cut:
+        return "Can't tell: a pager has cut off the ends of the lines"
+    if stopped := next((one.first for one in result.doubts if one.grave and one.first.kind in OF_STORAGES), None):
+        return f"Can't tell which guests were down: on {stopped.node}, {meaning(stopped.kind, stopped.about)}"
+    if failed := [one.first.about[0] for one in result.doubts if one.grave and one.first.kind == "not-started"]:
+        return f"Can't tell whether guests were down: {', '.join(dict.fromkeys(failed))} failed to start"
+    if rebooted := [trouble.first.node for trouble in result.troubles if trouble.first.kind == "rebooted"]:
+        return f"Can't tell why {', '.join(rebooted)} booted again: no line shows a finished shutdown"
+    if any(trouble.open_end for trouble in result.troubles):
+        return "Can't tell: the text shows trouble, and ends before the outcome"
+    if result.doubts or result.journals.undated:
+        return "Can't tell whether guests were down: the journals show trouble"
+    if result.verdict == "unknown":
+        return "Can't tell: no line shows an outage, but a journal is missing or ends too early"
+    if result.verdict == "warning":
+        return "The journals have warnings, but no line shows that a node or a guest was down"
+    return "No outage in the journals that were read"
+
+
+def as_step(trouble: Trouble) -> Step:
+    first = trouble.first
+    says = meaning(first.kind, first.about)
+    if trouble.last.at >= first.at + 1:
+        says += f" ({trouble.count} lines until {moment(trouble.last.at, first.at)})"
+    return Step(says, first)
+
+
+def trouble_steps(result: Incident) -> list[Step]:
+    return list(map(as_step, result.troubles))
+
+
+def sources(result: Incident) -> Iterator[str]:
+    """Yield what was read."""
+    for node in result.journals.boots:
+        low, high = result.journals.reach(node)
+        if high < result.since:
+            yield f"The journal of {node} ends at {moment(high)}, before the time that you asked for."
+        else:
+            yield f"The journal of {node} covers {moment(max(low, result.since))} to {moment(high)}."
+    yield f"Times are local ({_local(result.outages[-1].began.high if result.outages else result.at):%Z})."
+
+
+def notes(result: Incident) -> list[str]:
+    """Return what limits the result."""
+    missing = [f"The journal of {node} is missing: {why}." for node, why in result.journals.missing.items()]
+    undated = [f"This line shows trouble, but has no date that can be read: {line}" for line in result.journals.undated]
+    return list(dict.fromkeys([*undated, *missing, *result.journals.notes, *_the_rest(result)]))
+
+
+def _the_rest(result: Incident) -> Iterator[str]:
+    """Yield what the files leave open, and the command that exports it."""
+    journals = result.journals
+    if journals.live:
+        return
+    moments = [trouble.last.at for trouble in result.doubts]
+    if result.outages and any(trouble.open_end for trouble in result.troubles):
+        yield "We can't tell what followed the last trouble, because the text ends too soon."
+    if unfinished := {number: outage for number, outage in enumerate(result.outages, 1) if not outage.over}:
+        numbers = ", ".join(map(str, unfinished))
+        yield f"We can't tell how these outages ended, because no line shows that everything is back: {numbers}."
+        moments += [outage.began.high for outage in unfinished.values()]
+    if unseen := [loss for outage in result.outages for loss in outage.losses if loss.kind == "booted-again"]:
+        yield "To tell a reboot from a crash, we need the journal without filters such as -u, -p, -k or grep."
+        moments += [loss.began.high for loss in unseen]
+    if not result.outages:
+        moments += [boots[-1].last for boots in journals.boots.values()]
+        if not any(trouble.first.kind in ("rebooted", "going-down") for trouble in result.troubles):
+            yield (
+                "The text ends without a shutdown. If that is the end of a boot, as with journalctl -b -1, the node "
+                "crashed, hung or lost power after its last line, and the next boot may say why."
+            )
+    if moments:
+        day = _local(min(moments) - _DAY).date()  # early enough in any time zone
+        yield f"To export the rest, type on each node: journalctl --since {day} -o json > $(hostname).json"
+
+
+def about_node(loss: Loss) -> list[str]:
+    day = loss.began.high
+    said = [f"It began {when(loss.began, day)}."]
+    if loss.stopped:
+        said.append(f"The node stopped {when(loss.stopped, day)}.")
+    if loss.back < inf:
+        said.append(f"It was back at {moment(loss.back, day)}.")
+    elif loss.booted < inf:
+        said.append(f"It booted at {moment(loss.booted, day)}.")
+    else:
+        said.append("No line shows its return.")
+    untold = "" if loss.cause else KINDS[loss.kind][1]
+    return [" ".join(said), *filter(None, [untold]), *loss.bmc]
+
+
+def label(guest: Restart) -> str:
+    return f"{guest.sid} ({guest.name})" if guest.name else guest.sid
+
+
+def about_guest(guest: Restart, day: float) -> str:
+    low, high = guest.after
+    if guest.started:
+        took = span(floor(low), ceil(high)) if high < inf else f"at least {length(floor(low))}"
+        said = [f"Started on {guest.target or 'an unknown node'} {when(guest.started, day)}, after {took}."]
+        if guest.down and guest.down.high < low:
+            said.append(f"It was off for {span(floor(guest.down.low), ceil(guest.down.high))}.")
+    else:
+        said = [f"HA moved it to {guest.target}."] if guest.target else []
+        said.append("No line shows its start.")
+        if low >= 1:
+            said.append(f"It wasn't started for at least {length(floor(low))}.")
+    if not guest.ran:
+        said.append("No line shows whether it ran before.")
+    if guest.rto is not None and guest.rto_missed:
+        said.append(f"It MISSED its RTO of {length(guest.rto)}.")
+    if guest.forecast and guest.forecast_held is not None:
+        said.append(f"The forecast of {span(*guest.forecast)} {'held' if guest.forecast_held else 'missed'}.")
+    return " ".join(said)
+
+
+def brief(result: Incident) -> Iterator[str]:
+    for node in sorted({loss.node for loss in result.brief}):
+        own = [loss for loss in result.brief if loss.node == node]
+        day, shown = None, []
+        for loss in own[-_MOST_BRIEF:]:
+            shown.append(f"{moment(loss.began.high, day)} ({length(max(0, loss.back - loss.began.high))})")
+            day = loss.began.high
+        yield f"{node}: {', '.join(shown)}" + (f", and {len(own) - len(shown)} earlier" if own[_MOST_BRIEF:] else "")
+
+
+def terminal(result: Incident) -> Iterator[str]:
+    """Yield each outage, and then the list of all, which stays on the screen."""
+    for number, outage in enumerate(result.outages, 1):
+        day = outage.began.high
+        yield f"{number}. {title(outage)}  {outage.headline}"
+        for loss in outage.losses:
+            yield from (f"   {loss.node}: {sentence}" for sentence in about_node(loss))
+        yield from (f"   {label(guest)}: {about_guest(guest, day)}" for guest in outage.guests)
+        yield from _table(BEFORE, outage.before, day)
+        yield from _table("What happened", outage.chain, day)
+        yield ""
+    if result.troubles:
+        yield from (f"{TROUBLE}:", *(f"   {_row(step)}" for step in trouble_steps(result)), "")
+    yield f"{'SIMULATED: ' * result.simulated}{tally(result)}."
+    for number, outage in enumerate(result.outages, 1):
+        yield f"{number:>4}. {title(outage)}  {outage.headline} {missed(outage)}".rstrip()
+    if result.brief:
+        yield f"{BRIEF}:"
+        yield from (f"   {line}" for line in brief(result))
+    yield from ("", *sources(result), *notes(result))
+    if any(outage.guests for outage in result.outages):
+        yield BOOT_UNSEEN
+
+
+def missed(outage: Outage) -> str:
+    late = [guest.name or guest.sid for guest in outage.guests if guest.rto_missed]
+    return f"RTO missed: {', '.join(late)}." if late else ""
+
+
+def _table(heading: str, steps: Sequence[Step], day: float) -> Iterator[str]:
+    if steps:
+        yield f"   {heading}:"
+    yield from (f"     {_row(step, day)}" for step in steps)
+
+
+def _row(step: Step, day: float | None = None) -> str:
+    line = step.line
+    return f"{moment(line.at, day)} {line.node}  {step.says:<33} | {line.unit}: {line.text}"

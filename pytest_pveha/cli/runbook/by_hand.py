@@ -1,0 +1,47 @@
+"""How people start a lost node's guests elsewhere (pve-docs 9.2: pmxcfs.adoc, "Recovery"; pvesr.adoc)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from pytest_pveha.handles.storage.replicas import start_by_hand
+from pytest_pveha.observe.failover.obstacles import obstacles
+from pytest_pveha.observe.site_facts.cluster_state import ClusterState
+
+
+@dataclass(frozen=True, slots=True)
+class Move:
+    sid: str
+    name: str
+    home: str
+    target: str
+    """Empty if no node can take the guest."""
+    why_not: str
+    replicated: bool
+
+    @property
+    def command(self) -> str:
+        """The line to type on the target."""
+        return start_by_hand(self.sid, self.home, self.target)
+
+
+def moves(state: ClusterState, home: str) -> Iterator[Move]:
+    """Yield each running guest of that node without HA, with the suitable node that has the most free memory."""
+    free = {node: total - used for node, (total, used) in state.memory.items() if node != home}
+    for sid, node in state.running.items():
+        if node != home or sid in state.manager.services:
+            continue
+        against = {other: _obstacle(state, sid, home, other) for other in sorted(free)}
+        if target := max((other for other in against if not against[other]), key=free.__getitem__, default=""):
+            free[target] -= state.guests[sid].memory
+        why_not = "" if target else next(iter(against.values()), "there is no other node")
+        yield Move(sid, state.names[sid], home, target, why_not, bool(state.replicas(sid, home)))
+
+
+def _obstacle(state: ClusterState, sid: str, home: str, node: str) -> str:
+    hardware, replicas = state.hardware(sid), state.state.replicas(sid)
+    if hardware is None or replicas is None or not state.storages:
+        return "its disks couldn't be read"
+    found = (one.why for one in obstacles(hardware, home, node, state.storages, lambda: replicas))
+    return next(found, "") or state.state.lacks(sid, node) or ""

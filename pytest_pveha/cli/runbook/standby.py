@@ -1,0 +1,70 @@
+"""The commands by which an operator restores the first site's guests on a standby.
+
+Sources: qmrestore(1), pct(1), and for the columns of ``pvesm list`` pve-storage 9.1.7, CLI/pvesm.pm.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from itertools import count
+from shlex import quote
+
+from pytest_pveha.handles.backup.isolation import configured_memory, ties
+from pytest_pveha.handles.site import Site
+from pytest_pveha.inventory import Inventory
+from pytest_pveha.inventory.standby import SCENARIO
+from pytest_pveha.observe.failover.memory import free_memory
+from pytest_pveha.observe.site_facts.standby import Takeover
+from pytest_pveha.terms.guest_id import GuestId
+
+
+@dataclass(frozen=True, slots=True)
+class Restoring:
+    """How one guest is taken over."""
+
+    name: str
+    node: str = ""
+    command: str = ""
+    remark: str = ""
+    """Why it gets another number, or why there is no command."""
+    tied: tuple[str, ...] = ()
+    """The settings that name things of the first site. The command doesn't start such a guest."""
+
+
+def restores(site: Site, model: Inventory) -> dict[str, list[Restoring]]:
+    """Return each tier with its guests in start order. The tier with the shortest RTO is first."""
+    takeover = Takeover(site)
+    block, free = takeover.block, free_memory(site.memory())
+    own = {GuestId.of(sid).vmid for sid in site.cluster.guests()}
+    used = own | {GuestId.of(sid).vmid for sid in (*block.guests, *block.left_out)}
+    unused = (number for number in count(takeover.terms.ids[1] + 1) if number not in used)
+
+    def of_tier(tier: str) -> Iterator[Restoring]:
+        for sid in takeover.in_start_order(block.of_tier(tier)):
+            name = f"{known} ({sid})" if (known := block.guests[sid].name) else sid
+            if obstacle := takeover.obstacle(sid):
+                yield Restoring(name, remark=obstacle.headline)
+                continue
+            node = max(takeover.nodes_for(sid), key=lambda node: free.get(node, 0))
+            settings = takeover.saved(sid).contents.settings
+            free[node] = free.get(node, 0) - configured_memory(settings)
+            number, remark = GuestId.of(sid).vmid, ""
+            if number in own:
+                number, remark = next(unused), "the standby has a guest with its number"
+            restore, start = _commands(takeover, sid, number)
+            tied = tuple(ties(settings))
+            yield Restoring(name, node, restore if tied else f"{restore} && {start}", remark, tied)
+
+    tiers = sorted(block.tiers, key=lambda tier: model.objectives.tier(tier, SCENARIO).rto)
+    return {tier: list(of_tier(tier)) for tier in tiers}
+
+
+def _commands(takeover: Takeover, sid: str, number: int) -> tuple[str, str]:
+    """Return the commands that restore the guest to that number, and start it."""
+    guest = GuestId.of(sid)
+    backup = f'"$(newest {quote(takeover.source(sid).name)} {guest.number} {"vm" if guest.is_vm else "ct"})"'
+    onto = f"--storage {quote(takeover.terms.storage)}"
+    if guest.is_vm:
+        return f"qmrestore {backup} {number} {onto}", f"qm start {number}"
+    return f"pct restore {number} {backup} {onto}", f"pct start {number}"

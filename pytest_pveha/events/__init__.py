@@ -1,4 +1,0 @@
-"""The events that the suites judge: each file has one, and it is a fixture for the tests of any project."""
-
-from pytest_pveha.events.clean_reboot import clean_reboot as clean_reboot
-from pytest_pveha.events.power_loss import power_loss as power_loss

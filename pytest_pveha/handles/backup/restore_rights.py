@@ -1,0 +1,85 @@
+"""Rights that our API token needs to restore a guest, by the configuration in the backup. Pure.
+
+Sources: pve-container 6.0.7 (API2/LXC.pm, create_vm; LXC.pm, check_ct_modify_config_perm), qemu-server 8.4.10
+(API2/Qemu.pm, create_vm; QemuServer.pm, check_restore_permissions), pve-guest-common (GuestHelpers.pm,
+check_vnet_access), pve-storage 8.3.8 (Storage.pm, check_volume_access).
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from pytest_pveha.handles.cluster.access import Right
+from pytest_pveha.handles.guests.guest_devices import hardware
+
+_CARD = re.compile(r"net\d+")
+_BRIDGE = re.compile(r"vmbr\d+")
+_FOREIGN = re.compile(r"(?:volume=)?/")
+"""A mount point that begins like this is a folder or a device of the host."""
+_HARDWARE_RNG: Final = "/dev/hwrng"
+
+
+def rights(settings: Mapping[str, str], copy: str, storage: str) -> frozenset[Right]:
+    """Return path and privilege of everything that a restore of that configuration needs.
+
+    ``Backups.hidden`` covers the rights to read the backup. Cards in an SDN vnet are left out, because their zone isn't
+    known here.
+
+    Args:
+        copy: the guest to create.
+        storage: the storage for its disks.
+    """
+    here = f"/vms/{copy.partition(':')[2]}"
+    always = {(here, "VM.Allocate"), (here, "VM.Config.Options"), (f"/storage/{storage}", "Datastore.AllocateSpace")}
+    return frozenset({*always, *_seen(storage, here), *_of_cards(settings, here), *_of_devices(settings)})
+
+
+def _seen(storage: str, copy: str) -> set[Right]:
+    """Return the rights to check that the copy's disks are gone.
+
+    PVE removes the roles on the copy's path together with the copy, so roles on /vms must suffice (pve-access-control,
+    AccessControl.pm, remove_vm_access).
+    """
+    return {(f"/storage/{storage}", "Datastore.Audit"), (copy, "VM.Config.Disk"), ("/vms", "VM.Config.Disk")}
+
+
+def _of_cards(settings: Mapping[str, str], copy: str) -> Iterator[Right]:
+    yield copy, "VM.Config.Network"  # required to set a container's name, too
+    for key, value in settings.items():
+        if not _CARD.fullmatch(key):
+            continue
+        options = dict(part.partition("=")[::2] for part in value.split(","))
+        bridge = options.get("bridge", "")
+        if not _BRIDGE.fullmatch(bridge):
+            continue
+        vlans = [*_single(options.get("trunks", "")), *([options["tag"]] if options.get("tag") else [])]
+        for below in [f"/{vlan}" for vlan in vlans] or [""]:
+            yield f"/sdn/zones/localnetwork/{bridge}{below}", "SDN.Use"
+
+
+def _single(trunks: str) -> Iterator[str]:
+    """Yield each VLAN of ``2;10-12``."""
+    for part in filter(None, trunks.split(";")):
+        first, _, last = part.partition("-")
+        if first.isdecimal() and (last or first).isdecimal():
+            yield from (str(vlan) for vlan in range(int(first), int(last or first) + 1))
+
+
+def _of_devices(settings: Mapping[str, str]) -> Iterator[Right]:
+    if "rootfs" in settings:
+        if settings.get("unprivileged") != "1":
+            yield "/", "Sys.Modify"
+        return
+    for kind, name in hardware(settings).mapped:
+        yield f"/mapping/{kind}/{name}", "Mapping.Use"
+    if _HARDWARE_RNG in settings.get("rng0", "").partition(",")[0]:
+        yield "/mapping/hwrng", "Mapping.Use"
+
+
+def only_root(settings: Mapping[str, str]) -> list[str]:
+    """Return the keys that only root@pam may restore, not even with one of its API tokens."""
+    if "rootfs" in settings:
+        return sorted(key for key, value in settings.items() if re.fullmatch(r"mp\d+", key) and _FOREIGN.match(value))
+    return sorted(device.partition(":")[0] for device in hardware(settings).devices)

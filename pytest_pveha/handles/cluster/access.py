@@ -1,0 +1,81 @@
+"""Privileges of our API token, by path of the API's access control.
+
+Source: pve-access-control 9.1.1 (RPCEnvironment.pm, AccessControl.pm). A role on a deeper path replaces the roles from
+above, so a path says nothing certain about those below it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TypeAlias
+
+from pytest_pveha.clock import Deadline
+from pytest_pveha.handles.json_reply import JsonObject, an_object, some_rows
+from pytest_pveha.handles.wire.pve_api import PveApi
+from pytest_pveha.passes import in_parallel
+from pytest_pveha.terms.guest_id import GuestId
+
+Right: TypeAlias = tuple[str, str]
+"""A path and a privilege on it."""
+
+
+HOW = "add that to a role that the token and its user have there: `pveum role modify ROLE --append 1 --privs NAME`"
+"""Don't tell users to add a new role on that path: it would replace everything that the token has there from above."""
+
+
+def privileges(api: PveApi, path: str, deadline: Deadline | None = None) -> dict[str, bool]:
+    """Return the token's privileges on that path, each with whether it also holds on the paths below.
+
+    PVE lists only privileges that the token has. A query of the whole tree would omit paths without any privilege.
+    """
+    reply = an_object(api.get("/access/permissions", deadline=deadline, path=path).value, "GET /access/permissions")
+    return _held(reply.part(path))
+
+
+def privileges_on(api: PveApi, paths: Iterable[str], listed: Iterable[str]) -> dict[str, dict[str, bool]]:
+    """Return the token's ``privileges`` on each path, without a request for each guest.
+
+    The whole tree has every path with a role or a pool of its own, unless the token has no privilege there. It has one
+    on each guest that the API lists to it. So such a guest that the tree omits has what /vms passes on.
+
+    Args:
+        listed: the guests that the API lists to our token, by service id.
+    """
+    wanted, guests = sorted(set(paths)), {f"/vms/{GuestId.of(sid).number}" for sid in listed}
+    known: dict[str, dict[str, bool]] = {}
+    if len(guests.intersection(wanted)) > 1:
+        tree = an_object(api.get("/access/permissions", deadline=None).value, "GET /access/permissions")
+        known = {path: _held(rights) for path, rights in tree.parts()}
+        if (above := known.get("/vms")) and all(above.values()):
+            known = dict.fromkeys(guests, above) | known
+    known |= in_parallel([path for path in wanted if path not in known], lambda path: privileges(api, path))
+    return {path: known[path] for path in wanted}
+
+
+def expiries(api: PveApi) -> dict[str, int]:
+    """Return when the token's user and the token expire, by their ids, in seconds since 1970.
+
+    One that never expires is left out, and so are both if the token lacks Sys.Audit on /access/groups. A token can't
+    read its own entry, but only this list (API2/User.pm).
+    """
+    user_id, _, name = api.user.partition("!")
+    found = {}
+    for user in some_rows(api.get("/access/users", full=True).value, "GET /access/users"):
+        if user.word("userid") == user_id:
+            found[user_id] = user.count("expire", 0)
+            tokens = {token.word("tokenid"): token.count("expire", 0) for token in user.rows("tokens")}
+            found[api.user] = tokens.get(name, 0)
+    return {account: seconds for account, seconds in found.items() if seconds}
+
+
+def _held(rights: JsonObject) -> dict[str, bool]:
+    return {name: rights.truth(name) for name in rights.values if rights.values[name] is not None}
+
+
+def grant(missing: Iterable[Right]) -> str:
+    """Return what to do about missing rights: ``it needs VM.Backup on /vms/101, /vms/102; …``."""
+    paths: dict[str, list[str]] = {}
+    for path, privilege in sorted(set(missing)):
+        paths.setdefault(privilege, []).append(path)
+    needs = " and ".join(f"{privilege} on {', '.join(places)}" for privilege, places in sorted(paths.items()))
+    return f"it needs {needs}; {HOW}"

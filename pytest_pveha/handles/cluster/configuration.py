@@ -1,0 +1,269 @@
+"""What is configured: the cluster's files below /etc/pve, each node's own state, and who has written by the API.
+
+Sources: pmxcfs (pve-cluster) for the paths and .clusterlog (logger.c, clog_dump_json); qemu-server and pve-container
+for the sections of a guest's file; qemu-server, API2/Qemu.pm, update_vm_api, for what `qm set` logs (`pct set` logs
+nothing); pve-http-server, AnyEvent.pm, log_request, for the access log; fstab(5); systemctl(1).
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from datetime import datetime
+
+from pytest_pveha.clock import Deadline
+from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.handles.digests import digested
+from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.nodes.boot import NETWORK
+from pytest_pveha.handles.nodes.leftovers import TAG
+from pytest_pveha.handles.shell import piped, quote
+from pytest_pveha.handles.shell_reading import Answers, Reading, printed, whatever_printed
+from pytest_pveha.handles.storage.storages import MOUNTED_AT, mounts
+from pytest_pveha.terms.identity import without_identity
+from pytest_pveha.terms.requests import DISK, NODE_FILES, OPTIONS, ChangeRequest
+
+ENABLED, RUNS, MOUNTED, READ_ONLY = "enabled", "enabled and running", "mounted", "mounted read-only"
+USUAL = "usual"
+SAME, OTHER = "the cluster's", "not the cluster's"
+"""States of a node's items. ``SAME`` and ``OTHER`` are about its own corosync.conf."""
+
+COROSYNC = "/etc/corosync/corosync.conf"
+_ROOT = "/etc/pve"
+_LOG = "/var/log/pveproxy/access.log"
+
+_FILES = printed(
+    "grep", "-ras", "--include=*.conf", "--include=*.cfg", "--include=*.fw", "--include=vzdump.cron",
+    "--exclude-dir=priv", "--exclude-dir=ha", "", _ROOT,
+)  # fmt: skip
+"""HA's own files are left out: ``settings`` compares them. So are keys and passwords."""
+_OWN, _CLUSTERS = printed("sha256sum", COROSYNC), printed("sha256sum", f"{_ROOT}/corosync.conf")
+_FSTAB, _MOUNTS = printed("cat", "/etc/fstab"), printed("cat", "/proc/mounts")
+_UNIT_FILES = printed("systemctl", "list-unit-files", "--no-legend", "--plain")
+_UNITS = printed("systemctl", "list-units", "--no-legend", "--plain")
+
+_TEXTS = {path: whatever_printed("cat", path) for path in NODE_FILES}
+
+_PEOPLE = frozenset({"user.cfg", "domains.cfg", "notifications.cfg"})
+"""Files about people, which no fault changes."""
+_GUEST = re.compile(r"nodes/[^/]+/(qemu-server|lxc)/([0-9]+)\.conf")
+_PENDING = frozenset({"[PENDING]", "[pve:pending]"})
+_PASSING = frozenset({"lock", "parent", "tags", "description", "vmstate"})
+"""Keys of guests that come and go with tasks and snapshots, or are notes."""
+_OF_VOLUME = re.compile(r"(?:file|volume|format|size)=")
+_RISKY = frozenset({"ro", "soft", "softerr"})
+"""Options with which a storage's mount refuses writes, or fails them when its server is slow (nfs(5))."""
+_RUNNING = "running"
+"""Prefix of the keys that a suspended guest has."""
+_MOVING = re.compile(r"^\t(?:source|target) ", re.MULTILINE)
+"""Lines of a replication job that change when its guest moves."""
+_NOT_MOUNTED = frozenset({"noauto", "x-systemd.automount"})
+
+_REQUEST = re.compile(r'^\S+ - (\S+) \[([^\]]+)\] "(?:POST|PUT|DELETE) /api2/[a-z]+(/[^ ?"]*)[^"]*" 2[0-9][0-9] ')
+_WRITES = '"(POST|PUT|DELETE) /api2/'
+_TO_AGENTS = '"POST /api2/[a-z]+/nodes/[^/]+/qemu/[0-9]+/agent/'
+"""Requests that change no configuration. Our own probes fill the log with them."""
+
+
+def _lines(name: str) -> Reading[list[str]]:
+    """Return a reading of the log's lines about writes; none if there is no such log."""
+    line = piped(quote("grep", "-E", _WRITES, name), quote("grep", "-vE", _TO_AGENTS))
+    return Reading(lambda _: line, lambda node, result: result.stdout.decode(errors="replace").split("\n"))
+
+
+_LOGS = (_lines(f"{_LOG}.1"), _lines(_LOG))
+_CLUSTER_LOG = printed("cat", f"{_ROOT}/.clusterlog")
+"""The last 50 messages of all nodes. They outlive a node whose own journal wasn't on its disk yet."""
+_SET = re.compile(r"update VM ([0-9]+): (.*)")
+_OPTIONS = re.compile(r"(?:^| )-(?:(?:delete|revert) ([\w,]+)|(\w+))")
+_EARLIEST, _LATEST = -2.0, 32.0
+"""Seconds from a request's line in the cluster's log to its line in the access log. The first is written when the work
+begins, the second with the reply, which waits for it for at most 30 s (``background_delay``).
+Both count whole seconds."""
+_LOGGED = re.compile(rf"^([0-9.]+) \S+ qm(?:\[[0-9]+\])?: <(\S+)> {_SET.pattern}")
+
+
+def read(
+    node: Node, deadline: Deadline | None = None, *, proxmox: bool, files: bool
+) -> tuple[dict[str, str] | None, dict[str, dict[str, str]] | None]:
+    """Return the state of the node's items, and if asked for, the cluster's files, in one request.
+
+    None stands for what couldn't be read. A file is a mapping from each of its settings to a digest of the value.
+    """
+    readings = [_OWN, _FSTAB, _MOUNTS, _UNIT_FILES, _UNITS, *_TEXTS.values(), *([_CLUSTERS] if proxmox else [])]
+    try:
+        answers = node.ask_all(deadline, *readings, *([_FILES] if files else []))
+    except SiteError:
+        return None, None
+    state: dict[str, str] | None = None
+    with suppress(SiteError):
+        state = _state(answers, proxmox=proxmox)
+    if not files:
+        return state, None
+    try:
+        return state, digests(answers.of(_FILES))
+    except SiteError:
+        return state, None
+
+
+def _state(answers: Answers, *, proxmox: bool) -> dict[str, str]:
+    own = answers.of(_OWN).split()[0]
+    conf = own[:12] if not proxmox else SAME if own == answers.of(_CLUSTERS).split()[0] else OTHER
+    # a timer, path or socket is "running" only while the unit that it started does (systemctl --state=help)
+    services = (words for words in _columns(answers.of(_UNITS)) if words[0].endswith(".service"))
+    running = {words[0] for words in services if words[3:4] == [_RUNNING]}
+    enabled = {words[0] for words in _columns(answers.of(_UNIT_FILES)) if words[1:2] == [ENABLED]}
+    mounted = mounts(answers.of(_MOUNTS))
+    there = {mount.target: READ_ONLY if "ro" in mount.options else MOUNTED for mount in mounted}
+    return {
+        COROSYNC: conf,
+        **digested({path: _meaning(answers.of(reading)) for path, reading in _TEXTS.items()}),
+        **{target: there[target] for target in _wanted(answers.of(_FSTAB)) if target in there},
+        **{
+            f"{mount.target}{OPTIONS}": ", ".join(sorted(_RISKY.intersection(mount.options))) or USUAL
+            for mount in mounted
+            if mount.target.startswith(MOUNTED_AT)
+        },
+        **{unit: RUNS if unit in running else ENABLED for unit in sorted(enabled) if TAG not in unit},
+    }
+
+
+def network_of_next_boot(node: Node) -> str:
+    """Return the digest that ``NETWORK`` has after the next boot. Raises SiteError.
+
+    The boot moves a pending file into its place (pve-manager 9, services/pvenetcommit.service).
+    """
+    pending, present = whatever_printed("cat", f"{NETWORK}.new"), _TEXTS[NETWORK]
+    answers = node.ask_all(None, pending, present)
+    return digested({NETWORK: _meaning(answers.of(pending) or answers.of(present))})[NETWORK]
+
+
+def _meaning(text: str) -> str:
+    """Return a file's text without comments and indentation. Programs that write it anew date it in a comment."""
+    return "\n".join(" ".join(words) for words in _columns(text) if not words[0].startswith(("#", ";")))
+
+
+def _columns(text: str) -> Iterator[list[str]]:
+    return (line.split() for line in text.split("\n") if line.strip())
+
+
+def _wanted(fstab: str) -> Iterator[str]:
+    """Yield the mount points that a boot mounts."""
+    for words in _columns(fstab):
+        is_path = not words[0].startswith("#") and len(words) > 3 and words[1].startswith("/")
+        if is_path and not _NOT_MOUNTED & set(words[3].split(",")):
+            yield words[1]
+
+
+def digests(text: str) -> dict[str, dict[str, str]]:
+    """Return file → setting → digest of its value, from the lines of ``grep -r``.
+
+    A guest's file is called ``vm:101`` or ``ct:101``, wherever it lies. ProtocolError if there is no file.
+    """
+    contents: dict[str, list[str]] = {}
+    for line in text.split("\n"):
+        path, colon, rest = line.partition(":")
+        if colon and path.startswith(f"{_ROOT}/"):
+            contents.setdefault(path.removeprefix(f"{_ROOT}/"), []).append(rest)
+    if not contents:
+        raise ProtocolError(f"no file below {_ROOT} could be read")
+    found: dict[str, dict[str, str]] = {}
+    for name, lines in sorted(contents.items()):
+        if guest := _GUEST.fullmatch(name):
+            found[f"{'ct' if guest[1] == 'lxc' else 'vm'}:{guest[2]}"] = digested(_of_guest(lines))
+        elif name.endswith(".cfg") and name not in _PEOPLE:
+            found[name] = digested(_blocks(lines), name)
+        elif name not in _PEOPLE:
+            found[name] = digested({"": "\n".join(lines)}, name)
+    return found
+
+
+def _of_guest(lines: Iterable[str]) -> dict[str, str]:
+    """Return the guest's settings at its next start: changes that wait for it included, snapshots left out."""
+    sections: dict[str, dict[str, str]] = {"": {}}
+    section = ""
+    for line in lines:
+        if line.startswith("["):
+            section = "[PENDING]" if line.strip() in _PENDING else line.strip()
+        elif not line.startswith("#") and ":" in line:
+            key, _, value = line.partition(":")
+            settings = sections.setdefault(section, {})
+            settings[key] = f"{settings[key]}\n{value.strip()}" if key in settings else value.strip()
+    coming = sections.get("[PENDING]", {})
+    gone = {name.strip().lstrip("!") for name in coming.pop("delete", "").split(",")}
+    settings = without_identity({key: value for key, value in sections[""].items() if key not in gone} | coming)
+    for key in list(filter(DISK.fullmatch, settings)):
+        volume, *options = settings[key].split(",")
+        settings[key] = ",".join([volume, *sorted(filter(_OF_VOLUME.match, options))])
+        if others := sorted(option for option in options if not _OF_VOLUME.match(option)):
+            settings[f"{key}{OPTIONS}"] = ",".join(others)
+    return {key: value for key, value in settings.items() if key not in _PASSING and not key.startswith(_RUNNING)}
+
+
+def _blocks(lines: Iterable[str]) -> dict[str, str]:
+    """Return the parts of a file of sections, such as ``nfs: vault``, or of one with a setting in each line."""
+    blocks: dict[str, str] = {}
+    name = ""
+    for line in lines:
+        if line[:1].isspace() and name:
+            blocks[name] += f"\n{line}"
+        elif line.strip() and not line.startswith("#"):
+            name = line.strip()
+            blocks[name] = ""
+    return {
+        name if body else name.partition(":")[0]: _MOVING.sub("\t", body) if body else name
+        for name, body in blocks.items()
+    }
+
+
+def writes(node: Node, since: float, deadline: Deadline) -> list[ChangeRequest]:
+    """Return who changed something since then, by the node's access log, its journal and the cluster's log."""
+    journal = printed("journalctl", "-o", "short-unix", "--no-pager", "--since", f"@{int(since)}", "-t", "qm")
+    answers = node.ask_all(deadline, *_LOGS, journal, _CLUSTER_LOG)
+    found = []
+    for line in (line for log in _LOGS for line in answers.of(log)):
+        if request := _REQUEST.match(line):
+            with suppress(ValueError):
+                at = datetime.strptime(request[2], "%d/%m/%Y:%H:%M:%S %z").timestamp()
+                found.append(ChangeRequest(request[1], at, request[3]))
+    with suppress(SiteError):
+        typed = map(_LOGGED.match, answers.of(journal).split("\n"))
+        found += [_set(line[2], float(line[1]), line[3], line[4]) for line in typed if line]
+    with suppress(SiteError):
+        found += _logged(answers.of(_CLUSTER_LOG))
+    return [write for write in found if write.at >= since]
+
+
+def itemised(writes: Sequence[ChangeRequest]) -> list[ChangeRequest]:
+    """Return the writes without requests of which a log line says which settings they changed.
+
+    The access log has only a request's path, which would explain any change of that guest.
+    """
+    named = [write for write in writes if write.items]
+
+    def is_named(request: ChangeRequest) -> bool:
+        vm = re.fullmatch(r"/nodes/[^/]+(/qemu/[0-9]+/config)", request.path)
+        return vm is not None and any(
+            line.path.endswith(vm[1]) and line.who == request.who and _EARLIEST <= request.at - line.at <= _LATEST
+            for line in named
+        )
+
+    return [write for write in writes if write.items or not is_named(write)]
+
+
+def _logged(text: str) -> Iterator[ChangeRequest]:
+    """Yield what .clusterlog says of changed VMs; nothing if it isn't as expected."""
+    try:
+        rows = json.loads(text)["data"]
+        for row in rows:
+            if changed := _SET.match(row["msg"]):
+                yield _set(str(row["user"]), float(row["time"]), changed[1], changed[2])
+    except (ValueError, KeyError, TypeError):
+        return
+
+
+def _set(who: str, at: float, vmid: str, options: str) -> ChangeRequest:
+    items = frozenset(name for deleted, one in _OPTIONS.findall(options) for name in (deleted or one).split(","))
+    return ChangeRequest(who, at, f"/nodes/localhost/qemu/{vmid}/config", items)

@@ -1,0 +1,229 @@
+"""Where HA's rules place a service: its homes if all nodes are online, and its places if some are not. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+
+from pytest_pveha.handles.cluster.cluster import Rules
+from pytest_pveha.handles.cluster.ha_rules import avoids
+
+NOWHERE: frozenset[str] = frozenset()
+"""The service stays where it is."""
+
+
+def homes(rules: Rules, nodes: Collection[str]) -> dict[str, frozenset[str]]:
+    """Return each service's homes: the nodes with the highest priority in its node affinity or group, if it fails back.
+
+    Services that are kept together share their homes. All nodes are homes of a service that must be away from others.
+    Source: PVE Administration Guide, "HA Rules" and "Groups"; failback is on by default (off: ``failback 0``, or
+    ``nofailback 1`` of the group before PVE 9).
+    """
+    homes_of = {sid: _of_group(rules, resource, nodes) for sid, resource in rules.resources.items()}
+    best: dict[str, frozenset[str]] = {}
+    anywhere: set[str] = set()
+    for rule in rules.followed.values():
+        named = [sid for sid in _words(rule.get("resources", "")) if sid in rules.resources]
+        if rule.get("type") == "node-affinity":
+            best |= dict.fromkeys(named, _best(rule.get("nodes", ""), nodes))
+        elif rule.get("affinity") != "positive":
+            anywhere |= set(named)
+    homes_of |= {sid: home for sid, home in best.items() if _fails_back(rules, sid)}
+    for bundle in together(rules):
+        ruled = [sid for sid in sorted(bundle) if sid in best]
+        if anywhere & bundle or not all(_fails_back(rules, sid) for sid in bundle if ruled):
+            anywhere |= bundle
+        homes_of |= dict.fromkeys(bundle, frozenset().union(*(best[sid] for sid in ruled)))
+    homes_of |= dict.fromkeys(anywhere, frozenset(nodes))
+    return {sid: home & frozenset(nodes) for sid, home in homes_of.items()}
+
+
+def stays(rules: Rules, nodes: Collection[str], sid: str) -> frozenset[str]:
+    """Return the nodes that HA leaves the service on, while all nodes are online.
+
+    HA accepts a move to a node of lower priority, and reverts it in the same round of the manager. Source: PVE
+    Administration Guide, "HA Groups", nofailback; measured with pve-ha-manager 5.2.
+    """
+    allowed = rules.candidates().get(sid, frozenset(nodes))
+    return allowed & (homes(rules, nodes).get(sid) or allowed)
+
+
+def failback_to_lift(rules: Rules, nodes: Collection[str], sid: str, target: str) -> str:
+    """Return the service's ``failback`` setting if HA leaves the service on the target only without failback.
+
+    The result is ``default`` if the setting is absent, and empty if it makes no difference. Each service has the
+    setting since PVE 9; before, a whole group had it. A service with a resource affinity moves with the others. Source:
+    pve-ha-manager 5.2, Manager.pm, select_service_node; measured.
+    """
+    resource = rules.resources.get(sid, {})
+    alone = not any(sid in sids for _, sids in company(rules))
+    if target in stays(rules, nodes, sid) or rules.rules is None or resource.get("group") or not alone:
+        return ""
+    return resource.get("failback", "default")
+
+
+def keepable(rules: Rules, nodes: Collection[str], sid: str) -> frozenset[str]:
+    """Return the nodes on which HA leaves the service for a while, if needed with its failback switched off."""
+    staying = stays(rules, nodes, sid)
+    others = rules.candidates().get(sid, frozenset(nodes)) & frozenset(nodes) - staying
+    return staying | {name for name in others if failback_to_lift(rules, nodes, sid, name)}
+
+
+def rightful(rules: Rules, online: Iterable[str]) -> dict[str, frozenset[str]]:
+    """Return the nodes on which each service may be while these nodes are online, for services that are bound to nodes.
+
+    These are the online nodes with the highest priority, or any node if a non-strict rule has none online. A service
+    that also has a resource affinity may be on any node of its rule, because it may have made way for others. Source:
+    PVE Administration Guide, "Node Affinity Rules", "Resource Affinity Rules" and "Groups".
+    """
+    there, allowed = frozenset(online), {}
+    kept = {sid for _, sids in company(rules) for sid in sids}
+    for sid, nodes, strict in _bound(rules):
+        ranked = {name: priority for name, priority in _priorities(nodes).items() if name in there}
+        if not ranked:
+            allowed[sid] = frozenset[str]() if strict else there
+        elif sid in kept:
+            allowed[sid] = frozenset(ranked) if strict else there
+        else:
+            allowed[sid] = frozenset(name for name, priority in ranked.items() if priority == max(ranked.values()))
+    return allowed
+
+
+def first_choice(rules: Rules, online: Collection[str]) -> dict[str, frozenset[str]]:
+    """Return the nodes among which HA chooses when it recovers a service that is bound to nodes.
+
+    Services that are kept together share a node affinity. Source: pve-ha-manager 5.2, Rules.pm and NodeAffinity.pm.
+    """
+    choice: dict[str, frozenset[str]] = {}
+    best: dict[str, frozenset[str]] = {}
+    for sid, nodes, strict in _bound(rules):
+        if nodes not in best:
+            best[nodes] = _best(nodes, online)
+        choice[sid] = best[nodes] or frozenset(() if strict else online)
+    for bundle in together(rules):
+        if ruled := sorted(bundle & choice.keys()):
+            choice |= dict.fromkeys(bundle, choice[ruled[0]])
+    return choice
+
+
+def apart(rules: Rules) -> dict[str, frozenset[str]]:
+    """Return the services that each service must not share a node with: its own rivals, and those of its partners.
+
+    Source: pve-ha-manager 5.2, Rules/ResourceAffinity.pm, create_implicit_negative_resource_affinity_rules.
+    """
+    bundles = {sid: bundle for bundle in together(rules) for sid in bundle}
+    rivals: dict[str, set[str]] = {}
+    for positive, sids in company(rules):
+        for sid in () if positive else sids:
+            for member in bundles.get(sid, (sid,)):
+                rivals.setdefault(member, set()).update(sids - {sid})
+                for rival in sids - {sid}:
+                    rivals.setdefault(rival, set()).add(member)
+    return {sid: frozenset(others) for sid, others in rivals.items()}
+
+
+def company(rules: Rules) -> list[tuple[bool, frozenset[str]]]:
+    """Return each resource affinity: whether it keeps services together (else apart), and which services."""
+    return [
+        (rule.get("affinity") == "positive", frozenset(_words(rule.get("resources", ""))))
+        for rule in rules.followed.values()
+        if rule.get("type") == "resource-affinity"
+    ]
+
+
+def _bound(rules: Rules) -> list[tuple[str, str, bool]]:
+    """Return each service that a rule or a group binds to nodes: nodes with priorities, and whether it is strict."""
+    bound = []
+    for rule in rules.followed.values():
+        if rule.get("type") == "node-affinity":
+            strict = _on(rule.get("strict", ""))
+            bound += [(sid, rule.get("nodes", ""), strict) for sid in _words(rule.get("resources", ""))]
+    for sid, resource in rules.resources.items():
+        if group := (rules.groups or {}).get(resource.get("group", "")):
+            bound.append((sid, group.get("nodes", ""), _on(group.get("restricted", ""))))
+    return bound
+
+
+def together(rules: Rules) -> tuple[frozenset[str], ...]:
+    """Return the sets of services that positive resource affinities keep on one node. Overlapping rules are joined."""
+    bundles: list[frozenset[str]] = []
+    for positive, sids in company(rules):
+        if positive:
+            named = sids & rules.resources.keys()
+            touched = [bundle for bundle in bundles if bundle & named]
+            bundles = [bundle for bundle in bundles if not bundle & named] + [named.union(*touched)]
+    return tuple(bundle for bundle in bundles if len(bundle) > 1)
+
+
+def places_after(rules: Rules, nodes: Collection[str], left: str) -> dict[str, frozenset[str]]:
+    """Return where each service that left that node before its shutdown may be once the node is back.
+
+    HA moves them back to that node, except services without failback and those that are kept together. Of the latter,
+    the first finds the others on another node and stays there, and so do the rest. Source: measured with pve-ha-manager
+    5.2 and its own tester: maintenance, and reboot under ``migrate``.
+    """
+    bundled = frozenset().union(*together(rules))
+    own = homes(rules, nodes)
+    places = {}
+    for sid in rules.resources:
+        if sid in bundled:
+            places[sid] = own[sid] or frozenset(nodes)
+        else:
+            places[sid] = frozenset([left]) if _fails_back(rules, sid) else frozenset(nodes)
+    return places
+
+
+def strangers(rules: Rules, nodes: Collection[str]) -> list[tuple[str, frozenset[str]]]:
+    """Return the unknown nodes that a rule in force or a group in use offers to its services."""
+    named = {f"rule {name}": rule for name, rule in rules.followed.items() if not avoids((rules.rules or {})[name])}
+    used = {resource.get("group", "") for resource in rules.resources.values()}
+    named |= {f"group {name}": group for name, group in (rules.groups or {}).items() if name in used}
+    unknown = {name: _priorities(row.get("nodes", "")).keys() - set(nodes) for name, row in sorted(named.items())}
+    return [(name, frozenset(missing)) for name, missing in unknown.items() if missing]
+
+
+def kept_away(rules: Rules, nodes: Collection[str], preferred: Mapping[str, str]) -> dict[str, str]:
+    """Return why HA doesn't move services back to their preferred node, for services that a rule or group binds to
+    nodes.
+
+    Services without such a rule stay where they are, as usual, and are left out.
+    """
+    own = homes(rules, nodes)
+    reasons = {}
+    for sid in sorted({sid for sid, _, _ in _bound(rules)} & preferred.keys() & own.keys()):
+        if preferred[sid] not in own[sid]:
+            reasons[sid] = f"its rule wants it on {', '.join(sorted(own[sid]))}" if own[sid] else "its failback is off"
+    return reasons
+
+
+def _fails_back(rules: Rules, sid: str) -> bool:
+    """Return whether HA moves the service from an acceptable node to a better one."""
+    resource = rules.resources[sid]
+    if (group := (rules.groups or {}).get(resource.get("group", ""))) is not None:
+        return not _on(group.get("nofailback", ""))
+    return _on(resource.get("failback", "1"))
+
+
+def _of_group(rules: Rules, resource: Mapping[str, str], there: Collection[str]) -> frozenset[str]:
+    group = (rules.groups or {}).get(resource.get("group", ""))
+    if group is None or _on(group.get("nofailback", "")):
+        return NOWHERE
+    return _best(group.get("nodes", ""), there)
+
+
+def _best(nodes: str, there: Collection[str]) -> frozenset[str]:
+    """Return the existing nodes with the highest priority in ``n1:2,n2``."""
+    priorities = {name: priority for name, priority in _priorities(nodes).items() if name in there}
+    return frozenset(name for name, priority in priorities.items() if priority == max(priorities.values()))
+
+
+def _priorities(nodes: str) -> dict[str, int]:
+    """Return each node's priority; the default is 0."""
+    return {word.partition(":")[0]: int(word.partition(":")[2] or 0) for word in _words(nodes)}
+
+
+def _words(text: str) -> list[str]:
+    return [word.strip() for word in text.split(",") if word.strip()]
+
+
+def _on(value: str) -> bool:
+    return value in ("1", "True", "true")

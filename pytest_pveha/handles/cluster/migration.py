@@ -1,0 +1,129 @@
+"""How nodes transfer guests to each other, including HA's guests: SSH as root, over the migration network.
+
+Source: pve-cluster, SSHInfo.pm and pvecm.pm (mtunnel); the option ``migration`` of datacenter.cfg(5).
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+from pytest_pveha.clock import Deadline
+from pytest_pveha.errors import ProtocolError
+from pytest_pveha.handles.cluster.cluster import Cluster
+from pytest_pveha.handles.network import nic_load
+from pytest_pveha.handles.network.ring_cards import wiring
+from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.shell import ShellLine, ending_by, piped, quote
+from pytest_pveha.handles.wire.ssh import CommandResult
+
+CONNECTS = "5"
+"""Seconds that a node may take to accept a connection."""
+BULK = "65536"
+"""Bytes to send: enough for packets of full size, like those that carry a guest's memory."""
+HANGS = "8"
+"""Seconds after which the bytes count as lost."""
+_ENDED = 124
+"""Exit status of timeout(1) if it had to end the command."""
+_LIMIT = re.compile(r"(\w+)=(\d+(?:\.\d+)?)")
+_ADDRESS = re.compile(r"ip: '(?P<ip>[0-9A-Fa-f.:]+)'\n")
+
+
+def network(cluster: Cluster, deadline: Deadline | None = None) -> str:
+    """Return the network for migrations as a CIDR; empty if it is the cluster's own."""
+    options = cluster.options(deadline, "migration").get("migration", "")
+    return options.get("network", "") if isinstance(options, dict) else ""
+
+
+def limit(cluster: Cluster, deadline: Deadline | None = None) -> float:
+    """Return the bytes per second to which the datacenter's ``bwlimit`` holds each migration; 0 for no limit.
+
+    The API leaves this option a property string, in KiB/s (pve-cluster 9.1, DataCenterConfig.pm; datacenter.cfg(5)).
+    """
+    parts: dict[str, str] = dict(_LIMIT.findall(str(cluster.options(deadline, "bwlimit").get("bwlimit", ""))))
+    return 1024 * float(parts.get("migration", parts.get("default", "0")))
+
+
+def link_speed(node: Node, cidr: str, own: str) -> float:
+    """Return the Mbit/s of the node's NIC for migrations; 0 if it reports none.
+
+    Of a bond, the fastest member counts, because one connection uses one member.
+
+    Args:
+        cidr: the migration network; if it is empty, migrations use the node's address ``own``.
+    """
+    wired = wiring(node)
+    link = wired.link_in(cidr) if cidr else wired.addresses.get(own, "")
+    return max((nic_load.speed(node, nic) for nic in sorted(nic_load.nics(wired, link))), default=0.0)
+
+
+def address(node: Node, cidr: str, deadline: Deadline | None = None) -> str:
+    """Return the address at which the node accepts guests over this network, as the node reports it.
+
+    Always names the network, as a migration does: without it ``pvecm`` fails with an error of its own (pve-cluster 6.1
+    to 9.1.6, pvecm.pm: ``cfs_read_file`` isn't imported).
+
+    ProtocolError, with PVE's words, if the node has no address in that network.
+    """
+    words = ("pvecm", "mtunnel", "--migration_network", cidr, "--get_migration_ip")
+    output = node.command(deadline, *ending_by(deadline), *words)
+    if match := _ADDRESS.fullmatch(output):
+        return match["ip"]
+    raise ProtocolError(f"node {node.name}: `pvecm mtunnel` printed {output.strip()[:100]!r}, expected an address")
+
+
+def known_by_file(node: Node, deadline: Deadline | None = None) -> bool:
+    """Return whether the cluster has a file with that node's host keys. If so, SSH uses no other file."""
+    result = node.ssh.run(quote("test", "-f", _keys(node.name)), deadline=deadline)
+    if result.exit_status not in (0, 1):
+        raise ProtocolError(f"node {node.name}: `test` ended with status {result.exit_status}")
+    return result.exit_status == 0
+
+
+def refusals(node: Node, ways: Mapping[str, tuple[str, bool]]) -> dict[str, str]:
+    """Return for each other node why this one can't log in there and send full packets; empty if it can.
+
+    Changes nothing. A VM's migration reads the first line that the login prints (pve-guest-common 6.0.2, PVE/Tunnel.pm,
+    fork_ssh_tunnel), so a greeting makes it fail. Where a switch port accepts only smaller packets than the cards send,
+    the login itself may still work: OpenSSH's packets fit into 2000 bytes, not into 1500 (seen with 9.2).
+
+    Args:
+        ways: each other node → its address, and whether it is ``known_by_file``.
+    """
+    lines = [_login(other, at, by_file=by_file) for other, (at, by_file) in ways.items()]
+    return dict(zip(ways, map(_refused, node.run_each(lines) if lines else ()), strict=True))
+
+
+def ssh_to(other: str, at: str, *more: str, by_file: bool) -> tuple[str, ...]:
+    """Return the words by which a node logs in to another at that address, with ``more`` options of ssh_config(5)."""
+    options = ["BatchMode=yes", f"ConnectTimeout={CONNECTS}", "UpdateHostKeys=no", f"HostKeyAlias={other}", *more]
+    if by_file:
+        options += [f"UserKnownHostsFile={_keys(other)}", "GlobalKnownHostsFile=none"]
+    return "ssh", "-e", "none", *(word for option in options for word in ("-o", option)), f"root@{at}"
+
+
+def _login(other: str, at: str, *, by_file: bool) -> ShellLine:
+    sent = quote("head", "-c", BULK, "/dev/zero")
+    taken = quote("timeout", HANGS, *ssh_to(other, at, by_file=by_file), "wc", "-c")
+    return piped(sent, taken)
+
+
+def _refused(result: CommandResult) -> str:
+    if result.exit_status == 0:
+        answer = result.stdout.decode(errors="replace").strip()
+        if answer != BULK and answer.endswith(BULK):
+            greeting = answer.removesuffix(BULK).split("\n")[0].strip()[:60]
+            return (
+                f"the login shell there prints {greeting!r} before what a command says, and a VM's migration takes "
+                "that for its answer (`got strange reply from tunnel`); let ~/.bashrc there greet terminals alone: "
+                "[ -t 1 ] || return"
+            )
+        return "" if answer == BULK else f"of {BULK} bytes {answer.split(chr(10))[-1] or 'an unknown number'} arrived"
+    if result.exit_status == _ENDED:
+        return f"{BULK} bytes do not arrive in {HANGS} s; packets of full size get lost where an MTU is too small"
+    answer = result.stderr.decode(errors="replace").strip().split("\n")[-1].strip()
+    return answer[:100] or f"ssh ended with status {result.exit_status}"
+
+
+def _keys(node: str) -> str:
+    return f"/etc/pve/nodes/{node}/ssh_known_hosts"

@@ -1,0 +1,74 @@
+"""BMCs that speak Redfish."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from importlib.util import find_spec
+from typing import ClassVar, Literal, Self
+
+from pydantic import model_validator
+
+from pytest_pveha.handles.bmc import Bmc
+from pytest_pveha.handles.driver import BmcDriver, Place
+from pytest_pveha.inventory.values import FilePath, Fingerprint, Label
+
+
+class Redfish(BmcDriver):
+    """A BMC that speaks Redfish."""
+
+    simulated: ClassVar[bool] = True
+    usual_port: ClassVar[int] = 443
+
+    driver: Literal["redfish"]
+    """Redfish over HTTPS."""
+    ca_file: FilePath | None = None
+    """Redfish: CA certificate of the BMC. A real site needs this or `fingerprint`."""
+    fingerprint: Fingerprint | None = None
+    """Redfish: fingerprint of the BMC's certificate."""
+    system: Label | None = None
+    """Redfish: id of the node's system, if one service manages several. It is the last part of the system's path."""
+
+    privilege: Literal["OPERATOR", "ADMINISTRATOR"] = "OPERATOR"  # without effect, but inventories may have it
+    """IPMI privilege to log in with."""
+
+    @model_validator(mode="after")
+    def _one_means_of_trust(self) -> Self:
+        if self.ca_file and self.fingerprint:
+            raise ValueError("has both ca_file and fingerprint; expected one of them")
+        return self
+
+    @property
+    def machine(self) -> str:
+        return self.system or ""
+
+    def incomplete(self) -> Iterator[tuple[str, str]]:
+        yield from super().incomplete()
+        if self.ca_file is None and self.fingerprint is None:
+            yield "", "has neither ca_file nor fingerprint; expected one of them"
+
+    def unusable(self) -> str:
+        if find_spec("sushy") is not None:
+            return ""
+        return "redfish needs the package sushy, which is not installed here; type: pip install 'pytest-pveha[redfish]'"
+
+    def connect(self, place: Place) -> Bmc:
+        from pytest_pveha.handles.wire.redfish import RedfishBmc  # needs sushy, which is optional
+        from pytest_pveha.handles.wire.tls import Trust
+
+        assert self.address is not None
+        assert self.password is not None
+        trust = Trust(
+            ca_file=place.file(self.ca_file) if self.ca_file else None,
+            fingerprints=(self.fingerprint,) if self.fingerprint else (),
+            shown_by="what the BMC's own web page shows",
+        )
+        return RedfishBmc(
+            self.address,
+            self.effective_port,
+            self.user or "",
+            place.secret(self.password),
+            trust,
+            place.clock,
+            system=self.system,
+            refusals=place.refusals,
+        )

@@ -1,0 +1,223 @@
+"""Guests, nodes, and sets of them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import KW_ONLY, dataclass, field
+from types import MappingProxyType
+from typing import SupportsIndex, TypeVar, overload
+
+from pytest_pveha.errors import SiteError, Unnamed, UsageError
+from pytest_pveha.handles.cluster.cluster import Cluster
+from pytest_pveha.handles.guests.application import Client, Host, Page
+from pytest_pveha.handles.node import Node
+from pytest_pveha.passes import in_parallel
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class TcpProbe:
+    """A TCP port of a guest that accepts connections while its application works."""
+
+    host: str
+    port: int
+    moved: Mapping[str, str] = field(default_factory=dict, compare=False, repr=False)
+    """Its guest's ``moved``."""
+    timeout: float | None = None
+    """Seconds that a connection may take, if the inventory says so."""
+
+    @property
+    def target(self) -> str:
+        """The host to ask now."""
+        return self.moved.get(self.host, self.host)
+
+
+@dataclass(frozen=True, slots=True)
+class Guest:
+    """A guest by its HA service id, as the inventory names it."""
+
+    sid: str
+    tier: str
+    preferred_node: str | None
+    probes: tuple[TcpProbe, ...]
+    """Ports that the run connects to, including those of the guest's pages."""
+    _: KW_ONLY
+    slow_ports: tuple[TcpProbe, ...] = ()
+    """Ports with a timeout of their own. They aren't among ``probes``."""
+    pages: tuple[Page, ...] = ()
+    clients: tuple[Client, ...] = ()
+    hosts: tuple[Host, ...] = ()
+    """Addresses of the guest that answer pings."""
+    canary: bool = False
+    """Whether the run may write in the guest."""
+    canary_folder: str = "/var/tmp"
+    """The folder in the guest for those writes."""
+    test_guest: bool = False
+    """Whether the run created it to stand in for production guests."""
+    content_file: str = ""
+    """The file by which a test guest's restore is checked, instead of the inventory's ``checksum_file``."""
+    agent: bool = False
+    """Whether the guest agent is probed, too."""
+    process: bool = False
+    """Whether its node is asked if its process runs."""
+    moved: dict[str, str] = field(default_factory=dict, compare=False, repr=False)
+    """Host in the inventory → the address that the guest got instead during the run. Its probes share this."""
+    cluster: Cluster | None = field(default=None, compare=False, repr=False)
+
+    @property
+    def is_running(self) -> bool:
+        """Return whether the guest runs now. Raises SiteError if its node doesn't respond."""
+        if self.cluster is None:
+            raise UsageError(f"{self.sid} is no guest of the inventory, so it can't be asked")
+        listed = self.cluster.guests().get(self.sid)
+        if listed is None:
+            raise SiteError(f"the cluster lists no {self.sid}: it is gone, or our API token may not see it")
+        # the list calls the guests of a dead node "running" for minutes
+        return self.cluster.guest_status(self.sid, listed.node) == "running"
+
+    @property
+    def asked_slowly(self) -> bool:
+        """Return whether the guest has probes that take longer than a connection attempt."""
+        return self.agent or self.process or bool(self.hosts) or self.served_slowly
+
+    @property
+    def on_network(self) -> bool:
+        """Return whether a probe reaches the guest over its network."""
+        return bool(self.probes or self.hosts) or self.served_slowly
+
+    @property
+    def served_slowly(self) -> bool:
+        """Return whether such probes ask its port or its application."""
+        return bool(self.slow_ports or self.pages or self.clients)
+
+    @property
+    def blur(self) -> float:
+        """Return by how many seconds an outage may be longer than such probes show for certain; 0 with a fast port."""
+        periods = [max(one.every, one.timeout or 0) for one in self.pages]
+        periods += [max(one.every, one.timeout) for one in self.clients]
+        periods += [max(1, port.timeout or 0) for port in self.slow_ports]
+        return 0 if self.probes else 2 * min(periods, default=0)
+
+
+class Guests(tuple[Guest, ...]):
+    """Guests in the order of the inventory; ``guests["vm:100"]`` is one of them."""
+
+    __slots__ = ()
+
+    def __new__(cls, members: Iterable[Guest]) -> Guests:
+        return super().__new__(cls, tuple(members))
+
+    @overload
+    def __getitem__(self, key: str | SupportsIndex) -> Guest: ...
+
+    @overload
+    def __getitem__(self, key: slice) -> tuple[Guest, ...]: ...
+
+    def __getitem__(self, key: str | SupportsIndex | slice) -> Guest | tuple[Guest, ...]:
+        if not isinstance(key, str):
+            return super().__getitem__(key)
+        if key not in self.sids:
+            raise UsageError(f"{key} is not among these guests: {', '.join(self.sids) or 'none'}")
+        return self[self.sids.index(key)]
+
+    def __contains__(self, guest: object) -> bool:
+        if isinstance(guest, str):
+            return guest in self.sids
+        return super().__contains__(guest)
+
+    @property
+    def sids(self) -> tuple[str, ...]:
+        return tuple(guest.sid for guest in self)
+
+    @property
+    def canaries(self) -> Guests:
+        """Return the guests that the run may write in."""
+        return Guests(guest for guest in self if guest.canary)
+
+
+class Stranded(Guests):
+    """Guests on one side of a cut, with the nodes that they ran on before it."""
+
+    homes: Mapping[str, str]
+    """Service id → node."""
+    guarding: frozenset[str]
+    """The nodes of that side whose LRM was active, even without any of these guests."""
+
+    def __new__(
+        cls,
+        members: Iterable[Guest],
+        homes: Mapping[str, str] = MappingProxyType({}),
+        guarding: Iterable[str] = (),
+    ) -> Stranded:
+        stranded = super().__new__(cls, members)
+        assert isinstance(stranded, Stranded)
+        stranded.homes = {sid: homes[sid] for sid in stranded.sids}
+        stranded.guarding = frozenset(guarding)
+        return stranded
+
+    def nodes(self, every: Nodes) -> Nodes:
+        """Return the nodes that ran these guests and are fenced when they are lost."""
+        return Nodes(node for node in every if node.name in self.homes.values())
+
+    def resetting(self, every: Nodes) -> Nodes:
+        """Return the nodes that reset themselves without quorum, because their LRM holds a lock and so a watchdog."""
+        return Nodes(node for node in every if node.name in self.guarding | {*self.homes.values()})
+
+
+class Nodes:
+    """Nodes in the order of the inventory; ``nodes - {victim}`` are the others."""
+
+    def __init__(self, members: Iterable[Node]) -> None:
+        self._members = {node.name: node for node in members}
+
+    def __iter__(self) -> Iterator[Node]:
+        return iter(self._members.values())
+
+    def __len__(self) -> int:
+        return len(self._members)
+
+    def __getitem__(self, name: str) -> Node:
+        """Return that node. Raises Unnamed if it isn't one of these: the inventory may not name all nodes."""
+        if name not in self._members:
+            raise Unnamed(name)
+        return self._members[name]
+
+    def __contains__(self, node: object) -> bool:
+        return (node.name if isinstance(node, Node) else node) in self._members
+
+    def __sub__(self, others: Iterable[Node]) -> Nodes:
+        gone = {node.name for node in others}
+        return Nodes(node for node in self if node.name not in gone)
+
+    def each(self, ask: Callable[[Node], T]) -> dict[str, T]:
+        """Return each node's answer by its name. In a pass all are asked at the same time; see ``in_parallel``."""
+        return in_parallel(self._members, lambda name: ask(self._members[name]), at_once=len(self))
+
+    def tried(self, ask: Callable[[Node], T]) -> dict[str, T | SiteError]:
+        """Return what ``each`` does, with the error in place of an answer that a node didn't give."""
+
+        def attempt(node: Node) -> T | SiteError:
+            try:
+                return ask(node)
+            except SiteError as error:
+                return error
+
+        return self.each(attempt)
+
+    def answering(self, ask: Callable[[Node], T]) -> dict[str, T]:
+        """Return what ``each`` does, without the nodes that gave no answer."""
+        return {name: answer for name, answer in self.tried(ask).items() if not isinstance(answer, SiteError)}
+
+    def named(self, names: Iterable[str]) -> Nodes:
+        """Return only the nodes with these names."""
+        wanted = frozenset(names)
+        return Nodes(node for node in self if node.name in wanted)
+
+    def only(self, *members: Node) -> Nodes:
+        """Return only those of these nodes."""
+        return Nodes(node for node in self if node in members)
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        return tuple(self._members)

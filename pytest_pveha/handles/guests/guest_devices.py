@@ -1,0 +1,282 @@
+"""Disks, media, devices and bridges in a guest's configuration: qm.conf(5), pct.conf(5)."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from pytest_pveha.handles.guests.guest_paths import HostPath, host_paths, passed_through
+from pytest_pveha.handles.nodes.processor_types import inherited_features, needed_features
+from pytest_pveha.terms.system import System
+
+_DRIVE = re.compile(r"(?:scsi|virtio|sata|ide|mp)\d+|efidisk0|tpmstate0|rootfs")
+_DEVICE = re.compile(r"hostpci\d+|usb\d+")
+_PORT = re.compile(r"(?:serial|parallel)\d+")
+"""Ports of the node, or ``socket``, which any node can make (qemu-server 9.2.6, check_local_resources)."""
+_CARD = re.compile(r"net\d+")
+_NIC_MODEL = re.compile(r"virtio|e1000.*|i8255.+|ne2k_.+|pcnet|rtl8139|vmxnet3")
+_MAPPED = re.compile(r"(?P<kind>hostpci|usb|virtiofs)\d+")
+_KINDS = {"hostpci": "pci", "usb": "usb", "virtiofs": "dir"}
+_OFF = ("0", "no", "off", "false")
+_ETHERNET_MTU = 1500
+_UNTAGGED = 1
+"""The VLAN in which a bridge carries untagged frames."""
+WIDEST_TRUNK = 16
+"""The most VLANs in a range of ``trunks`` that all count as used."""
+_CLOUD_INIT = re.compile(r"[^:]+:(?:\d+/)?vm-\d+-cloudinit(?:\.\w+)?")
+
+
+class Link(NamedTuple):
+    """What a NIC is connected to."""
+
+    bridge: str
+    vlan: int = 0
+
+    def __str__(self) -> str:
+        return f"{self.bridge} VLAN {self.vlan}" if self.vlan else self.bridge
+
+
+class Nic(NamedTuple):
+    """A guest's NIC, as its setting describes it."""
+
+    model: str
+    """Such as ``virtio`` or ``e1000``; ``veth`` in a container."""
+    options: Mapping[str, str]
+
+    @property
+    def link(self) -> Link:
+        return Link(self.options.get("bridge", ""), _count(self.options, "tag", 0))
+
+    @property
+    def trunks(self) -> list[range]:
+        """The VLANs that the guest tags itself."""
+        named = re.findall(r"(\d{1,4})(?:-(\d{1,4}))?", self.options.get("trunks", ""))
+        return [range(int(first), int(last or first) + 1) for first, last in named]
+
+    @property
+    def links(self) -> list[Link]:
+        """Its own link, and the VLANs of its trunks. A wide range, such as 2-4094, doesn't say which are in use."""
+        vlans = [vlan for trunk in self.trunks if len(trunk) <= WIDEST_TRUNK for vlan in trunk]
+        return [self.link, *(Link(self.link.bridge, vlan) for vlan in vlans if vlan != _UNTAGGED)]
+
+    @property
+    def is_connected(self) -> bool:
+        return "bridge" in self.options and self.options.get("link_down", "0") in _OFF
+
+    @property
+    def has_multiqueue(self) -> bool:
+        return self.model == "virtio" and _count(self.options, "queues") > 1
+
+    @property
+    def mtu(self) -> int | None:
+        """The MTU that Proxmox VE sets; 0 means the bridge's. None for an emulated NIC, where the guest decides."""
+        if self.model not in ("virtio", "veth"):
+            return None
+        given = _count(self.options, "mtu")
+        return given if given > 1 else 0
+
+
+@dataclass(frozen=True, slots=True)
+class Drive:
+    """A disk or medium of a guest."""
+
+    key: str
+    storage: str
+    """The volume's storage; empty for a path or a device of the node."""
+    volume: str
+    medium: bool
+    """Whether it is a CD, which the guest doesn't need."""
+    replicated: bool
+    shared: bool = False
+    """Whether the configuration says that every node has the same mount point (pct.conf(5), shared)."""
+    made_anew: bool = False
+    """Whether PVE recreates it at each start, as for cloud-init (qemu-server, Cloudinit.pm)."""
+    backed_up: bool = True
+    """Whether vzdump includes it. A container's mount points need an option for that, and paths of the node are never
+    included (pve-container, LXC/Config.pm; qemu-server, QemuConfig.pm)."""
+    unsafe: bool = False
+    """Whether data that the guest considers written may exist only in the node's memory (qm.conf(5), cache)."""
+
+
+@dataclass(frozen=True, slots=True)
+class Hardware:
+    """What a guest needs on the node that starts it."""
+
+    drives: tuple[Drive, ...]
+    devices: tuple[str, ...]
+    """Devices of one node, passed through without a mapping: ``hostpci0: 0000:3b:00.0``, ``serial1: /dev/ttyUSB0``."""
+    bridges: frozenset[str] = frozenset()
+    """Bridges or SDN vnets that its network cards are connected to."""
+    networks: frozenset[str] = frozenset()
+    """The same bridges, with each card's VLAN if it has one: ``vmbr0``, ``vmbr0 VLAN 20``."""
+    files: Mapping[str, str] = field(default_factory=dict)
+    """Volumes that the guest needs to start, each with its purpose: the hook script (``pre-start``, GuestHelpers.pm),
+    and files for cloud-init (``cicustom``, read whenever the drive is created: qemu-server, Cloudinit.pm)."""
+    processors: int = 0
+    """Processors that a node must have to start the VM (qemu-server, config_to_command); 0 for a container."""
+    processor: str = ""
+    """The CPU type."""
+    features: frozenset[str] = frozenset()
+    """What that type needs of a node's processor, by the kernel's names."""
+    machine: str = ""
+    """QEMU's machine type, if the configuration has one of a certain version."""
+    mapped: frozenset[tuple[str, str]] = frozenset()
+    """Kind and name of each resource mapping that it uses (``pci``, ``gpu``). A mapping has a device per node."""
+    paths: tuple[HostPath, ...] = ()
+    """Files, folders and devices of the node that any other setting names."""
+    inherited: frozenset[str] = frozenset()
+    """The features that it gets from the node's CPU, if that has them."""
+    balloon: int = 0
+    """The bytes down to which the node may shrink the VM when memory is short; 0 if it may not."""
+    huge_pages: str = ""
+    """The size of the VM's huge pages in MiB, or ``any``; empty if it uses none."""
+    mtus: frozenset[tuple[str, int]] = frozenset()
+    """Bridge and MTU of each NIC whose MTU Proxmox VE sets: VirtIO and containers. 0 means the bridge's MTU."""
+    cpu_limit: float = 0.0
+    """The processors that HA's static scheduler counts for a container; 0 if it has no limit (pve-container,
+    LXC/Config.pm, get_derived_property)."""
+    not_live: tuple[str, ...] = ()
+    """The settings, other than devices, with which no VM migrates live (qemu-server 9.2.6, check_local_resources)."""
+    vnc_clipboard: bool = False
+    links: Mapping[Link, int] = field(default_factory=dict)
+    """The MTU in each network of a NIC that isn't disconnected. 0 means the bridge's MTU."""
+    nics: tuple[Nic, ...] = field(default=(), compare=False)
+    """Those that are connected to a bridge."""
+    gateways: frozenset[tuple[str, str]] = field(default=frozenset(), compare=False)
+    """Each gateway that its configuration or its cloud-init names, after the bridge on which it lies."""
+    system: System = field(default_factory=System, compare=False)
+
+
+def hardware(config: Mapping[str, str], raw: Iterable[tuple[str, str]] = ()) -> Hardware:
+    """Return the drives and devices in a guest's configuration, without empty CD drives.
+
+    Args:
+        config: the guest's settings.
+        raw: a container's own lines for LXC, such as ``lxc.mount.entry``.
+    """
+    drives, devices, mapped = [], [], set[tuple[str, str]]()
+    for key, value in sorted(config.items()):
+        first, options = value.partition(",")[0], _options(value)
+        if by := _MAPPED.fullmatch(key):
+            folder = _main_value(value, "dirid") if by["kind"] == "virtiofs" else ""
+            if name := options.get("mapping") or folder:
+                mapped.add((_KINDS[by["kind"]], name))
+        if _DEVICE.fullmatch(key):
+            if "mapping" not in options and _main_value(value, "host") != "spice":
+                devices.append(f"{key}: {first}")
+        elif _PORT.fullmatch(key):
+            if first != "socket":
+                devices.append(f"{key}: {first}")
+        elif _DRIVE.fullmatch(key):
+            volume = _main_value(value, "file", "volume")
+            medium = options.get("media") == "cdrom"
+            if volume in ("none", "cdrom"):
+                continue
+            storage = "" if volume.startswith("/") else volume.partition(":")[0]
+            replicated = options.get("replicate", "1") not in _OFF
+            made_anew = medium and _CLOUD_INIT.fullmatch(volume) is not None
+            mounted = key.startswith("mp")
+            backed_up = options.get("backup", "0" if mounted else "1") not in _OFF and bool(storage or not mounted)
+            unsafe = options.get("cache") == "unsafe"
+            shared = options.get("shared") == "1"
+            drives.append(Drive(key, storage, volume, medium, replicated, shared, made_anew, backed_up, unsafe))
+    devices += [f"args: {device}" for device in passed_through(config.get("args", ""))]
+    files = {config["hookscript"]: "hook script"} if config.get("hookscript") else {}
+    if any(drive.made_anew for drive in drives):
+        own = (part.partition("=")[2] for part in config.get("cicustom", "").split(","))
+        files |= {volume: "cloud-init file" for volume in own if volume}
+    cores = 0 if "rootfs" in config else _count(config, "sockets") * _count(config, "cores")
+    cpu = effective_cpu(config)
+    kind = cpu.partition(",")[0]
+    machine = _main_value(config.get("machine", ""), "type").removesuffix(".pxe")
+    bridged = [nic for nic in nics(config).values() if nic.link.bridge]
+    bridges, networks = {nic.link.bridge for nic in bridged}, {str(nic.link) for nic in bridged}
+    mtus = {(nic.link.bridge, nic.mtu) for nic in bridged if nic.mtu is not None}
+    connected = tuple(nic for nic in bridged if nic.is_connected)
+    links = {link: _ETHERNET_MTU if nic.mtu is None else nic.mtu for nic in connected for link in nic.links}
+    return Hardware(
+        tuple(drives), tuple(devices), frozenset(bridges), frozenset(networks), files, cores,
+        kind, needed_features(cpu), machine if re.search(r"-\d", machine) else "", frozenset(mapped),
+        host_paths(config, raw), inherited_features(cpu), _count(config, "balloon", 0) * 2**20,
+        config.get("hugepages", ""), frozenset(mtus),
+        _cpu_limit(config) or _count(config, "cores", 0),
+        not_live=tuple(key for key in ("amd-sev", "intel-tdx", "ivshmem") if config.get(key)),
+        vnc_clipboard="clipboard=vnc" in config.get("vga", "").split(","),
+        links=links,
+        nics=connected,
+        gateways=frozenset(_gateways(config)),
+        system=_system(config),
+    )  # fmt: skip
+
+
+def has_agent(config: Mapping[str, str]) -> bool:
+    """Return whether a VM's options switch the QEMU guest agent on."""
+    return _main_value(config.get("agent", ""), "enabled") in ("1", "on", "yes", "true")
+
+
+def nics(config: Mapping[str, str]) -> dict[str, Nic]:
+    """Return the guest's NICs by their keys."""
+    found = {}
+    for key in sorted(filter(_CARD.fullmatch, config)):
+        options = _options(config[key])
+        model = options.get("model") or next(filter(_NIC_MODEL.fullmatch, options), "")
+        found[key] = Nic("veth" if "rootfs" in config else model, options)
+    return found
+
+
+def _gateways(config: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+    for key, nic in nics(config).items():
+        options = {**_options(config.get(key.replace("net", "ipconfig"), "")), **nic.options}
+        if nic.is_connected:
+            yield from ((nic.link.bridge, options[name].lower()) for name in ("gw", "gw6") if options.get(name))
+
+
+def _system(config: Mapping[str, str]) -> System:
+    if "rootfs" in config:
+        return System(option(config, "net0", "hwaddr").lower())
+    uuid = option(config, "smbios1", "uuid").lower()
+    return System(uuid, linux=config.get("ostype") == "l26", uefi=config.get("bios") == "ovmf")
+
+
+def option(config: Mapping[str, str], key: str, name: str, default: str = "") -> str:
+    """Return one option of a setting such as ``efidisk0: VOLUME,efitype=4m``."""
+    return _options(config.get(key, "")).get(name, default)
+
+
+def effective_cpu(config: Mapping[str, str]) -> str:
+    """Return the CPU that QEMU uses, as a setting ``cpu`` that begins with its type.
+
+    QEMU takes the last ``-cpu``, and ``args`` come last on its command line. Of those, we read only the type.
+    """
+    named: list[str] = re.findall(r"(?:^|\s)--?cpu\s+['\"]?([\w.-]+)", config.get("args", ""))
+    if named:
+        return named[-1]
+    setting = config.get("cpu", "")
+    others = [part for part in setting.split(",") if "=" in part and not part.startswith("cputype=")]
+    return ",".join(filter(None, [_main_value(setting, "cputype"), *others]))
+
+
+def _options(setting: str) -> dict[str, str]:
+    """Proxmox VE accepts a setting's options in any order (pve-common 9.2, JSONSchema.pm, parse_property_string)."""
+    return dict(part.partition("=")[::2] for part in setting.split(","))
+
+
+def _main_value(setting: str, *names: str) -> str:
+    """Return the option that may stand without its name, such as a drive's volume."""
+    for part in setting.split(","):
+        name, has_name, value = part.partition("=")
+        if not has_name:
+            return part
+        if name in names:
+            return value
+    return ""
+
+
+def _cpu_limit(config: Mapping[str, str]) -> float:
+    return float(text) if re.fullmatch(r"\d+(\.\d+)?", text := config.get("cpulimit", "")) else 0.0
+
+
+def _count(config: Mapping[str, str], key: str, default: int = 1) -> int:
+    return int(text) if (text := config.get(key, "")).isdecimal() else default

@@ -1,0 +1,202 @@
+"""Files, folders and devices of the node that a guest's configuration names, whichever setting names them.
+
+Sources: qemu-server 9.2.6 (QemuServer.pm, config_to_command; Memory.pm; RNG.pm), pve-container 6.1.10 (LXC/Config.pm,
+the permitted ``lxc`` keys), lxc.container.conf(5), qemu(1).
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+
+from pytest_pveha.clock import Deadline
+from pytest_pveha.errors import ProtocolError
+from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.shell import quote
+from pytest_pveha.handles.storage.storages import mounts
+
+_LXC_FILES = re.compile(r"lxc\.(?:include|seccomp\.profile|mount\.fstab)")
+"""Keys whose value is a file of the node that LXC reads."""
+_LXC_COMMANDS = re.compile(r"lxc\.hook\.(?:pre-start|pre-mount|mount|autodev)")
+"""Keys whose value is a shell command on the node. If it fails, the container doesn't start."""
+_SHELLS = frozenset({"sh", "bash", "dash"})
+_NEED_OPERANDS = frozenset({"chown", "chgrp", "chmod", "setfacl"})
+_SHELL_SYNTAX = re.compile(r"[;|&<>$`*?\[{(]")
+_NOT_READ = frozenset({"D", "pidfile", "qmp", "monitor", "debugcon", "trace", "append", "name", "mem-path"})
+"""Options of QEMU whose argument is a file that QEMU creates, or a text for the guest."""
+_WRITERS = frozenset({"file", "pty", "wav", "filter-dump"})
+"""Back ends and objects of QEMU that create their file."""
+_NO_PEER = re.compile(r"server(?:=(?:on|yes|true))?|reconnect(?:-ms)?=[1-9]\d*")
+"""QEMU creates such a socket, or starts without it."""
+_PATH = re.compile(
+    r"(?:(?:file|(?:file\.)?filename|path|romfile|sysfsdev|hostdevice|evdev|script|helper|vhostdev|dir|data|server)="
+    r"(?:file:(?://)?|fat:(?:\w+:)*|unix:)?|unix:)?(/.+)"
+)
+"""A part of an argument that names something for QEMU to open."""
+_SYSTEM = (
+    "/dev/", "/proc/", "/sys/", "/run/", "/var/run/", "/tmp/", "/etc/", "/lib/", "/usr/bin/", "/usr/lib/",
+    "/usr/share/", "/usr/src/",
+)  # fmt: skip
+"""Each node has its own of these, and no guest keeps its data there."""
+_VOLATILE = ("/run/", "/var/run/", "/tmp/", "/dev/shm/", "/sys/bus/mdev/")
+"""What is here is gone after a boot, so a hook may create it before each start."""
+_EVERYWHERE = frozenset(
+    {"/dev/net/tun", "/dev/fuse", "/dev/kvm", "/dev/null", "/dev/zero", "/dev/random", "/dev/urandom"}
+)
+"""Devices that the kernel of every node has."""
+_PASSED_THROUGH = re.compile(r"vfio-pci,.*\bhost=|usb-host\b")
+_ELSEWHERE = frozenset({"nfs", "nfs4", "cifs", "smb3", "autofs", "ceph", "ocfs2", "gfs2", "tmpfs"})
+"""File systems that keep no data on a disk of the node. So do those of FUSE: pmxcfs, GlusterFS, sshfs."""
+
+
+@dataclass(frozen=True, slots=True)
+class HostPath:
+    """A path of the node that a guest needs to start."""
+
+    path: str
+    setting: str
+    data: bool = False
+    """Whether the guest may keep data there."""
+    optional: bool = False
+    """Whether the guest starts without it. It then matters only if the guest uses it now."""
+    by_hook: bool = False
+    """Whether a hook of the guest may create it at the start, so that its absence tells nothing."""
+
+
+def host_paths(config: Mapping[str, str], raw: Iterable[tuple[str, str]] = ()) -> tuple[HostPath, ...]:
+    """Return the paths of its node that the guest needs.
+
+    Args:
+        config: the guest's settings.
+        raw: a container's own lines for LXC, such as ``lxc.mount.entry``.
+    """
+    lines = list(raw)
+    early = [value for key, value in lines if key in ("lxc.hook.pre-start", "lxc.hook.pre-mount")]
+    hooks = "\n".join([config.get("hookscript", ""), *early]).strip()
+    named = [*_of_settings(config), *_of_arguments(config.get("args", ""), hooked=bool(hooks))]
+    for key, value in lines:
+        named += _of_lxc(key, value, hooks)
+    return tuple(dict.fromkeys(named))
+
+
+def passed_through(arguments: str) -> list[str]:
+    """Return the node's devices that QEMU's extra arguments pass through."""
+    return [word for word in _words(arguments) if _PASSED_THROUGH.match(word)]
+
+
+def _of_settings(config: Mapping[str, str]) -> Iterator[HostPath]:
+    """Yield what the node's kernel must offer for a setting, by the file that shows it."""
+    for key in sorted(key for key in config if re.fullmatch(r"dev\d+", key)):  # a container gets it by its path
+        for part in config[key].split(","):
+            if (path := part.removeprefix("path=")).startswith("/dev/") and path not in _EVERYWHERE:
+                yield HostPath(path, key)
+    if config.get("numa") == "1":
+        for key in sorted(key for key in config if re.fullmatch(r"numa\d+", key)):
+            bound = re.search(r"\bhostnodes=([\d;-]+)", config[key])
+            for number in sorted(_numbers(bound[1])) if bound else ():
+                yield HostPath(f"/sys/devices/system/node/node{number}", key)
+    if cores := _numbers(config.get("affinity", "")):  # taskset(1) only fails if none of them exists
+        yield HostPath(f"/sys/devices/system/cpu/cpu{min(cores)}", "affinity")
+    if "/dev/hwrng" in config.get("rng0", ""):
+        yield HostPath("/dev/hwrng", "rng0")
+    if re.match(r"(?:type=)?virtio-gl\b", config.get("vga", "")):
+        yield HostPath("/dev/dri/renderD128", "vga")
+    if config.get("amd-sev"):
+        yield HostPath("/dev/sev", "amd-sev")
+
+
+def _numbers(text: str) -> set[int]:
+    """Return the numbers of a list like ``0,5,8-11`` (or with ``;``)."""
+    numbers = set[int]()
+    for part in re.split("[,;]", text):
+        if match := re.fullmatch(r"(\d+)(?:-(\d+))?", part.strip()):
+            numbers |= set(range(int(match[1]), int(match[2] or match[1]) + 1))
+    return numbers
+
+
+def _words(arguments: str) -> list[str]:
+    try:
+        return shlex.split(arguments)
+    except ValueError:  # PVE doesn't start such a guest anywhere
+        return []
+
+
+def _of_arguments(arguments: str, *, hooked: bool) -> Iterator[HostPath]:
+    """Yield the files that QEMU's extra arguments name, without those that QEMU creates."""
+    words = _words(arguments)
+    for before, word in zip(["", *words], words, strict=False):
+        parts = word.split(",")
+        option = before.lstrip("-")
+        listens = option == "vnc" and "reverse" not in word
+        if option in _NOT_READ or listens or parts[0] in _WRITERS or any(map(_NO_PEER.fullmatch, parts)):
+            continue
+        socket = parts[0] == "socket" or parts[0].startswith("unix:")
+        for match in filter(None, map(_PATH.fullmatch, parts)):
+            yield HostPath(match[1], "args", by_hook=hooked and (socket or match[1].startswith(_VOLATILE)))
+
+
+def _of_lxc(key: str, value: str, hooks: str) -> Iterator[HostPath]:
+    """Yield the paths that a line for LXC names outside of the container.
+
+    Args:
+        hooks: the guest's hook script, and the commands that LXC runs before it mounts anything.
+    """
+    if key == "lxc.mount.entry":  # as in fstab(5): source, target, type, options
+        source, _, _, options = [*value.split(), "", "", "", ""][:4]
+        source, words = source.replace(r"\040", " "), set(options.split(","))
+        data = bool(words & {"bind", "rbind"}) and "ro" not in words and not f"{source}/".startswith(_SYSTEM)
+        if source.startswith("/") and (data or "optional" not in words):
+            yield HostPath(source, key, data, "optional" in words, _made_by(hooks, source))
+    elif _LXC_FILES.fullmatch(key) and value.startswith("/"):
+        yield HostPath(value, key)
+    elif _LXC_COMMANDS.fullmatch(key):
+        yield from (HostPath(path, key) for path in _of_command(value) if path.startswith("/"))
+
+
+def _made_by(hooks: str, path: str) -> bool:
+    """Return whether these hooks may create the path."""
+    if path.startswith(_VOLATILE):
+        return bool(hooks)
+    if path.startswith("/dev/"):
+        return re.search(r"modprobe|mknod|nvidia-smi", hooks) is not None
+    return re.search(rf"\b(?:mkdir|mount|touch|ln)\b.*{re.escape(path)}", hooks) is not None
+
+
+def _of_command(line: str) -> list[str]:
+    """Return the words of a shell command that certainly must exist: its program, a script, the files of ``chown``."""
+    words = _words(line.partition("&&")[0] if "||" not in line and ";" not in line else line) or _words(line)
+    if not words:
+        return []
+    program, *operands = words
+    name = program.rpartition("/")[2]
+    if name in _SHELLS and operands[:1] == ["-c"]:
+        return _of_command(" ".join(operands[1:2]))
+    if any(map(_SHELL_SYNTAX.search, words)):
+        return [] if _SHELL_SYNTAX.search(program) or re.search(r"[;|]", line) else [program]
+    return [program, *(operands if name in _NEED_OPERANDS else operands[:1] if name in _SHELLS else [])]
+
+
+def exists(node: Node, path: str, deadline: Deadline | None = None) -> bool:
+    """Return whether that node has the path. ProtocolError if we may not look."""
+    result = node.ssh.run(quote("ls", "-d", "--", path), deadline=deadline, reads=True)
+    # ls(1) ends with 1 or 2 if a path is missing
+    if result.exit_status not in (0, 1, 2) or b"ermission denied" in result.stderr:
+        errors = result.stderr.decode(errors="replace").strip()[:200]
+        raise ProtocolError(f"node {node.name}: `ls` ended with status {result.exit_status}: {errors}")
+    return result.exit_status == 0
+
+
+def on_own_disk(node: Node, path: str, deadline: Deadline | None = None) -> bool:
+    """Return whether the path's data is on a disk of that node, by what is mounted there."""
+    if f"{path}/".startswith(_SYSTEM):
+        return False
+    above = [
+        mount
+        for mount in mounts(node.command(deadline, "cat", "/proc/mounts"))
+        if f"{path.rstrip('/')}/".startswith(f"{mount.target.rstrip('/')}/")
+    ]
+    # of two mounts at one place the later hides the earlier
+    kind = max(reversed(above), key=lambda mount: len(mount.target)).type if above else ""
+    return kind not in _ELSEWHERE and not kind.startswith("fuse")

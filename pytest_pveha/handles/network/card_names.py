@@ -1,0 +1,211 @@
+"""Whether a node's network finds its NICs under their names when it boots.
+
+NICs are named anew at each boot. A newer systemd or kernel, or a firmware that tells more, gives some of them another
+name, and a bridge whose port is called otherwise is cut off.
+
+udev says which names it has for a NIC (``net_id``) and which .link file applies (``net_setup_link``). The name that it
+gives with the file is often not that of the next boot, so the site's files are read as well:
+
+* The default policy begins with ``keep``, which returns the present name of a NIC that was renamed once.
+* It matches the present name and address, but a bond gives its members one address.
+* It doesn't run udev's rules. ``udevadm test`` does, but also runs their programs.
+
+A predicted name is only a warning, so rare ways to name a NIC aren't followed.
+
+Sources: systemd 257, udev/net/link-config.c, 80-net-setup-link.rules and 99-default.link; systemd.link(5); pve-manager
+9.2, pve_network_interface_pinning.pm.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+
+from pytest_pveha.clock import Deadline
+from pytest_pveha.handles.network.interfaces import by_file, cards, lines_below, with_sourced
+from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.nodes.boot import NETWORK
+from pytest_pveha.handles.shell_reading import printed, whatever_printed
+
+_FOLDERS = ("/usr/local/lib/systemd/network", "/run/systemd/network", "/etc/systemd/network", "/etc/udev/rules.d")
+"""Where a site names its NICs. A file hides one of the same name in an earlier folder."""
+_DEFAULT = "99-default.link"
+_DEFAULT_POLICY = ("onboard", "slot", "path")
+_NETWORK, _LINKS = printed("cat", NETWORK), printed("ip", "-o", "link", "show")
+_VIRTUAL = whatever_printed("ls", "/sys/devices/virtual/net")
+_OWN_FILES = lines_below(*_FOLDERS)
+_BOOTED = whatever_printed("cat", "/proc/cmdline")
+_TO_BOOT = lines_below("/etc/default/grub", "/etc/default/grub.d", "/etc/kernel/cmdline")
+_UNPRIVILEGED = ("setpriv", "--reuid=65534", "--regid=65534", "--clear-groups")
+"""``net_setup_link`` of udev 252 (PVE 8) applies the file's settings to the NIC if it may. That of 257 doesn't."""
+_HARMLESS_SINCE = 257
+
+_NO_NIC = re.compile(r"lo|(?:tap|veth|fwbr|fwln)\d+i\d+|fwpr\d+p\d+")
+_GIVEN_BY_KERNEL = re.compile(r"(?:eth|wlan|ib)\d+")
+"""Where udev names nothing (``net.ifnames=0``)."""
+_NAMING = re.compile(r"\bnet\.(?:ifnames|naming.scheme)=(\w+)")
+_ADDRESS = re.compile(r"\b(?:[0-9a-f]{2}:){5}[0-9a-f]{2}\b", re.IGNORECASE)
+_PERMANENT = re.compile(rf"\bpermaddr ({_ADDRESS.pattern})")
+_OF_LINK = re.compile(rf"\blink/ether ({_ADDRESS.pattern})")
+_LINK = re.compile(r"^\d+: ([^:@\s]+)")
+_OTHER_NAME = re.compile(r"\baltname (\S+)")
+_MASTER = re.compile(r" master (\S+)")
+_ADDS_PORT = re.compile(r"\b(?:master|addif|ifenslave)\b")
+_RULE_NAME = re.compile(r'\bNAME:?="([^"]*)"')
+_FILE_NAME = re.compile(r"^\s*Name\s*=\s*(\S+)", re.MULTILINE)
+_PLAIN = re.compile(r"[\w.-]+")
+
+
+@dataclass(frozen=True, slots=True)
+class Nic:
+    """A NIC as the kernel and udev have it now."""
+
+    name: str
+    address: str
+    """Its hardware's own; empty where it has none."""
+    borrowed: bool = False
+    """Whether it uses another address now."""
+    altnames: tuple[str, ...] = ()
+    master: str = ""
+    """The bridge or bond that it belongs to now."""
+    names: Mapping[str, str] = field(default_factory=dict)
+    """The name that each policy gives it: ``path`` → ``enp4s0``."""
+    file: str = ""
+    """The .link file that applies now; empty if udev can't tell."""
+    file_name: str = ""
+    """The name that udev gives it now with that file."""
+
+
+@dataclass(frozen=True, slots=True)
+class Pin:
+    """A udev rule or a .link file of the site."""
+
+    file: str
+    name: str
+    """Empty if it gives none, or only udev can tell which."""
+    addresses: frozenset[str]
+
+
+@dataclass(frozen=True, slots=True)
+class NextBoot:
+    """What a node's network will miss after its next boot."""
+
+    lost: list[str] = field(default_factory=list)
+    """NICs that it won't find by their names, as far as predictions go; in words."""
+    uncertain: list[str] = field(default_factory=list)
+    """NICs whose next name udev can't tell."""
+    by_hand: list[str] = field(default_factory=list)
+    """Bridges and bonds that have none of their configured NICs, and work with one that somebody added; in words."""
+
+
+def lost_cards(node: Node, deadline: Deadline) -> NextBoot:
+    """Return the NICs that the next boot doesn't find by their names, or may not find."""
+    first = node.ask_all(deadline, _NETWORK, _LINKS, _VIRTUAL, _OWN_FILES, _BOOTED, _TO_BOOT)
+    virtual = first.of(_VIRTUAL).split()
+    interfaces = with_sourced(node, first.of(_NETWORK), deadline)
+    wanted = {card: user for card, user in cards(interfaces).items() if card not in virtual}
+    if not wanted:
+        return NextBoot()
+    nics = _ask_udev(node, [nic for nic in _nics(first.of(_LINKS)) if nic.name not in virtual], deadline)
+    own = pins(by_file(first.of(_OWN_FILES)))
+    to_boot = re.sub(r"#.*", "", first.of(_TO_BOOT))
+    same_scheme = set(_NAMING.findall(to_boot)) == set(_NAMING.findall(first.of(_BOOTED))) or not to_boot
+    coming = {nic.name: next_name(nic, own, [one.name for one in nics], same_scheme=same_scheme) for nic in nics}
+    known = {*coming.values(), *(name for nic in nics for name in (nic.name, *nic.altnames))}
+    stranded = {*wanted.values()} - {user for card, user in wanted.items() if card in known}
+    certain = all(coming.values()) and not _ADDS_PORT.search(interfaces)
+    found = NextBoot()
+    for card, user in wanted.items():
+        now = next((nic for nic in nics if card in (nic.name, *nic.altnames)), None)
+        if now is None and card in known:
+            continue
+        name = coming[now.name] if now else ""
+        if certain and user in stranded and (added := [nic.name for nic in nics if nic.master == user]):
+            found.by_hand.append(f"{user} is configured with {card}, which doesn't exist, and works with {added[0]}")
+        elif now is None and any(coming.values()):
+            found.lost.append(f"{user} needs {card}, which no NIC is called")
+        elif now is None or not name:
+            found.uncertain.append(card)
+        elif name != card and not (name == now.name and card in now.names.values()):
+            found.lost.append(f"{user} needs {card}, which will be called {name}")
+    return found
+
+
+def next_name(nic: Nic, own: list[Pin], present: Collection[str], *, same_scheme: bool = True) -> str:
+    """Return the name that the next boot gives the NIC; empty if that is uncertain.
+
+    Args:
+        own: the site's rules and .link files, as ``pins`` orders them.
+        present: the names of the node's NICs.
+        same_scheme: whether the next boot has the same kernel options for names as the last.
+    """
+    for pin in own:
+        if nic.address in pin.addresses or pin.file == nic.file or (pin.name == nic.name and not pin.addresses):
+            return pin.name
+        if pin.file.endswith(".rules") and not pin.addresses and pin.name not in present:
+            return ""
+    if nic.file and posixpath.basename(nic.file) != _DEFAULT:  # of a package, such as Debian's for USB NICs
+        return nic.file_name or nic.name
+    if not same_scheme:
+        return ""
+    if _GIVEN_BY_KERNEL.fullmatch(nic.name):
+        return nic.name
+    return next((nic.names[policy] for policy in _DEFAULT_POLICY if policy in nic.names), "")
+
+
+def pins(files: Mapping[str, str]) -> list[Pin]:
+    """Return the site's rules that name NICs, then its .link files, each before those that it overrules.
+
+    Args:
+        files: the text of each file by its path.
+    """
+    paths = [path for folder in _FOLDERS for path in files if posixpath.dirname(path) == folder]
+    rules, links = [], []
+    for _, path in sorted({posixpath.basename(path): path for path in paths}.items()):
+        text = re.sub(r"(?m)^\s*[#;].*", "", files[path]).replace("\\\n", " ")
+        if path.endswith(".rules"):
+            rules += [_pin(path, name[1], line) for line in text.split("\n") if (name := _RULE_NAME.search(line))]
+        elif path.endswith(".link"):
+            match, _, link = text.partition("[Link]")
+            links.append(_pin(path, name[1] if (name := _FILE_NAME.search(link)) else "", match.lower()))
+    return [*reversed(rules), *links]
+
+
+def _pin(path: str, name: str, conditions: str) -> Pin:
+    return Pin(path, name if _PLAIN.fullmatch(name) else "", frozenset(_ADDRESS.findall(conditions)))
+
+
+def _nics(text: str) -> Iterator[Nic]:
+    """Yield the links in the output of ``ip -o link show``, without those of guests."""
+    for line in text.split("\n"):
+        if (found := _LINK.match(line)) and not _NO_NIC.fullmatch(found[1]):
+            own = _PERMANENT.search(line) or _OF_LINK.search(line)
+            altnames, master = tuple(_OTHER_NAME.findall(line)), "".join(_MASTER.findall(line))
+            yield Nic(found[1], own[1] if own else "", "permaddr" in line, altnames, master)
+
+
+def _ask_udev(node: Node, nics: list[Nic], deadline: Deadline) -> list[Nic]:
+    """Return these NICs with what udev says about them."""
+
+    def ask(*words: str) -> list[dict[str, str]]:
+        readings = [whatever_printed(*words, f"/sys/class/net/{nic.name}") for nic in nics]
+        answers = node.ask_all(deadline, *readings)
+        return [dict(re.findall(r"\b(ID_NET_\w+)=(\S+)", answers.of(each))) for each in readings]
+
+    if not nics:
+        return []
+    fresh = ask("udevadm", "test-builtin", "net_id")
+    # no udev knows a scheme that is newer than itself
+    schemes = [re.fullmatch(r"v(\d+)", said.get("ID_NET_NAMING_SCHEME", "")) for said in fresh]
+    harmless = any(scheme and int(scheme[1]) >= _HARMLESS_SINCE for scheme in schemes)
+    links = ask(*(() if harmless else _UNPRIVILEGED), "udevadm", "test-builtin", "net_setup_link")
+    asked = []
+    for nic, said, link in zip(nics, fresh, links, strict=True):
+        names = {key.removeprefix("ID_NET_NAME_").lower(): name for key, name in said.items() if "_NAME_" in key}
+        now = {} if nic.borrowed else link
+        asked.append(
+            replace(nic, names=names, file=now.get("ID_NET_LINK_FILE", ""), file_name=now.get("ID_NET_NAME", ""))
+        )
+    return asked

@@ -1,0 +1,114 @@
+"""The NICs that a node's network configuration needs.
+
+Sources: interfaces(5) and ifupdown/networkinterfaces.py of ifupdown2 3.0; PVE Administration Guide, "Network
+Configuration" and "Open vSwitch".
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Iterator
+from fnmatch import fnmatchcase
+
+from pytest_pveha.clock import Deadline
+from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.nodes.boot import NETWORK
+from pytest_pveha.handles.shell_reading import Reading, whatever_printed
+
+_PORTS = frozenset({"bridge-ports", "bond-slaves", "slaves", "ovs-bonds", "ovs-ports", "vlan-raw-device"})
+"""Options whose values are links that must be there."""
+_MASTERS = ("bond-master", "ovs-bridge")
+"""Options by which a link names its user itself."""
+_MADE = _PORTS | {"bridge-vlan-aware", "vxlan-id", "vlan-id", "vrf-table", "link-type", "veth-peer-name", "tunnel-mode"}
+"""Options of links that the network's start makes itself."""
+_PATTERNS = frozenset({"glob", "regex"})
+_NAME = re.compile(r"[\w-]+")
+"""A plain name, not a range or a part of a template."""
+_COMMAND = re.compile(r"\b(?:link|tuntap|tunnel) add\b|\blink set\b.* name |\b(?:tunctl|mktun|wg-quick)\b")
+"""A command that makes or renames a link."""
+_SOURCE = re.compile(r"^[ \t]*source(-directory)?[ \t]+(\S+)", re.MULTILINE)
+
+
+def lines_below(*words: str) -> Reading[str]:
+    """Return a reading of all files below the folders among these words of grep, as lines ``PATH:LINE``."""
+    return whatever_printed("grep", "-RsH", "", *words)
+
+
+def by_file(output: str) -> dict[str, str]:
+    """Return the text of each file in the output of ``lines_below``."""
+    files: dict[str, str] = {}
+    for path, _, line in (row.partition(":") for row in output.split("\n") if row):
+        files[path] = f"{files.get(path, '')}{line}\n"
+    return files
+
+
+def with_sourced(node: Node, interfaces: str, deadline: Deadline) -> str:
+    """Return the text of /etc/network/interfaces, followed by the files that it or one of them sources."""
+    files, waiting = {NETWORK: interfaces}, [NETWORK]
+    for path in waiting:
+        for directory, named in _SOURCE.findall(files[path]):
+            pattern = posixpath.normpath(posixpath.join(posixpath.dirname(path), named, "*" if directory else ""))
+            folder = posixpath.dirname(re.split(r"[*?\[]", pattern)[0])
+            reading = lines_below(f"--include={posixpath.basename(pattern)}", folder)
+            for found, text in sorted(by_file(node.ask_all(deadline, reading).of(reading)).items()):
+                if found not in files and _is_sourced(found, pattern, directory=bool(directory)):
+                    files[found] = text
+                    waiting.append(found)
+    return "\n".join(files.values())
+
+
+def _is_sourced(path: str, pattern: str, *, directory: bool) -> bool:
+    name = posixpath.basename(path)
+    plain = _NAME.fullmatch(name) is not None if directory else not name.startswith(".")
+    return plain and path.count("/") == pattern.count("/") and fnmatchcase(path, pattern)
+
+
+def cards(interfaces: str) -> dict[str, str]:
+    """Return the links that the network's start needs and doesn't make itself → who needs each."""
+    options: dict[str, dict[str, list[str]]] = {}
+    started: list[str] = []
+    made = {"lo", "none", "all"}
+    name = ""
+    for first, *rest in _lines(interfaces):
+        if first == "iface" and rest:
+            name = rest[0]
+            options.setdefault(name, {}).setdefault("iface", []).extend(rest[1:])
+        elif first == "auto" or first.startswith("allow-"):
+            started += rest
+        elif _COMMAND.search(" ".join(rest)):
+            made |= {name if "IFACE" in word else word for word in rest if "IFACE" in word or word in (name, rest[-1])}
+        elif name:
+            options[name].setdefault(first.replace("_", "-"), []).extend(rest)
+    needed: dict[str, str] = {}
+    for user in started:  # whatever one needs is started too, and may need others
+        given = options.get(user, {})
+        if "address" in given or {"static", "dhcp"} & {*given.get("iface", ())}:
+            needed.setdefault(_raw(user), "its own address" if _raw(user) == user else user)
+        for master in (given[option][0] for option in _MASTERS if given.get(option)):
+            needed.setdefault(_raw(user), master)
+        for option in sorted(_PORTS & given.keys()):
+            ports = [] if _PATTERNS & set(given[option]) else given[option]
+            needed |= {_raw(port): user for port in ports}
+            started += [link for port in ports for link in (port, _raw(port)) if link not in started]
+    made |= {link for link, given in options.items() if _is_made(given)}
+    return {card: user for card, user in needed.items() if card not in made and _NAME.fullmatch(card)}
+
+
+def _lines(interfaces: str) -> Iterator[list[str]]:
+    return filter(None, (line.partition("#")[0].split() for line in interfaces.replace("\\\n", " ").split("\n")))
+
+
+def _raw(link: str) -> str:
+    """Return the link below a VLAN (``eno1.30``) or an alias (``eno1:0``)."""
+    return re.split("[.:]", link)[0]
+
+
+def _is_made(given: dict[str, list[str]]) -> bool:
+    """Return whether the network's start makes the link with these options. An ``OVSPort`` is a NIC."""
+    return (
+        not _MADE.isdisjoint(given)
+        or given.get("ovs-type", ["OVSPort"]) != ["OVSPort"]
+        or not {"ppp", "tunnel", "v4tunnel", "loopback"}.isdisjoint(given["iface"])
+        or ("bond-mode" in given and "bond-master" not in given)
+    )

@@ -1,0 +1,162 @@
+"""Differences between a node's present state and the state after its next boot.
+
+Names of network cards are in ``card_names``. Sources: pve-manager, pvenetcommit.service; fstab(5); systemd.mount(5): a
+boot without its required mounts ends in emergency mode, where the node doesn't answer; systemd 252 and 257,
+core/transaction.c: of units whose order is a circle a boot drops one; OpenZFS 2.4, zfs-import-cache.service and
+zfs-import-scan.service, and pve-storage 9, ZFSPoolPlugin.pm and API2/Disks/ZFS.pm: what imports a pool;
+proxmox-kernel-helper, proxmox-boot/functions: pinned kernels.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+from typing import Any
+
+from pytest_pveha.clock import Deadline
+from pytest_pveha.errors import ProtocolError
+from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.shell import quote
+from pytest_pveha.handles.shell_reading import printed, succeeds, whatever_printed
+from pytest_pveha.handles.storage.storages import mounts
+
+NETWORK = "/etc/network/interfaces"
+_DISK = re.compile(r"/dev/|(?:UUID|LABEL|PARTUUID|PARTLABEL)=")
+_NOT_WAITED_FOR = frozenset({"noauto", "nofail", "_netdev", "x-systemd.automount"})
+_CHANGE, _SAME = succeeds("test", "-e", f"{NETWORK}.new"), succeeds("cmp", "-s", f"{NETWORK}.new", NETWORK)
+_FSTAB, _MOUNTS = printed("cat", "/etc/fstab"), printed("cat", "/proc/mounts")
+_CIRCLE = re.compile(r"Found ordering cycle.*(?:\n.*: Found dependency on .*)*")
+_UNIT = re.compile(r"([^\s/]+\.[a-z]+)/[a-z-]+")
+_POOLS = "/proc/spl/kstat/zfs"
+"""There once ZFS is loaded: ``zpool`` would load it."""
+_POOL = re.compile(r"^(\S[^\n]*):$", re.MULTILINE)
+"""How ``zdb -C`` begins a pool."""
+_KERNEL = re.compile(r"^vmlinuz-(\S+)$", re.MULTILINE)
+_NEXT, _PIN = "/etc/kernel/next-boot-pin", "/etc/kernel/proxmox-boot-pin"
+_RUNNING, _INSTALLED = printed("uname", "-r"), printed("ls", "/boot")
+_SYSTEM_CLOCK = printed("date", "+%s %z")
+_HARDWARE_CLOCK = printed("cat", "/sys/class/rtc/rtc0/since_epoch")
+
+
+_PINNED = whatever_printed("cat", _NEXT, _PIN)
+_KERNELS = _RUNNING, _INSTALLED, _PINNED
+_ADJUSTED = whatever_printed("cat", "/etc/adjtime")
+
+
+def pending(node: Node, deadline: Deadline | None = None) -> tuple[bool, list[str]]:
+    """Return what waits for the next boot.
+
+    That is whether a network change from the web interface was never applied, and the mount points that the boot
+    requires from disks that aren't mounted now.
+    """
+    answers = node.ask_all(deadline, _CHANGE, _SAME, _FSTAB, _MOUNTS)
+    return answers.of(_CHANGE) and not answers.of(_SAME), _lost_disks(answers.of(_FSTAB), answers.of(_MOUNTS))
+
+
+def _lost_disks(fstab: str, mounted: str) -> list[str]:
+    lines = (" ".join(line.split()) for line in fstab.split("\n"))
+    # fstab(5) allows a line without options
+    wanted = mounts("\n".join(f"{line} defaults" for line in lines if not line.startswith("#")))
+    there = {mount.target for mount in mounts(mounted)}
+    return [
+        mount.target
+        for mount in wanted
+        if _DISK.match(mount.source)
+        and mount.target.startswith("/")
+        and (mount.target.rstrip("/") or "/") not in there
+        and _NOT_WAITED_FOR.isdisjoint(mount.options)
+    ]
+
+
+def circles(node: Node, deadline: Deadline) -> list[tuple[str, ...]]:
+    """The units that are to start in an order that is a circle; the shortest circle first.
+
+    Each boot drops one of them, and not always the same one (seen with systemd 252 and 257). Generators have to run, in
+    folders of their own, for /etc/fstab makes units too.
+    """
+    line = quote("systemd-analyze", "--man=no", "--generators=yes", "verify", "default.target")
+    result = node.ssh.run(line, deadline=deadline, reads=True)
+    said = result.stderr.decode(errors="replace")
+    cycles = {frozenset(units): tuple(dict.fromkeys(units)) for units in map(_UNIT.findall, _CIRCLE.findall(said))}
+    if not cycles and result.exit_status != 0:
+        raise ProtocolError(f"node {node.name}: `{line}` ended with status {result.exit_status}: {said[-200:]}")
+    return sorted(cycles.values(), key=len)
+
+
+def lost_pools(node: Node, of_storages: Collection[str], deadline: Deadline) -> list[str]:
+    """The ZFS pools that the node has, and that nothing imports when it boots.
+
+    Args:
+        of_storages: the pools that Proxmox VE itself imports, when it first uses their storage.
+    """
+    loaded = node.ssh.run(quote("test", "-d", _POOLS), deadline=deadline, reads=True).exit_status
+    if loaded not in (0, 1):
+        raise ProtocolError(f"node {node.name}: `test` ended with status {loaded}")
+    if loaded == 1:
+        return []
+    there = node.command(deadline, "zpool", "list", "-H", "-o", "name").split("\n")
+    roots = {
+        mount.source.partition("/")[0]  # the initial RAM disk imports it
+        for mount in mounts(node.command(deadline, "cat", "/proc/mounts"))
+        if mount.target == "/" and mount.type == "zfs"
+    }
+    rest = [name for name in there if name and name not in roots and name not in of_storages]
+    if not rest:
+        return []
+    listed = node.ssh.run(quote("zdb", "-C"), deadline=deadline, reads=True)
+    said = listed.stdout.decode(errors="replace")
+    if listed.exit_status != 0 and "cannot open" not in said:
+        raise ProtocolError(f"node {node.name}: `zdb -C` ended with status {listed.exit_status}: {said[:200]}")
+    cached = set(_POOL.findall(said))
+    if not cached and _starts(node, "zfs-import-scan.service", deadline):
+        return []
+    return [
+        name
+        for name in rest
+        if name not in cached and not _starts(node, f"zfs-import@{_escaped(name)}.service", deadline)
+    ]
+
+
+def _starts(node: Node, unit: str, deadline: Deadline) -> bool:
+    result = node.ssh.run(quote("systemctl", "is-enabled", unit), deadline=deadline, reads=True)
+    return result.stdout.decode(errors="replace").strip() == "enabled"
+
+
+def _escaped(name: str) -> str:
+    """The name as it stands in a unit's (systemd.unit(5), string escaping)."""
+    return re.sub(r"[^A-Za-z0-9:_.]", lambda letter: f"\\x{ord(letter[0]):02x}", name)
+
+
+def running_kernel(node: Node, deadline: Deadline) -> str:
+    """The kernel that the node runs. It is the command of ``kernels``, so that a pass sends only one."""
+    return node.ask_all(deadline, *_KERNELS).of(_RUNNING).strip()
+
+
+def kernels(node: Node, deadline: Deadline) -> tuple[str, str]:
+    """The kernel that the node runs, and the one that its next boot takes: a pinned one, or the newest."""
+    replies = node.ask_all(deadline, *_KERNELS)
+    installed = _KERNEL.findall(replies.of(_INSTALLED))
+    if not installed:
+        raise ProtocolError(f"node {node.name}: there is no kernel in /boot")
+    pinned = replies.of(_PINNED).split()
+    return replies.of(_RUNNING).strip(), pinned[0] if pinned else max(installed, key=_by_version)
+
+
+def _by_version(kernel: str) -> list[Any]:
+    """6.17.10 is newer than 6.17.2."""
+    return [int(part) if part.isdecimal() else part for part in re.split(r"(\d+)", kernel)]
+
+
+def hardware_clock(node: Node, deadline: Deadline) -> int:
+    """Seconds by which the node's hardware clock, from which it has its time when it boots, is ahead of the system's.
+
+    It may keep the local time instead of UTC (hwclock(8), /etc/adjtime).
+    """
+    replies = node.ask_all(deadline, _SYSTEM_CLOCK, _HARDWARE_CLOCK, _ADJUSTED)
+    try:
+        seconds, zone = replies.of(_SYSTEM_CLOCK).split()
+        east = int(zone[0] + "1") * (int(zone[1:3]) * 3600 + int(zone[3:5]) * 60)
+        ahead = int(replies.of(_HARDWARE_CLOCK)) - int(seconds)
+    except ValueError as error:
+        raise ProtocolError(f"node {node.name}: its clocks tell no time: {error}") from error
+    return ahead - (east if "LOCAL" in replies.of(_ADJUSTED) else 0)

@@ -1,0 +1,271 @@
+"""A storage that one server or SAN provides to all nodes, with everything that depends on it.
+
+Only ``served`` works out what else a storage's fault takes away. Faults, interlock, plan and audits use its result.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+
+from pytest_pveha.clock import Deadline
+from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.handles.guests.guest_devices import Drive
+from pytest_pveha.handles.site import Site
+from pytest_pveha.handles.storage import multipath, storages
+from pytest_pveha.handles.storage.multipath import Lun, Path, San, Server, portal_name
+from pytest_pveha.handles.storage.storages import ISCSI, LVM, NFS, NVME, SERVED, Defined, Mount
+
+
+@dataclass(frozen=True, slots=True)
+class Link:
+    """The paths to one port of a storage: all of them, or those from one NIC or HBA port."""
+
+    port: str
+    source: str | None = None
+
+    def carries(self, path: Path) -> bool:
+        return path.port == self.port and self.source in (None, path.source)
+
+
+@dataclass(frozen=True, slots=True)
+class Served:
+    """A storage, its server as the nodes' kernels see it, and the guests whose disks depend on that server."""
+
+    name: str
+    type: str
+    servers: tuple[Server, ...]
+    """Addresses and ports. Fibre Channel has none."""
+    guests: tuple[str, ...]
+    """Running guests, with or without HA, that have a disk or medium there, or on another storage that goes with it."""
+    gives_up: float | None
+    """Seconds after which the first node fails requests; None if none does."""
+    gives_up_by: str
+    homes: Mapping[str, str] = field(default_factory=dict)
+    """The node of each of these guests."""
+    luns: Mapping[str, tuple[Lun, ...]] = field(default_factory=dict)
+    """Its LUNs on each node that has any."""
+    images: Mapping[str, str] = field(default_factory=dict)
+    """NFS: node → the image file of one VM that runs there."""
+    under_lvm: bool = False
+    """Whether LVM uses one of its LUNs. A node's list of storages then hangs as long as that LUN does."""
+    boots: tuple[str, ...] = ()
+    """The nodes whose own system would hang with it."""
+    neighbours: Mapping[str, tuple[Lun, ...]] = field(default_factory=dict)
+    """Each node's other LUNs that lose a working path with it."""
+    in_qemu: Mapping[str, Server] = field(default_factory=dict)
+    """Other storages whose only portal is one of ``servers``, each with that portal."""
+
+    @property
+    def is_readable(self) -> bool:
+        return bool(self.luns or self.images)
+
+    @property
+    def late(self) -> float:
+        """Seconds that multipath may add to a cut of all paths."""
+        return max((lun.late for luns in self.all_luns.values() for lun in luns), default=0.0)
+
+    @property
+    def all_luns(self) -> dict[str, tuple[Lun, ...]]:
+        """Each node's LUNs of this storage, and their neighbours."""
+        nodes = {**self.luns, **self.neighbours}
+        return {node: (*self.luns.get(node, ()), *self.neighbours.get(node, ())) for node in nodes}
+
+    def shared(self, nodes: Iterable[str], cut: Iterable[Server] | None = None) -> tuple[tuple[str, str], ...]:
+        """Return the neighbours' working paths on these nodes as (node, disk): all, or those that this cut takes."""
+        portals = None if cut is None else set(cut)
+        return tuple(
+            (node, path.device)
+            for node in nodes
+            for lun in self.neighbours.get(node, ())
+            for path in lun.working
+            if portals is None or path.is_cut_with(portals)
+        )
+
+    def guests_on(self, nodes: Iterable[str]) -> tuple[str, ...]:
+        names = set(nodes)
+        return tuple(sid for sid in self.guests if self.homes.get(sid) in names)
+
+    def paths(self, nodes: Iterable[str] | None = None) -> Iterator[tuple[str, Lun, Path]]:
+        """Yield each path of these nodes, or of all, with its node and LUN."""
+        for node in self.luns if nodes is None else nodes:
+            yield from ((node, lun, path) for lun in self.luns.get(node, ()) for path in lun.paths)
+
+
+def luns_of(storage: Defined, san: San) -> tuple[Lun, ...]:
+    """Return the storage's LUNs among those of a node.
+
+    LVM is found by its volume group: ``base`` is optional, and names only the first LUN (pve-storage, LVMPlugin.pm).
+    """
+    if storage.type == NVME:
+        return tuple(lun for lun in san.luns if lun.subsystem == storage.target)
+    if storage.type == ISCSI:
+        return san.of_target(storage.target)
+    return san.of_group(storage.group) if storage.type == LVM else ()
+
+
+def served(site: Site, name: str, deadline: Callable[[], Deadline], *, machine: bool = False) -> Served:
+    """Return that storage's present state, with all that hangs when its TCP ports are cut off.
+
+    Args:
+        machine: with all that hangs when its server pauses, whatever the port or protocol.
+
+    Raises:
+        SiteError: the storage doesn't exist, has no server, or a node doesn't report how it reaches it.
+    """
+    defined = site.storages.defined(deadline())
+    if name not in defined:
+        raise SiteError(f"the cluster has no storage {name}, or our token may not see it (Datastore.Audit)")
+    storage = defined[name]
+    if storage.type != NFS and not storage.may_be_on_san:
+        raise ProtocolError(f"storage {name} is of type {storage.type}; its server can't be cut off")
+    sans = {
+        node.name: multipath.read(node, deadline(), lvm=True) for node in site.nodes if machine or storage.type != NFS
+    }
+    mounted = {
+        node.name: storages.mounts(node.command(deadline(), "cat", "/proc/mounts"))
+        for node in site.nodes
+        if machine or storage.type == NFS
+    }
+    # a LUN that was removed from the SAN leaves a map without a working path
+    own = {node: tuple(lun for lun in luns_of(storage, san) if lun.working) for node, san in sans.items()}
+    luns = {node: found for node, found in own.items() if found and storage.on(node)}
+    servers = _nfs_servers(storage, mounted) | _portals(storage, sans, luns)
+    hosts = {address for address, _ in servers}
+    ports = {path.port for found in luns.values() for lun in found for path in lun.paths if path.port}
+
+    def goes(path: Path) -> bool:
+        if not machine:
+            return path.is_cut_with(servers)
+        return path.port in ports or (path.session is not None and path.session.portal[0] in hosts)
+
+    neighbours = {
+        node: others
+        for node, san in sans.items()
+        if (others := tuple(lun for lun in san.luns if lun not in luns.get(node, ()) and any(map(goes, lun.working))))
+    }
+    lost = [(node, lun) for node, found in luns.items() for lun in found]
+    paused = lost + [(node, lun) for node, found in neighbours.items() for lun in found]
+    # without multipath, nothing changes to a path that is left
+    lost += [(node, lun) for node, lun in paused[len(lost) :] if not lun.device or all(map(goes, lun.working))]
+    silent = [
+        (node, mount)
+        for node, table in mounted.items()
+        for mount in table
+        if mount.option("addr") in hosts and (machine or mount.is_nfs)
+    ]
+    ways = [(node, storages.nfs_server(node, mount)) for node, mount in silent if mount.is_nfs]
+    limits = [(way.gives_up, node, way.why) for node, way in ways if way.gives_up is not None]
+    limits += [(seconds, node, why) for node, lun in lost for seconds, why in _patience(lun)]
+    first = min(limits, key=lambda limit: limit[0], default=None)
+    in_qemu = _in_qemu(defined, servers | {(host, SERVED[ISCSI]) for host in hosts if machine})
+    behind = {name, *in_qemu, *_on_luns(defined, sans, paused)}
+
+    def hangs(node: str, drive: Drive) -> bool:
+        path = defined[drive.storage].path if drive.storage in defined else drive.volume
+        return drive.storage in behind or (node, _mount_of(path, mounted.get(node, ()))) in silent
+
+    drives = [(sid, node, drive) for sid, node, drive in _drives(site, deadline) if hangs(node, drive)]
+    boots = {node for node, lun in lost if lun.holds_root} | {node for node, mount in silent if mount.target == "/"}
+    return Served(
+        name,
+        storage.type,
+        tuple(sorted(servers)),
+        tuple(dict.fromkeys(sid for sid, _, _ in drives)),
+        first[0] if first else None,
+        f"{first[1]} fails requests ({first[2]})" if first else "no node fails requests",
+        {sid: node for sid, node, _ in drives},
+        luns,
+        {node: image for _, node, drive in drives if (image := _image(storage, drive))},
+        any(volume.lun == lun for node, lun in lost for volume in sans[node].volumes),
+        tuple(sorted(boots)),
+        neighbours,
+        in_qemu,
+    )
+
+
+def _nfs_servers(storage: Defined, mounted: Mapping[str, list[Mount]]) -> set[Server]:
+    """Return the servers from which the nodes have mounted that storage, if it is NFS."""
+    servers = set()
+    for node in filter(storage.on, mounted if storage.type == NFS else ()):
+        mount = next((one for one in mounted[node] if one.target == storage.path and one.is_nfs), None)
+        if mount is None:
+            raise ProtocolError(f"node {node} has no NFS mounted at {storage.path}, the path of {storage.name}")
+        way = storages.nfs_server(node, mount)
+        servers.add((way.server, way.port))
+    return servers
+
+
+def _in_qemu(defined: Mapping[str, Defined], portals: set[Server]) -> dict[str, Server]:
+    """Return the storages that QEMU reaches over one of these portals."""
+    names = {portal_name(portal): portal for portal in portals}
+    names |= {address: (address, port) for address, port in portals if port == SERVED[ISCSI]}
+    return {one.name: names[one.server] for one in defined.values() if one.in_qemu and one.server in names}
+
+
+def _on_sans(defined: Mapping[str, Defined]) -> Iterator[Defined]:
+    return (storage for storage in defined.values() if storage.may_be_on_san)
+
+
+def _portals(storage: Defined, sans: Mapping[str, San], luns: Mapping[str, tuple[Lun, ...]]) -> set[Server]:
+    """Return the portals of the storage's target, and of other targets that lead to its LUNs."""
+    sessions = [path.session for found in luns.values() for lun in found for path in lun.paths if path.session]
+    for node, san in sans.items():
+        if storage.type == ISCSI and storage.on(node):
+            if not (own := [session for session in san.sessions if session.target == storage.target]):
+                raise ProtocolError(
+                    f"node {node} has no iSCSI session to {storage.target}, the target of {storage.name}"
+                )
+            sessions += own
+    return {session.portal for session in sessions if session.filtered}
+
+
+def _patience(lun: Lun) -> Iterator[tuple[float, str]]:
+    """Yield after how many seconds without a path the LUN's requests fail at the earliest, and why; nothing for never.
+
+    If multipath queues, a session's recovery_tmo only says when it gets the requests back.
+    """
+    if lun.queues:
+        if not math.isinf(lun.queues):
+            yield lun.outlasts, f"{lun} has {lun.queues_by}, and paths return late; raise no_path_retry"
+        return
+    unqueued = f"multipath doesn't queue for {lun}; set no_path_retry in multipath.conf"
+    for path in lun.paths:
+        if path.session is None:
+            yield 0.0, unqueued if lun.device else f"{lun} has no multipath device that would queue"
+            continue
+        where = f"/sys/class/iscsi_session/session{path.session.number}/recovery_tmo"
+        seconds, why = storages.iscsi_patience(path.session.recovery, where)
+        if seconds is not None:
+            yield seconds, unqueued if lun.device else why
+
+
+def _on_luns(defined: Mapping[str, Defined], sans: Mapping[str, San], lost: list[tuple[str, Lun]]) -> set[str]:
+    """Return the storages that have one of these LUNs, or may have: shared LVM can be on a layer that we don't know."""
+    names = {one.name for one in defined.values() for node, lun in lost if lun in luns_of(one, sans[node])}
+    unplaced = (one for one in _on_sans(defined) if not any(luns_of(one, san) for san in sans.values()))
+    return names | {one.name for one in unplaced if lost and one.type == LVM}
+
+
+def _mount_of(path: str, table: Iterable[Mount]) -> Mount | None:
+    """Return the mount that has this path. Of two at the same place, the later one hides the other."""
+    above = [mount for mount in table if path and f"{path}/".startswith(f"{mount.target.rstrip('/')}/")]
+    return max(reversed(above), key=lambda mount: len(mount.target), default=None)
+
+
+def _drives(site: Site, deadline: Callable[[], Deadline]) -> list[tuple[str, str, Drive]]:
+    """Return the drives of all running guests, each with its guest and node."""
+    return [
+        (sid, row.node, drive)
+        for sid, row in sorted(site.cluster.guests(deadline()).items())
+        if row.status != "stopped" and not row.template
+        for drive in site.cluster.hardware(sid, row.node, deadline()).drives
+    ]
+
+
+def _image(storage: Defined, drive: Drive) -> str:
+    """Return the file of a disk on that NFS storage (pve-storage, Plugin.pm); empty for anything else."""
+    name = "/".join(drive.volume.partition(":")[2].split("/")[-2:])  # a linked clone names its base first
+    is_file = storage.type == NFS and drive.storage == storage.name and name.endswith((".raw", ".qcow2", ".vmdk"))
+    return f"{storage.path}/images/{name}" if is_file and not drive.medium else ""

@@ -1,0 +1,117 @@
+"""Time direct reads on a node, to see how long requests to a storage hang. Nothing is written to the storage.
+
+One process for each device reads its first block again and again, and logs each read with the kernel's uptime. The
+processes end when their log is deleted, and otherwise delete it themselves at their time limit.
+Method: docs/explanation/method.md, "Storage paths".
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from pytest_pveha.clock import SECOND, Deadline
+from pytest_pveha.errors import ProtocolError
+from pytest_pveha.handles import programs
+from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.shell import quote
+
+LOG = "/run/pveha-reads"
+PAUSE = 0.2
+"""Seconds between two reads of a device."""
+SLACK = 1.0
+"""Seconds by which another program's request may hang longer or shorter than ours: it is sent at another moment."""
+
+_PROGRAM = programs.text("timed_reads.pl")
+"""Perl is part of every node."""
+
+_LINE = re.compile(r"(\d{1,4}) (disk|path) (\d{1,12}\.\d\d) (\d{1,12}\.\d\d) (begun|good|failed)")
+_UPTIME = re.compile(r"(\d{1,12}\.\d\d) \S+")
+
+
+@dataclass(frozen=True, slots=True)
+class Stall:
+    """The longest time in which a request hung, and how many failed."""
+
+    low: float
+    """Seconds that it surely lasted."""
+    high: float
+    """Seconds that it lasted at most; infinite if it isn't over."""
+    span: tuple[int, int]
+    """From when to when (mono ns) it may have lasted."""
+    failed: int
+    reads: int
+
+    @property
+    def noticeable(self) -> bool:
+        """Whether a request waited for more than a second."""
+        return self.high > 2 * SLACK + PAUSE
+
+
+def start(node: Node, disks: Sequence[str], paths: Sequence[str], seconds: float, deadline: Deadline) -> None:
+    """Make the node read from these files for at most that long.
+
+    Args:
+        disks: what guests use: multipath devices, plain disks, or image files.
+        paths: single paths below them. Multipath sends nothing to a path on which a request waits, so our reads of its
+            device may miss the path on which a guest's request hangs.
+    """
+    devices = [*(f"disk={name}" for name in disks), *(f"path={name}" for name in paths)]
+    node.act(deadline, "perl", "-", "pveha-reads", LOG, f"{PAUSE:g}", f"{seconds:.0f}", *devices, input=_PROGRAM)
+
+
+def stop(node: Node, deadline: Deadline) -> None:
+    node.act(deadline, "rm", "-f", LOG)
+
+
+def stall(node: Node, since: int, deadline: Deadline | None = None) -> Stall:
+    """Return what the node's reads have shown since that moment (mono ns). ProtocolError if there are none."""
+    result = node.ssh.run(quote("cat", LOG, "/proc/uptime"), deadline=deadline)
+    *lines, last = result.stdout.decode(errors="replace").strip().split("\n")
+    uptime = _UPTIME.fullmatch(last)
+    if result.exit_status != 0 or uptime is None:
+        raise ProtocolError(f"node {node.name} has no log of timed reads ({LOG})")
+    return longest(node.name, lines, float(uptime[1]), result.answered_at.mono, since)
+
+
+def longest(node: str, lines: Sequence[str], now: float, ours: int, since: int) -> Stall:
+    """Return the longest stall in a log that was read at the node's uptime ``now``, which is ``ours`` (mono ns)."""
+    first = now - (ours - since) / SECOND
+    last: dict[str, float] = {}
+    refusing: set[str] = set()
+    waits: list[tuple[float, float]] = []
+    surely, failed, reads = 0.0, 0, 0
+    for line in lines:
+        if (match := _LINE.fullmatch(line)) is None:
+            raise ProtocolError(f"node {node}: {LOG} has the line {line[:80]!r}")
+        number, kind, began, ended, outcome = match[1], match[2], float(match[3]), float(match[4]), match[5]
+        if outcome == "good":
+            refusing.discard(number)
+        elif outcome == "failed" and ended < first:  # as with a LUN that another host has reserved
+            refusing.add(number)
+        if ended >= first and outcome != "begun" and number not in refusing:
+            waits.append((last.get(number, began), ended))
+            if kind == "disk":
+                surely, failed, reads = max(surely, ended - began), failed + (outcome == "failed"), reads + 1
+        last[number] = ended
+        if kind == "path" and outcome == "failed":
+            del last[number]
+    hanging = [(ended, now) for ended in last.values() if now - ended > PAUSE + SLACK]
+    if not reads and not hanging:
+        raise ProtocolError(f"node {node} has read nothing from the storage since the fault")
+    begin, end = max(_joined([*waits, *hanging]), key=lambda wait: wait[1] - wait[0])
+    span = (ours - round((now - begin) * SECOND), ours - round((now - end) * SECOND))
+    return Stall(max(0.0, surely - SLACK), math.inf if hanging else end - begin + SLACK, span, failed, reads)
+
+
+def _joined(waits: list[tuple[float, float]]) -> list[tuple[float, float]]:
+    """Join long waits that overlap: a request that a dead path gives back may wait again for the next one."""
+    joined: list[tuple[float, float]] = []
+    for begin, end in sorted(wait for wait in waits if wait[1] - wait[0] > SLACK):
+        if joined and begin <= joined[-1][1]:
+            joined[-1] = (joined[-1][0], max(end, joined[-1][1]))
+        else:
+            joined.append((begin, end))
+    return joined or waits

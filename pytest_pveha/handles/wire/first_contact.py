@@ -1,0 +1,113 @@
+"""How an unknown server identifies itself: its TLS certificate, its SSH host key. Nothing else is sent to it."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import socket
+import ssl
+from collections.abc import Callable
+from pathlib import Path
+from typing import TypeVar
+
+import paramiko
+from paramiko.hostkeys import HostKeys
+
+from pytest_pveha.clock import Clock, Deadline
+from pytest_pveha.errors import PvehaError, Unreachable
+from pytest_pveha.handles.wire.name_lookup import ways
+from pytest_pveha.handles.wire.tcp import BACKSTOP, Address, Hold, reason
+from pytest_pveha.handles.wire.tls import Trust
+
+_ASKING = bytes.fromhex("0600ff07 00 00000000 00000000 09 2018c8 81 00 38 8e 04 b5")
+"""Get Channel Authentication Capabilities, which needs no session (IPMI 2.0, §22.13 and §13.6)."""
+
+T = TypeVar("T")
+
+
+def certificate(host: str, port: int, clock: Clock, deadline: Deadline) -> str:
+    """Return the SHA-256 fingerprint of the server's certificate, as ``pvenode cert info`` prints it.
+
+    Raises:
+        Unreachable: there is no TLS server.
+    """
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE  # the certificate is only shown to the user
+    return _fingerprint(host, port, context, clock, deadline)
+
+
+def verified_certificate(host: str, port: int, ca_file: Path, clock: Clock, deadline: Deadline) -> str:
+    """Do the same, but also raise Unreachable unless a CA in that file has signed the certificate for this host."""
+    return _fingerprint(host, port, Trust(ca_file=ca_file).context(), clock, deadline)
+
+
+def _fingerprint(host: str, port: int, context: ssl.SSLContext, clock: Clock, deadline: Deadline) -> str:
+    def shown(plain: socket.socket, hold: Hold) -> str:
+        with context.wrap_socket(plain, server_hostname=host, do_handshake_on_connect=False) as tls:
+            hold.take(tls)
+            tls.do_handshake()
+            return hashlib.sha256(tls.getpeercert(binary_form=True) or b"").hexdigest()
+
+    digits = _at(host, port, clock, deadline, shown)
+    return ":".join(digits[i : i + 2] for i in range(0, len(digits), 2)).upper()
+
+
+def host_key(host: str, port: int, clock: Clock, deadline: Deadline) -> str:
+    """Return the SSH server's host key as ``ssh-keyscan`` prints it, without the host: ``ssh-ed25519 AAAA…``.
+
+    Raises:
+        Unreachable: there is no SSH server.
+    """
+
+    def shown(plain: socket.socket, hold: Hold) -> str:
+        transport = paramiko.Transport(plain)
+        try:
+            transport.start_client(timeout=BACKSTOP)
+            key = transport.get_remote_server_key()
+            return f"{key.get_name()} {key.get_base64()}"
+        finally:
+            transport.close()
+
+    return _at(host, port, clock, deadline, shown)
+
+
+def is_known(host: str, port: int, key: str) -> bool:
+    """Return whether the user's own known_hosts has that key for the host, so that somebody has accepted it."""
+    keys, (kind, blob) = HostKeys(), key.split()
+    try:
+        keys.load(str(Path("~/.ssh/known_hosts").expanduser()))
+    except (OSError, UnicodeDecodeError):
+        return False
+    name = host if port == 22 else f"[{host}]:{port}"
+    return keys.check(name, paramiko.PKey.from_type_string(kind, base64.b64decode(blob)))
+
+
+def speaks_ipmi(host: str, port: int, seconds: float) -> bool:
+    """Return whether a BMC answers there by IPMI over LAN."""
+    try:
+        family, address = ways(host, port, patience=seconds)[0]
+        with socket.socket(family, socket.SOCK_DGRAM) as sock:
+            sock.settimeout(seconds)
+            sock.connect(address)
+            sock.send(_ASKING)
+            return sock.recv(64)[:1] == b"\x06"
+    except OSError:
+        return False
+
+
+def _at(host: str, port: int, clock: Clock, deadline: Deadline, shown: Callable[[socket.socket, Hold], T]) -> T:
+    hold = Hold()
+    try:
+        with clock.guard(deadline, hold.sever), Address(host, port).connect(hold) as plain:
+            return shown(plain, hold)
+    except (OSError, EOFError, paramiko.SSHException, PvehaError) as error:
+        raise Unreachable(f"{host}:{port} did not identify itself: {reason(error)}") from None
+    finally:
+        hold.let_go()
+
+
+def fingerprint_of(key: str) -> str:
+    """Return a host key's fingerprint as ``ssh-keygen -l`` prints it."""
+    digest = hashlib.sha256(base64.b64decode(key.split()[1])).digest()
+    return f"{key.split()[0]} SHA256:{base64.b64encode(digest).decode().rstrip('=')}"

@@ -1,0 +1,149 @@
+"""IPMI commands that read facts about a BMC and its machine, for both pyghmi and ipmitool."""
+
+from __future__ import annotations
+
+from typing import Protocol
+from uuid import UUID
+
+from pytest_pveha.handles.wire.bmc import AfterOutage, BmcAccess, SelEntry, boot_flags
+from pytest_pveha.handles.wire.ipmi_sel import FIRST, LAST, MOST_ENTRIES, RECORD_LENGTH, decoded
+from pytest_pveha.handles.wire.ipmi_words import LACKS_PRIVILEGE, Refused
+
+PRIVILEGES = {"USER": 2, "OPERATOR": 3, "ADMINISTRATOR": 4}
+CHASSIS, APPLICATION, STORAGE, TRANSPORT = 0x00, 0x06, 0x0A, 0x0C
+"""Network functions."""
+
+CHASSIS_STATUS, CHASSIS_CONTROL = 0x01, 0x02
+
+_BOOT_FLAGS = 5
+_NOT_PRESENT = 0xCB
+_DISABLED, _NO_ACCESS, _MESSAGING = 2, 0x0F, 0x10
+_NO_CHANGE, _STAYS_OFF = 3, 0x01
+_RESTORES: tuple[AfterOutage | None, ...] = ("off", "as before", "on", None)
+"""The power restore policy (IPMI 2.0, table 28-3, bits 6 and 5 of the power state)."""
+
+
+class Ask(Protocol):
+    """Carries one command to a BMC."""
+
+    def __call__(self, netfn: int, command: int, *data: int, once: bool = False) -> list[int]:
+        """Return the data of the answer, at least one byte unless the command has none. Raises Refused.
+
+        Args:
+            once: never send it a second time, even if no answer comes.
+        """
+
+
+def identity(ask: Ask) -> dict[str, str]:
+    """Return who the BMC says it is, without what it doesn't tell: see IpmiBmc.identity."""
+    device = ask(APPLICATION, 0x01)
+    facts = {}
+    if len(device) >= 11:
+        facts["firmware"] = f"{device[2] & 0x7F}.{device[3]:02x}"
+        facts["manufacturer"] = str(int.from_bytes(device[6:9], "little"))
+        facts["product"] = str(int.from_bytes(device[9:11], "little"))
+    # the system's GUID, as `ipmitool mc guid` on the node asks for it, and the controller's own. OpenBMC has two
+    # different ones (phosphor-host-ipmid e6899a55, apphandler.cpp, ipmiAppGetSystemGuid and ipmiAppGetDeviceGuid)
+    for key, command in (("guid", 0x37), ("device_guid", 0x08)):
+        guid = _optional(ask, APPLICATION, command)
+        if len(guid) == 16:
+            facts[key] = str(UUID(bytes=bytes(reversed(guid))))  # least significant byte first: IPMI 2.0 §20.8
+    for channel in (0x0E, 0x01):  # 0x0E is the channel we use; not every BMC knows that number
+        mac = _optional(ask, TRANSPORT, 0x02, channel, 5, 0, 0)[1:]
+        if len(mac) == 6:
+            facts["mac"] = ":".join(f"{byte:02x}" for byte in mac)
+            facts["ip"] = ".".join(str(byte) for byte in _optional(ask, TRANSPORT, 0x02, channel, 3, 0, 0)[1:])
+            break
+    return facts
+
+
+def after_outage(ask: Ask) -> AfterOutage | None:
+    """Return what the machine will be when the mains return; None if the BMC doesn't know.
+
+    Get Chassis Status says "stays off" also where the BMC has no such setting. So Set Power Restore Policy with "no
+    change" asks which policies it has (IPMI 2.0 §28.8), as `ipmitool chassis policy list` does.
+    """
+    policy = _RESTORES[ask(CHASSIS, CHASSIS_STATUS)[0] >> 5 & 3]
+    if policy != "off":
+        return policy
+    try:
+        return policy if ask(CHASSIS, 0x06, _NO_CHANGE)[0] & _STAYS_OFF else None
+    except Refused as refusal:
+        if refusal.kind != "completion":
+            raise
+        return policy if refusal.code == LACKS_PRIVILEGE else None
+
+
+def boot_override(ask: Ask) -> str | None:
+    """Return what the next boot will do, in words; None if the BMC doesn't tell this user.
+
+    Get System Boot Options, parameter 5 (IPMI 2.0 §28.13), answers with the version, the parameter (top bit set: not
+    valid) and the flags.
+    """
+    answer = _optional(ask, CHASSIS, 0x09, _BOOT_FLAGS, 0, 0)
+    if len(answer) < 4 or answer[1] != _BOOT_FLAGS:
+        return None
+    return boot_flags(bytes(answer[2:]))
+
+
+def event_log(ask: Ask) -> tuple[SelEntry, ...]:
+    """Return every entry of the event log, oldest first. Each answer names the next entry (IPMI 2.0 §31.6)."""
+    entries: list[SelEntry] = []
+    number = FIRST
+    while number != LAST and len(entries) < MOST_ENTRIES:
+        try:
+            answer = ask(STORAGE, 0x43, 0, 0, *number.to_bytes(2, "little"), 0, 0xFF)
+        except Refused as refusal:
+            if refusal.code == _NOT_PRESENT and not entries:  # an empty log has no first entry
+                return ()
+            raise
+        if len(answer) < 2 + RECORD_LENGTH:
+            raise Refused("protocol", f"a log entry of {len(answer)} bytes")
+        entries.append(decoded(answer[2 : 2 + RECORD_LENGTH]))
+        number = answer[0] | answer[1] << 8
+    return tuple(entries)
+
+
+def access(ask: Ask, user: str, privilege: str) -> BmcAccess:
+    """Return our user's limit on this channel and the other users that may log in (IPMI 2.0 §22.27, §22.29).
+
+    A user that may not ask for the list has at least the privilege that the session was granted.
+    """
+    granted = BmcAccess(user, privilege, PRIVILEGES[privilege] >= PRIVILEGES["OPERATOR"], None)
+    others: list[str] = []
+    own_limit = None
+    number, last = 1, 1
+    while number <= last:
+        try:
+            answer = ask(APPLICATION, 0x44, 0x0E, number)
+        except Refused as refusal:
+            if refusal.kind == "completion" and refusal.code == LACKS_PRIVILEGE:
+                return granted
+            if refusal.kind != "completion" or number == 1:
+                raise
+            break  # the BMC has fewer users than it says
+        if len(answer) < 4:
+            raise Refused("protocol", f"user access in {len(answer)} bytes")
+        last, limit = answer[0] & 0x3F, answer[3] & 0x0F
+        if answer[1] >> 6 != _DISABLED and answer[3] & _MESSAGING and limit != _NO_ACCESS:
+            name = bytes(_optional(ask, APPLICATION, 0x46, number)).split(b"\x00")[0].decode("ascii", "replace")
+            if name == user:
+                own_limit = limit
+            else:
+                others.append(name)
+        number += 1
+    if own_limit is None:
+        return BmcAccess(user, granted.level, granted.may_switch, tuple(others))
+    levels = {level: name for name, level in PRIVILEGES.items()}
+    may_switch = own_limit >= PRIVILEGES["OPERATOR"]
+    return BmcAccess(user, levels.get(own_limit, f"level {own_limit}"), may_switch, tuple(others))
+
+
+def _optional(ask: Ask, netfn: int, command: int, *data: int) -> list[int]:
+    """Return the answer's data; nothing if the BMC refuses the command."""
+    try:
+        return ask(netfn, command, *data)
+    except Refused as refusal:
+        if refusal.kind != "completion":
+            raise
+        return []

@@ -1,0 +1,675 @@
+"""The PVE REST API by proxmoxer: several endpoints, one token, a deadline for every call.
+
+Reads go to the endpoint that answered last, and to the next one if it is gone or shows an unknown certificate. Writes
+are sent at most once: each opens its own connection, and may choose another endpoint only until it has one.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import threading
+import warnings
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from http import HTTPStatus
+from itertools import chain
+from typing import Any, NoReturn
+from urllib.parse import quote
+
+import requests
+import tenacity
+
+from pytest_pveha.clock import READ, Clock, Deadline, Instant
+from pytest_pveha.errors import (
+    AuthRefused,
+    ProtocolError,
+    SiteError,
+    TimedOut,
+    TokenRefused,
+    UnknownCertificate,
+    Unreachable,
+    UsageError,
+    printable,
+)
+from pytest_pveha.handles.wire import ceph_json, redaction
+from pytest_pveha.handles.wire.https import (
+    Adapter,
+    KeptConnection,
+    bracketed,
+    hung_up,
+    looks_like_page,
+    protocol_error,
+    root,
+)
+from pytest_pveha.handles.wire.tcp import BACKSTOP, Address, reason
+from pytest_pveha.handles.wire.tls import Trust
+from pytest_pveha.handles.wire.transport import ApiConnection, Caller, DirectTransport, transport_of
+from pytest_pveha.passes import forget, once_per_pass
+
+with warnings.catch_warnings():  # importing the backend switches urllib3's warnings off for the whole process
+    from proxmoxer.backends.https import ProxmoxHTTPApiTokenAuth, ProxmoxHttpSession
+    from proxmoxer.core import ProxmoxResource, ResourceException
+
+LARGEST_REPLY = 16 * 1024 * 1024
+"""Most bytes of one reply: twenty times that of a cluster with a thousand guests. Python's objects take
+up to twenty times as much as the text."""
+
+_LONGEST_TEXT = 1000
+"""Most characters of an error's text in a message."""
+
+TRY_SECONDS = 5.0
+"""Most seconds to wait for an endpoint while there are others."""
+
+LISTING = 130.0
+"""Seconds for reading what a storage holds. PVE gives a backup server 120 (pve-storage 9.1.7, PBSPlugin.pm)."""
+_TRY_LISTING = 35.0
+"""Most seconds of these for one of several endpoints. pveproxy itself answers 596 after 30 (seen on 9.2)."""
+_LISTINGS = re.compile(r"/nodes/[^/]+/(?:storage/[^/]+/content|vzdump/extractconfig)|/admin/datastore/[^/]+/snapshots")
+
+NODE_UNREACHABLE = frozenset({595, 596, 597, 599})
+"""A PVE proxy's statuses, with an empty body, if the node that it forwards to is gone (AnyEvent::HTTP)."""
+
+_NOT_CONNECTED = 595
+
+_REMEMBERED = 100
+"""Most requests of a line that are kept prepared."""
+
+_PROXY_PHASE = {
+    595: "it cannot be connected to",
+    596: "the connection to it broke before an answer",
+    597: "the connection to it broke within the answer",
+    599: "the request to it failed",
+}
+
+WHOLE_LOG = "1000000"
+"""The ``limit`` with which a log has all its lines. Otherwise PVE sends the first 50 (pve-manager, API2/Tasks.pm)."""
+
+
+@dataclass(frozen=True, slots=True)
+class Endpoint:
+    """The API of one node; ``name`` stands in replies and is what ``at=`` takes."""
+
+    name: str
+    host: str
+    port: int = 8006
+
+
+@dataclass(frozen=True, slots=True)
+class Reply:
+    """An endpoint's answer, and the two moments between which it was true."""
+
+    value: Any
+    endpoint: str
+    asked_at: Instant
+    answered_at: Instant
+
+
+def api_path(*segments: str | int) -> str:
+    """Return the path of these segments, each quoted: ``api_path("nodes", "pve1", "status")``.
+
+    No other code may put a name into a path. ``:`` stays as it is, so that ``vm:101`` stays readable.
+    """
+    if any(str(segment) in ("", ".", "..") for segment in segments):
+        raise UsageError(f"API: {segments!r} is no path: a segment is empty or dots")
+    return "".join(f"/{quote(str(segment), safe=':@!,')}" for segment in segments)
+
+
+def may_be_secret(text: str) -> bool:
+    """Return whether that text can be sent as a token's secret."""
+    return re.fullmatch("[!-~]+", text) is not None
+
+
+def usual_seconds(path: str) -> float:
+    """Return how long a GET without a deadline may take."""
+    return LISTING if _LISTINGS.fullmatch(path) else READ
+
+
+class PveApi:
+    """The API of a cluster.
+
+    Several threads may use it: each has its own connections, so the deadline of one breaks no call of another.
+
+    Args:
+        endpoints: in the order to try them; at least two, or the loss of a node is the loss of the API.
+        token_id: ``USER@REALM!TOKEN``.
+        secret: returns the token's secret; called once, at the first request.
+        trust: for all endpoints, or by endpoint name.
+        service: ``PVE`` or ``PBS``, which differ in login and errors.
+    """
+
+    def __init__(
+        self,
+        endpoints: Sequence[Endpoint],
+        token_id: str,
+        secret: Callable[[], str],
+        trust: Trust | Mapping[str, Trust],
+        clock: Clock,
+        *,
+        service: str = "PVE",
+    ) -> None:
+        if not endpoints:
+            raise UsageError("API: no endpoint is given")
+        if not re.fullmatch(r"[^@!\s]+@[^@!\s]+![^@!\s]+", token_id):
+            raise UsageError(f"API: {token_id!r} is no token id; write it as USER@REALM!TOKEN")
+        redaction.install()
+        self._clock = clock
+        self._transport = transport_of(clock)
+        self._token = _Token(token_id, secret)
+        self._service = service
+        self._doors = [
+            _Door(endpoint, trust if isinstance(trust, Trust) else trust[endpoint.name]) for endpoint in endpoints
+        ]
+        self._current = 0
+        self._shunned: dict[str, frozenset[str]] = {}
+        self._distrusted: dict[str, str] = {}
+        self._lock = threading.Lock()
+        self._lines: dict[Caller, list[_Line]] = {}
+        # Only a connection that was reset is tried again at once (the server may have closed a kept one just then);
+        # waits and measurements never go through tenacity, which cannot follow our Clock.
+        self._attempts = tenacity.Retrying(
+            stop=tenacity.stop_after_attempt(3),
+            retry=tenacity.retry_if_exception_type(_Reset),
+            wait=tenacity.wait_none(),
+            sleep=clock.sleep,
+            reraise=True,
+        )
+
+    def get(self, path: str, /, *, deadline: Deadline | None = None, at: str | None = None, **params: Any) -> Reply:
+        """Return the answer to a GET. Asks the next endpoint if one is gone. A pass sends each GET only once.
+
+        Args:
+            path: below ``/api2/json``, e.g. ``/cluster/status``; names go in by ``api_path``.
+            at: the only endpoint to ask. It may use the whole deadline, as a single endpoint may; otherwise each has
+                ``TRY_SECONDS``, or more for a storage's content without a deadline.
+
+        Raises:
+            Unreachable: no endpoint answered, or the one that did says that the path's node is gone.
+            AuthRefused: certificate, token or privilege.
+            ProtocolError: an error of the API, with its ``status``; or an answer that isn't one of the API.
+        """
+        each = _TRY_LISTING if deadline is None and _LISTINGS.fullmatch(path) else TRY_SECONDS
+        return once_per_pass(
+            (self, path, at, repr(sorted(params.items()))),
+            lambda: self._ask("GET", path, params, deadline or self._clock.deadline(usual_seconds(path)), at, each),
+        )
+
+    def query(self, path: str, /, *, deadline: Deadline | None = None, at: str | None = None, **params: Any) -> Reply:
+        """Return the answer to a POST that changes nothing, such as an agent's ping.
+
+        Uses a kept connection, repeats the request if that had died, and raises errors as ``get`` does.
+        """
+        return self._ask("POST", path, params, deadline or self._clock.deadline(READ), at)
+
+    def post(self, path: str, /, *, deadline: Deadline, at: str | None = None, **params: Any) -> Reply:
+        """Send a POST once. Errors as in ``get``; Unreachable says whether the request may have been carried out."""
+        return self._act("POST", path, params, deadline, at)
+
+    def put(self, path: str, /, *, deadline: Deadline, at: str | None = None, **params: Any) -> Reply:
+        """Send a PUT once. Errors as in ``get``; Unreachable says whether the request may have been carried out."""
+        return self._act("PUT", path, params, deadline, at)
+
+    def delete(self, path: str, /, *, deadline: Deadline, at: str | None = None, **params: Any) -> Reply:
+        """Send a DELETE once. Errors as in ``get``; Unreachable says whether the request may have been carried out."""
+        return self._act("DELETE", path, params, deadline, at)
+
+    @property
+    def user(self) -> str:
+        """The token's id, ``USER@REALM!TOKEN``, as tasks show who started them."""
+        return repr(self._token)
+
+    @property
+    def endpoints(self) -> tuple[Endpoint, ...]:
+        """The names of the endpoints, in their order."""
+        return tuple(door.endpoint for door in self._doors)
+
+    def shun(self, because: str, names: frozenset[str]) -> None:
+        """Avoid these endpoints for that reason unless ``at`` names them, as long as there are others. None ends it."""
+        self._shunned[because] = names
+
+    @property
+    def shunned(self) -> frozenset[str]:
+        """The endpoints that are avoided, for whatever reason."""
+        return frozenset().union(*self._shunned.values())
+
+    @property
+    def distrusted(self) -> Mapping[str, str]:
+        """The endpoints that have shown an unknown certificate, each with the refusal's text."""
+        return dict(self._distrusted)
+
+    def close(self) -> None:
+        """Close all connections. The next call opens one again."""
+        with self._lock:
+            lines, self._lines = self._lines, {}
+        for line in chain.from_iterable(lines.values()):
+            line.close()
+
+    def _candidates(self, at: str | None) -> list[int]:
+        count = len(self._doors)
+        if at is None:
+            turns = [(self._current + step) % count for step in range(count)]
+            shunned = self.shunned
+            return [index for index in turns if self._doors[index].endpoint.name not in shunned] or turns
+        named = [index for index, door in enumerate(self._doors) if door.endpoint.name == at]
+        if not named:
+            known = ", ".join(door.endpoint.name for door in self._doors)
+            raise UsageError(f"API: there is no endpoint {at!r}; the inventory has {known}")
+        return named
+
+    def _tries(
+        self, at: str | None, deadline: Deadline, gone: list[str], each: float = TRY_SECONDS
+    ) -> Iterator[tuple[int, Deadline]]:
+        """Yield the endpoints to try, each with its deadline. Add to ``gone`` if no time is left for the next."""
+        candidates = self._candidates(at)
+        for index in candidates:
+            if deadline.expired():
+                gone.append("the deadline has passed")
+                return
+            yield index, deadline if len(candidates) == 1 else deadline.sooner(each)
+
+    def _ask(
+        self,
+        method: str,
+        path: str,
+        params: Mapping[str, Any],
+        deadline: Deadline,
+        at: str | None,
+        each: float = TRY_SECONDS,
+    ) -> Reply:
+        gone: list[str] = []
+        for index, limit in self._tries(at, deadline, gone, each):
+            try:
+                reply = self._read(self._line(index), method, path, params, limit)
+            except _NodeGone as failure:
+                if failure.node is not None:
+                    raise Unreachable(str(failure)) from None
+                gone.append(str(failure))
+            except (_Gone, UnknownCertificate) as failure:
+                gone.append(str(failure))
+            else:
+                self._current = index
+                return reply
+        raise self._none_left(f"{method} {path}: no API endpoint answered", gone)
+
+    def _none_left(self, what: str, gone: list[str]) -> SiteError:
+        """Return the error when every endpoint has failed. Unknown certificates alone are no outage."""
+        if set(gone) <= set(self.distrusted.values()):
+            return UnknownCertificate(" ".join(dict.fromkeys(gone)))
+        return Unreachable(f"{what}: {'; '.join(gone)}")
+
+    def _meaning(self, line: _Line, error: Exception, path: str = "") -> SiteError:
+        failure = line.meaning(error, path)
+        if isinstance(failure, UnknownCertificate):
+            self._distrusted[line.door.endpoint.name] = str(failure)
+        return failure
+
+    def _read(self, line: _Line, method: str, path: str, params: Mapping[str, Any], deadline: Deadline) -> Reply:
+        return self._attempts(self._exchange, line, method, path, params, deadline)
+
+    def _act(self, method: str, path: str, params: Mapping[str, Any], deadline: Deadline, at: str | None) -> Reply:
+        forget()
+        line, index = self._reach(f"{method} {path}", deadline, at)
+        try:
+            reply = self._exchange(line, method, path, params, deadline)
+        except _NodeGone as failure:
+            carried = "was not carried out" if failure.status == _NOT_CONNECTED else "may have been carried out there"
+            raise Unreachable(f"{failure}. {method} {path} {carried}") from None
+        except _Gone as failure:
+            raise Unreachable(
+                f"{failure}. {method} {path} had gone out: it is unknown whether it was carried out; it is not repeated"
+            ) from None
+        self._current = index
+        return reply
+
+    def _reach(self, what: str, deadline: Deadline, at: str | None) -> tuple[_Line, int]:
+        """Return a line with a fresh connection on which nothing was sent.
+
+        A kept connection may have died unnoticed. Then a request written into it may or may not
+        have been carried out.
+        """
+        gone: list[str] = []
+        for index, limit in self._tries(at, deadline, gone):
+            line = self._line(index)
+            failure: SiteError
+            try:
+                with self._clock.guard(limit, line.begin(), peers=[line.door.endpoint.port]):
+                    line.reopen()
+            except Exception as error:
+                failure = self._meaning(line, error)
+            else:
+                return line, index
+            finally:
+                line.end()
+            if not isinstance(failure, _Gone | UnknownCertificate):
+                raise failure
+            gone.append(str(failure))
+        raise self._none_left(f"{what} was not sent: no API endpoint could be connected to", gone)
+
+    def _exchange(self, line: _Line, method: str, path: str, params: Mapping[str, Any], deadline: Deadline) -> Reply:
+        """Send one request and return its answer. Its SiteErrors hold nothing of the request's headers."""
+        line.token.resolve()
+        asked_at = self._clock.now()
+        failure: SiteError
+        try:
+            with self._clock.guard(deadline, line.begin(), peers=[line.door.endpoint.port]):
+                value = line.call(method, path, params)
+        except Exception as error:
+            failure = self._meaning(line, error, path)
+        else:
+            return Reply(value, line.door.endpoint.name, asked_at, self._clock.now())
+        finally:
+            line.end()
+        raise failure  # outside the handler: a traceback with library frames would hold the headers
+
+    def _line(self, index: int) -> _Line:
+        """Return this thread's line to that endpoint: its own, one whose thread has ended, or a new one."""
+        me = self._transport.caller()
+        with self._lock:
+            if me not in self._lines:
+                ended = next((thread for thread in self._lines if not thread.is_alive()), None)
+                self._lines[me] = self._lines.pop(ended) if ended else [self._new_line(door) for door in self._doors]
+            return self._lines[me][index]
+
+    def _new_line(self, door: _Door) -> _Line:
+        if isinstance(self._transport, DirectTransport):
+            return _DirectLine(door, self._token, self._service, self._transport.api(door.endpoint.port))
+        return _Line(door, self._token, self._service)
+
+
+class _Gone(Unreachable):
+    """This endpoint didn't answer; another one may."""
+
+
+class _Reset(_Gone):
+    """The connection was reset before an answer."""
+
+
+class _NodeGone(Unreachable):
+    """The endpoint says that the node to which it forwards is gone."""
+
+    def __init__(self, message: str, node: str | None, status: int) -> None:
+        super().__init__(message)
+        self.node = node
+        self.status = status
+
+
+class _Refused(Exception):
+    """An answer with an error status, and the two places where PVE puts its text."""
+
+    def __init__(self, status: int, text: str) -> None:
+        super().__init__(text)
+        self.status = status
+        self.text = text
+
+
+class _Token:
+    """The API token. Its repr shows only the id."""
+
+    def __init__(self, token_id: str, secret: Callable[[], str]) -> None:
+        self.user, _, self.name = token_id.partition("!")
+        self._secret = secret
+        self._resolved: str | None = None
+
+    def resolve(self) -> None:
+        """Get the secret if needed, and hide it from all output."""
+        if self._resolved is None:
+            # never in a local variable: tracebacks may show those
+            self._resolved = self._secret()
+            redaction.hide(self._resolved)
+            if not may_be_secret(self._resolved):
+                self._resolved = None
+                # requests would refuse it too, and print it
+                raise UsageError(
+                    f"API token {self}: its secret is empty, or has a space, a line end or a special character in it"
+                )
+
+    def forget(self) -> None:
+        """Forget the secret, because it was refused: the next call gets it again."""
+        self._resolved = None
+
+    def value(self) -> str:
+        self.resolve()
+        return self._resolved or ""
+
+    def __repr__(self) -> str:
+        return f"{self.user}!{self.name}"
+
+
+class _TokenAuth(ProxmoxHTTPApiTokenAuth):  # type: ignore[misc]
+    """proxmoxer's login, which gets the secret only when a request is made."""
+
+    def __init__(self, token: _Token, service: str) -> None:
+        self._token = token
+        super().__init__(token.user, token.name, None, timeout=BACKSTOP, verify_ssl=True, service=service)
+
+    def __call__(self, request: requests.PreparedRequest) -> requests.PreparedRequest:
+        # the frames of requests, urllib3 and http.client hold the headers, and pytest may show those with -l
+        super().__call__(request)
+        request.headers["Authorization"] = redaction.Hidden(request.headers["Authorization"])
+        return request
+
+    @property
+    def token_value(self) -> str:
+        return self._token.value()
+
+    @token_value.setter
+    def token_value(self, value: object) -> None:
+        """Do nothing: proxmoxer's constructor stores the secret here, and ours is in the _Token."""
+
+
+class _Serializer:
+    """Returns ``data`` of a reply, or says what came instead."""
+
+    def __init__(self, who: str, service: str) -> None:
+        self._who = who
+        self._service = service
+
+    def loads(self, response: requests.Response) -> Any:
+        try:
+            body = (ceph_json.loads if "/ceph/" in (response.url or "") else _decoded)(response.content)
+        except (ValueError, RecursionError):
+            raise self._no_reply(response, "not JSON") from None
+        if not isinstance(body, dict):
+            raise self._no_reply(response, f"JSON, but no object: {type(body).__name__}")
+        if "data" not in body:
+            raise self._no_reply(response, "JSON without 'data'")
+        return body["data"]
+
+    def loads_errors(self, response: requests.Response) -> dict[str, Any]:
+        try:
+            body = _decoded(response.content)
+        except ValueError:
+            if looks_like_page(response):
+                return {"html": True}
+            # the backup server's errors are plain text (proxmox-rest-server, its JSON formatter)
+            text = response.content[:_LONGEST_TEXT].decode("utf-8", "replace") if self._service == "PBS" else ""
+            return {"message": printable(" ".join(text.split()))}
+        return body if isinstance(body, dict) else {}
+
+    def _no_reply(self, response: requests.Response, what: str) -> ProtocolError:
+        kind = response.headers.get("Content-Type", "no content type")
+        begins = redaction.scrub(response.content[:80].decode("utf-8", "replace"))
+        return ProtocolError(
+            f"{self._who} answered {response.status_code} with something that is no {self._service} reply ({what}; "
+            f"{kind}): {begins!r}. Is another web server or a reverse proxy listening there?",
+            status=response.status_code,
+        )
+
+
+def _decoded(content: bytes) -> Any:
+    """Return the parsed JSON. Raises ValueError also for endless nesting and for NaN, which Perl never writes."""
+
+    def refuse(name: str) -> NoReturn:
+        raise ValueError(name)
+
+    try:
+        return json.loads(content, parse_constant=refuse)
+    except RecursionError:
+        raise ValueError("nested too deeply") from None
+
+
+class _Door:
+    """An endpoint, with the trust in its certificate and its address."""
+
+    def __init__(self, endpoint: Endpoint, trust: Trust) -> None:
+        self.endpoint = endpoint
+        self.trust = trust
+        self.context = trust.context()
+        self.address = Address(endpoint.host, endpoint.port)
+        self.who = f"{endpoint.name} ({endpoint.host}:{endpoint.port})"
+
+
+class _Session(ProxmoxHttpSession):  # type: ignore[misc]
+    """proxmoxer's session, which prepares repeated requests only once: that takes as long as all the rest."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._prepared: dict[str, requests.PreparedRequest] = {}
+
+    def prepare_request(self, request: requests.Request) -> requests.PreparedRequest:
+        if request.method != "GET" or request.params:
+            prepared: requests.PreparedRequest = super().prepare_request(request)
+            return prepared
+        if request.url not in self._prepared:
+            if len(self._prepared) == _REMEMBERED:
+                self.forget()
+            self._prepared[request.url] = super().prepare_request(request)
+        return self._prepared[request.url]
+
+    def merge_environment_settings(self, url: Any, proxies: Any, stream: Any, verify: Any, cert: Any) -> dict[str, Any]:
+        """Return settings that ignore the environment: no proxy, no .netrc, no REQUESTS_CA_BUNDLE."""
+        return {"proxies": {}, "stream": False, "verify": True, "cert": None}
+
+    def forget(self) -> None:
+        """Drop all prepared requests: the token in them was refused."""
+        self._prepared.clear()
+
+
+class _Line(KeptConnection):
+    """One thread's session with one endpoint: one kept connection, one call at a time."""
+
+    def __init__(self, door: _Door, token: _Token, service: str) -> None:
+        super().__init__(door.address, door.trust, door.context)
+        self.door = door
+        self.token = token
+        self._base = f"https://{bracketed(door.endpoint.host)}:{door.endpoint.port}/api2/json"
+        self._session = _Session()
+        self._session.auth = _TokenAuth(token, service)
+        self._session.trust_env = False  # no proxy, no .netrc, no REQUESTS_CA_BUNDLE
+        self._session.headers.update({"Accept": "application/json", "Accept-Encoding": "identity"})
+        self._session.mount("https://", Adapter(self, who=door.who, largest=LARGEST_REPLY, what=f"no {service} API"))
+        self._serializer = _Serializer(door.who, service)
+
+    def call(self, method: str, path: str, params: Mapping[str, Any]) -> Any:
+        """Return ``data`` of the answer."""
+        if not path.startswith("/"):
+            raise UsageError(f"API: {path!r} is no path: it begins with /, below /api2/json")
+        resource = ProxmoxResource(base_url=self._base + path, session=self._session, serializer=self._serializer)
+        try:
+            return getattr(resource, method.lower())(**{key: _plain(value) for key, value in params.items()})
+        except ResourceException as error:
+            status, text = int(error.status_code), _words(error.content, error.errors)
+        raise _Refused(status, text)
+
+    def meaning(self, error: Exception, path: str = "") -> SiteError:
+        """Return the error to raise about the site. Errors of our own code are raised as they are."""
+        who = self.door.who
+        if isinstance(error, _Refused):
+            if error.status == HTTPStatus.UNAUTHORIZED:
+                self.token.forget()
+                self._session.forget()
+            return _refusal(who, self.token, path, error.status, error.text)
+        if isinstance(error, SiteError):
+            error.__context__ = None  # a decoder's error holds the whole answer
+            return error.with_traceback(None)
+        if isinstance(error, TimedOut):
+            return _Gone(f"{who} did not answer within the deadline")
+        if misread := protocol_error(who, path, error):
+            return misread
+        cause = root(error)
+        if hung_up(cause):
+            return (
+                _Reset(f"{who} closed the connection without an answer")
+                if path and not isinstance(cause, ConnectionRefusedError)
+                else _Gone(f"{who}: {reason(cause)}")
+            )
+        if isinstance(cause, OSError):
+            return _Gone(f"{who}: {reason(cause)}")
+        raise error
+
+    def close(self) -> None:
+        """Close the connection."""
+        self._session.close()
+        super().close()
+
+
+class _DirectLine(_Line):
+    """A line whose requests are function calls. It reads replies and errors as any other line does."""
+
+    def __init__(self, door: _Door, token: _Token, service: str, connection: ApiConnection) -> None:
+        super().__init__(door, token, service)
+        self._connection = connection
+
+    def reopen(self) -> None:
+        self._connection.open()
+
+    def call(self, method: str, path: str, params: Mapping[str, Any]) -> Any:
+        login = requests.PreparedRequest()
+        login.prepare_headers({})
+        authorization = self._session.auth(login).headers["Authorization"]
+        sent = {key: _plain(value) for key, value in params.items() if value is not None}
+        response = requests.Response()
+        response.url = path
+        response.status_code, phrase, response._content = self._connection.request(method, path, sent, authorization)
+        if response.status_code >= HTTPStatus.BAD_REQUEST:
+            raise _Refused(response.status_code, _words(phrase, self._serializer.loads_errors(response)))
+        return self._serializer.loads(response)
+
+    def close(self) -> None:
+        self._connection.close()
+
+
+def _refusal(who: str, token: _Token, path: str, status: int, text: str) -> SiteError:
+    """Return the error that a status means. Source: pve-http-server AnyEvent.pm; texts as PVE words them."""
+    text = redaction.scrub(text)
+    if status in NODE_UNREACHABLE:
+        match = re.match(r"/nodes/([^/]+)", path)
+        node = match[1] if match else None
+        where = f"node {node}" if node else "the node that answers it"
+        return _NodeGone(f"{where} is unreachable: {who} says {status} {text}: {_PROXY_PHASE[status]}", node, status)
+    if status == HTTPStatus.UNAUTHORIZED:
+        return TokenRefused(f"{who} refused the API token {token!r}: {text}. Check its id, secret and expiry.")
+    if status == HTTPStatus.FORBIDDEN:
+        return AuthRefused(
+            f"{who} refused {path} to the API token {token!r}: {text}. "
+            f"A token has the rights that both it and its user have."
+        )
+    return ProtocolError(f"{who} answered {path} with {status} {text}".rstrip(), status=status)
+
+
+def _words(phrase: str | None, body: Mapping[str, Any]) -> str:
+    """Return the error's text from the status line or the body: the place depends on the version."""
+    if body.get("html"):
+        return f"{phrase or ''} (an HTML page)".strip()
+    words = [(phrase or "").strip()]
+    message = str(body.get("message") or "").strip()
+    if message and message != words[0]:
+        words.append(message)
+    errors = body.get("errors")
+    if isinstance(errors, Mapping):
+        words.append("; ".join(f"{key}: {str(text).strip()}" for key, text in sorted(errors.items())))
+    elif errors:
+        words.append(str(errors))
+    return " - ".join(word for word in words if word)[:_LONGEST_TEXT]
+
+
+def _plain(value: Any) -> Any:
+    """Return a value as PVE's forms take it: booleans are 1 and 0."""
+    if isinstance(value, bool):
+        return int(value)
+    if isinstance(value, list | tuple | set | frozenset):
+        return [_plain(item) for item in value]
+    return value
+
+
+__all__ = ["Endpoint", "PveApi", "Reply", "Trust", "api_path"]

@@ -1,0 +1,49 @@
+"""Which guests depend on Ceph, and over which network."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import PurePosixPath
+
+from pytest_pveha.errors import SiteError
+from pytest_pveha.handles.ceph.maps import OsdMap
+from pytest_pveha.handles.site import Site
+from pytest_pveha.handles.storage.storages import Defined
+from pytest_pveha.passes import in_parallel
+
+
+def ceph_storages(storages: Mapping[str, Defined]) -> set[str]:
+    """Return the storages on the nodes' own Ceph, including directories in its file systems."""
+    own = [storage for storage in storages.values() if storage.type in ("rbd", "cephfs") and not storage.external]
+    mounts = [storage.path for storage in own if storage.path]
+    return {
+        name
+        for name, storage in storages.items()
+        if storage in own or any(map(PurePosixPath(storage.path).is_relative_to, mounts))
+    }
+
+
+def guests_on_ceph(site: Site, homes: Mapping[str, str]) -> frozenset[str]:
+    """Return those of the guests, each given with its node, whose disks aren't all known to lie elsewhere."""
+    if not site.cluster.proxmox:
+        return frozenset(homes)
+    try:
+        storages = site.storages.defined()
+    except SiteError:
+        return frozenset(homes)
+    elsewhere = storages.keys() - ceph_storages(storages)
+
+    def may_use_ceph(sid: str) -> bool:
+        try:
+            drives = site.cluster.hardware(sid, homes[sid]).drives
+        except SiteError:
+            return True
+        return any(drive.storage not in elsewhere for drive in drives if not drive.medium)
+
+    return frozenset(sid for sid, may in in_parallel(homes, may_use_ceph).items() if may)
+
+
+def has_one_network(osd_map: OsdMap) -> bool:
+    """Return whether OSDs replicate over an address that clients use too, whatever ceph.conf calls its networks."""
+    public = {osd.public for osd in osd_map.osds.values() if osd.public}
+    return any(osd.back in public for osd in osd_map.osds.values())

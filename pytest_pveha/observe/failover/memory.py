@@ -1,0 +1,166 @@
+"""Whether guests fit into the memory of nodes. Pure.
+
+HA recovers a guest on a node whether or not it fits there (pve-ha-manager 5.2, Manager.pm, select_service_node).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass
+
+from pytest_pveha.handles.cluster.cluster import GuestRow
+from pytest_pveha.handles.guests.guest_devices import Hardware
+from pytest_pveha.terms.guest_id import GuestId
+
+MEMORY_SHARE = 0.9
+"""Share of a node's memory that guests may use. The hypervisor needs the rest."""
+
+GROWTH = 1.25
+"""The factor by which a VM may grow while it is on another node."""
+
+
+@dataclass(frozen=True, slots=True)
+class Unplaced:
+    """A guest that fits on no node."""
+
+    sid: str
+    size: int
+    left: Mapping[str, int]
+    """The nodes that it may run on → the bytes that they had left at its turn."""
+
+    def figures(self, how: str) -> str:
+        left = ", ".join(f"{node} has {size / 2**30:.1f} GiB" for node, size in self.left.items())
+        return f"it needs {self.size / 2**30:.1f} GiB; {how}, {left} left for it"
+
+
+Coming = Mapping[str, Collection[str]]
+"""Guest → the nodes on which it may start."""
+
+
+@dataclass(frozen=True, slots=True)
+class Memory:
+    """Some nodes and their guests; the fields are those of ``model.State``."""
+
+    nodes: Mapping[str, tuple[int, int]]
+    guests: Mapping[str, GuestRow]
+    running: Mapping[str, str]
+    hardware: Callable[[str], Hardware | None]
+    reserve: Callable[[str], tuple[int, int] | None]
+
+    def knows(self, nodes: Collection[str]) -> bool:
+        """Return whether the size of each of these nodes is known."""
+        return all(node in self.nodes for node in nodes)
+
+    def overcommitted(self, coming: Coming) -> dict[str, str]:
+        """Return the guests that don't fit as configured, or into the memory that is free now, with the figures."""
+        configured = {sid: self.guests[sid].memory for sid in coming}
+        unpromised = {node: max(0, total - self.promised(node)) for node, (total, _) in self.nodes.items()}
+        needed = {sid: needs(self.guests[sid]) for sid in coming}
+        over = (*unplaced(needed, free_memory(self.nodes), coming), *unplaced(configured, unpromised, coming))
+        return {one.sid: one.figures("without overcommitting") for one in over}
+
+    def short(self, coming: Coming, merged_on: Collection[str] = ()) -> dict[str, str]:
+        """Return the guests that don't fit even if every guest is at its smallest, with the figures.
+
+        Args:
+            merged_on: the nodes that they come from. The pages that KSM merges there may be merged again.
+        """
+        targets = {node for nodes in coming.values() for node in nodes}
+        reserves = {node: reserve for node in sorted(targets) if (reserve := self.reserve(node)) is not None}
+        coming = {sid: nodes for sid, nodes in coming.items() if reserves.keys() >= {*nodes}}
+        homes = {self.running[sid] for sid in coming}.intersection(merged_on)
+        merged = sum((self.reserve(node) or (0, 0))[1] for node in sorted(homes))
+        room = {node: max(0, self._left(node, reserve) + merged) for node, reserve in reserves.items()}
+        over = never_placed({sid: self._least(self.guests[sid]) for sid in coming}, room, coming)
+        found = {one.sid: one.figures("even with ballooning, KSM and swap") for one in over}
+        # the kernel refuses QEMU one allocation of more than RAM and swap (Documentation/mm/overcommit-accounting.rst)
+        whole = {node: self.nodes[node][0] + swap for node, (swap, _) in reserves.items()}
+        for sid, nodes in coming.items():
+            for one in unplaced({sid: needs(self.guests[sid])}, whole, {sid: nodes}):
+                found.setdefault(sid, one.figures("even without other guests"))
+        return found
+
+    def is_overfull(self, node: str) -> bool | None:
+        """Return whether the node's guests don't fit even at their smallest; None if some figures are missing."""
+        if self.promised(node) <= self.nodes[node][0]:
+            return False
+        if (reserve := self.reserve(node)) is None or not all(map(self._least, self._on(node))):
+            return None
+        return self._left(node, reserve) < 0
+
+    def promised(self, node: str) -> int:
+        """Return the bytes with which the node's guests are configured."""
+        return sum(guest.memory for guest in self._on(node))
+
+    def _on(self, node: str) -> list[GuestRow]:
+        return [self.guests[sid] for sid, home in self.running.items() if home == node and sid in self.guests]
+
+    def _left(self, node: str, reserve: tuple[int, int]) -> int:
+        return self.nodes[node][0] + sum(reserve) - sum(map(self._least, self._on(node)))
+
+    def _least(self, guest: GuestRow) -> int:
+        """Return the bytes that a guest certainly takes. A VM may not touch all of its memory, or give some back."""
+        if not GuestId.of(guest.sid).is_vm:
+            return needs(guest)
+        if (hardware := self.hardware(guest.sid)) is None:
+            return 0
+        if hardware.huge_pages:
+            return guest.memory
+        return min((size for size in (guest.memory, hardware.balloon, guest.used) if size), default=0)
+
+
+def needs(guest: GuestRow) -> int:
+    """Return the bytes that a guest needs. A container's memory is only a limit, so it needs what it uses now."""
+    return guest.memory if GuestId.of(guest.sid).is_vm else guest.used
+
+
+def needs_to_move(guest: GuestRow, held: Callable[[str], int]) -> int:
+    """Return the bytes that a running guest needs on its target. A VM's untouched pages take no memory there either.
+
+    Args:
+        held: returns the bytes that a VM holds on its node now.
+    """
+    if not GuestId.of(guest.sid).is_vm:
+        return needs(guest)
+    return min(guest.memory, round(held(guest.sid) * GROWTH))
+
+
+def free_memory(memory: Mapping[str, tuple[int, int]]) -> dict[str, int]:
+    """Return the bytes that each node could still give to guests, from its total and used bytes."""
+    return {node: max(0, round(total * MEMORY_SHARE) - used) for node, (total, used) in memory.items()}
+
+
+def unplaced(
+    sizes: Mapping[str, int], room: Mapping[str, int], allowed: Mapping[str, Collection[str]] | None = None
+) -> list[Unplaced]:
+    """Place the largest guest first, each on the node with most room, and return those that are left over.
+
+    Args:
+        allowed: guest → the only nodes that it may run on. A guest that is missing may run on any.
+    """
+    left, over = dict(room), []
+    for sid, size in sorted(sizes.items(), key=lambda guest: (-guest[1], guest[0])):
+        open_to = {node: free for node, free in left.items() if node in (allowed or {}).get(sid, left)}
+        best = max(open_to, key=open_to.__getitem__, default=None)
+        if best is None or size > left[best]:
+            over.append(Unplaced(sid, size, open_to))
+        else:
+            left[best] -= size
+    return over
+
+
+def never_placed(
+    sizes: Mapping[str, int], room: Mapping[str, int], allowed: Mapping[str, Collection[str]] | None = None
+) -> list[Unplaced]:
+    """Return guests that are left over only if some are left over in every possible placement.
+
+    That is so if a guest is larger than the room of each of its nodes, or if guests that are bound to the same nodes
+    are together larger than all the room there.
+    """
+    open_to = {sid: frozenset(node for node in room if node in (allowed or {}).get(sid, room)) for sid in sizes}
+    over = {one.sid: one for sid, size in sizes.items() for one in unplaced({sid: size}, room, allowed)}
+    for nodes in sorted({*open_to.values(), frozenset(room)}, key=lambda nodes: (len(nodes), sorted(nodes))):
+        bound = {sid: size for sid, size in sizes.items() if open_to[sid] <= nodes and sid not in over}
+        if sum(bound.values()) > sum(room[node] for node in nodes):
+            over |= {one.sid: one for one in unplaced(bound, room, allowed)}
+    return [over[sid] for sid in sorted(over)]

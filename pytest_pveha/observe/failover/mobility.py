@@ -1,0 +1,223 @@
+"""Whether a running guest can go to another node, work there, and come back; and whether it may be stopped. Pure.
+
+What Proxmox refuses is from qemu-server 8.4.10 and 9.2.6 (QemuMigrate.pm: prepare, scan_local_volumes) and from
+pve-container 6.1.10 (LXC/Migrate.pm). The rules are listed in docs/reference/moves.md.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from typing import Protocol
+
+from pytest_pveha.handles.cluster.preconditions import Preconditions
+from pytest_pveha.handles.guests import machine_types
+from pytest_pveha.handles.guests.guest_devices import Drive, Hardware
+from pytest_pveha.handles.guests.guest_volumes import Volume
+from pytest_pveha.observe.failover.model import State
+from pytest_pveha.observe.failover.obstacles import EJECT, Hindrance, left_behind, obstacles
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.identity import one_way
+
+CLIPBOARD_MIGRATES = (10, 1)
+"""The first machine version with which a VM that has ``clipboard=vnc`` migrates live."""
+
+
+class Facts(Protocol):
+    """What the decision asks the site. Each question may raise SiteError."""
+
+    returns_updated: bool
+    """Whether a guest's node is updated before the guest returns to it."""
+    targets_updated: bool
+    """Whether the nodes that are older than a guest's own are updated before it leaves."""
+
+    @property
+    def state(self) -> State:
+        """The cluster's guests, rules and storages."""
+
+    def hardware(self, sid: str) -> Hardware:
+        """Return the guest's hardware as it runs, without pending changes."""
+
+    def volumes(self, sid: str) -> Sequence[Volume]:
+        """Return all volumes that the guest's configuration and its snapshots name."""
+
+    def pending(self, sid: str) -> Sequence[str]:
+        """Return the settings that the guest's next start changes."""
+
+    def preconditions(self, sid: str) -> Preconditions:
+        """Return what Proxmox has against the guest's migration."""
+
+    def machine(self, sid: str) -> str:
+        """Return the machine type with which the VM runs."""
+
+    def held_memory(self, sid: str) -> int:
+        """Return the bytes that the running VM holds on its node."""
+
+    def vanished(self, sid: str) -> Sequence[Drive]:
+        """Return the guest's drives that its own node couldn't open again."""
+
+    def lacks(self, sid: str, node: str) -> Iterator[str]:
+        """Yield what the guest needs on that node besides its drives and doesn't find, as clauses."""
+
+    def features(self, node: str) -> frozenset[str]:
+        """Return the features of the node's CPU."""
+
+    def machines(self, node: str) -> frozenset[str]:
+        """Return the machine types of the node's QEMU; none if it doesn't tell."""
+
+    def private_bridges(self, node: str) -> frozenset[str]:
+        """Return the node's bridges that have no port to the outside."""
+
+    def has_port(self, node: str, bridge: str) -> bool:
+        """Return whether that bridge of the node is known to lead to the outside."""
+
+    def addresses(self, node: str, bridge: str) -> frozenset[str]:
+        """Return the node's own addresses on that bridge."""
+
+    def is_runner(self, sid: str) -> bool:
+        """Return whether the tests run in that guest."""
+
+    def needed(self, sids: Collection[str]) -> Mapping[str, str]:
+        """Return those of the guests that the nodes or the runner would miss if all were off, each with its role."""
+
+
+def against_move(facts: Facts, sid: str, node: str) -> Iterator[Hindrance]:
+    """Yield why the guest can't spend some time on that node. Local disks are never copied."""
+    state, hardware = facts.state, facts.hardware(sid)
+    home = state.running[sid]
+    yield from _rules(state, sid, node)
+    yield from obstacles(hardware, home, node, state.storages(), lambda: state.replicas(sid))
+    yield from against_migration(facts, sid, node)
+    yield from _against_start(facts, sid, node)
+
+
+def against_migration(facts: Facts, sid: str, node: str) -> Iterator[Hindrance]:
+    """Yield why a migration there and back would be refused or do harm, even if the guest could start there."""
+    if GuestId.of(sid).is_vm:
+        yield from (Hindrance(f"it uses the mapped resource {name}") for _, name in sorted(facts.hardware(sid).mapped))
+        yield from forbidding_settings(facts, sid)
+        yield from _older_qemu(facts, sid, facts.state.running[sid], node)
+    yield from against_relocation(facts, sid, node)
+    yield from _refused_by_proxmox(facts, sid, node)
+
+
+def against_relocation(facts: Facts, sid: str, node: str) -> Iterator[Hindrance]:
+    """Yield the part of that which also holds if the guest restarts there. It comes back live if Proxmox lets it."""
+    state, hardware = facts.state, facts.hardware(sid)
+    home = state.running[sid]
+    if one_way(state.versions(), home, node) and not facts.returns_updated:
+        why = f"it can't migrate to {node} and back while the cluster is half upgraded"
+        yield Hindrance(why, "finish the upgrade")
+    if hardware.inherited:
+        yield from unequal_processors(hardware, {name: facts.features(name) for name in (home, node)})
+    yield from idle_volumes(facts, sid)
+    for volume in facts.volumes(sid):
+        storage = state.storages().get(volume.storage)
+        if storage is not None and not storage.on(node):
+            yield Hindrance(f"{volume} is on {storage.name}, which {node} doesn't have")
+    for bridge in sorted(hardware.bridges & facts.private_bridges(home)):
+        if facts.has_port(node, bridge):
+            yield Hindrance(f"its bridge {bridge} is isolated on {home}, but leads to the outside on {node}")
+    yield from _lost_gateways(facts, sid, node)
+
+
+def against_stop(facts: Facts, sid: str) -> Iterator[Hindrance]:
+    """Yield why the guest must not be stopped, not even for a restart."""
+    if facts.is_runner(sid):
+        yield Hindrance("the tests run in it", "run them from a machine outside the cluster")
+    if pending := facts.pending(sid):
+        why = f"it would start again with changes that were never tried: {', '.join(pending)}"
+        yield Hindrance(why, "apply or revert them")
+    for lack in _against_start(facts, sid, facts.state.running[sid]):
+        yield Hindrance(f"it couldn't start again, because {lack.why}", lack.remedy)
+
+
+def neighbours(facts: Facts, sid: str) -> frozenset[str]:
+    """Return the running guests that this guest reaches only while they share a node."""
+    running = facts.state.running
+    private = facts.hardware(sid).bridges & facts.private_bridges(running[sid])
+    if not private:
+        return frozenset()
+    beside = (other for other, node in running.items() if node == running[sid] and other != sid)
+    return frozenset(other for other in beside if facts.hardware(other).bridges & private)
+
+
+def unequal_processors(hardware: Hardware, features: Mapping[str, frozenset[str]]) -> Iterator[Hindrance]:
+    """Yield what a VM with its node's CPU would lose between two nodes, given with their CPUs' features.
+
+    Both directions count: programs that start on the better CPU use its features, and crash after the way back.
+    """
+    one, other = features
+    for source, target in ((one, other), (other, one)):
+        if lost := sorted(hardware.inherited & features[source] - features[target]):
+            why = f"it uses its node's CPU, and {target} lacks features of {source} ({', '.join(lost)})"
+            yield Hindrance(why, "give it a CPU type that all nodes support")
+
+
+def forbidding_settings(facts: Facts, sid: str) -> Iterator[Hindrance]:
+    """Yield the settings with which a VM starts on any node, but can't migrate live."""
+    hardware = facts.hardware(sid)
+    for setting in hardware.not_live:
+        yield Hindrance(f"Proxmox can't migrate a VM with {setting} live", "remove that setting")
+    if hardware.vnc_clipboard and machine_types.version(facts.machine(sid)) < CLIPBOARD_MIGRATES:
+        yield Hindrance("Proxmox can't migrate it live with clipboard=vnc", "choose the default clipboard")
+
+
+def idle_volumes(facts: Facts, sid: str) -> Iterator[Hindrance]:
+    """Yield the local volumes that the guest can do without, but that a migration would copy or refuse.
+
+    A cloud-init drive is so small that it may be copied.
+    """
+    volumes = [volume for volume in facts.volumes(sid) if not volume.cloud_init]
+    return left_behind(volumes, facts.state.storages(), has_replicas=bool(facts.state.replicas(sid)))
+
+
+def _rules(state: State, sid: str, node: str) -> Iterator[Hindrance]:
+    rules = state.ha.rules
+    if why := rules.untold().get(sid):
+        yield Hindrance(why)
+    if node not in rules.candidates().get(sid, {node}):
+        yield Hindrance(f"a strict HA rule keeps it off {node}", "add another node to the rule")
+    if rival := state.ha.closed_to(sid).get(node):
+        yield Hindrance(f"HA keeps it apart from {rival} on {node}", "disable that rule during the tests")
+
+
+def _lost_gateways(facts: Facts, sid: str, node: str) -> Iterator[Hindrance]:
+    """Yield the gateways that the guest certainly wouldn't reach from that node."""
+    home = facts.state.running[sid]
+    for bridge, gateway in sorted(facts.hardware(sid).gateways):
+        if bridge not in facts.private_bridges(home):
+            continue
+        if gateway in facts.addresses(home, bridge) - facts.addresses(node, bridge):
+            why = f"its gateway {gateway} on {bridge} is {home} itself"
+            yield Hindrance(why, f"give {bridge} that address and the same routing on another node")
+
+
+def _older_qemu(facts: Facts, sid: str, home: str, node: str) -> Iterator[Hindrance]:
+    """A VM keeps the machine type with which it booted, so the target's QEMU must know that type."""
+    if facts.targets_updated:
+        return
+    there = facts.machines(node)
+    missing = facts.machines(home) - there
+    if there and missing and (machine := facts.machine(sid)) in missing:
+        why = f"it runs with the machine type {machine}, which the QEMU of {node} doesn't have"
+        yield Hindrance(why, "install the same QEMU on all nodes")
+
+
+def _refused_by_proxmox(facts: Facts, sid: str, node: str) -> Iterator[Hindrance]:
+    answer = facts.preconditions(sid)
+    if answer.local_resources:
+        yield Hindrance(f"Proxmox refuses to migrate it with {', '.join(answer.local_resources)}")
+    if why := answer.closed.get(node):
+        yield Hindrance(f"Proxmox refuses to migrate it to {node}: {why}")
+    for volume in answer.local_volumes:
+        # On a storage that we can see, we have told replicated disks from local ones already.
+        if volume.partition(":")[0] not in facts.state.storages():
+            yield Hindrance(f"Proxmox says that {volume} is local")
+
+
+def _against_start(facts: Facts, sid: str, node: str) -> Iterator[Hindrance]:
+    """A live migration starts a QEMU on the target, so it needs all that a start needs."""
+    for drive in facts.vanished(sid):
+        remedy = EJECT if drive.medium else "make that disk available again"
+        yield Hindrance(f"{drive.volume} in {drive.key} is no longer available", remedy)
+    yield from map(Hindrance, facts.lacks(sid, node))

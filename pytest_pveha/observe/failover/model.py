@@ -1,0 +1,172 @@
+"""What becomes of each guest if nodes are lost: its possible nodes, its fate, and whether that is certain. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from typing import Literal
+
+from pytest_pveha.handles.cluster.cluster import GuestRow
+from pytest_pveha.handles.guests.guest_devices import Hardware
+from pytest_pveha.handles.storage.storages import Defined
+from pytest_pveha.observe.failover.memory import Memory
+from pytest_pveha.observe.failover.obstacles import obstacles
+from pytest_pveha.observe.failover.placement import NOWHERE, HaState, Place, options, places
+from pytest_pveha.terms.guest_id import GuestId
+
+Fate = Literal["restarts", "no-node", "cannot-start", "no-memory", "not-recovered", "not-ha"]
+"""``no-node``: its rules leave it none, so it waits for its own. ``cannot-start``: its new node lacks a disk, a device
+or something else. ``no-memory``: its new node can't hold it. ``not-recovered``: HA doesn't act."""
+
+
+@dataclass(frozen=True)
+class State:
+    """The cluster before the loss. Its functions return None for what is unknown, and are called only if needed."""
+
+    ha: HaState
+    guests: Mapping[str, GuestRow]
+    """All but templates."""
+    memory: Mapping[str, tuple[int, int]] = field(default_factory=dict)
+    """Node → its total and its used bytes, without ZFS's cache."""
+    hardware: Callable[[str], Hardware | None] = lambda sid: None
+    storages: Callable[[], Mapping[str, Defined]] = dict
+    replicas: Callable[[str], Collection[str] | None] = lambda sid: None
+    """Guest → the nodes that have a replica of it."""
+    reserve: Callable[[str], tuple[int, int] | None] = lambda node: None
+    """Node → the bytes of its swap, and the bytes that KSM saves there."""
+    lacks: Callable[[str, str], str | None] = lambda sid, node: None
+    """Guest and node → what it needs there besides its disks and doesn't find, as a clause."""
+    versions: Callable[[], Mapping[str, str]] = dict
+    """Node → its version of pve-manager."""
+
+    @cached_property
+    def running(self) -> dict[str, str]:
+        """The guests that run, or that HA keeps running → their nodes. HA's word is newer than the list of guests."""
+        services, wanted = self.ha.services, self.ha.rules.recovered()
+        nodes = {sid: row.node for sid, row in self.guests.items() if row.status != "stopped" and sid not in services}
+        nodes |= {sid: service.node for sid, service in services.items() if sid in wanted}
+        return {sid: nodes[sid] for sid in sorted(nodes, key=_by_number)}
+
+
+@dataclass(frozen=True, slots=True)
+class Loss:
+    """The lost parts."""
+
+    nodes: frozenset[str]
+    emptied: frozenset[str] = frozenset()
+    """Nodes in maintenance. HA migrates their guests; one for which it finds no node keeps running there."""
+    by_operator: bool = False
+    """Whether people start the guests elsewhere. HA's rules don't bind them."""
+    halts: str = ""
+    """Why HA doesn't act afterwards, as a clause; empty if it does."""
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """What becomes of one guest."""
+
+    sid: str
+    home: str
+    fate: Fate
+    certain: bool = True
+    """If not, it restarts unless HA makes an unlucky choice."""
+    why: str = ""
+    """Why it doesn't simply restart, as a clause."""
+    nodes: tuple[str, ...] = ()
+    """The nodes on which HA may start it as the cluster is now."""
+    why_unsure: str = ""
+    """Why there are several, as a clause."""
+    options: tuple[str, ...] = ()
+    """The nodes that its rules leave to the scheduler, whose choice changes whenever a guest starts or stops."""
+    overcommits: str = ""
+    """The figures, if it starts only by overcommitting its new node's memory."""
+
+
+def failover(state: State, loss: Loss) -> dict[str, Outcome]:
+    """Return what becomes of each guest that must leave these nodes: first those that HA moves, in its order."""
+    ha, gone = state.ha, loss.nodes | loss.emptied
+    found: dict[str, Outcome] = {}
+    if loss.by_operator:
+        left = tuple(sorted(ha.nodes.keys() - gone))
+        moved = (sid for sid in ha.recovered_from(gone) if sid in state.running)
+        found = {sid: Outcome(sid, state.running[sid], "restarts", nodes=left, options=left) for sid in moved}
+    elif not loss.halts:
+        allowed = options(ha, gone)
+        found = {
+            sid: _placed(state, loss, sid, place, allowed[sid] | place.nodes)
+            for sid, place in places(ha, gone).items()
+            if sid in state.running
+        }
+    found |= _with_memory(state, gone, [one for one in found.values() if one.fate == "restarts" or not one.certain])
+    for sid, home in state.running.items():
+        if home not in loss.nodes or sid in found:
+            continue
+        if sid in ha.services:
+            why = loss.halts or f"HA doesn't recover a guest in the state {ha.services[sid].state}"
+            found[sid] = Outcome(sid, home, "not-recovered", why=why)
+        else:
+            found[sid] = Outcome(sid, home, "not-ha", why="not under HA")
+    return found
+
+
+def _placed(state: State, loss: Loss, sid: str, place: Place, allowed: frozenset[str]) -> Outcome:
+    home, nodes, every = state.running[sid], sorted(place.nodes - {NOWHERE}), sorted(allowed - {NOWHERE})
+    if not nodes:
+        return Outcome(sid, home, "no-node", why="HA's rules allow no other node")
+    outcome = Outcome(sid, home, "restarts", nodes=tuple(nodes), why_unsure=place.why_unsure, options=tuple(every))
+    # a migration takes the disks along, and leaves the guest running if it fails
+    tried = [*nodes, *(node for node in every if node not in nodes)] if home in loss.nodes else []
+    tied = {node: why for node in tried if (why := obstacle(state, sid, home, node))}
+    lacking = {node: why for node in tried if (why := tied.get(node) or state.lacks(sid, node) or "")}
+    if lacking:
+        # after a failed start HA tries another node (max_relocate), but it can't migrate a guest without its disks
+        certain = tied.keys() >= {*nodes} or lacking.keys() >= {*every}
+        return replace(outcome, fate="cannot-start", certain=certain, why=next(iter(lacking.values())))
+    if NOWHERE in place.nodes:
+        return replace(outcome, fate="no-node", certain=False, why="HA's rules may leave it no node")
+    return outcome
+
+
+def suitable(state: State, sid: str) -> frozenset[str]:
+    """Return the nodes to which a test may migrate an HA guest, as far as its rivals and its needs go.
+
+    The nodes that get it after one failure count even if they lack something: that is for the test to find.
+    """
+    ha, home = state.ha, state.ha.services[sid].node
+    taken = ha.closed_to(sid)
+    first = options(ha, [home]).get(sid, frozenset()).difference(taken)
+    others = [node for node in ha.nodes if node not in {*taken, *first, home}]
+    return first | {node for node in others if not (obstacle(state, sid, home, node) or state.lacks(sid, node))}
+
+
+def obstacle(state: State, sid: str, home: str, node: str) -> str:
+    if (hardware := state.hardware(sid)) is not None:
+        found = obstacles(hardware, home, node, state.storages(), lambda: state.replicas(sid))
+        return next((one.why for one in found), "")
+    replicas = state.replicas(sid)  # its node may be dead already, and with it the way to its configuration
+    return f"it has no replica on {node}" if replicas and node not in replicas else ""
+
+
+def _with_memory(state: State, gone: Collection[str], starting: Collection[Outcome]) -> dict[str, Outcome]:
+    """Return the outcomes that a lack of memory changes."""
+    memory = memory_of(state, gone)
+    coming = {one.sid: one.nodes for one in starting if one.sid in state.guests and memory.knows(one.nodes)}
+    tight = memory.overcommitted(coming)
+    short = memory.short(coming, merged_on=gone) if tight else {}
+    changed = {one.sid: replace(one, overcommits=tight[one.sid]) for one in starting if one.sid in tight}
+    for one in starting:
+        if one.sid in short and one.fate != "cannot-start":
+            changed[one.sid] = replace(one, fate="no-memory", certain=True, why=short[one.sid])
+    return changed
+
+
+def memory_of(state: State, gone: Collection[str] = ()) -> Memory:
+    """Return the memory of the other nodes, with the guests that run there."""
+    sizes = {node: size for node, size in state.memory.items() if node not in gone}
+    return Memory(sizes, state.guests, state.running, state.hardware, state.reserve)
+
+
+def _by_number(sid: str) -> tuple[int, str]:
+    number = GuestId.of(sid).number
+    return len(number), number

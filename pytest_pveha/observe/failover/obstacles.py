@@ -1,0 +1,95 @@
+"""The disks and devices that keep a guest from starting on another node, or from coming back. Pure.
+
+HA checks none of this before it moves a guest's configuration there (pve-ha-manager 5.2, Manager.pm,
+next_state_recovery). The guest then ends in state ``error``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from pytest_pveha.handles.guests.guest_devices import Hardware
+from pytest_pveha.handles.guests.guest_volumes import Volume
+from pytest_pveha.handles.storage.storages import Defined
+
+EJECT = "eject the medium"
+_SHARE = "move that disk to shared storage"
+_REPLICATE = "replicate that disk"
+
+
+@dataclass(frozen=True, slots=True)
+class Hindrance:
+    """Why a guest can't move or stop, and what would change that. Both are clauses."""
+
+    why: str
+    remedy: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.why} (to avoid that, {self.remedy})" if self.remedy else self.why
+
+
+def obstacles(
+    hardware: Hardware,
+    home: str,
+    node: str,
+    storages: Mapping[str, Defined],
+    replicas: Callable[[], Collection[str] | None],
+) -> Iterator[Hindrance]:
+    """Yield what the guest wouldn't find on that node. A storage that isn't listed is no obstacle.
+
+    Args:
+        replicas: returns the nodes that have a replica of the guest; None if that is unknown.
+    """
+    if node == home:
+        return
+    yield from (Hindrance(f"it has a device of {home} ({device})", "detach it") for device in hardware.devices)
+    for drive in hardware.drives:
+        storage = storages.get(drive.storage)
+        remedy = EJECT if drive.medium else _SHARE
+        if drive.shared:
+            continue
+        if not drive.storage:
+            yield Hindrance(f"{drive.key} is {drive.volume}, only on {home}", remedy)
+        elif storage is None:
+            continue
+        elif storage.replicable and not (drive.medium or storage.shared):
+            there = replicas()
+            if there is not None and not there:
+                yield Hindrance(f"{drive.key} is on the local storage {storage.name}, and has no replica", _REPLICATE)
+            elif not drive.replicated:
+                yield Hindrance(f"{drive.key} is left out of its replication (replicate=0)", _REPLICATE)
+            elif there is not None and node not in there:
+                yield Hindrance(f"{drive.key} has no replica on {node}", _REPLICATE)
+        elif not (storage.shared or drive.made_anew):
+            lies = "holds an image" if drive.medium else "is"
+            yield Hindrance(f"{drive.key} {lies} on the local storage {storage.name}", remedy)
+        elif not storage.disabled and not storage.on(node):
+            yield Hindrance(f"{drive.key} is on {storage.name}, which {node} doesn't have", remedy)
+
+
+def left_behind(named: Sequence[Volume], defined: Mapping[str, Defined], *, has_replicas: bool) -> Iterator[Hindrance]:
+    """Yield the volumes that only the guest's node has, except the attached ones, which are ``obstacles``."""
+    attached = {volume.id for volume in named if volume.attached}
+    for volume in named:
+        storage = defined.get(volume.storage)
+        if volume.id == "cdrom":
+            yield Hindrance(f"{volume} is the CD drive of its node", _riddance(volume))
+        elif volume.id in attached:
+            continue
+        elif volume.id.startswith("/"):
+            yield Hindrance(f"{volume} is {volume.id}, a path of its node", _riddance(volume))
+        elif storage is None or storage.shared or (storage.replicable and has_replicas and not volume.medium):
+            continue
+        else:
+            yield Hindrance(f"{volume} is on {storage.name}, which is local to each node", _riddance(volume))
+
+
+def _riddance(volume: Volume) -> str:
+    if volume.pending:
+        return "revert that change"
+    if volume.section:
+        return "delete that snapshot"
+    if volume.medium and not volume.cloud_init:
+        return EJECT
+    return _SHARE

@@ -1,0 +1,259 @@
+"""Where HA recovers the services of lost nodes. Pure.
+
+HA takes them one by one in the order of their ids as texts. Each goes to the nodes of the highest priority in its node
+affinity, without the nodes of services that it must avoid, and to its partners if it has any. Of the rest, the
+scheduler's favourite gets it, whether or not it has the memory. Source: pve-ha-manager 5.2.0, Manager.pm (manage,
+next_state_recovery, select_service_node) and Rules/ResourceAffinity.pm.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from itertools import combinations
+from typing import Final
+
+from pytest_pveha.handles.cluster import ha_homes
+from pytest_pveha.handles.cluster.cluster import Rules, Service
+from pytest_pveha.observe.failover.scheduler import BASIC, DYNAMIC, STATIC, Load, Size, best_nodes
+
+NOWHERE: Final = ""
+"""The place of a service for which HA finds no node."""
+
+MOST_COURSES: Final = 16
+"""How many possible courses of a recovery are followed. Beyond that, only the rules narrow a service's nodes."""
+
+_MOVING: Final = ("migrate", "relocate", "request_start_balance")
+_WEIGHS_NOTHING: Final = ("stopped", "request_start", "request_start_balance")
+_LEFT_ALONE: Final = ("error", "freeze")
+
+_TIED: Final = "several nodes are equally good for the scheduler"
+_VERSION: Final = "only newer versions of HA count guests that aren't under HA, and this one's version isn't known"
+_ORDER: Final = "it depends on which node is fenced first"
+
+
+@dataclass(frozen=True)
+class HaState:
+    """What HA's choice depends on."""
+
+    nodes: Mapping[str, Load]
+    """The nodes that take guests, with their sizes and their real load. Nodes in maintenance take none."""
+    services: Mapping[str, Service]
+    rules: Rules
+    sizes: Mapping[str, Size] = field(default_factory=dict)
+    """Of guests with and without HA."""
+    others: Mapping[str, str] = field(default_factory=dict)
+    """Running guests that aren't under HA → their nodes."""
+    mode: str = BASIC
+    counts_others: bool | None = True
+    """Whether the scheduler counts those guests, as it does since pve-ha-manager 5.1.2; None if that is unknown."""
+    rebalances: bool = False
+
+    @cached_property
+    def partners(self) -> dict[str, frozenset[str]]:
+        """Service → the services that it is kept with."""
+        return {sid: bundle - {sid} for bundle in ha_homes.together(self.rules) for sid in bundle}
+
+    @cached_property
+    def rivals(self) -> dict[str, frozenset[str]]:
+        """Service → the services that it is kept apart from."""
+        return ha_homes.apart(self.rules)
+
+    def closed_to(self, sid: str) -> dict[str, str]:
+        """Return the nodes to which HA refuses to migrate the service, each with its rival there.
+
+        A stopped rival counts too, unlike in a recovery (pve-ha-manager 5.2.0, ``queue_resource_motion``).
+        """
+        rivals = sorted(self.rivals.get(sid, frozenset()) & self.services.keys(), reverse=True)
+        return {self.services[rival].node: rival for rival in rivals}
+
+    def recovered_from(self, nodes: Collection[str]) -> list[str]:
+        """Return the services that HA takes from these nodes, in its order. That includes stopped ones."""
+        return sorted(
+            sid
+            for sid, service in self.services.items()
+            if service.node in nodes
+            and service.state not in _LEFT_ALONE
+            and (service.state, self.rules.resources.get(sid, {}).get("state")) != ("stopped", "disabled")
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class Place:
+    """Where a service is recovered."""
+
+    nodes: frozenset[str]
+    """Every possible node, and ``NOWHERE`` if HA may find none."""
+    likely: str
+    """The one of them that follows from the present figures."""
+    why_unsure: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class _Course:
+    """One way in which the recovery can go, as far as it has come."""
+
+    loads: Mapping[str, Load]
+    placed: Mapping[str, str]
+
+
+def places(ha: HaState, lost: Collection[str]) -> dict[str, Place]:
+    """Return the place of each service of the lost nodes, in HA's order."""
+    sids = ha.recovered_from(lost)
+    if not sids:
+        return {}
+    recovery = _Recovery(ha, lost)
+    versions = (True, False) if ha.counts_others is None else (ha.counts_others,)
+    hit = sorted({ha.services[sid].node for sid in sids})
+    orders = list(_rounds(hit)) if len(hit) <= 3 else [[tuple(hit)]]
+    unknown = recovery.unknowable(sids) or (_ORDER if len(hit) > 3 else "")
+    found: dict[str, Place] = {}
+    for rounds in orders:
+        order = [sid for nodes in rounds for sid in ha.recovered_from(nodes)]
+        for counts_others in versions:
+            for sid, place in recovery.follow(order, counts_others=counts_others, unknown=unknown).items():
+                first = found.setdefault(sid, place)
+                if not place.nodes <= first.nodes:
+                    why = first.why_unsure or (_VERSION if rounds is orders[0] else _ORDER)
+                    found[sid] = Place(first.nodes | place.nodes, first.likely, why)
+    return found
+
+
+def options(ha: HaState, lost: Collection[str]) -> dict[str, frozenset[str]]:
+    """Return the nodes that the rules leave each service of the lost nodes, whatever the scheduler prefers."""
+    if not (sids := ha.recovered_from(lost)):
+        return {}
+    found = _Recovery(replace(ha, mode=BASIC), lost).follow(sids, counts_others=False, unknown=_TIED)
+    return {sid: place.nodes - {NOWHERE} for sid, place in found.items()}
+
+
+def after_one_failure(
+    rules: Rules, services: Mapping[str, Service], nodes: Collection[str]
+) -> dict[str, frozenset[str]]:
+    """Return each service's node, and those on which HA may start it if only that node fails."""
+    ha = HaState(dict.fromkeys(nodes, Load(Size())), services, rules)
+    return {sid: others | {node} for node in nodes for sid, others in options(ha, [node]).items()}
+
+
+def _rounds(nodes: Sequence[str]) -> Iterator[list[tuple[str, ...]]]:
+    """Yield each way in which the nodes can be fenced in the CRM's rounds; first, all in the same."""
+    if not nodes:
+        yield []
+    for count in range(len(nodes), 0, -1):
+        for first in combinations(nodes, count):
+            for later in _rounds([node for node in nodes if node not in first]):
+                yield [first, *later]
+
+
+class _Recovery:
+    """The recovery on the nodes that are left."""
+
+    def __init__(self, ha: HaState, lost: Collection[str]) -> None:
+        self._ha = ha
+        self._online = {name: load for name, load in ha.nodes.items() if name not in lost}
+        self._first_choice = ha_homes.first_choice(ha.rules, self._online)
+        self._untold = ha.rules.untold()
+        self._sized = all(load.size.cpus and load.size.memory for load in self._online.values())
+        self._mode = ha.mode if ha.mode in (STATIC, DYNAMIC) and self._sized else BASIC
+        self._unsettled = any(
+            service.state in _MOVING or (service.node not in lost and self._must_leave(service))
+            for service in ha.services.values()
+        )
+
+    def _must_leave(self, service: Service) -> bool:
+        """Return whether HA will take the service off its node. A lost node's stay ``started`` for a minute."""
+        stranded = service.node not in self._online and service.state not in ("stopped", *_LEFT_ALONE)
+        return stranded or service.state in ("fence", "recovery")
+
+    def unknowable(self, sids: Collection[str]) -> str:
+        """Say why the scheduler's choice can't be known; empty if it can."""
+        ha = self._ha
+        if untold := sorted(self._untold.keys() & sids):
+            return self._untold[untold[0]]
+        if self._unsettled:
+            return "HA is moving or recovering other guests now"
+        if ha.mode == BASIC:
+            return ""
+        if ha.mode not in (STATIC, DYNAMIC):
+            return f"this version of pveha doesn't know the scheduler {ha.mode}"
+        if ha.mode == DYNAMIC:
+            return "the dynamic scheduler decides by the load at that moment"
+        if ha.rebalances:
+            return "HA may rebalance the other nodes first"
+        if not self._sized or ha.services.keys() - ha.sizes.keys():
+            return "the static scheduler needs the sizes of all nodes and guests, and some aren't reported"
+        return ""
+
+    def follow(self, order: Sequence[str], *, counts_others: bool, unknown: str) -> dict[str, Place]:
+        """Return the places if HA takes the services in this order. The first course is the likely one."""
+        courses = [_Course(self._loads(counts_others=counts_others), {})]
+        found: dict[str, Place] = {}
+        for sid in order:
+            size = self._ha.sizes.get(sid, Size())
+            steps = [(course, node) for course in courses for node in self._choices(sid, size, course)]
+            nodes = self._by_rules(sid, found) if unknown else frozenset(node for _, node in steps)
+            found[sid] = Place(nodes, steps[0][1], (unknown or _TIED) if len(nodes) > 1 else "")
+            if len(steps) > MOST_COURSES:
+                unknown = unknown or _TIED
+            courses = [_after(course, sid, size, node) for course, node in (steps[:1] if unknown else steps)]
+        return found
+
+    def _loads(self, *, counts_others: bool) -> dict[str, Load]:
+        if self._mode == DYNAMIC:
+            return dict(self._online)
+        ha, loads = self._ha, {name: Load(load.size) for name, load in self._online.items()}
+        counted = [(sid, node) for sid in ha.services for node in self._nodes_of(sid, {})]
+        for sid, node in (*counted, *(ha.others.items() if counts_others else ())):
+            if node in loads:
+                loads[node] = loads[node].with_guest(ha.sizes.get(sid, Size()))
+        return loads
+
+    def _nodes_of(self, sid: str, placed: Mapping[str, str]) -> list[str]:
+        """Return the online node on which HA counts the service, if there is one."""
+        service = self._ha.services.get(sid)
+        node = placed.get(sid, NOWHERE if service is None or service.state in _WEIGHS_NOTHING else service.node)
+        return [node] if node in self._online else []
+
+    def _allowed(self, sid: str, placed: Mapping[str, str]) -> frozenset[str]:
+        """Return the nodes that the rules leave to the scheduler."""
+        ha = self._ha
+        taken = {node for rival in ha.rivals.get(sid, ()) for node in self._nodes_of(rival, placed)}
+        allowed = self._first_choice.get(sid, frozenset(self._online)) - taken
+        partners = Counter(
+            node for partner in ha.partners.get(sid, ()) for node in self._nodes_of(partner, placed) if node in allowed
+        )
+        if partners:
+            return frozenset([min(partners, key=lambda node: (-partners[node], node))])
+        home = ha.services[sid].returns_to
+        return frozenset([home]) if home in allowed else allowed
+
+    def _choices(self, sid: str, size: Size, course: _Course) -> list[str]:
+        allowed = self._allowed(sid, course.placed)
+        return best_nodes(self._mode, course.loads, size, allowed) if len(allowed) > 1 else [*allowed] or [NOWHERE]
+
+    def _by_rules(self, sid: str, earlier: Mapping[str, Place]) -> frozenset[str]:
+        """Return every node that the service can get, whatever the scheduler prefers."""
+        ha = self._ha
+        if sid in self._untold:
+            return frozenset(self._online) or frozenset([NOWHERE])
+        company = ha.rivals.get(sid, frozenset()) | ha.partners.get(sid, frozenset())
+        if company and (self._unsettled or ha.rebalances):  # its partners and rivals may be elsewhere by then
+            allowed = self._first_choice.get(sid, frozenset(self._online))
+            rivals = len(ha.rivals.get(sid, ()))
+        else:
+            sure = {other: earlier[other].likely for other in company & earlier.keys() if not earlier[other].why_unsure}
+            allowed = self._allowed(sid, sure)
+            unsure = company & earlier.keys() - sure.keys()
+            if unsure and ha.services[sid].returns_to in allowed:
+                allowed = self._first_choice.get(sid, frozenset(self._online))
+            rivals = sum(bool(earlier[other].nodes & allowed) for other in unsure & ha.rivals.get(sid, frozenset()))
+        return allowed | {NOWHERE} if rivals >= len(allowed) else allowed
+
+
+def _after(course: _Course, sid: str, size: Size, node: str) -> _Course:
+    if node == NOWHERE:
+        return course
+    loads = {**course.loads, node: course.loads[node].with_guest(size)}
+    return replace(course, loads=loads, placed={**course.placed, sid: node})

@@ -1,0 +1,92 @@
+"""The nodes' journals during one test, each read from a line that we wrote there before the first fault."""
+
+from __future__ import annotations
+
+from pytest_pveha.clock import SECOND
+from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.handles.node import ClockOffset, JournalLine, Node
+from pytest_pveha.handles.nodes.logs import Marker, journal_begins, read_and_mark, whole_journal
+from pytest_pveha.observe.observer import Observer
+
+JOURNAL_TIMEOUT = 60.0
+"""Seconds for one node's journal, which may be of hours."""
+
+BEFORE_FAULT = "a fault follows"
+"""How our line before a test's first fault begins."""
+
+EARLIER = 5
+"""Seconds before the test that are read, too: how far the node's clock is ahead is known only afterwards."""
+
+
+class Journals:
+    """What the nodes log from the beginning of a test on."""
+
+    def __init__(self, observer: Observer) -> None:
+        """The test begins now."""
+        self._observer = observer
+        self.since = self._now()
+        """When the test began (epoch seconds)."""
+        self._begun: dict[str, tuple[list[JournalLine], Marker] | str] = {}
+        """Node → the lines until our own, and that one; or why there is none."""
+
+    def _now(self) -> float:
+        return self._observer.site.clock.now().utc / SECOND
+
+    def mark(self) -> None:
+        """Write a line of ours to every node's journal, and sync it there. Later calls do nothing.
+
+        Call it before the first fault. If a journal doesn't have that line afterwards, nobody can tell what it said.
+        """
+        if self._begun:
+            return
+        for node in self._observer.site.nodes:
+            try:
+                self._begun[node.name] = self._read(node, BEFORE_FAULT, self._now() - self.since + EARLIER)
+            except SiteError as error:
+                self._begun[node.name] = f"no line could be written to it before the fault: {error}"
+
+    def _read(self, node: Node, text: str, begin: float | Marker) -> tuple[list[JournalLine], Marker]:
+        deadline = self._observer.site.clock.deadline(JOURNAL_TIMEOUT)
+        return read_and_mark(node, f"{text} (test of {self.since:.3f})", deadline, begin)
+
+    def lines(self, node: Node) -> list[JournalLine]:
+        """Return what the node logged during the test, oldest first. The times are those of our clock.
+
+        Raises:
+            SiteError: the journal can't be read, or it isn't whole.
+        """
+        if not self._begun:
+            return self._unmarked(node)
+        begun = self._begun[node.name]
+        if isinstance(begun, str):
+            raise ProtocolError(f"the journal of {node.name}: {begun}")
+        before, marker = begun
+        after, end = self._read(node, "the faults are over", marker)
+        ahead = marker.ahead.offset
+        since = self.since + ahead - marker.ahead.error  # by the node's clock
+        early = [JournalLine(line.at - ahead, line.unit, line.text) for line in before if line.at >= since]
+        return early + _dated(after, end.ahead, marker.at - ahead, self._now())
+
+    def _unmarked(self, node: Node) -> list[JournalLine]:
+        """Return the same for a test that breaks nothing, which only reads."""
+        clock = self._observer.site.clock
+        offset = node.clock_offset()
+        since = self.since + offset.offset - offset.error
+        lines = whole_journal(node, since, clock.deadline(JOURNAL_TIMEOUT))
+        if journal_begins(node, clock.deadline(JOURNAL_TIMEOUT)) > since + 2 * offset.error:
+            raise ProtocolError(f"the journal of {node.name} no longer has the lines from when the test began")
+        return [JournalLine(line.at - offset.offset, line.unit, line.text) for line in lines]
+
+
+def _dated(lines: list[JournalLine], ahead: ClockOffset, begin: float, end: float) -> list[JournalLine]:
+    """Return the lines, which were written between these moments of our clock, with the times of our clock.
+
+    A node that boots may have a wrong clock for a while. What it logs meanwhile gets the time of the line before.
+    """
+    last, dated = begin, []
+    for line in lines:
+        at = line.at - ahead.offset
+        if begin <= at <= end + ahead.error:
+            last = at
+        dated.append(JournalLine(last, line.unit, line.text))
+    return dated

@@ -1,0 +1,138 @@
+"""The guests' newest backups, on whichever storage they are."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import dataclass, field
+
+from pytest_pveha.clock import SECOND
+from pytest_pveha.errors import SiteError
+from pytest_pveha.handles.backup.backups import Backup, Backups, unseen
+from pytest_pveha.handles.site import Site
+from pytest_pveha.passes import in_parallel
+
+SEARCHED = 12
+"""Most backups with a guest's number that are opened to find its own. Each takes a node about a second."""
+
+
+@dataclass(slots=True)
+class Listed:
+    """The backups on the storages that were read."""
+
+    newest: dict[str, Backup] = field(default_factory=dict)
+    """By guest."""
+    storages: list[Backups] = field(default_factory=list)
+    """Those on which our token's lack of rights may hide a backup."""
+    unread: list[str] = field(default_factory=list)
+    """Why other storages gave no list."""
+    foreign: dict[str, Backup] = field(default_factory=dict)
+    """Guest → a backup of another guest with its number, newer than its own."""
+    unsure: dict[str, str] = field(default_factory=dict)
+    """Guest → why it isn't known whether a backup with its number is its own."""
+
+    def hiding(self, sids: Collection[str]) -> str:
+        """Return why these guests may have backups that aren't listed; empty if they have none."""
+        hidden = (backups.hidden(sids) for backups in self.storages)
+        unsure = (self.unsure[sid] for sid in sids if sid in self.unsure and sid not in self.newest)
+        return "; ".join([*map(unseen, filter(None, hidden)), *self.unread, *unsure]) if sids else ""
+
+    def missing(self, sids: Iterable[str]) -> tuple[list[str], str]:
+        """Return which of these guests surely have no backup, and why that can't be told of others."""
+        unlisted = [sid for sid in sids if sid not in self.newest]
+        why = self.hiding(unlisted)
+        return [sid for sid in unlisted if not why or not self.hiding([sid])], why
+
+
+def newest_backups(site: Site, sids: Iterable[str]) -> Listed:
+    """Return each guest's newest backup on the inventory's storage, or on any if it has no recent one there.
+
+    Args:
+        sids: the guests for which the other storages are read, and whose backups are told from those of others.
+    """
+    own, sids = site.backups, list(sids)
+    seen = Listed() if own is None else listed_on(site, own, sids)
+    oldest = site.clock.now().utc / SECOND - (0 if own is None else own.block.max_age)
+    settled = {sid for sid, backup in seen.newest.items() if backup.taken >= oldest}
+    if not (wanted := [sid for sid in sids if sid not in settled]):
+        return seen
+    for name, storage in sorted(site.storages.defined().items()):
+        if not storage.takes_backups or (own is not None and name == own.block.storage):
+            continue
+        try:
+            found = listed_on(site, site.storages.backups(name), wanted)
+        except SiteError as error:
+            seen.unread.append(f"storage {name} doesn't list its backups: {error}")
+            continue
+        # every node has a folder for backups, which few sites use and few tokens may read
+        if own is None or storage.shared or any(job.storage == name for job in site.cluster.backup_jobs()):
+            seen.storages += found.storages
+        seen.foreign |= found.foreign
+        for backup in found.newest.values():
+            if backup.sid not in settled and backup.taken >= seen.newest.get(backup.sid, backup).taken:
+                seen.newest[backup.sid] = backup
+                seen.unsure.pop(backup.sid, None)
+        seen.unsure |= {sid: why for sid, why in found.unsure.items() if seen.newest.get(sid) is found.newest.get(sid)}
+    if any(sid not in seen.newest for sid in wanted):
+        seen.unread += _out_of_sight(site)
+    return seen
+
+
+def _out_of_sight(site: Site) -> list[str]:
+    """Say which storages of backup jobs give no list. A hook script may enable a NAS only while its job runs."""
+    listed = {name for name, storage in site.storages.defined().items() if storage.takes_backups}
+    try:
+        written = {job.storage for job in site.cluster.backup_jobs() if job.storage}
+    except SiteError:
+        return []
+    why = "which is disabled or hidden from our token"
+    return [f"a backup job writes to storage {name}, {why}" for name in sorted(written - listed)]
+
+
+def listed_on(site: Site, backups: Backups, sids: Collection[str]) -> Listed:
+    """Return these guests' backups on that storage alone."""
+    name = backups.block.storage
+    if (storage := site.storages.defined().get(name)) is None or storage.disabled:
+        raise SiteError(
+            f"the cluster lists no enabled storage {name}; is backup.storage right, and may our token see it?"
+        )
+    found = site.storages.backups_on(storage, site.nodes.names, sids)
+    seen = Listed({backup.sid: backup for backup in reversed(found)}, [backups])
+    if storage.shared and (saved := [sid for sid in sids if sid in seen.newest]):
+        rows = site.cluster.guests()
+
+        def search(sid: str) -> None:
+            node = next(filter(storage.on, (rows[sid].node, *site.nodes.names)))
+            find_own(site, seen, [backup for backup in found if backup.sid == sid], node)
+
+        in_parallel(filter(rows.__contains__, saved), search, at_once=2)  # each occupies one of pvedaemon's 3 workers
+    return seen
+
+
+def find_own(site: Site, seen: Listed, numbered: Sequence[Backup], node: str) -> None:
+    """Note in ``seen`` the first of the backups with one guest's number that isn't another guest's.
+
+    Args:
+        node: a node that can read them.
+    """
+    sid, backups = numbered[0].sid, site.storages.backups(numbered[0].storage)
+    for backup in numbered[:SEARCHED]:
+        seen.newest[sid] = backup
+        try:
+            row = site.cluster.guests().get(sid)
+            settings = site.copies.settings(sid, row.node) if row else None
+            if not backups.contents(backup, node).is_of_another(settings or {}):
+                return
+        except SiteError as error:
+            seen.unsure[sid] = f"we can't tell whether {backup.volume} is of this {sid}: {error}"
+            return
+        seen.foreign.setdefault(sid, backup)
+    del seen.newest[sid]
+    if numbered[SEARCHED:]:
+        seen.unsure[sid] = f"the newest {SEARCHED} backups with the number of {sid} are another guest's"
+
+
+def backups_with(site: Site, sid: str) -> Backups:
+    """Return the storage from which the guest is restored; the inventory's if it has no backup."""
+    assert site.backups is not None
+    newest = newest_backups(site, [sid]).newest.get(sid)
+    return site.backups if newest is None else site.storages.backups(newest.storage)

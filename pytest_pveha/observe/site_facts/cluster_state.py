@@ -1,0 +1,300 @@
+"""The cluster as the model of a failover and the forecast need it. Each part is read once, at first use."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable, Mapping
+from dataclasses import dataclass
+from functools import cache, cached_property
+from typing import TypeVar
+
+from pytest_pveha.errors import SiteError, Unreachable
+from pytest_pveha.handles.cluster import corosync
+from pytest_pveha.handles.cluster.cluster import MAX_WORKERS, GuestRow, Manager, Membership, NodeLoad, QuorumDevice
+from pytest_pveha.handles.guests.guest_devices import Hardware
+from pytest_pveha.handles.nodes.zfs_cache import without_cache
+from pytest_pveha.handles.site import Site
+from pytest_pveha.handles.storage.replication import Job, Status
+from pytest_pveha.handles.storage.storages import Defined
+from pytest_pveha.observe.failover.model import Loss, Outcome, State, failover
+from pytest_pveha.observe.failover.placement import HaState
+from pytest_pveha.observe.failover.scheduler import BASIC, STATIC, Load, Size
+from pytest_pveha.observe.site_facts.guest_needs import Needs
+from pytest_pveha.passes import in_parallel
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.tasks import STARTS
+
+T = TypeVar("T")
+
+_NO_MAPPINGS = "Resource mappings aren't listed, so we can't tell where guests find their devices."
+
+
+@dataclass(frozen=True, slots=True)
+class Votes:
+    """Corosync's votes."""
+
+    nodes: Mapping[str, int]
+    """Of the nodes that are online."""
+    device: int
+    """Of the quorum device, if it votes now."""
+    needed: int
+
+    def left(self, lost: Collection[str] = (), *, device: bool = True) -> int:
+        """Return the votes without those nodes, and perhaps without the device."""
+        return sum(votes for node, votes in self.nodes.items() if node not in lost) + (self.device if device else 0)
+
+
+class ClusterState:
+    """One reading of the cluster. What the model can't do without raises SiteError; the rest goes into ``unknown``.
+
+    Args:
+        hardware: the guests' configurations that were read before. Those that are read now are added.
+        gone: nodes that are lost already, although the cluster may not have noticed yet.
+        needs: also ask the nodes for the guests' bridges, processors, mappings and paths. A run's gate has done that.
+    """
+
+    def __init__(
+        self,
+        site: Site,
+        hardware: dict[str, Hardware] | None = None,
+        gone: Collection[str] = (),
+        *,
+        needs: bool = False,
+    ) -> None:
+        self.site = site
+        self._needs = Needs(site) if needs else None
+        self._gone = gone
+        self.unknown: dict[str, None] = {}
+        """Sentences about what couldn't be read, in order."""
+        self._hardware = {} if hardware is None else hardware
+        self._unread: set[str] = set()
+        self._replicas: dict[str, Mapping[str, Status] | None] = {}
+        self._reserves: dict[str, tuple[int, int] | None] = {}
+
+    def optional(self, read: Callable[[], T], without: str) -> T | None:
+        """Return what is read. If that fails, return None and note the sentence ``without``."""
+        try:
+            return read()
+        except SiteError:
+            self.unknown[without] = None
+            return None
+
+    @cached_property
+    def membership(self) -> Membership:
+        return self.site.cluster.membership()
+
+    @cached_property
+    def online(self) -> list[str]:
+        return sorted(name for name, online in self.membership.online.items() if online and name not in self._gone)
+
+    @cached_property
+    def manager(self) -> Manager:
+        return self.site.cluster.manager()
+
+    @cached_property
+    def guests(self) -> dict[str, GuestRow]:
+        """All guests but templates."""
+        return {sid: row for sid, row in self.site.cluster.guests().items() if not row.template}
+
+    @cached_property
+    def state(self) -> State:
+        """What the model needs."""
+        return State(
+            self.ha, self.guests, self.memory, self.hardware, lambda: self.storages, self._synced, self._reserve,
+            self._lacks, cache(self.site.versions),
+        )  # fmt: skip
+
+    def failover(self, loss: Loss) -> dict[str, Outcome]:
+        """Return what becomes of the guests of these nodes."""
+        self.read_hardware(self.ha.recovered_from(loss.nodes))
+        return failover(self.state, loss)
+
+    @cached_property
+    def running(self) -> dict[str, str]:
+        """The guests that run on online nodes → their nodes."""
+        return {sid: node for sid, node in self.state.running.items() if node in self.online}
+
+    @cached_property
+    def names(self) -> dict[str, str]:
+        """What people call each guest: its name, or its id if the name is missing or ambiguous."""
+        count = Counter(row.name for row in self.guests.values())
+        named = {sid: row.name if row.name and count[row.name] == 1 else sid for sid, row in self.guests.items()}
+        if self.manager.services.keys() - named.keys():
+            self.unknown["Some HA guests aren't listed, so their disks and sizes are unknown (needs VM.Audit)."] = None
+        return {sid: sid for sid in self.manager.services} | named
+
+    @cached_property
+    def loads(self) -> dict[str, NodeLoad]:
+        return self.site.cluster.loads()
+
+    @cached_property
+    def memory(self) -> dict[str, tuple[int, int]]:
+        """The same as ``Site.memory``, from this reading."""
+        reported = {name: (load.memory, load.used) for name, load in self.loads.items()}
+        site = self.site
+        return without_cache(reported, self.guests.values(), site.nodes.named(self.online), site.cluster, site.clock)
+
+    @cached_property
+    def _options(self) -> dict[str, str | dict[str, str]]:
+        return self.site.cluster.options(None, "crs", "max_workers")
+
+    @cached_property
+    def workers(self) -> int:
+        """How many guests an LRM starts at a time."""
+        workers = str(self._options.get("max_workers", ""))
+        return int(workers) if workers.isdecimal() and int(workers) else MAX_WORKERS
+
+    @cached_property
+    def start_tasks(self) -> dict[str, int]:
+        """VMID → the seconds of its longest start in the cluster's list of recent tasks."""
+        tasks = self.optional(lambda: self.site.cluster.recent_tasks(0), "The cluster's tasks couldn't be read.")
+        took: dict[str, int] = {}
+        for task in tasks or ():
+            if task.type in STARTS and task.took is not None and not task.error:
+                took[task.id] = max(task.took, took.get(task.id, 0))
+        return took
+
+    @cached_property
+    def ha(self) -> HaState:
+        manager, rules, crs = self.manager, self.site.cluster.ha_rules(), self._options.get("crs", {})
+        settings = crs if isinstance(crs, dict) else dict(part.partition("=")[::2] for part in crs.split(","))
+        mode = settings.get("ha") or BASIC
+        others = {
+            sid: row.node for sid, row in self.guests.items() if row.status == "running" and sid not in manager.services
+        }
+        # rules came with pve-ha-manager 5.0, the counting of other guests with 5.1.2, and disarming with 5.1.3
+        counts_others = rules.rules is not None and (not others or self.site.cluster.can_disarm() or None)
+        # only a container's configuration has its CPU limit, which the static scheduler counts
+        counted = [*others, *manager.services] if mode == STATIC else []
+        limits = self.read_hardware(sid for sid in counted if GuestId.of(sid).is_container)
+        out_of_service = manager.maintenance - {self.site.kept_out}
+        return HaState(
+            nodes={name: _load(self.loads.get(name)) for name in self.online if name not in out_of_service},
+            services=manager.services,
+            rules=rules,
+            sizes={
+                sid: Size(limits[sid].cpu_limit if sid in limits else row.cpus, row.memory)
+                for sid, row in self.guests.items()
+            },
+            others=others,
+            mode=mode,
+            counts_others=counts_others,
+            rebalances=mode != BASIC and settings.get("ha-auto-rebalance", "0") != "0",
+        )
+
+    def read_hardware(self, sids: Iterable[str]) -> dict[str, Hardware]:
+        """Return the disks and devices of those guests that can be read, several at a time."""
+        listed = self.guests.keys() if self.online else ()  # read here, not by each worker
+        found = in_parallel((sid for sid in sids if sid in listed), self.hardware)
+        return {sid: hardware for sid, hardware in found.items() if hardware is not None}
+
+    def hardware(self, sid: str) -> Hardware | None:
+        """Return the guest's disks and devices; None if they can't be read."""
+        row = self.guests.get(sid)
+        if sid not in self._hardware and row and row.node in self.online and not {sid, row.node} & self._unread:
+            try:
+                self._hardware[sid] = self.site.cluster.hardware(sid, row.node)
+            except SiteError as error:
+                self._unread.add(row.node if isinstance(error, Unreachable) else sid)
+                self.unknown[f"The configuration of some guests on {row.node} couldn't be read."] = None
+        return self._hardware.get(sid)
+
+    def storages_of(self, sid: str) -> frozenset[str]:
+        """Return the storages with the guest's disks, and those that these are built on."""
+        hardware = self.hardware(sid)
+        names = {drive.storage for drive in (hardware.drives if hardware else ()) if not drive.medium}
+        return frozenset(names | {self.storages[name].base for name in names & self.storages.keys()}) - {""}
+
+    @cached_property
+    def storages(self) -> dict[str, Defined]:
+        without = "The storages aren't listed, so we can't tell where guests find their disks (needs Datastore.Audit)."
+        defined = self.optional(self.site.storages.defined, without)
+        if not defined:
+            self.unknown[without] = None
+        return defined or {}
+
+    @cached_property
+    def jobs(self) -> dict[int, list[Job]] | None:
+        """VMID → its replication jobs that are switched on."""
+        jobs = self.optional(self.site.replication.jobs, "The replication jobs couldn't be read.")
+        if jobs is None:
+            return None
+        by_guest: dict[int, list[Job]] = {}
+        for job in jobs.values():
+            if not (job.disabled or job.removing):
+                by_guest.setdefault(job.vmid, []).append(job)
+        return by_guest
+
+    def replicas(self, sid: str, node: str) -> list[Status] | None:
+        """Return the state of the replication jobs of a guest on that node; None if that can't be read."""
+        vmid = GuestId.of(sid).vmid
+        if self.jobs is None or vmid not in self.jobs:
+            return None if self.jobs is None else []
+        if node not in self._replicas:
+            without = f"The state of replication on {node} couldn't be read."
+            self._replicas[node] = self.optional(lambda: self.site.replication.on(node), without)
+        states = self._replicas[node]
+        return None if states is None else [states[job.id] for job in self.jobs[vmid] if job.id in states]
+
+    def _synced(self, sid: str) -> list[str] | None:
+        jobs = self.replicas(sid, self.running[sid]) if sid in self.running else None
+        return None if jobs is None else [job.target for job in jobs if job.last_sync]
+
+    def _reserve(self, node: str) -> tuple[int, int] | None:
+        if node not in self._reserves and node in self.online:
+            without = f"The swap of {node} couldn't be read."
+            self._reserves[node] = self.optional(lambda: self.site.cluster.memory_reserve(node), without)
+        return self._reserves.get(node)
+
+    def _lacks(self, sid: str, node: str) -> str | None:
+        needs, hardware = self._needs, self.hardware(sid)
+        if needs is None or hardware is None:
+            return None
+        if self.optional(lambda: needs.hidden_mappings(hardware), _NO_MAPPINGS):
+            self.unknown[_NO_MAPPINGS] = None
+        without = "Not all bridges, processors and files that guests need could be read (needs SSH)."
+        return self.optional(lambda: next(needs.troubles(hardware, self.running[sid], node), None), without)
+
+    @cached_property
+    def device(self) -> QuorumDevice | None:
+        return self.site.cluster.quorum_device()
+
+    @cached_property
+    def votes(self) -> Votes:
+        configured = self.site.cluster.votes()
+        total, device = sum(configured.values()), self.device
+        of_device = 0 if device is None else corosync.device_votes(device.algorithm, total)
+        needed = (total + of_device) // 2 + 1
+        if len(configured) == 2 and device is None:
+            without = "Only SSH shows whether corosync.conf sets two_node; the forecast assumes that it doesn't."
+            counted = self.over_ssh(corosync.quorum, without)
+            needed = needed if counted is None else counted.quorum
+        online = {name: votes for name, votes in configured.items() if name in self.online}
+        return Votes(online, of_device if device is not None and device.connected else 0, needed)
+
+    def over_ssh(self, ask: Callable[..., T], without: str) -> T | None:
+        """Return what one online node answers over SSH. If none does, return None and note that sentence."""
+        for node in [node for node in self.site.nodes if node.name in self.online][:2]:
+            try:
+                return ask(node)
+            except SiteError:
+                continue
+        self.unknown[without] = None
+        return None
+
+    @cached_property
+    def ring(self) -> corosync.Ring:
+        totem = self.site.cluster.totem(None, len(self.membership.online))
+        return corosync.Ring.of(totem, device=self.device is not None)
+
+    def resetting(self, nodes: Collection[str]) -> list[str]:
+        """Return those of the nodes that reset themselves without quorum: their LRM or CRM feeds a watchdog."""
+        manager = self.manager
+        if manager.disarmed:
+            return []
+        guarded = {name for name, lrm in manager.lrms.items() if lrm.guarded}
+        return sorted((guarded | ({manager.master} if manager.services else set())).intersection(nodes))
+
+
+def _load(node: NodeLoad | None) -> Load:
+    return Load(Size()) if node is None else Load(Size(node.cpus, node.memory), 0, node.busy, node.used)

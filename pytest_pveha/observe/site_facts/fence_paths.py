@@ -1,0 +1,276 @@
+"""Try every fence path of a site: from each node to every other node's BMC, on that node's own network.
+
+All nodes ask at the same time, each one BMC after the other, and each begins with the next node's. So one node at a
+time asks a BMC, and with our own session that makes two (many BMCs allow four). A BMC that did not answer holds no
+session. For each node that it did not answer, one more may ask it at once: else two dead BMCs would cost a large site
+minutes.
+"""
+
+from __future__ import annotations
+
+import math
+import threading
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from functools import partial
+
+from pytest_pveha.clock import Instant, Task
+from pytest_pveha.errors import SiteError
+from pytest_pveha.handles.bmc import ONCE, BmcAccess, LoginRefused, NodeCommands, PowerOnly
+from pytest_pveha.handles.fence_path import STDIN, BmcReply, FencePath
+from pytest_pveha.handles.node import Node
+from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.identity import compared, in_band
+from pytest_pveha.passes import awaiting_answers
+from pytest_pveha.record.kinds import PathLine
+from pytest_pveha.terms.packages import FENCE_PACKAGE
+
+AGAIN = 0.25
+"""Seconds after which a node tries again if all BMCs that it still has to ask are busy."""
+
+LOOK = 1.0
+"""Seconds between two messages on the terminal."""
+
+_MAY_SWITCH = frozenset({"OPERATOR", "ADMINISTRATOR", "OEM"})
+"""Privilege levels that may switch power (IPMI 2.0, appendix G)."""
+
+
+@dataclass(frozen=True, slots=True)
+class Unprovable:
+    """Why a claim about the fence paths can't be proven on this site; empty if it can, or if something is wrong."""
+
+    rights: str = ""
+    time: str = ""
+    identity: str = ""
+
+
+class BmcTurns:
+    """Which BMC each node asks next. Thread-safe."""
+
+    def __init__(self, names: tuple[str, ...]) -> None:
+        self._left = {name: [*names[at + 1 :], *names[:at]] for at, name in enumerate(names)}
+        self._busy = dict.fromkeys(names, 0)
+        self._waited = dict.fromkeys(names, 0)
+        self._answered: set[str] = set()
+        self._lock = threading.Lock()
+
+    def left(self, peer: str) -> bool:
+        """Whether that node has BMCs left to ask."""
+        return bool(self._left[peer])
+
+    def take(self, peer: str) -> str | None:
+        """Return the BMC that this node asks now; None if all that are left are busy."""
+        with self._lock:
+            for target in self._left[peer]:
+                room = 1 if target in self._answered else 1 + self._waited[target]
+                if self._busy[target] < room:
+                    self._busy[target] += 1
+                    self._left[peer].remove(target)
+                    return target
+        return None
+
+    def ended(self, target: str, *, silent: bool) -> None:
+        """A node has asked that BMC, and got an answer or not."""
+        with self._lock:
+            self._busy[target] -= 1
+            if silent:
+                self._waited[target] += 1
+            else:
+                self._answered.add(target)
+
+
+@dataclass(slots=True)
+class _Known:
+    """One node and its BMC, before its peers ask it."""
+
+    commands: NodeCommands | None = None
+    access: BmcAccess | None = None
+    board: Mapping[str, str] = field(default_factory=dict)
+    trouble: str = ""
+    refused: str = ""
+    """Which login the BMC refused, and how. No other node tries it."""
+    denied: bool = False
+    """Whether it refused our own login. The nodes would use the same one."""
+
+
+@dataclass(slots=True)
+class _Asked:
+    """One path, and its answer."""
+
+    peer: str
+    target: str
+    reply: BmcReply | None = None
+    told: Mapping[str, str] = field(default_factory=dict)
+    trouble: str = ""
+
+
+class _Survey:
+    """Tries all paths once."""
+
+    def __init__(self, observer: Observer, within: float) -> None:
+        self._observer = observer
+        self._site = observer.site
+        self._clock = observer.site.clock
+        self._seconds = math.ceil(within) + 1
+        self._turns = BmcTurns(self._site.nodes.names)
+        self._stop = threading.Event()
+        self.known = {name: _Known() for name in self._site.nodes.names}
+        self.asked: list[_Asked] = []
+
+    def run(self) -> None:
+        """Ask every BMC, and then every path, in a task for each node."""
+        for task in self._side_by_side("learn", self._learn):
+            task.join()
+        tasks = self._side_by_side("path", self._ask_all)
+        try:
+            while any(self._turns.left(name) for name in self._site.nodes.names):
+                self._observer.tell("asking every BMC from every other node", f"{len(self.asked)} paths")
+                with awaiting_answers():
+                    self._clock.sleep(LOOK)
+        except BaseException:
+            self._stop.set()  # each task ends after its present question
+            raise
+        finally:
+            for task in tasks:
+                task.join()
+        self.asked.sort(key=lambda path: (path.peer, path.target))
+
+    def _side_by_side(self, name: str, work: Callable[[Node], None]) -> list[Task]:
+        return [self._clock.spawn(f"{name}-{node.name}", partial(work, node)) for node in self._site.nodes]
+
+    def _learn(self, node: Node) -> None:
+        known = self.known[node.name]
+        if node.bmc is None:
+            known.trouble = f"node {node.name} has no BMC in the inventory; add nodes.{node.name}.bmc"
+            return
+        known.board = in_band(self._observer, node)
+        try:
+            known.commands = node.bmc.from_a_node(STDIN, self._clock.deadline(self._seconds))
+            known.access = node.bmc.access(self._clock.deadline(self._seconds))
+        except LoginRefused as error:
+            known.commands, known.trouble, known.denied = None, str(error), True
+        except SiteError as error:
+            known.trouble = str(error)
+
+    def _ask_all(self, peer: Node) -> None:
+        trouble = ""
+        while self._turns.left(peer.name) and not self._stop.is_set():
+            target = self._turns.take(peer.name)
+            if target is None:
+                self._clock.sleep(AGAIN)
+                continue
+            asked = _Asked(peer.name, target, trouble=trouble)
+            known = self.known[target]
+            if known.refused:
+                asked.trouble = f"not asked: the BMC of {target} refused {known.refused}; {ONCE}"
+            elif not trouble and known.commands is not None:
+                try:
+                    self._ask(FencePath(peer, target, known.commands, self._clock), asked)
+                except SiteError as error:  # the peer itself does not answer, so its other paths cannot be tried
+                    trouble = asked.trouble = str(error)
+            self.asked.append(asked)
+            self._turns.ended(target, silent=asked.reply is not None and asked.reply.silent)
+
+    def _ask(self, path: FencePath, asked: _Asked) -> None:
+        asked.reply = path.power_state(self._seconds)
+        if asked.reply.power:
+            asked.told = path.tells(self._seconds)
+        elif asked.reply.refused:
+            self.known[asked.target].refused = f"our login to {asked.peer} ({asked.reply.trouble})"
+
+
+def survey(observer: Observer, within: float) -> Unprovable:
+    """Try every fence path, and write each answer in a ``path`` line. Return what fence agents leave open.
+
+    Args:
+        within: seconds in which a BMC is to answer. The nodes wait for a second longer.
+    """
+    clock = observer.site.clock
+    begin = clock.now()
+    paths = _Survey(observer, within)
+    paths.run()
+    for asked in paths.asked:
+        _write(observer, paths.known[asked.target], asked, begin)
+    return _unprovable(observer, paths, within)
+
+
+def _unprovable(observer: Observer, paths: _Survey, within: float) -> Unprovable:
+    """Return what stays open only because nodes lack a fence agent, or because agents tell nothing but the power."""
+    nodes = observer.site.nodes
+    agents: dict[str, str] = {}
+    for node in nodes:
+        if isinstance(node.bmc, PowerOnly):
+            agents[node.name] = node.bmc.program
+    lacking = [asked for asked in paths.asked if asked.target in agents and asked.reply and asked.reply.missing]
+    tried = [asked for asked in paths.asked if asked not in lacking]
+    replies = [asked.reply for asked in tried if asked.reply is not None and asked.reply.power]
+    if not agents or len(replies) < len(tried):
+        return Unprovable()
+    programs = ", ".join(sorted(set(agents.values())))
+    peers = ", ".join(sorted({asked.peer for asked in lacking}))
+    absent = f"{programs} is not installed on {peers}; there, type: apt-get install {FENCE_PACKAGE}" if lacking else ""
+    bmcs = [(asked, paths.known[asked.target]) for asked in tried if asked.target not in agents]
+    may = all(_may(known, asked).verdict == "yes" for asked, known in bmcs)
+    own = all(_own(nodes[asked.target], known, asked).verdict == "yes" for asked, known in bmcs)
+    return Unprovable(
+        rights=(absent or f"{programs} can't tell whether its user may switch power") if may else "",
+        time=absent if all(reply.least <= within for reply in replies) else "",
+        identity=f"{programs} can't tell whose power it switches; only a power cut shows that" if own else "",
+    )
+
+
+def _write(observer: Observer, known: _Known, asked: _Asked, begin: Instant) -> None:
+    answer = _answer(known, asked)
+    own, may = _own(observer.site.nodes[asked.target], known, asked), _may(known, asked)
+    reply = asked.reply
+    PathLine(
+        peer=asked.peer,
+        bmc=asked.target,
+        answer=answer.verdict,
+        saw=answer.saw,
+        before=(reply.asked_at if reply else begin).mono,
+        after=(reply.answered_at if reply else begin).mono,
+        least=reply.least if reply else 0.0,
+        own=own.verdict,
+        own_saw=own.saw,
+        may=may.verdict,
+        may_saw=may.saw,
+    ).write_to(observer.write)
+
+
+def _answer(known: _Known, asked: _Asked) -> Answer:
+    if asked.reply is None:
+        return no(known.trouble) if known.denied else cant_tell(asked.trouble or known.trouble)
+    if asked.reply.missing:
+        package = FENCE_PACKAGE if known.commands and known.commands.program else asked.reply.missing
+        return cant_tell(f"{asked.reply.trouble}; on {asked.peer} type: apt-get install {package}")
+    if asked.reply.refused:
+        return no(f"the BMC refused our login ({asked.reply.trouble}); check its user and password; {ONCE}")
+    if not asked.reply.power:
+        return no(asked.reply.trouble)
+    return yes(f"chassis {asked.reply.power}")
+
+
+def _own(node: Node, known: _Known, asked: _Asked) -> Answer:
+    if asked.reply is None or not asked.reply.power:
+        return cant_tell("it did not respond")
+    if isinstance(node.bmc, PowerOnly):
+        return cant_tell(f"{node.bmc.program} can't tell whose power it switches")
+    return compared(node, asked.told, known.board)
+
+
+def _may(known: _Known, asked: _Asked) -> Answer:
+    """Say whether our user may switch power, by the session's privilege and by the user's: the lower one counts."""
+    if asked.reply is None or not asked.reply.power:
+        return cant_tell("it did not respond")
+    level, access = asked.told.get("level"), known.access
+    if level is not None and level.upper() not in _MAY_SWITCH:
+        return no(f"the session was granted {level} only")
+    if access is not None and access.may_switch is False:
+        return no(f"user {access.user} is {access.level or 'less than an operator'} there; give it OPERATOR")
+    if level is not None:
+        return yes(f"the session was granted {level}")
+    if access is not None and access.may_switch:
+        return yes(f"user {access.user} is {access.level}")
+    return cant_tell(f"the BMC does not say what our user may do{f': {known.trouble}' if known.trouble else ''}")

@@ -1,0 +1,107 @@
+"""What a guest needs on a node besides its disks: connected bridges, processors, machine types, mapped devices, its
+hook script, files for cloud-init, and every path of the node that its settings name."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Iterator, Mapping
+from typing import Any, TypeVar, cast
+
+from pytest_pveha.errors import SiteError
+from pytest_pveha.handles.guests import guest_paths, guest_process
+from pytest_pveha.handles.guests.guest_devices import Drive, Hardware
+from pytest_pveha.handles.guests.guest_paths import HostPath
+from pytest_pveha.handles.site import Site
+from pytest_pveha.handles.storage import storages
+from pytest_pveha.handles.storage.storages import Defined
+from pytest_pveha.observe.storages import PATIENT
+
+T = TypeVar("T")
+
+_OF_FILES = frozenset({"dir", "btrfs", "nfs", "cifs", "cephfs"})
+"""The types of storages whose volumes can be deleted while a guest has them open."""
+
+
+class Needs:
+    """Compares guests with nodes. Asks each question once; one without an answer raises SiteError each time."""
+
+    def __init__(self, site: Site) -> None:
+        self._site = site
+        self._answers: dict[Hashable, object] = {}
+
+    def once(self, ask: Callable[..., T], *args: Any) -> T:
+        """Return the first answer to that question."""
+        if (ask, args) not in self._answers:
+            try:
+                self._answers[ask, args] = ask(*args)
+            except SiteError as error:
+                self._answers[ask, args] = error
+        if isinstance(answer := self._answers[ask, args], SiteError):
+            raise answer
+        return cast("T", answer)
+
+    def hidden_mappings(self, hardware: Hardware) -> list[tuple[str, str]]:
+        """Return kind and name of the guest's resource mappings that aren't listed for us."""
+        mapped = self._site.cluster.mapped
+        return [(kind, name) for kind, name in sorted(hardware.mapped) if name not in self.once(mapped, kind)]
+
+    def troubles(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
+        """Yield a clause for each thing that the guest wouldn't find on that node. What needs SSH comes last."""
+        if not {home, node} <= {*self._site.nodes.names}:
+            return
+        yield from (f"it needs {what}, missing on {node}" for what in self._lacking(hardware, home, node))
+        for folder in self._used(hardware, home):
+            if folder.data and node != home and self._at(home, guest_paths.on_own_disk, folder.path):
+                yield f"it keeps data in {folder.path} ({folder.setting}), on a disk of {home}"
+
+    def is_gone(self, drive: Drive, home: str, defined: Mapping[str, Defined]) -> bool:
+        """Return whether the guest's own node couldn't open that drive again."""
+        if not drive.storage:
+            return not self._at(home, guest_paths.exists, drive.volume)
+        storage = defined.get(drive.storage)
+        if storage is not None and not storage.on(home):
+            return True
+        may_be_a_file = storage is None or storage.type in _OF_FILES
+        if drive.made_anew or not may_be_a_file:
+            return False
+        listed = self.once(self._volumes, home, drive.storage)
+        # a linked clone's id may or may not begin with its base
+        return drive.volume.rpartition("/")[2] not in {volume.rpartition("/")[2] for volume in listed}
+
+    def _lacking(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
+        cluster, once = self._site.cluster, self.once
+        # its home too, after a change
+        if hardware.processors > 1 and hardware.processors > once(cluster.processor, node)[0]:
+            yield f"{hardware.processors} processors"
+        if hardware.features:  # without those that its present node lacks, too: the guest started there
+            here, there = (once(cluster.processor, name)[1] for name in (home, node))
+            if absent := hardware.features & here - there:
+                yield f"a processor of type {hardware.processor} ({', '.join(sorted(absent))})"
+        if hardware.machine and hardware.machine in once(cluster.machines, home) - once(cluster.machines, node):
+            yield f"machine type {hardware.machine}"
+        for kind, mapping in sorted(hardware.mapped.difference(self.hidden_mappings(hardware))):
+            if node not in once(cluster.mapped, kind)[mapping]:
+                yield f"{kind} mapping {mapping}"
+            elif mapping in once(cluster.broken_mappings, kind, node):
+                yield f"the device of {kind} mapping {mapping}"
+        for bridge in sorted(hardware.bridges):
+            if bridge not in (links := self._at(node, guest_process.links)):
+                yield f"bridge {bridge}"
+            elif self._at(home, guest_process.links).get(bridge) and not links[bridge]:
+                yield f"a link behind bridge {bridge}"
+        for volume, purpose in hardware.files.items():
+            if volume not in once(self._volumes, node, volume.partition(":")[0]):
+                yield f"{purpose} {volume}"
+        for needed in self._used(hardware, home):
+            if needed.by_hook or (needed.data and self._at(home, guest_paths.on_own_disk, needed.path)):
+                continue
+            if not self._at(node, guest_paths.exists, needed.path):
+                yield f"{needed.path} ({needed.setting})"
+
+    def _used(self, hardware: Hardware, home: str) -> list[HostPath]:
+        return [one for one in hardware.paths if not one.optional or self._at(home, guest_paths.exists, one.path)]
+
+    def _at(self, node: str, ask: Callable[..., T], *args: str) -> T:
+        return self.once(ask, self._site.nodes[node], *args)
+
+    def _volumes(self, node: str, storage: str) -> frozenset[str]:
+        return storages.volumes(self._site.nodes[node], storage, self._site.clock.deadline(PATIENT))

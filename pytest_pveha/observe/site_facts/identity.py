@@ -1,0 +1,257 @@
+"""Make sure that a BMC belongs to the node before any power command: swapped cables would cut another machine's power.
+
+The node's operating system reads the identity of its own board, and the BMC at the inventory's address gives its own.
+One match is enough, one contradiction refuses, and what two nodes have in common is no match.
+
+The identity of this machine is needed for the interlock: it must not go down with what it breaks.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from uuid import UUID
+
+from pytest_pveha.clock import READ
+from pytest_pveha.errors import SiteError
+from pytest_pveha.handles.bmc import PowerOnly, sockets
+from pytest_pveha.handles.guests.guest import Nodes
+from pytest_pveha.handles.node import BmcIdentity, Node
+from pytest_pveha.handles.shell import quote
+from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.reachable import answering
+
+BMC = 20.0
+"""Seconds for a BMC to give its identity."""
+
+_MAC = re.compile(r"^MAC Address\s*:\s*([0-9A-Fa-f:]{17})\s*$", re.MULTILINE)
+_GUID = re.compile(r"^System GUID\s*:\s*([0-9A-Fa-f-]{32,36})\s*$", re.MULTILINE)
+"""ipmitool (1.8.19) prints it without dashes if it is no UUID of any version."""
+_IN_BAND = {
+    "mac": (("ipmitool", "lan", "print"), _MAC),
+    "guid": (("ipmitool", "mc", "guid"), _GUID),
+    "uuid": (("cat", "/sys/class/dmi/id/product_uuid"), re.compile(r"^([0-9A-Fa-f-]{36})\s*$")),
+    "serial": (("cat", "/sys/class/dmi/id/product_serial"), re.compile(r"^\s*(\S(?:.{0,98}\S)?)\s*$")),
+}
+"""How a node reads each part of its board's identity."""
+_CHANNELS = range(1, 12)
+"""IPMI channels that may be a LAN."""
+_UUID, _SERIAL = "system UUID", "serial number"
+_SUPPORT = frozenset({_UUID, _SERIAL})
+"""A board and its BMC may differ in these. Then another match decides."""
+_UNNUMBERED = re.compile(
+    r"to be filled.*|default string|system serial number|not (specified|available|applicable)|none|n/?a|unknown|"
+    r"o\.?e\.?m\.?|0?123456789\d*|[0x.\- ]*",
+    re.IGNORECASE,
+)
+"""Serial numbers of boards whose maker never gave them one."""
+_NOBODY = ("00000000-0000-0000-0000-000000000000", "ffffffff-ffff-ffff-ffff-ffffffffffff", "00:00:00:00:00:00")
+"""Identities of boards that were never given one. They match nothing."""
+
+
+def own_bmc(observer: Observer, node: Node) -> Answer:
+    """Say whether the BMC at the inventory's address is this node's own, or may be used without that proof."""
+    if node.bmc is None:
+        return cant_tell(f"node {node.name} has no BMC in the inventory")
+    if (other := _at_the_same_address(observer, node)) is not None:
+        return no(f"the inventory gives {node.name} and {other.name} one and the same BMC, by two names; one is wrong")
+    if isinstance(node.bmc, PowerOnly):
+        return _shown_by_the_cut(node, node.bmc)
+    bmc = node.bmc.identity(observer.site.clock.deadline(BMC))
+    texts, refusal = _matches(node, bmc, _reached(observer, node, bmc, in_band(observer, node)))
+    if refusal is not None:
+        return refusal
+    shared = _shared(observer, node, bmc, texts)
+    if own := [text for what, text in texts.items() if what not in shared]:
+        return yes(f"{node.name}'s own BMC: {own[0]}")
+    if confirmed := node.bmc_identity.confirmed_by:
+        return yes(f"{node.name}'s own BMC: confirmed by {confirmed}")
+    if shared:
+        who = "; ".join(f"{what}: {name} has the same" for what, name in shared.items())
+        return cant_tell(
+            f"the BMC of {node.name} shares all that identifies it ({who}), so it may be either's; compare them by "
+            f"hand and write nodes.{node.name}.bmc.identity.confirmed_by"
+        )
+    return _incomparable(node)
+
+
+def compared(node: Node, bmc: Mapping[str, str], seen: Mapping[str, str]) -> Answer:
+    """Say whether a BMC's identity matches this node's board. Other nodes are not compared."""
+    if isinstance(node.bmc, PowerOnly):
+        return _shown_by_the_cut(node, node.bmc)
+    texts, refusal = _matches(node, bmc, seen)
+    if refusal is not None:
+        return refusal
+    if texts:
+        return yes(f"{node.name}'s own BMC: {next(iter(texts.values()))}")
+    if confirmed := node.bmc_identity.confirmed_by:
+        return yes(f"{node.name}'s own BMC: confirmed by {confirmed}")
+    return _incomparable(node)
+
+
+def _shown_by_the_cut(node: Node, device: PowerOnly) -> Answer:
+    """Allow a device that tells no identity: faults/wrong_machine.py checks which machine it switched."""
+    return yes(f"{device.program} can't tell whose power it switches; a cut must show that it is {node.name}'s")
+
+
+def _matches(node: Node, bmc: Mapping[str, str], seen: Mapping[str, str]) -> tuple[dict[str, str], Answer | None]:
+    """Return what matches between a BMC and a node, in words by kind, and a refusal if anything contradicts it."""
+    pairs = _compared(bmc, node.bmc_identity, seen)
+    texts = {
+        what: f"{what}: the BMC says {theirs}, {node.name} has {ours}{_otherwise_written(theirs, ours) if same else ''}"
+        for what, theirs, ours, same in pairs
+    }
+    matches = {what: texts[what] for what, _, _, same in pairs if same}
+    contradictions = [what for what, _, _, same in pairs if not same]
+    hard = [what for what in contradictions if what not in _SUPPORT]
+    if hard or (contradictions and not matches):
+        reasons = "; ".join(texts[what] for what in hard or contradictions)
+        return matches, no(f"the BMC reached is not {node.name}'s own: {reasons}")
+    return matches, None
+
+
+def _incomparable(node: Node) -> Answer:
+    return cant_tell(
+        f"neither MAC nor GUID of {node.name}'s BMC can be compared (ipmitool on the node? a blank identity?); compare "
+        f"them by hand and write nodes.{node.name}.bmc.identity (mac, guid or confirmed_by)"
+    )
+
+
+def _compared(
+    bmc: Mapping[str, str], declared: BmcIdentity, seen: Mapping[str, str]
+) -> list[tuple[str, str, str, bool]]:
+    """Return what can be compared between a BMC and a board: the kind, both values, and whether they are the same."""
+    pairs = []
+    for what, theirs, ours in (
+        ("MAC address", bmc.get("mac"), declared.mac or seen.get("mac")),
+        ("GUID", _guid_told(bmc, declared.guid), declared.guid or seen.get("guid")),
+        (_UUID, bmc.get("uuid") or bmc.get("guid"), seen.get("uuid")),
+        (_SERIAL, bmc.get("serial"), seen.get("serial")),
+    ):
+        if theirs is None or ours is None or not _usable(theirs) or not _usable(ours):
+            continue
+        same = _plain(theirs) == _plain(ours) if what in ("MAC address", _SERIAL) else _same_uuid(theirs, ours)
+        if not same and what == _UUID and "uuid" not in bmc:
+            continue  # IPMI's GUID of the system may be the board's UUID, and may be another number
+        pairs.append((what, theirs, ours, same))
+    return pairs
+
+
+def _guid_told(bmc: Mapping[str, str], declared: str | None) -> str | None:
+    """Return the BMC's GUID for the system, which `ipmitool mc guid` shows on the node; or another that matches
+    ``declared``."""
+    if declared is None:
+        return bmc.get("guid")
+    guids = [bmc[key] for key in ("guid", "device_guid", "uuid") if key in bmc]
+    return next((guid for guid in guids if _same_uuid(guid, declared)), guids[0] if guids else None)
+
+
+def _shared(observer: Observer, node: Node, bmc: Mapping[str, str], matches: Iterable[str]) -> dict[str, str]:
+    """Return the kinds that another node matches as well, with its name: cloned boards, or one board under two
+    names."""
+    shared: dict[str, str] = {}
+    others = observer.site.nodes - {node} if matches else Nodes(())
+    dead = {other.name for other in others if _is_dead(observer, other)}
+    boards = others.each(lambda other: {} if other.name in dead else in_band(observer, other))
+    for other in others:
+        for what, _, _, same in _compared(bmc, other.bmc_identity, boards[other.name]):
+            if same and what in matches:
+                shared.setdefault(what, other.name)
+    return shared
+
+
+def _is_dead(observer: Observer, node: Node) -> bool:
+    """Return whether the node has left the cluster and doesn't answer. Each command on it would wait ten seconds."""
+    if observer.last(f"membership/{node.name}") != "offline" or not node.addresses:
+        return False
+    return not answering(observer.site.clock, node.addresses)
+
+
+def _at_the_same_address(observer: Observer, node: Node) -> Node | None:
+    """Return another node whose BMC has the same address in the inventory, also under another name."""
+    if node.bmc_address is None:
+        return None
+    own = sockets(*node.bmc_address)
+    for other in observer.site.nodes:
+        if other.name == node.name or other.bmc_address is None or other.bmc_system != node.bmc_system:
+            continue
+        if own & sockets(*other.bmc_address):
+            return other
+    return None
+
+
+def in_band(observer: Observer, node: Node) -> dict[str, str]:
+    """Read the board's identity on the node itself. What cannot be read is missing."""
+    lines = [quote("timeout", round(READ) - 1, *words) for words, _ in _IN_BAND.values()]
+    try:
+        results = node.run_each(lines)
+    except SiteError:
+        return {}
+    return {
+        key: match[1]
+        for (key, (_, pattern)), result in zip(_IN_BAND.items(), results, strict=True)
+        if result.exit_status == 0 and (match := pattern.search(result.stdout.decode(errors="replace")))
+    }
+
+
+def _reached(observer: Observer, node: Node, bmc: Mapping[str, str], seen: dict[str, str]) -> dict[str, str]:
+    """Return the board's identity, with the MAC address of that port of the BMC at which we reached it.
+
+    A BMC may have a port that it shares with the system, and another one. ipmitool shows the first one unless it is
+    given a channel (ipmitool(1), lan print; IPMI 2.0 §6.3, channel numbers).
+    """
+    theirs = bmc.get("mac", "")
+    if node.bmc_identity.mac or not _usable(theirs) or _plain(seen.get("mac", theirs)) == _plain(theirs):
+        return seen
+    for channel in _CHANNELS:
+        with suppress(SiteError):
+            text = node.command(observer.site.clock.deadline(READ), "ipmitool", "lan", "print", str(channel))
+            if (port := _MAC.search(text)) and _plain(port[1]) == _plain(theirs):
+                return {**seen, "mac": theirs}
+    return seen
+
+
+def _usable(value: str) -> bool:
+    return bool(value) and value.lower() not in _NOBODY and _UNNUMBERED.fullmatch(value.strip()) is None
+
+
+def _otherwise_written(guid: str, other: str) -> str:
+    """Say why two equal GUIDs look different; empty if they do not."""
+    alike = _plain(guid).replace(":", "") == _plain(other).replace(":", "")
+    return "" if alike or len(guid) < 32 else " (the same bytes in another order)"
+
+
+def _plain(value: str) -> str:
+    return value.lower().replace("-", ":")
+
+
+def _same_uuid(guid: str, other: str) -> bool:
+    """Whether both texts can be readings of the same sixteen bytes.
+
+    Boards and tools put the bytes in different orders: RFC 4122, SMBIOS (2.6, §7.2.1) and IPMI (2.0, §20.8) each have
+    their own, and ipmitool guesses (be11d94, lib/ipmi_mc.c, ipmi_parse_guid).
+    """
+    try:
+        return not _readings(UUID(guid)).isdisjoint(_readings(UUID(other)))
+    except ValueError:
+        return False
+
+
+def _readings(guid: UUID) -> frozenset[bytes]:
+    """Return the bytes that may have been sent: in the order of RFC 4122, of SMBIOS or of IPMI."""
+    return frozenset((guid.bytes, guid.bytes_le, guid.bytes[::-1]))
+
+
+def own_marks(sys: Path = Path("/sys/class")) -> frozenset[str]:
+    """Return this machine's identity, in lower case: the addresses of its network cards, and its board's UUID.
+
+    Often only root may read the UUID. Then the cards must be enough.
+    """
+    marks = set()
+    for path in [*sys.glob("net/*/address"), sys / "dmi/id/product_uuid"]:
+        with suppress(OSError):
+            marks.add(path.read_text().strip().lower())
+    return frozenset(mark for mark in marks if _usable(mark))

@@ -1,0 +1,101 @@
+"""The servers and routers that the nodes and the runner depend on."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+
+from pytest_pveha.errors import SiteError
+from pytest_pveha.handles.network import services
+from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.site import Site
+from pytest_pveha.handles.storage.storages import HOLDS_GUESTS, ISCSI, PBS
+
+
+@dataclass(frozen=True, slots=True)
+class NeededService:
+    """Servers of which the cluster needs one."""
+
+    name: str
+    addresses: tuple[str, ...]
+
+
+def quorum_device(site: Site) -> Iterator[NeededService]:
+    if site.layout.device:
+        yield NeededService("the quorum device", services.resolved(next(iter(site.nodes)), site.layout.device))
+
+
+def storage_servers(site: Site, *, holding_guests: bool = False, backups: bool = False) -> Iterator[NeededService]:
+    """Yield the servers of storages.
+
+    Args:
+        holding_guests: only of those that can hold guests' disks.
+        backups: also Proxmox Backup Servers.
+    """
+    node = next(iter(site.nodes))
+    for storage in site.storages.defined().values():
+        if not storage.server or storage.disabled or (storage.type == PBS and not backups):
+            continue
+        holds = bool(storage.content & HOLDS_GUESTS) or storage.type == ISCSI
+        if holds or not holding_guests:
+            addresses = services.resolved(node, services.host_of(storage.server))
+            yield NeededService(f"the server of storage {storage.name}", addresses)
+
+
+def of_nodes(site: Site) -> list[NeededService]:
+    """Return the nodes' name servers, file servers and time servers, once for each set of them."""
+
+    def ask(node: Node) -> list[NeededService]:
+        return [*_names_and_files(node), NeededService("the time server", services.time_servers(node))]
+
+    found = (service for some in site.nodes.each(ask).values() for service in some)
+    return [service for service in dict.fromkeys(found) if service.addresses]
+
+
+def served_by(site: Site, homes: Mapping[str, str]) -> dict[str, str]:
+    """Return those of these guests, given with their nodes, that must not all be off, each with its role.
+
+    A service with a further server can do without them, and so can the nodes' clocks.
+    """
+    if not homes:
+        return {}
+    owners = {address: sid for sid, node in homes.items() for address in _addresses(site, sid, node)}
+    asked = site.nodes.each(lambda node: [*_routers(node), *_names_and_files(node)])
+    needed = [service for some in asked.values() for service in some]
+    needed += [*quorum_device(site), *storage_servers(site, backups=True)]
+    roles: dict[str, str] = {}
+    for service in dict.fromkeys(needed):
+        servers = [_owner(site, address, owners) for address in service.addresses]
+        if all(servers):
+            roles = dict.fromkeys(servers, service.name) | roles
+    return roles
+
+
+def _names_and_files(node: Node) -> Iterator[NeededService]:
+    yield NeededService("the name server", services.name_servers(node))
+    for target, address in services.file_servers(node).items():
+        yield NeededService(f"the server of the mount {target}", (address,))
+
+
+def _routers(node: Node) -> Iterator[NeededService]:
+    """A VPN server or a jump host is either a gateway of the node, or the address from which it sees us come."""
+    for address in services.gateways(node):
+        yield NeededService("a gateway of the nodes", (address,))
+    yield NeededService("the machine through which the tests reach the nodes", (node.way().seen_from,))
+
+
+def _addresses(site: Site, sid: str, node: str) -> frozenset[str]:
+    """Return the guest's MAC and IP addresses. Only its agent knows those of a NIC that is passed through."""
+    addresses = site.cluster.guest_addresses(sid, node)
+    with suppress(SiteError):  # it has no agent
+        addresses |= site.cluster.reported_addresses(sid, node)
+    return addresses
+
+
+def _owner(site: Site, address: str, owners: Mapping[str, str]) -> str:
+    """Return the guest that has this IP address, or the MAC address behind it; empty if none of them does."""
+    if address in owners:
+        return owners[address]
+    heard = site.nodes.each(lambda node: services.neighbours(node, address))
+    return next((owners[mac] for macs in heard.values() for mac in sorted(macs) if mac in owners), "")

@@ -1,0 +1,212 @@
+"""What a standby has of the first site's guests, and on which nodes it could start them. It asks only the standby.
+
+A pull sync writes a snapshot's manifest last, and the manifest has the state of its last verification (proxmox-backup
+3.2.4, src/server/pull.rs, pull_snapshot). So PVE lists a snapshot that is still arriving as unfinished, and one that
+failed its verification at the first site as failed.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, replace
+
+from pytest_pveha.clock import SECOND
+from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.handles.backup.backups import NOT_OWNER, WRONG_KEY, Backup, Contents
+from pytest_pveha.handles.guests import guest_process
+from pytest_pveha.handles.guests.guest_devices import hardware
+from pytest_pveha.handles.nodes.processor_types import needed_features
+from pytest_pveha.handles.site import Site
+from pytest_pveha.handles.storage.storages import Defined, volumes
+from pytest_pveha.observe.site_facts.backups import SEARCHED
+from pytest_pveha.observe.site_facts.guest_needs import Needs
+from pytest_pveha.terms.finding import Finding, define
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.startup import start_order
+
+AHEAD = 300.0
+"""Seconds by which the first site's clock may be ahead. A backup from further in the future has no known age."""
+_NO_STORAGE = re.compile(r"storage '[^']+' (?:does not exist|is disabled|is not available on node)")
+"""The errors of ``pvesm list`` for a storage that the node doesn't have (pve-storage, Storage.pm)."""
+
+NO_BACKUP = define(
+    "standby-no-backup",
+    "storage {storage} has no usable backup of {subject}",
+    "Check the sync job's namespace and group filter, and that the storage's user has the role DatastoreReader on the "
+    "backup server: synced backups belong to the job's owner. Remove a retired guest from `standby.guests`",
+)
+NO_KEY = define(
+    "standby-no-key",
+    "the standby lacks the encryption key for the backup of {subject}",
+    "Copy the first site's key from its /etc/pve/priv/storage, and run `pvesm set {storage} --encryption-key FILE`. If "
+    "that replaces another key, save the old one first",
+)
+NOT_READABLE = define(
+    "standby-may-not-read",
+    "the standby may not read the backup of {subject}",
+    "Give the user of storage {storage} the role DatastoreReader on the backup server",
+)
+LACKING = define(
+    "standby-lacks",
+    "{subject} couldn't start on the standby, which lacks {what}",
+    "Provide that on a node of the standby, or change the guest at the first site so that it doesn't need it. For "
+    "an ISO image, that means to eject it",
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Saved:
+    """The backups of one of the first site's guests."""
+
+    usable: tuple[Backup, ...]
+    """Newest first."""
+    damaged: tuple[Backup, ...]
+    """Newer ones that failed their verification."""
+    contents: Contents
+    """What the newest usable one says; nothing if there is an obstacle."""
+    obstacle: Finding | None = None
+    """Why none can be restored."""
+
+
+class Takeover:
+    """The standby as it is now. Asks each question once, and raises SiteError if that has no answer."""
+
+    def __init__(self, site: Site) -> None:
+        assert site.standby is not None
+        assert site.backups is not None
+        assert site.backups.block.restore is not None
+        self.site = site
+        self.block = site.standby
+        self.terms = site.backups.block.restore
+        self._default = site.backups.block.storage
+        self._once = Needs(site).once
+
+    def storage(self, name: str) -> Defined:
+        """Return that storage's configuration."""
+        found = self._once(self.site.storages.defined).get(name)
+        if found is None or not any(map(found.on, self.site.nodes.names)):
+            raise SiteError(f"no node has an enabled storage {name}; is its name right, and may our token see it?")
+        return found
+
+    def source(self, sid: str) -> Defined:
+        """Return the only storage on which the guest's backups count."""
+        return self.storage(self.block.guests[sid].storage or self._default)
+
+    def readers(self, storage: Defined) -> list[str]:
+        """Return the nodes that see the backups there. Of a folder that isn't shared, only one node's counts."""
+        having = sorted(filter(storage.on, self.site.nodes.names), key=lambda name: name != self.terms.node)
+        return having if storage.shared else having[:1]
+
+    def age(self, backup: Backup) -> float:
+        """Return its age in seconds."""
+        return self.site.clock.now().utc / SECOND - backup.taken
+
+    def saved(self, sid: str) -> Saved:
+        """Return the guest's backups."""
+        return self._once(self._saved, sid)
+
+    def in_start_order(self, sids: Iterable[str]) -> list[str]:
+        """Return the guests in the order of the option ``startup`` in their backups, and then by number."""
+
+        def turn(sid: str) -> tuple[float, int]:
+            return start_order(self.saved(sid).contents.settings.get("startup", "")), GuestId.of(sid).vmid
+
+        return sorted(sids, key=turn)
+
+    def nodes_for(self, sid: str) -> list[str]:
+        """Return the nodes that have all that the guest needs, apart from room."""
+        return [node for node in self._candidates(sid) if not any(self._lacking(sid, node))]
+
+    def obstacle(self, sid: str) -> Finding | None:
+        """Return why the guest can't be restored and started here; None if nothing is known against that."""
+        if (found := self.saved(sid).obstacle) or self.nodes_for(sid):
+            return found
+        lacking = {node: list(self._lacking(sid, node)) for node in self._candidates(sid)}
+        nearest = min(lacking, key=lambda node: len(lacking[node]))
+        return LACKING(sid, what=f"{' and '.join(lacking[nearest])} on {nearest}")
+
+    def _candidates(self, sid: str) -> list[str]:
+        readers = self.readers(self.source(sid))
+        return [node for node in readers if node == self.terms.node] or readers
+
+    def _lacking(self, sid: str, node: str) -> Iterator[str]:
+        site, needed = self.site, hardware(self.saved(sid).contents.settings)
+        onto, is_vm = self.storage(self.terms.storage), GuestId.of(sid).is_vm
+        if not (onto.on(node) and ("images" if is_vm else "rootdir") in onto.content):
+            yield f"storage {onto.name} for the disks of {'VMs' if is_vm else 'containers'}"
+        links = self._once(guest_process.links, site.nodes[node])
+        yield from (f"bridge {bridge}" for bridge in sorted(needed.bridges.difference(links)))
+        count, features = self._once(site.cluster.processor, node)
+        if needed.processors > count:
+            yield f"{needed.processors} processors"
+        # only the type counts: the kernel has no name for many of the flags that a VM may add
+        if absent := needed_features(needed.processor) - features:
+            yield f"the features of CPU type {needed.processor} ({', '.join(sorted(absent))})"
+        if needed.machine and _version(needed.machine) > self._newest_machine(node):
+            yield f"machine type {needed.machine}"
+        images = [drive.volume for drive in needed.drives if drive.medium and ":iso/" in drive.volume]
+        for volume, purpose in {**dict.fromkeys(images, "ISO image"), **needed.files}.items():
+            if volume not in self._once(self._volumes, node, volume.partition(":")[0]):
+                yield f"{purpose} {volume}"
+
+    def _newest_machine(self, node: str) -> list[int]:
+        if not (machines := self._once(self.site.cluster.machines, node)):
+            raise SiteError(f"{node} lists no machine types")
+        return max(map(_version, machines))
+
+    def _volumes(self, node: str, storage: str) -> frozenset[str]:
+        try:
+            return volumes(self.site.nodes[node], storage)
+        except ProtocolError as error:
+            if _NO_STORAGE.search(str(error)):
+                return frozenset()
+            raise
+
+    def _saved(self, sid: str) -> Saved:
+        storage = self.source(sid)
+        backups, node = self.site.storages.backups(storage.name), self.readers(storage)[0]
+        listed = [backup for backup in backups.of(sid, node) if self.age(backup) > -AHEAD]
+        sound = tuple(backup for backup in listed if backup.verification != "failed")
+        for place, backup in enumerate(sound[:SEARCHED]):
+            damaged = tuple(one for one in listed if one.verification == "failed" and one.taken > backup.taken)
+            found = Saved(sound[place:], damaged, Contents({}))
+            if backup.key and not backups.key_on(self.site.nodes[node]):
+                return replace(found, obstacle=NO_KEY(sid, "the storage has no key", storage=storage.name))
+            try:
+                contents = backups.contents(backup, node)
+            except ProtocolError as error:
+                if WRONG_KEY not in str(error) and NOT_OWNER not in str(error):
+                    raise
+                code = NO_KEY if WRONG_KEY in str(error) else NOT_READABLE
+                return replace(found, obstacle=code(sid, str(error), storage=storage.name))
+            if self._is_local(backup, contents):
+                continue
+            if contents.is_template:
+                raise SiteError(f"{sid} is a template, which never starts; move it to standby.left_out")
+            return replace(found, contents=contents)
+        if sound:
+            raise SiteError(
+                f"the backups of {sid} on storage {storage.name} may be those of the standby's own {sid}; if that is a "
+                "restored copy, give it another number, and otherwise give each site a namespace of its own"
+            )
+        why = "all have failed their verification" if listed else ""
+        return Saved((), (), Contents({}), NO_BACKUP(sid, why, storage=storage.name))
+
+    def _is_local(self, backup: Backup, contents: Contents) -> bool:
+        """Return whether the backup may be of the standby's own guest with that number, and so hide a dead sync.
+
+        A stopped guest that no job here backs up to that storage is a copy that somebody has restored in advance.
+        """
+        site = self.site
+        if (row := self._once(site.cluster.guests).get(backup.sid)) is None:
+            return False
+        if contents.is_of_another_site(self._once(site.copies.settings, backup.sid, row.node) or {}):
+            return False
+        jobs = self._once(site.cluster.backup_jobs)
+        return row.status != "stopped" or any(job.storage == backup.storage for job in jobs)
+
+
+def _version(machine: str) -> list[int]:
+    """Return QEMU's version in a machine type, such as ``pc-q35-9.2+pve1``."""
+    return [int(number) for number in re.findall(r"\d+", machine.partition("+")[0].rpartition("-")[2])]

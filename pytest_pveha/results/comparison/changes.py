@@ -1,0 +1,109 @@
+"""What changed on a site between two runs, by what each recorded when it began."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, Final
+
+from pytest_pveha.judge.records import mapping, strings
+from pytest_pveha.results.history.software import PACKAGE, PROXMOX, software_of
+from pytest_pveha.terms.ha_defaults import same_resource
+from pytest_pveha.terms.requests import RESOURCES
+from pytest_pveha.terms.watched_packages import ADDED_PACKAGES
+
+_MOST: Final = 20
+"""How many changes of one kind are listed."""
+
+_PARTIAL: Final = "+secret"
+"""Suffix of the digests that leave out a secret; docs/reference/journal.md has the format."""
+
+
+def opening(folder: Path) -> dict[str, Any]:
+    """Return the first line's data of a run's journal, with ``site``: how the run found the site. Empty if unreadable.
+
+    Reads only the lines before the first test: the rest is long.
+    """
+    opened: dict[str, Any] = {}
+    try:
+        with (folder / "journal.jsonl").open(encoding="utf-8") as journal:
+            for line in journal:
+                row = mapping(json.loads(line))
+                data = mapping(row.get("data"))
+                if row.get("kind") == "run.open":
+                    opened = {**data}
+                elif row.get("kind") == "snapshot":
+                    return {**opened, "site": mapping(data.get("site"))}
+                elif row.get("test") is not None:
+                    return opened
+    except (OSError, ValueError, RecursionError):
+        return {}
+    return opened
+
+
+def changes(before: Mapping[str, Any], now: Mapping[str, Any]) -> list[str]:
+    """Return what differs between two openings, in words: software first, then configuration, then new errors.
+
+    What one of the two runs didn't record isn't compared.
+    """
+    return [*updates(software_of(before), software_of(now)), *_configuration(before, now), *_errors(before, now)]
+
+
+def updates(old: Mapping[str, str], new: Mapping[str, str]) -> list[str]:
+    """Return which software differs (``software_of``), in words; Proxmox VE first.
+
+    What only one of two runs recorded isn't compared, unless both asked about that package.
+    """
+    both = all(any(part.startswith(PACKAGE) for part in software) for software in (old, new))
+    parts = {*old, *new} if both else old.keys() & new.keys()
+    added = {PACKAGE + name for name in ADDED_PACKAGES}
+    if added.isdisjoint(old) or added.isdisjoint(new):
+        parts -= added
+    return [
+        f"{part.removeprefix(PACKAGE)}: {old.get(part, 'none')} → {new.get(part, 'none')}"
+        for part in sorted(parts, key=lambda part: (part != PROXMOX, part.startswith(PACKAGE), part))
+        # the version of Proxmox VE is that of its package pve-manager
+        if old.get(part) != new.get(part) and part != f"{PACKAGE}pve-manager"
+    ]
+
+
+def _configuration(before: Mapping[str, Any], now: Mapping[str, Any]) -> list[str]:
+    old, new = (mapping(mapping(run.get("site")).get("configuration")) for run in (before, now))
+    if not old or not new:
+        return []
+    rows = []
+    for part in sorted({*old, *new}):
+        if part not in old or part not in new:
+            rows.append(f"configuration: {part} is {'new' if part not in old else 'gone'}")
+            continue
+        was, is_ = mapping(old[part]), mapping(new[part])
+        items = [item for item in {*was, *is_} if _differs(was.get(item), is_.get(item))]
+        if part == RESOURCES:
+            items = [item for item in items if not same_resource(str(was.get(item)), str(is_.get(item)))]
+        if items:
+            rows.append(f"configuration: {part}: {', '.join(sorted(item or 'the file' for item in items))}")
+    return _short(rows, "configuration")
+
+
+def _differs(was: object, now: object) -> bool:
+    """Whether an item's digests show a change. One that leaves out a secret can't be compared with a whole one."""
+    if was is None or now is None:
+        return True
+    return was != now and str(was).endswith(_PARTIAL) == str(now).endswith(_PARTIAL)
+
+
+def _errors(before: Mapping[str, Any], now: Mapping[str, Any]) -> list[str]:
+    if not before.get("software"):
+        return []
+    old = {error for node in mapping(before["software"]).values() for error in strings(mapping(node).get("errors"))}
+    nodes: dict[str, list[str]] = {}
+    for name, node in sorted(mapping(now.get("software")).items()):
+        for error in strings(mapping(node).get("errors")):
+            if error not in old:
+                nodes.setdefault(error, []).append(name)
+    return _short([f"new in the log of {', '.join(names)}: {error}" for error, names in sorted(nodes.items())], "log")
+
+
+def _short(rows: list[str], kind: str) -> list[str]:
+    return rows if len(rows) <= _MOST else [*rows[:_MOST], f"{kind}: {len(rows) - _MOST} more changes"]

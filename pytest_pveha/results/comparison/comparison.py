@@ -1,0 +1,65 @@
+"""The comparison of a run with its baseline, as reports show it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from pytest_pveha.results.comparison.baseline import up_to
+from pytest_pveha.results.comparison.changes import changes, opening
+from pytest_pveha.results.comparison.noise import ROUNDS, Compared, compare
+from pytest_pveha.results.history.entry import Entry
+from pytest_pveha.results.history.samples import Sample
+
+
+@dataclass(frozen=True, slots=True)
+class Comparison:
+    """A run compared with an earlier one."""
+
+    baseline: Entry
+    runs: int
+    """How many earlier runs showed the usual range, with the baseline."""
+    rows: tuple[Compared, ...]
+    """The worst first."""
+    changes: tuple[str, ...]
+    """What changed on the site between the two runs."""
+
+    @property
+    def is_regression(self) -> bool:
+        """Whether anything became worse."""
+        return any(row.state == "worse" for row in self.rows)
+
+    def to_json(self) -> dict[str, Any]:
+        """As environment.json has it."""
+        past = self.baseline.past
+        return {
+            "baseline": {"run": past.run, "finished": past.at, "verdict": past.verdict, "timers": ROUNDS},
+            "runs": self.runs,
+            "regression": self.is_regression,
+            "rows": [row.to_json() for row in self.rows],
+            "changes": list(self.changes),
+        }
+
+
+def compared(folder: Path, entry: Entry, baseline: Entry, earlier: Sequence[Entry]) -> Comparison:
+    """Compare a run with its baseline.
+
+    Args:
+        folder: the run's folder, beside which the baseline's lies.
+        earlier: the site's runs.
+    """
+    return between(folder, entry, folder.parent / baseline.folder, baseline, earlier)
+
+
+def between(new: Path, entry: Entry, old: Path, baseline: Entry, earlier: Sequence[Entry]) -> Comparison:
+    """Compare two runs whose folders may lie anywhere. Earlier runs are those before both."""
+    usual = up_to(baseline, [run for run in earlier if run.folder < entry.folder])
+    rows = compare([sample for run in usual for sample in _samples(run)], _samples(entry))
+    return Comparison(baseline, len(usual), tuple(rows), tuple(changes(opening(old), opening(new))))
+
+
+def _samples(run: Entry) -> list[Sample]:
+    """Return the run's samples, with one name for all test guests. They are alike, and their nodes take turns."""
+    return [replace(one, subject="test guest") if one.subject in run.test_guests else one for one in run.samples]

@@ -1,0 +1,185 @@
+"""Tells a real change of a phase or measure from noise. Pure: samples in, answers out.
+
+Method: docs/explanation/method.md, "Comparing runs".
+"""
+
+from __future__ import annotations
+
+import math
+import statistics
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final, Literal
+
+from pytest_pveha.results.history.samples import (
+    CEPH_RECOVERY,
+    FENCING,
+    GUEST_START,
+    LINK_LATENCY,
+    MASTER,
+    MIGRATION,
+    NODE_BOOT,
+    OTHER,
+    RESTORE,
+    START_BY_HA,
+    Sample,
+)
+from pytest_pveha.terms import ha_timers
+from pytest_pveha.terms.updates import UPDATE
+
+State = Literal["worse", "watch", "better", "same", "new", "missing"]
+WORST_FIRST: Final[tuple[State, ...]] = ("worse", "watch", "better", "same", "new", "missing")
+
+LEAST: Final = 0.15
+"""The least change that counts, as a part of the earlier median."""
+EVENTS: Final = 2
+"""The least number of events of a run that must show a change, unless it is drastic."""
+DRASTIC: Final = 2.0
+"""One event shows a change of a phase in ``SITE`` if it takes so many times the earlier median, and ``ROUNDS`` longer
+than any before. Other times depend on which guests the event happened to hit."""
+
+SITE: Final = (GUEST_START, NODE_BOOT, MIGRATION, RESTORE, CEPH_RECOVERY, LINK_LATENCY)
+"""The phases that depend on the site, and not on Proxmox's timers."""
+
+TIMERS: Final[Mapping[tuple[str, str], tuple[float, float]]] = {
+    (FENCING, OTHER): (ha_timers.FENCED[0] - ha_timers.ROUND, ha_timers.FENCED[1]),
+    (FENCING, MASTER): (ha_timers.MASTER_FENCED[0] - ha_timers.ROUND, ha_timers.MASTER_FENCED[1]),
+    (START_BY_HA, OTHER): ha_timers.STARTED,
+    (START_BY_HA, MASTER): ha_timers.STARTED,
+}
+"""Phase of HA and lost node → the least and most seconds that Proxmox's timers may need. A fence that comes a round
+early is no change."""
+
+_SPREAD: Final[Mapping[str, float]] = {
+    CEPH_RECOVERY: 10.0,  # Ceph is asked every few seconds
+    LINK_LATENCY: 0.5,  # ms
+    **dict.fromkeys((GUEST_START, NODE_BOOT, MIGRATION, RESTORE, FENCING, START_BY_HA), 0.0),
+    # these depend on when the last copy was made, and their objectives judge them
+    **dict.fromkeys(("backup_age", "data_loss", "lost_span", "older_than_told", "worst_lost_span"), math.inf),
+}
+"""Phase or measure → by how much a value may lie outside of the earlier range."""
+
+ROUNDS: Final = 35.0
+"""Seconds between the fastest and the slowest recovery that Proxmox's timers allow (120 to 155 s). Measures of whole
+recoveries contain these timers."""
+
+
+@dataclass(frozen=True, slots=True)
+class Compared:
+    """A phase or measure of a run, compared with earlier runs."""
+
+    of: str
+    state: State
+    unit: str
+    before: float | None
+    """The median of the earlier samples of the same guests, nodes or links."""
+    now: float | None
+    """The median of this run's samples."""
+    events: int = 0
+    """In how many events of the run it was clearly different."""
+
+    @property
+    def percent(self) -> int | None:
+        """The change in percent; None if it can't be told as such."""
+        if self.before is None or self.now is None or self.before <= 0:
+            return None
+        return round(100 * (self.now / self.before - 1))
+
+    def to_json(self) -> dict[str, Any]:
+        """As environment.json has it."""
+        return {
+            "of": self.of,
+            "state": self.state,
+            "unit": self.unit,
+            "before": None if self.before is None else round(self.before, 3),
+            "now": None if self.now is None else round(self.now, 3),
+            "percent": self.percent,
+            "events": self.events,
+        }
+
+
+def compare(earlier: Iterable[Sample], now: Iterable[Sample]) -> list[Compared]:
+    """Compare every phase and measure; the worst come first, and phases before measures.
+
+    Args:
+        earlier: the samples of all earlier runs that count.
+        now: the samples of the run.
+    """
+    before, after = _by_name(earlier), _by_name(now)
+    rows = [_one(of, before.get(of, []), after.get(of, [])) for of in {*before, *after}]
+    return sorted(rows, key=lambda row: (WORST_FIRST.index(row.state), row.of not in SITE, " " not in row.of, row.of))
+
+
+def _by_name(samples: Iterable[Sample]) -> dict[str, list[Sample]]:
+    by_name: dict[str, list[Sample]] = {}
+    for sample in samples:
+        by_name.setdefault(sample.of, []).append(sample)
+    return by_name
+
+
+def _one(of: str, earlier: Sequence[Sample], now: Sequence[Sample]) -> Compared:
+    unit = (now or earlier)[0].unit
+    known: dict[tuple[str, str], list[Sample]] = {}
+    for sample in earlier:
+        known.setdefault(_key(sample), []).append(sample)
+    faults = {sample.fault for sample in earlier}
+    alike = [sample for sample in now if _key(sample) in known and sample.fault in faults]
+    if not now:
+        return Compared(of, "missing", unit, _middle(earlier), None)
+    if not alike:
+        return Compared(of, "new", unit, None, _middle(now))
+    votes: dict[str, list[int]] = {}
+    for sample in alike:
+        change = _direction(sample, known[_key(sample)])
+        votes.setdefault(sample.event, []).append(-change if sample.more_is_better else change)
+    worse = sum(2 * row.count(1) > len(row) for row in votes.values())
+    better = sum(2 * row.count(-1) > len(row) for row in votes.values())
+    state: State = "same"
+    if worse:
+        drastic = of in SITE and any(_is_drastic(sample, known[_key(sample)]) for sample in alike)
+        state = "worse" if worse >= EVENTS or drastic else "watch"
+    elif better >= EVENTS:
+        state = "better"
+
+    def medians(samples: Sequence[Sample]) -> tuple[float, float]:
+        return statistics.median(_middle(known[_key(sample)]) for sample in samples), _middle(samples)
+
+    before, after = medians(alike)
+    if worse and before == after:  # most values are as they were, often 0, and would hide the few that changed
+        before, after = medians([sample for sample in alike if _direction(sample, known[_key(sample)])])
+    return Compared(of, state, unit, before, after, worse or better)
+
+
+def _key(sample: Sample) -> tuple[str, str]:
+    """Return what earlier samples must share: the subject and, unless the phase is the site's own, the fault.
+
+    A guest's downtime depends on the test, and on whether its node was the one to fall, which changes from run to run.
+    """
+    if sample.of == "downtime" and sample.fault != UPDATE:
+        return sample.subject, f"{sample.event} {'down' if sample.low else 'spared'}"
+    return sample.subject, "" if sample.of in SITE else sample.fault
+
+
+def _middle(samples: Sequence[Sample]) -> float:
+    return statistics.median(sample.value for sample in samples)
+
+
+def _is_drastic(sample: Sample, earlier: Sequence[Sample]) -> bool:
+    """Return whether the duration is so much longer that chance doesn't explain it."""
+    if sample.unit != "s" or sample.more_is_better or _direction(sample, earlier) < 1:
+        return False
+    return sample.low >= max(DRASTIC * _middle(earlier), max(row.high for row in earlier) + ROUNDS)
+
+
+def _direction(sample: Sample, earlier: Sequence[Sample]) -> int:
+    """Return 1 if the value is clearly higher than all earlier ones, -1 if it is clearly lower, else 0."""
+    middle = _middle(earlier)
+    spread = _SPREAD.get(sample.of, ROUNDS if sample.unit == "s" else 0.0)
+    timers = TIMERS.get((sample.of, sample.subject), ())
+    least = min(*timers, *(row.low for row in earlier), math.inf) - spread
+    most = max(*timers, *(row.high for row in earlier), -math.inf) + spread
+    if sample.low > most and sample.value >= middle * (1 + LEAST):
+        return 1
+    if sample.high < least and sample.value <= middle / (1 + LEAST):
+        return -1
+    return 0

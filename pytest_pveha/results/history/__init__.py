@@ -1,0 +1,7 @@
+"""What earlier runs of a site proved and measured. A store keeps it, so that only new run folders are read."""
+
+from pytest_pveha.results.history.entry import Entry, Past, plain
+from pytest_pveha.results.history.history import History, history
+from pytest_pveha.results.history.runs import Runs, read_runs, remember
+
+__all__ = ["Entry", "History", "Past", "Runs", "history", "plain", "read_runs", "remember"]

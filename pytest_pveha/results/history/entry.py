@@ -1,0 +1,318 @@
+"""The summary of a run folder: what later runs need from it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from pytest_pveha.clock import SECOND
+from pytest_pveha.judge import recovery_times
+from pytest_pveha.judge.coverage import Cell, Proof, proofs
+from pytest_pveha.judge.records import Facts, TestFacts, dicts, gather, integer, mapping, strings, text
+from pytest_pveha.judge.tested_nodes import node_verdicts
+from pytest_pveha.record.journal import Line, of_kind
+from pytest_pveha.record.kinds import EventLine, Note, RecoveryTimes, TestClose, TestOpen
+from pytest_pveha.results.history.samples import GUEST_START, Sample, samples
+from pytest_pveha.results.history.software import software_of
+from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.updates import WATCH
+from pytest_pveha.terms.verdicts import GATE, UNCOUNTED
+
+_STEP = re.compile(r"(?:-|(?<=\[))step-\d+(?=\]$)")
+_LOOKS_ONLY = re.compile(r"(^|/)suites/readiness/")
+_STOPS = ("StopAsked", "Interrupted", "KeyboardInterrupt", "Unrecorded")
+
+
+@dataclass(frozen=True, slots=True)
+class Past:
+    """An earlier run that counts."""
+
+    run: str
+    at: str
+    """The end of the run (UTC)."""
+    verdict: str
+    versions: dict[str, str]
+    """Node → version of Proxmox VE."""
+    whole: bool
+    """Whether the run included every fault that the site allows, and all its tests were accepted."""
+
+    def to_json(self) -> dict[str, Any]:
+        return {"run": self.run, "at": self.at, "verdict": self.verdict, "pve": self.versions, "whole": self.whole}
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """The summary of a run folder."""
+
+    folder: str
+    """The name of the folder, which begins with the run's start."""
+    site: str
+    cluster: str
+    simulated: bool
+    past: Past
+    inventory: str = ""
+    """The SHA-256 of the inventory file."""
+    proven: int = 0
+    """Number of proven cells of the coverage map after the run."""
+    provable: int = 0
+    """Number of all cells of that map."""
+    proofs: tuple[Proof, ...] = ()
+    """What this run proved."""
+    seconds: Mapping[str, float] = field(default_factory=dict)
+    """Test → seconds of the site's time that it took, if it was accepted or not applicable."""
+    accepted: tuple[str, ...] = ()
+    """The accepted tests."""
+    samples: tuple[Sample, ...] = ()
+    """What the run measured."""
+    software: Mapping[str, str] = field(default_factory=dict)
+    """What the nodes run: part → version, with the nodes if they differ (``software_of``)."""
+    tried: tuple[str, ...] = ()
+    """The tests that had their turn, whatever their verdict."""
+    sealed: bool = True
+    """False for a killed run, which has only its journal."""
+    forecasts: tuple[bool, ...] = ()
+    """For each forecast that the run could check, whether it held."""
+    watched: bool = False
+    """Whether the run only watched an update."""
+    targets: Mapping[str, list[str]] = field(default_factory=dict)
+    """Test → the nodes and guests that its faults hit."""
+    guests: Mapping[str, Any] | None = None
+    """The guests that it found on the cluster, as its journal has them."""
+    nodes: Mapping[str, str] = field(default_factory=dict)
+    """Node → the verdict about its loss (``node_verdicts``)."""
+    test_guests: tuple[str, ...] = ()
+    times: RecoveryTimes = field(default_factory=RecoveryTimes)
+    """The failovers and boots that the run measured."""
+    identities: Mapping[str, str] = field(default_factory=dict)
+    """Guest → what tells it from other guests that have had its number."""
+    not_emptied: tuple[str, ...] = ()
+    """The nodes that it tried in vain to empty."""
+    failed: Mapping[str, tuple[Finding, ...]] = field(default_factory=dict)
+    """Test → the findings that made it rejected or invalid."""
+    appended: int = 0
+    """The number of lines that a heal has appended to its journal after the seal. They don't count."""
+
+    def without(self, sids: Collection[str]) -> Entry:
+        """Return the entry without the proofs and the boots of these guests."""
+        boots = {sid: boot for sid, boot in self.times.boots.items() if sid not in sids}
+        return replace(
+            self,
+            proofs=tuple(proof for proof in self.proofs if proof.cell.subject not in sids),
+            samples=tuple(one for one in self.samples if one.of != GUEST_START or one.subject not in sids),
+            times=replace(self.times, boots=boots),
+        )
+
+    @property
+    def is_accepted(self) -> bool:
+        """Whether the run was accepted, if only in part."""
+        return self.past.verdict.partition(" (")[0] == "accepted"
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the entry as the store keeps it."""
+        return {
+            "folder": self.folder,
+            "site": self.site,
+            "cluster": self.cluster,
+            "simulated": self.simulated,
+            "past": self.past.to_json(),
+            "inventory": self.inventory,
+            "coverage": [self.proven, self.provable],
+            "proofs": [proof.to_json() for proof in self.proofs],
+            "seconds": dict(self.seconds),
+            "accepted": list(self.accepted),
+            "samples": [sample.to_json() for sample in self.samples],
+            "software": dict(self.software),
+            "tried": list(self.tried),
+            "sealed": self.sealed,
+            "forecasts": list(self.forecasts),
+            "watched": self.watched,
+            "targets": dict(self.targets),
+            "guests": self.guests,
+            "nodes": dict(self.nodes),
+            "test_guests": list(self.test_guests),
+            "times": self.times.to_json(),
+            "identities": dict(self.identities),
+            "not_emptied": list(self.not_emptied),
+            "failed": {test: [one.to_json() for one in findings] for test, findings in self.failed.items()},
+            "appended": self.appended,
+        }
+
+    @classmethod
+    def from_json(cls, content: Mapping[str, Any]) -> Entry:
+        """Return the entry that ``to_json`` described.
+
+        Raises:
+            KeyError, TypeError, ValueError: something else wrote this.
+        """
+        past = content["past"]
+        return cls(
+            folder=content["folder"],
+            site=content["site"],
+            cluster=content["cluster"],
+            simulated=content["simulated"],
+            past=Past(past["run"], past["at"], past["verdict"], past["pve"], past["whole"]),
+            inventory=content["inventory"],
+            proven=content["coverage"][0],
+            provable=content["coverage"][1],
+            proofs=tuple(
+                Proof(Cell(row["fault"], row["role"], row["subject"]), row["at"], row["run"], row["test"])
+                for row in content["proofs"]
+            ),
+            seconds=content["seconds"],
+            accepted=tuple(content["accepted"]),
+            samples=tuple(Sample(*row) for row in content["samples"]),
+            software=content["software"],
+            tried=tuple(content["tried"]),
+            sealed=content["sealed"],
+            forecasts=tuple(content.get("forecasts", ())),
+            watched=content.get("watched", False),
+            targets=content["targets"],
+            guests=content.get("guests"),
+            nodes=content["nodes"],
+            test_guests=tuple(content["test_guests"]),
+            times=RecoveryTimes.from_json(content["times"]),
+            identities=content["identities"],
+            not_emptied=tuple(content["not_emptied"]),
+            failed={test: tuple(map(Finding.from_json, rows)) for test, rows in content["failed"].items()},
+            appended=content.get("appended", 0),
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class _Judged:
+    id: str
+    verdict: str
+
+
+def plain(test: str) -> str:
+    """Return a test's id without the step number of a campaign."""
+    return _STEP.sub("", test).removesuffix("[]")
+
+
+def entry(folder: str, lines: list[Line], verdict: Mapping[str, Any]) -> Entry:
+    """Return the run's summary.
+
+    Args:
+        folder: the name of its folder.
+        lines: its journal.
+        verdict: its verdict.json.
+    """
+    facts = gather(lines)
+    opened = facts.opened
+    tests = [_Judged(text(row.get("id")), text(row.get("verdict"))) for row in dicts(verdict.get("tests"))]
+    coverage = mapping(verdict.get("coverage"))
+    return Entry(
+        folder=folder,
+        site=opened.site,
+        cluster=opened.cluster,
+        simulated=opened.simulated,
+        past=_past(facts, verdict, tests),
+        inventory=opened.inventory_sha256,
+        proven=integer(coverage.get("proven")) or 0,
+        provable=integer(coverage.get("of")) or 0,
+        proofs=tuple(proofs(tests, facts)),
+        seconds=_seconds(lines, tests),
+        accepted=tuple(plain(test.id) for test in tests if test.verdict == "accepted"),
+        samples=tuple(samples(facts, lines, dicts(verdict.get("tests")))),
+        software=software_of((facts.updated_software or opened).to_json()),
+        tried=_tried(lines),
+        forecasts=_forecasts(facts, dicts(verdict.get("tests"))),
+        watched=opened.scope == WATCH,
+        guests=opened.guests,
+        targets={name: hit for name, test in facts.tests.items() if (hit := _targets(test))},
+        nodes=node_verdicts(tests, facts),
+        test_guests=tuple(strings(mapping(verdict.get("production")).get("test_guests"))),
+        times=recovery_times.measured(facts),
+        identities=_identities(facts),
+        not_emptied=tuple(note.not_emptied for _, note in of_kind(lines, Note) if note.not_emptied),
+        failed=_failed(dicts(verdict.get("tests"))),
+    )
+
+
+def _failed(tests: Iterable[Mapping[str, Any]]) -> dict[str, tuple[Finding, ...]]:
+    failed = {}
+    for test in tests:
+        findings = map(Finding.from_json, dicts(test.get("findings")))
+        if failures := tuple(one for one in findings if one.counts and one.verdict in ("rejected", "invalid")):
+            failed[plain(text(test.get("id")))] = failures
+    return failed
+
+
+def _identities(facts: Facts) -> dict[str, str]:
+    guests = facts.outlook.guests if facts.outlook else {}
+    return {sid: guest.identity for sid, guest in guests.items() if guest.identity}
+
+
+def _targets(test: TestFacts) -> list[str]:
+    injected = [fault for fault in test.faults if "fault.inject" in fault.kinds and not fault.trial]
+    return sorted({subject for fault in injected for subject in fault.of})
+
+
+def _forecasts(facts: Facts, tests: Iterable[Mapping[str, Any]]) -> tuple[bool, ...]:
+    """Return whether each checked forecast held. One that several tests share counts once."""
+    results = {
+        (test.event or test.id, text(forecast.get("fault"))): forecast.get("result")
+        for row in tests
+        if (test := facts.tests.get(text(row.get("id")))) is not None
+        for forecast in dicts(row.get("forecasts"))
+    }
+    return tuple(result == "held" for result in results.values() if result in ("held", "missed"))
+
+
+def _tried(lines: list[Line]) -> tuple[str, ...]:
+    """Return the tests that ended, unless the run's end or the state of the whole site kept them from their turn."""
+    closes = list(of_kind(lines, TestClose))
+    waiting = _postponed(lines)
+    waiting |= {line.test for line, close in closes if close.error in _STOPS}
+    return tuple(dict.fromkeys(plain(line.test) for line, _ in closes if line.test and line.test not in waiting))
+
+
+def _postponed(lines: list[Line]) -> set[str | None]:
+    return {line.test for line, note in of_kind(lines, Note) if note.postponed}
+
+
+def _past(facts: Facts, verdict: Mapping[str, Any], tests: Iterable[_Judged]) -> Past:
+    opened = facts.opened
+    counted = [
+        test for test in tests if test.verdict not in UNCOUNTED and test.id != GATE and not _LOOKS_ONLY.search(test.id)
+    ]
+    finished = facts.close is not None and facts.close.exit_reason == "finished"
+    whole = (
+        finished
+        and mapping(verdict.get("gate")).get("verdict") == "accepted"
+        and not (opened.partial or opened.not_selected)
+        and any("fault.inject" in fault.kinds for fault in facts.faults)
+        and all(test.verdict == "accepted" for test in counted)
+    )
+    run, finish, word = (text(verdict.get(key)) for key in ("run", "finished", "verdict"))
+    return Past(run, finish, word, dict(opened.pve), whole)
+
+
+def _seconds(lines: list[Line], tests: Iterable[_Judged]) -> dict[str, float]:
+    """Return the seconds that each accepted or not applicable test took, from its first line to its last.
+
+    An event has its own seconds, which don't count for the test that needed it first.
+    """
+    accepted = {test.id for test in tests if test.verdict in ("accepted", "not applicable")} - _postponed(lines)
+    begun: dict[str, int] = {}
+    seconds: dict[str, float] = {}
+    events: dict[str, str] = {}
+    moving: set[str] = set()
+    for line in lines:
+        if line.test is None:
+            continue
+        if line.kind == EventLine.KIND:
+            events.setdefault(EventLine.from_json(line.data).event, line.test)
+        if line.kind == TestOpen.KIND:
+            opened = TestOpen.from_json(line.data)
+            if opened.moves or opened.trial:
+                moving.add(line.test)
+        begin = begun.setdefault(line.test, line.mono)
+        judged = events.get(line.test, line.test)
+        if line.kind == TestClose.KIND and line.test in moving:  # a plan adds that time where it is needed
+            begun = {test: moment + line.mono - begin for test, moment in begun.items()}
+        elif line.kind == TestClose.KIND and judged in accepted:
+            seconds[plain(line.test)] = (line.mono - begin) / SECOND
+    return seconds

@@ -1,0 +1,98 @@
+"""Reads a run folder, and tells whether it has changed since."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+from pytest_pveha.errors import EvidenceError
+from pytest_pveha.judge.own_measures import lacking
+from pytest_pveha.judge.records import mapping
+from pytest_pveha.judge.verdict import dump, judge
+from pytest_pveha.record.evidence.manifest import MANIFEST, SIGNATURE, check_manifest, extended_by_heal, is_plain_file
+from pytest_pveha.record.evidence.verify import verify_run
+from pytest_pveha.record.journal import Line, being_written, read
+from pytest_pveha.results.history.entry import Entry, entry
+
+
+def stamp(folder: Path) -> str:
+    """Return a checksum of the manifest, its signature, and the name, type, size and times of every file.
+
+    The time of the last status change is part of it, because a program can set back the time of the last change.
+
+    Raises:
+        OSError: the folder cannot be read.
+    """
+    checksum = hashlib.sha256()
+    for name in (MANIFEST, SIGNATURE):
+        checksum.update((folder / name).read_bytes() if is_plain_file(folder / name) else b"-")
+        checksum.update(b"\0")
+    for row in sorted(_files(str(folder), "")):
+        checksum.update(repr(row).encode())
+    return checksum.hexdigest()
+
+
+def _files(folder: str, prefix: str) -> Iterator[tuple[str, int, int, int, int]]:
+    with os.scandir(folder) as files:
+        for file in files:
+            about = file.stat(follow_symlinks=False)
+            if file.is_dir(follow_symlinks=False):
+                yield from _files(file.path, f"{prefix}{file.name}/")
+            else:
+                yield prefix + file.name, about.st_mode, about.st_size, about.st_mtime_ns, about.st_ctime_ns
+
+
+def read_folder(folder: Path) -> Entry:
+    """Return the run's summary, after verifying its seal, its journal's chain and its verdict.
+
+    The verdict is the sealed one: today's rules may ask for lines that the run couldn't write yet.
+
+    Raises:
+        EvidenceError: the folder has changed since it was sealed, or cannot be read.
+    """
+    journals: list[list[Line]] = []
+    extended = extended_by_heal(folder)
+
+    def again(run: Path) -> bytes:
+        journals.append(extended.sealed if extended else read(run / "journal.jsonl"))  # only once: it takes a while
+        return dump(judge(journals[0]))
+
+    def missing(run: Path) -> str:
+        return lacking(journals[0])
+
+    try:
+        # first what is quick: a killed run has no manifest, and its journal may be long
+        findings = check_manifest(folder) or verify_run(folder, rejudge=again, lacking=missing).findings
+        if [finding.kind for finding in findings] == ["measure"]:
+            raise EvidenceError(f"can't be judged here: {findings[0].text}")
+        if findings:
+            raise EvidenceError(f"changed since it was sealed: {findings[0]}")
+        verdict = mapping(json.loads((folder / "verdict.json").read_text(encoding="utf-8")))
+    except (OSError, ValueError, RecursionError) as error:
+        raise EvidenceError(f"cannot be read ({error})") from None
+    return replace(entry(folder.name, journals[0], verdict), appended=extended.appended if extended else 0)
+
+
+def read_killed(folder: Path) -> Entry | None:
+    """Return the summary of a run that was killed before its seal, up to the last test that it finished.
+
+    The journal's chain is verified, and today's rules judge it. None for any other folder.
+    """
+    journal = folder / "journal.jsonl"
+    if any(os.path.lexists(folder / name) for name in (MANIFEST, SIGNATURE)):
+        return None
+    if not is_plain_file(journal) or being_written(journal):
+        return None
+    try:
+        lines = read(journal, tolerant_tail=True)
+    except EvidenceError:
+        return None
+    ends = [number for number, line in enumerate(lines, 1) if line.kind == "test.close"]
+    if not ends or any(line.kind == "run.close" for line in lines):
+        return None
+    finished = lines[: ends[-1]]  # `pveha heal` may have added lines days later
+    return replace(entry(folder.name, finished, judge(finished).to_json()), sealed=False)

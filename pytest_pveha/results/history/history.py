@@ -1,0 +1,159 @@
+"""What the earlier runs of a site proved, and how long their tests took."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from functools import reduce
+from pathlib import Path
+from typing import Any
+
+from pytest_pveha.judge.coverage import Proof
+from pytest_pveha.judge.recovery_times import updated
+from pytest_pveha.record.kinds import RecoveryTimes
+from pytest_pveha.results.history.entry import Entry, Past
+from pytest_pveha.results.history.runs import Tell, read_runs
+from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.found_guests import Found, found_from_json
+
+
+@dataclass(frozen=True, slots=True)
+class History:
+    """What the earlier runs of a site proved."""
+
+    runs: tuple[Past, ...] = ()
+    """Oldest first."""
+    proofs: tuple[Proof, ...] = ()
+    """The newest proof of each cell by each test."""
+    seconds: Mapping[str, float] = field(default_factory=dict)
+    """Test → seconds of the site's time that it took when it was last accepted."""
+    accepted: Mapping[str, str] = field(default_factory=dict)
+    """Test → the end of the last run that accepted it (UTC)."""
+    uncounted: tuple[tuple[str, str], ...] = ()
+    """Folders that don't count, each with the reason."""
+    entries: tuple[Entry, ...] = ()
+    """Everything that is known of the sealed runs, oldest first."""
+    killed: tuple[Entry, ...] = ()
+    """The same of killed runs. Their finished tests count, but they have no verdict or report."""
+    tried: Mapping[str, str] = field(default_factory=dict)
+    """Test → the end of the last run in which it had its turn (UTC)."""
+    times: RecoveryTimes = field(default_factory=RecoveryTimes)
+    """The newest failovers, and each guest's newest boot."""
+    identities: Mapping[str, str] = field(default_factory=dict)
+    """Guest → its identity when a run last recorded one."""
+    failed: Mapping[str, tuple[Finding, ...]] = field(default_factory=dict)
+    """Test → the findings of its last failure, unless it was accepted since."""
+
+    def about(self, identities: Mapping[str, str]) -> History:
+        """Return the history without the proofs and boots of guests whose numbers now belong to others."""
+        if not _replaced(self.identities, identities):
+            return self
+        return _summed([*self.entries, *self.killed], self.uncounted, identities)
+
+    @property
+    def oldest_first(self) -> list[Entry]:
+        """All runs, also the killed ones."""
+        return sorted((*self.entries, *self.killed), key=lambda run: run.folder)
+
+    @property
+    def ended(self) -> float:
+        """When the last run ended (epoch seconds); 0: there was none."""
+        return max((datetime.fromisoformat(run.at).timestamp() for run in self.runs), default=0.0)
+
+    @property
+    def proven(self) -> Past | None:
+        """Return the last run that proved everything."""
+        return max((run for run in self.runs if run.whole), key=lambda run: run.at, default=None)
+
+    def guests(self, *, when_tested: bool = False) -> Found | None:
+        """Return the guests that the last run found; None if none looked for them.
+
+        Args:
+            when_tested: prefer the last run with a fault, so that a nightly readiness run doesn't hide changes.
+        """
+        entries = [entry for entry in self.entries if entry.guests is not None]
+        if when_tested:
+            entries = [entry for entry in entries if entry.targets] or entries
+        return found_from_json(entries[-1].guests) if entries else None
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the data of the journal's line: the newest run, and those with the newest proofs."""
+        named = {proof.run for proof in self.proofs} | {run.run for run in self.runs[-1:]}
+        return {
+            "runs": [run.to_json() for run in self.runs if run.run in named],
+            "proofs": [proof.to_json() for proof in self.proofs],
+            "uncounted": [{"run": run, "reason": reason} for run, reason in self.uncounted],
+        }
+
+
+def history(reports: Path, site: str, cluster: str, *, simulated: bool, tell: Tell = lambda done, of: None) -> History:
+    """Return what the runs in ``reports/SITE`` proved. Changed folders, and those of other sites, don't count.
+
+    Args:
+        tell: is called with the number of folders read so far, and the number to read.
+    """
+    known = read_runs(reports / site, tell)
+    uncounted = list(known.uncounted)
+    entries: list[Entry] = []
+    for entry in (*known.entries, *known.killed):
+        if reason := _another(entry, site, cluster, simulated=simulated):
+            uncounted.append((entry.folder, reason))
+        else:
+            entries.append(entry)
+    return _summed(entries, uncounted, {})
+
+
+def _summed(entries: Sequence[Entry], uncounted: Iterable[tuple[str, str]], present: Mapping[str, str]) -> History:
+    entries = _without_former_guests(entries, present)
+    newest: dict[object, Proof] = {}
+    seconds: dict[str, float] = {}
+    accepted: dict[str, str] = {}
+    tried: dict[str, str] = {}
+    identities: dict[str, str] = {}
+    failed: dict[str, tuple[Finding, ...]] = {}
+    for entry in entries:
+        failed = {test: findings for test, findings in failed.items() if test not in entry.accepted}
+        failed |= entry.failed
+        identities |= entry.identities
+        newest.update({(proof.cell, proof.test): proof for proof in entry.proofs})
+        seconds |= entry.seconds
+        accepted |= dict.fromkeys(entry.accepted, entry.past.at)
+        tried |= dict.fromkeys(entry.tried, entry.past.at)
+    return History(
+        runs=tuple(entry.past for entry in entries),
+        proofs=tuple(newest[cell] for cell in sorted(newest, key=str)),
+        seconds=seconds,
+        accepted=accepted,
+        uncounted=tuple(sorted(uncounted)),
+        entries=tuple(entry for entry in entries if entry.sealed),
+        killed=tuple(entry for entry in entries if not entry.sealed),
+        tried=tried,
+        times=reduce(updated, (entry.times for entry in entries), RecoveryTimes()),
+        identities=identities,
+        failed=failed,
+    )
+
+
+def _without_former_guests(entries: Sequence[Entry], present: Mapping[str, str]) -> list[Entry]:
+    """Return the entries, oldest first. If a run saw another guest under a number, so did all runs before it."""
+    kept, later, former = [], dict(present), set[str]()
+    for entry in sorted(entries, key=lambda entry: entry.folder, reverse=True):
+        former |= _replaced(entry.identities, later)
+        later |= entry.identities
+        kept.append(entry.without(former) if former else entry)
+    return kept[::-1]
+
+
+def _replaced(before: Mapping[str, str], now: Mapping[str, str]) -> set[str]:
+    return {sid for sid in before.keys() & now.keys() if before[sid] != now[sid]}
+
+
+def _another(entry: Entry, site: str, cluster: str, *, simulated: bool) -> str:
+    """Return why the run says nothing about this site; empty if it does."""
+    if (entry.site, entry.cluster) != (site, cluster):
+        return "a run of another site, or of a cluster with another name"
+    if entry.simulated is not simulated:
+        kinds = ("simulated", "real") if simulated else ("real", "simulated")
+        return f"the run was on a {kinds[1]} site, and this one is {kinds[0]}"
+    return ""

@@ -1,0 +1,103 @@
+"""All runs of a site: from the store where the folder is unchanged, and from the folder where it isn't."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from pytest_pveha.errors import EvidenceError
+from pytest_pveha.record.evidence.manifest import INCIDENTS, RECORDS, RENDERED
+from pytest_pveha.record.later_heals import HEALS
+from pytest_pveha.results.history.entry import Entry
+from pytest_pveha.results.history.folder import read_folder, read_killed, stamp
+from pytest_pveha.results.history.store import Store
+
+_AT_ONCE: Final = 20
+"""Number of folders after which the store is written, so that a killed process keeps its progress."""
+
+Tell = Callable[[int, int], None]
+"""Is called with the number of folders read so far, and the number to read."""
+
+
+@dataclass(frozen=True, slots=True)
+class Runs:
+    """The runs of a site."""
+
+    entries: tuple[Entry, ...] = ()
+    """The sealed runs, oldest first."""
+    uncounted: tuple[tuple[str, str], ...] = ()
+    """Folders that changed since they were sealed, or never were, each with the reason."""
+    killed: tuple[Entry, ...] = ()
+    """Runs that were killed after they had finished a test, oldest first."""
+
+
+def read_runs(site: Path, tell: Tell = lambda done, of: None) -> Runs:
+    """Return the runs in ``reports/SITE``. Folders that the store doesn't know as they are now are read, and stored."""
+    store = Store(site)
+    known = store.load()
+    entries: dict[str, Entry] = {}
+    uncounted: list[tuple[str, str]] = []
+    unknown: list[Path] = []
+    for folder in _folders(site):
+        stored = known.get(folder.name)
+        if stored is not None and stored[0] == _stamp(folder):
+            entries[folder.name] = stored[1]
+        else:
+            unknown.append(folder)
+    new: dict[str, tuple[str, Entry]] = {}
+    for number, folder in enumerate(unknown):
+        tell(number, len(unknown))
+        before = _stamp(folder)
+        try:
+            entries[folder.name] = read_killed(folder) or read_folder(folder)
+        except EvidenceError as error:
+            uncounted.append((folder.name, str(error).removeprefix(f"{folder}/")))
+            continue
+        if before and _stamp(folder) == before:
+            new[folder.name] = before, entries[folder.name]
+        if len(new) >= _AT_ONCE:
+            store.save(new)
+            new.clear()
+    if new:
+        store.save(new)
+    every = [entries[name] for name in sorted(entries)]
+    return Runs(
+        tuple(entry for entry in every if entry.sealed),
+        tuple(uncounted),
+        tuple(entry for entry in every if not entry.sealed),
+    )
+
+
+def remember(folder: Path) -> None:
+    """Store a run that was just sealed, so that the next one doesn't have to read its folder."""
+    before = _stamp(folder)
+    try:
+        entry = read_folder(folder)
+    except EvidenceError:
+        return  # the next run says why
+    if before and _stamp(folder) == before:
+        Store(folder.parent).save({folder.name: (before, entry)})
+
+
+def _folders(site: Path) -> list[Path]:
+    """Return the run folders, oldest first."""
+    folders = [
+        path
+        for path in site.glob("*")
+        if path.is_dir()
+        and not path.is_symlink()
+        and not path.name.startswith(".")
+        and not path.name.endswith(RENDERED)
+        and path.name not in (HEALS, INCIDENTS, RECORDS)
+    ]
+    return sorted(folders, key=lambda path: path.name)
+
+
+def _stamp(folder: Path) -> str:
+    """Return the folder's stamp; empty if it cannot be read."""
+    try:
+        return stamp(folder)
+    except OSError:
+        return ""

@@ -1,0 +1,227 @@
+"""How long each part of a run's events took, for each guest, node and link: what runs are compared by.
+
+Method: docs/explanation/method.md, "Comparing runs".
+"""
+
+from __future__ import annotations
+
+import statistics
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+from pytest_pveha.errors import Inconclusive
+from pytest_pveha.judge.deaths import death_of
+from pytest_pveha.judge.incident import begin_of
+from pytest_pveha.judge.measures.durations import recovery
+from pytest_pveha.judge.phases import first_start, phases
+from pytest_pveha.judge.records import SECOND, Facts, TestFacts, dicts, real, text
+from pytest_pveha.judge.watched_update import reboots
+from pytest_pveha.record.journal import Line, of_kind
+from pytest_pveha.record.kinds import Seen, TasksLine
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.tasks import MIGRATIONS
+from pytest_pveha.terms.updates import CLEAN, UPDATE
+
+GUEST_START: Final = "guest start"
+NODE_BOOT: Final = "node boot"
+NODE_REBOOT: Final = "node reboot"
+MIGRATION: Final = "migration"
+RESTORE: Final = "restore"
+CEPH_RECOVERY: Final = "Ceph recovery"
+LINK_LATENCY: Final = "link latency"
+FENCING: Final = "fencing by HA"
+START_BY_HA: Final = "start by HA"
+
+MASTER: Final = "CRM master"
+"""The subject of HA's phases if the CRM master was lost."""
+OTHER: Final = "another node"
+
+_REJOINS: Final = 20
+"""A node that is back so few seconds after a cut was healed may have booted long before."""
+
+_MEASURED: Final = {"restore_time": RESTORE}
+"""Measure → the phase that it measures."""
+_CLEAN: Final = "all placement groups are active+clean"
+
+
+@dataclass(frozen=True, slots=True)
+class Sample:
+    """One measured value. The true value lies between ``low`` and ``high``."""
+
+    of: str
+    """The phase, or the measure's name."""
+    subject: str
+    """The guest, node or link; for HA's phases, which node was lost."""
+    event: str
+    """The test or event in which it was measured."""
+    fault: str
+    """The kind of fault, such as ``power-cut``; for measures also whether the CRM master was lost."""
+    value: float
+    low: float
+    high: float
+    unit: str = "s"
+    more_is_better: bool = False
+
+    def to_json(self) -> list[Any]:
+        numbers = (round(number, 3) for number in (self.value, self.low, self.high))
+        return [self.of, self.subject, self.event, self.fault, *numbers, self.unit, self.more_is_better]
+
+
+def samples(facts: Facts, lines: Iterable[Line], tests: Sequence[Mapping[str, Any]]) -> list[Sample]:
+    """Return all samples of a run.
+
+    Args:
+        facts: of its journal.
+        lines: its journal.
+        tests: the tests of its verdict.json.
+    """
+    taken = list(_measures(facts, tests))
+    seen: set[str] = set()
+    for test in facts.tests.values():
+        taken += _reboots(test)
+        event = test.event or test.id
+        if event in seen or not test.faults:
+            continue
+        seen.add(event)
+        try:
+            begin = begin_of(test)
+        except Inconclusive:
+            continue
+        for of, subject, low, high in _phases(test, begin):
+            low, high = max(0.0, low), max(0.0, high)
+            taken.append(Sample(of, subject, event, _kind(test), (low + high) / 2, low, high))
+        taken += _echoes(test, event)
+    taken += _migrations(lines)
+    if any(test.update for test in facts.tests.values()):  # an update happens once, so each guest and node is an event
+        taken = [replace(sample, event=sample.subject, fault=UPDATE) for sample in taken]
+    return [Sample(*sample.to_json()) for sample in taken]  # rounded, as the store has them
+
+
+def _reboots(test: TestFacts) -> Iterator[Sample]:
+    """Yield for how long each node was away that rebooted cleanly during an update."""
+    for reboot in reboots(test):
+        away = reboot.away
+        if reboot.shutdown == CLEAN and away.low and away.value is not None and away.high is not None:
+            yield Sample(NODE_REBOOT, reboot.node, test.id, "", away.value, away.low, away.high)
+
+
+def _kind(test: TestFacts) -> str:
+    fault = test.fault()
+    return "" if fault is None else fault.proves
+
+
+def _measures(facts: Facts, tests: Sequence[Mapping[str, Any]]) -> Iterator[Sample]:
+    for row in tests:
+        test = facts.tests.get(text(row.get("id")))
+        for claim in dicts(row.get("claims")):
+            low, high, value = (real(claim.get(key)) for key in ("low", "high", "value"))
+            if test is None or low is None or high is None:
+                continue
+            of = text(claim.get("measure"))
+            yield Sample(
+                of=_MEASURED.get(of, of),
+                subject=text(claim.get("subject")),
+                event=test.event or test.id,
+                fault=f"{_kind(test)} of {_lost(test)}",
+                value=(low + high) / 2 if value is None else value,
+                low=low,
+                high=high,
+                unit=text(claim.get("unit")),
+                more_is_better=claim.get("op") == "at_least",
+            )
+
+
+Found = tuple[str, str, float, float]
+"""A phase, its subject, and the bounds of its duration in seconds."""
+
+
+def _phases(test: TestFacts, begin: int) -> Iterator[Found]:
+    victims = [name for fault in test.faults for name in fault.of]
+    yield from _by_ha(test)
+    for sid in sorted(test.scene.guests):
+        start = first_start(test, sid, begin, *victims)
+        if start is None or start[0] is None:
+            continue
+        try:
+            recovered = recovery(test, sid)
+        except Inconclusive:
+            continue
+        if recovered.high is not None and recovered.high > start[1]:
+            yield GUEST_START, sid, *_between((start[0], start[1]), (recovered.low, recovered.high))
+    for node in sorted({*victims}):
+        if (boot := _boot(test, node, begin)) is not None:
+            yield NODE_BOOT, node, *boot
+    healed = max((fault.heal_at or 0 for fault in test.faults), default=0)
+    for row in test.expects:
+        low, high = row.low, row.high
+        if row.condition == _CLEAN and row.outcome == "met" and low and high and 0 < healed < low:
+            yield CEPH_RECOVERY, "cluster", *_between((healed, healed), (low, high))
+
+
+def _between(start: tuple[int, int], end: tuple[int, int]) -> tuple[float, float]:
+    """Return the bounds, in seconds, of the time between two moments, each with bounds in ns."""
+    return (end[0] - start[1]) / SECOND, (end[1] - start[0]) / SECOND
+
+
+def _lost(test: TestFacts) -> str:
+    """Return whether the cluster lost its CRM master, which makes a recovery a minute longer."""
+    changed = any(seen.old not in (None, "", seen.new) for seen in test.told("master"))
+    return MASTER if changed else OTHER
+
+
+def _by_ha(test: TestFacts) -> Iterator[Found]:
+    """Yield how long HA took to fence, and then to start the last guest elsewhere."""
+    by_name = {phase.name: phase for phase in phases(test)}
+    fenced, running = by_name.get("acknowledged"), by_name.get("running")
+    if fenced is None:
+        return
+    subject = _lost(test)
+    yield FENCING, subject, fenced.low, fenced.high
+    if running is not None:
+        yield START_BY_HA, subject, running.low - fenced.high, running.high - fenced.low
+
+
+def _boot(test: TestFacts, node: str, begin: int) -> tuple[float, float] | None:
+    """Return how long the node took from getting power, or from its reset, until it was back in the cluster."""
+    lost = _change(test.told(f"membership/{node}"), "offline", begin)
+    back = None if lost is None else _change(test.told(f"membership/{node}"), "online", lost.high)
+    if back is None:
+        return None
+    heals = [fault.heal_at for fault in test.faults if fault.heal_at is not None]
+    if (off := _change(test.told(f"chassis/{node}"), "off", begin)) is not None:
+        on = _change(test.told(f"chassis/{node}"), "on", off.high)
+        if on is None or on.high > back.high:
+            return None
+        # nobody asks the BMC while the node is off, and only the heal switches it on
+        switched = min((at for at in heals if on.low <= at <= on.high), default=on.low)
+        return _between((switched, on.high), (back.low, back.high))
+    if any(back.low - _REJOINS * SECOND < at <= back.high for at in heals):
+        return None
+    try:
+        death = death_of(test, node)
+    except Inconclusive:
+        return None
+    return _between((death.low, death.high), (back.low, back.high))
+
+
+def _change(seen: Iterable[Seen], new: str, since: int) -> Seen | None:
+    return next((row for row in seen if row.new == new and row.old not in (None, new) and row.high >= since), None)
+
+
+def _echoes(test: TestFacts, event: str) -> Iterator[Sample]:
+    """Yield the middle round trip of each way between rooms; each source counts as an event."""
+    for echo in test.echoes:
+        if echo.times:
+            middle = statistics.median(echo.times)
+            way = f"{echo.source} → {echo.target}"
+            yield Sample(LINK_LATENCY, way, f"{event} from {echo.source}", "", middle, middle, middle, "ms")
+
+
+def _migrations(lines: Iterable[Line]) -> Iterator[Sample]:
+    """Yield how long each migration's task took; Proxmox VE gives whole seconds."""
+    for line, tasks in of_kind(lines, TasksLine):
+        for task, number, seconds in tasks.took:
+            if task in MIGRATIONS:
+                subject = str(GuestId(MIGRATIONS[task], number))
+                yield Sample(MIGRATION, subject, line.test or "", "", seconds, max(0.0, seconds - 1), seconds + 1)

@@ -1,0 +1,83 @@
+"""Keeps a summary of each earlier run in an SQLite file beside their folders.
+
+The file only saves time. Whatever is wrong with it, the folders are read again.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import json
+import os
+import sqlite3
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Final
+
+from pytest_pveha.results.history.entry import Entry
+
+NAME: Final = ".history.sqlite"
+FORMAT: Final = 7
+"""The version of the rows. Raise it if entries get other content: then all folders are read again."""
+
+_PATIENCE: Final = 5.0
+"""Seconds to wait for another run that writes."""
+_CREATE: Final = "CREATE TABLE IF NOT EXISTS runs (folder TEXT PRIMARY KEY, stamp TEXT, entry TEXT, sum TEXT)"
+
+
+class Store:
+    """The stored runs of one site. None of its methods raises an error, because the folders have everything."""
+
+    def __init__(self, site: Path) -> None:
+        self._path = site / NAME
+
+    def load(self) -> dict[str, tuple[str, Entry]]:
+        """Return folder name → the folder's stamp when it was read, and its entry. Damaged rows are left out."""
+        entries: dict[str, tuple[str, Entry]] = {}
+        if not self._path.is_file():
+            return entries
+        with contextlib.suppress(sqlite3.Error, OSError), self._open("ro") as database:
+            if database.execute("PRAGMA user_version").fetchone() != (FORMAT,):
+                return entries
+            for folder, stamp, content, checksum in database.execute("SELECT folder, stamp, entry, sum FROM runs"):
+                with contextlib.suppress(ValueError, KeyError, TypeError, AttributeError, IndexError, RecursionError):
+                    if checksum == _sum(folder, stamp, content):
+                        entries[folder] = (stamp, Entry.from_json(json.loads(content)))
+        return entries
+
+    def save(self, entries: Mapping[str, tuple[str, Entry]]) -> None:
+        """Add or replace these entries, if the file can be written. A damaged file is replaced."""
+        rows = []
+        for folder, (stamp, entry) in entries.items():
+            content = json.dumps(entry.to_json(), ensure_ascii=True, separators=(",", ":"))
+            rows.append((folder, stamp, content, _sum(folder, stamp, content)))
+        try:
+            self._write(rows)
+        except sqlite3.OperationalError:
+            return  # read-only, full, or locked for too long
+        except sqlite3.DatabaseError:  # damaged
+            with contextlib.suppress(sqlite3.Error, OSError):
+                self._path.unlink()
+                self._write(rows)
+        except OSError:
+            return
+
+    def _write(self, rows: list[tuple[str, str, str, str]]) -> None:
+        os.close(os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, 0o600))
+        with self._open("rw") as database, database:
+            database.execute("BEGIN IMMEDIATE")
+            if database.execute("PRAGMA user_version").fetchone() != (FORMAT,):
+                database.execute("DROP TABLE IF EXISTS runs")
+                database.execute(f"PRAGMA user_version = {FORMAT}")
+            database.execute(_CREATE)
+            database.executemany("INSERT OR REPLACE INTO runs VALUES (?, ?, ?, ?)", rows)
+
+    @contextlib.contextmanager
+    def _open(self, mode: str) -> Iterator[sqlite3.Connection]:
+        address = f"{self._path.absolute().as_uri()}?mode={mode}"
+        with contextlib.closing(sqlite3.connect(address, timeout=_PATIENCE, uri=True)) as database:
+            yield database
+
+
+def _sum(folder: str, stamp: str, content: str) -> str:
+    return hashlib.sha256("\0".join((folder, stamp, content)).encode()).hexdigest()

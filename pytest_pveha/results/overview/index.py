@@ -1,0 +1,150 @@
+"""``reports/index.html``: all sites of an organisation on one page.
+
+Each site's row is kept in its own folder. So the end of a run reads only its own site's runs, however many sites there
+are.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import json
+import os
+from collections.abc import Iterator, Sequence
+from datetime import datetime
+from pathlib import Path
+from typing import Any, Final
+from urllib.parse import quote
+
+from pytest_pveha.clock import LiveClock
+from pytest_pveha.errors import PvehaError
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.record.evidence.manifest import RECORDS
+from pytest_pveha.results.overview.site import DeclaredSite, RunSummary, SiteStatus, standing
+from pytest_pveha.results.report import words
+from pytest_pveha.results.report.badges import WORST_FIRST, Badge, of_run
+from pytest_pveha.results.report.html import STYLE, style, templates
+from pytest_pveha.terms import durations
+from pytest_pveha.whole_files import write_whole
+
+INDEX: Final = "index.html"
+_ROW: Final = ".overview.json"
+_MOST_NAMED: Final = 3
+"""How many faults are named before they are only counted."""
+
+
+def write_index(reports: Path, standings: Sequence[SiteStatus], now: datetime) -> Path:
+    """Keep these sites' rows, write the page with all sites that have one, and return its path.
+
+    Raises:
+        OSError: a file can't be written.
+    """
+    with _alone(reports):
+        for standing in standings:
+            site = reports / standing.declared.site
+            site.mkdir(mode=0o700, exist_ok=True)
+            write_whole(site / _ROW, json.dumps(standing.to_json(), ensure_ascii=True).encode(), 0o600)
+        known = list(_rows(reports))
+        write_whole(reports / STYLE, style().encode(), 0o600)
+        write_whole(reports / INDEX, page(known, now, reports).encode("utf-8", "replace"), 0o600)
+    return reports / INDEX
+
+
+def list_site(reports: Path, inventory: InventoryFile) -> list[str]:
+    """Update the page after a run of this site. Return a line for the terminal if that failed: it spoils no run."""
+    now = datetime.fromisoformat(LiveClock().now().iso())
+    try:
+        write_index(reports, [standing(reports, DeclaredSite.by(inventory))], now)
+    except (OSError, ValueError, LookupError, TypeError, PvehaError) as error:
+        return [f"{reports / INDEX} was not updated: {error}"]
+    return []
+
+
+def known_sites(reports: Path) -> list[SiteStatus]:
+    """Return all sites as their last runs left them."""
+    return list(_rows(reports))
+
+
+def page(standings: Sequence[SiteStatus], now: datetime, reports: Path | None = None) -> str:
+    """Return the page. Sites that need attention come first. With ``reports``, it links to their newest records."""
+    rows = sorted((_row(site, now, reports) for site in standings), key=lambda row: row["order"])
+    due = sum(site.overdue(now) for site in standings)
+    title = f"{len(rows)} site{'' if len(rows) == 1 else 's'}, {due or 'none'} overdue"
+    if worse := sum(bool(standing.regression) for standing in standings):
+        title += f", {worse} worse than before"
+    written = words.moment(now.isoformat())
+    return templates().get_template("index.html.j2").render(sites=rows, title=title, written=written)
+
+
+def _row(standing: SiteStatus, now: datetime, reports: Path | None) -> dict[str, Any]:
+    declared, site = standing.declared, words.clean(standing.declared.site)
+    tested = [_run(declared.site, run) for run in standing.tested]
+    last = tested[-1]["badge"].css if tested else "not-proven"
+    overdue = standing.overdue(now)
+    records = sorted((reports / declared.site / RECORDS).glob("*/acceptance.pdf")) if reports else []
+    return {
+        "name": site,
+        "simulated": declared.simulated,
+        "latest": None if standing.latest is None else _run(declared.site, standing.latest),
+        "tested": tested,
+        "coverage": f"{standing.proven} of {standing.provable} pairs of fault and target" if standing.provable else "",
+        "record": quote("/".join(records[-1].parts[-4:])) if records else "",
+        "due": Badge(when_due(standing, now), "!" if overdue else "·", "inconclusive" if overdue else "other"),
+        "why": [f"{_some(test.faults)}: {test.why}" for test in standing.due if test.moment <= now],
+        "figures": changes(standing),
+        "regression": words.clean(standing.regression),
+        "order": (WORST_FIRST.index(last), not standing.regression, not overdue, site),
+    }
+
+
+def when_due(standing: SiteStatus, now: datetime) -> str:
+    """Return when the site must be tested again, in words."""
+    if standing.overdue(now):
+        return "now"
+    return "no date" if standing.next_due is None else standing.next_due.astimezone().date().isoformat()
+
+
+def changes(standing: SiteStatus) -> list[str]:
+    """Return each headline figure of the last test, with that of the last one before it that measured it."""
+    *earlier, last = standing.tested or (None,)
+    lines = []
+    for name, seconds in last.recovery.items() if last is not None else ():
+        before = next((run.recovery[name] for run in reversed(earlier) if run and name in run.recovery), None)
+        was = "" if before is None else f", before {durations.length(before)}"
+        lines.append(f"{words.clean(name)}: {durations.length(seconds)}{was}")
+    return lines
+
+
+def _some(faults: Sequence[str]) -> str:
+    return ", ".join(faults) if len(faults) <= _MOST_NAMED else f"{len(faults)} faults"
+
+
+def _run(site: str, run: RunSummary) -> dict[str, Any]:
+    return {
+        "badge": of_run(run.verdict),
+        "sentence": run.sentence,
+        "scope": run.scope,
+        "day": run.at[:10],
+        "href": quote(f"{site}/{run.folder}/report.html"),
+    }
+
+
+def _rows(reports: Path) -> Iterator[SiteStatus]:
+    for path in sorted(reports.glob(f"*/{_ROW}")):
+        if not path.parent.is_symlink():  # reports/latest may point anywhere
+            with contextlib.suppress(
+                OSError, ValueError, KeyError, TypeError
+            ):  # the next run of the site writes it again
+                yield SiteStatus.from_json(json.loads(path.read_bytes()))
+
+
+@contextlib.contextmanager
+def _alone(reports: Path) -> Iterator[None]:
+    """Let only one process at a time write the page, or it could lack a site whose run ended meanwhile."""
+    reports.mkdir(mode=0o700, parents=True, exist_ok=True)
+    folder = os.open(reports, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        fcntl.flock(folder, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(folder)

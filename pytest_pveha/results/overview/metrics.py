@@ -1,0 +1,53 @@
+"""Metrics of all sites for the textfile collector of Prometheus' node exporter."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from datetime import datetime
+from pathlib import Path
+
+from prometheus_client import CollectorRegistry, Gauge, write_to_textfile
+
+from pytest_pveha.results.overview.site import SiteStatus
+from pytest_pveha.results.report.words import clean, word
+from pytest_pveha.terms.verdicts import WORST_FIRST
+
+
+def write_metrics(path: Path, standings: Iterable[SiteStatus], now: datetime) -> None:
+    """Replace the file at once, so that the collector never reads half of it.
+
+    Moments instead of ages: the file may be old when it is read, and ``time() - …`` is right all the same.
+
+    Raises:
+        OSError: the file can't be written.
+    """
+    registry = CollectorRegistry()
+
+    def gauge(name: str, text: str, *labels: str) -> Gauge:
+        return Gauge(f"pveha_{name}", text, ("site", "simulated", *labels), registry=registry)
+
+    verdict = gauge("verdict", "1 for the verdict of the last destructive run, 0 for all others", "verdict")
+    proof = gauge("last_proof_timestamp_seconds", "When the run began that gave the newest accepted proof")
+    look = gauge("last_run_timestamp_seconds", "When the last run began, also if it broke nothing")
+    recovery = gauge("recovery_seconds", "Headline figures of the last destructive run", "figure")
+    regression = gauge("regression", "1 if the last destructive run was worse than its baseline, otherwise 0")
+    proven = gauge("coverage_proven", "Combinations of fault, role and target that were ever proven")
+    provable = gauge("coverage_total", "All combinations of fault, role and target of the site")
+    due = gauge("due_timestamp_seconds", "When the site must be tested again")
+    for status in standings:
+        site = clean(status.declared.site), str(status.declared.simulated).lower()
+        last = status.tested[-1] if status.tested else None
+        for name in (*WORST_FIRST, "warning"):
+            verdict.labels(*site, name).set(last is not None and word(last.verdict) == name)
+        for figure, seconds in last.recovery.items() if last else ():
+            recovery.labels(*site, clean(figure)).set(seconds)
+        if status.proof is not None:
+            proof.labels(*site).set(datetime.fromisoformat(status.proof).timestamp())
+        if status.latest is not None:
+            look.labels(*site).set(datetime.fromisoformat(status.latest.at).timestamp())
+        regression.labels(*site).set(bool(status.regression))
+        proven.labels(*site).set(status.proven)
+        provable.labels(*site).set(status.provable)
+        if status.proof is None or status.next_due is not None:
+            due.labels(*site).set((status.next_due or now).timestamp())
+    write_to_textfile(str(path), registry)

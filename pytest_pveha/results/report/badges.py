@@ -1,0 +1,73 @@
+"""The sign and the colour of a result, of a whole run's verdict, and of an answer."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+from pytest_pveha.results.report import results, words
+
+
+@dataclass(frozen=True, slots=True)
+class Badge:
+    """A word, its sign, and the CSS class of its colour."""
+
+    text: str
+    sign: str
+    css: str
+
+
+_RESULTS: Final = (
+    Badge(results.FAILED, "✗", "rejected"),
+    Badge(results.UNCLEAR, "?", "inconclusive"),
+    Badge(results.OPEN, "–", "not-proven"),
+    Badge(results.PROVEN, "✓", "accepted"),
+    Badge(results.NO_RESULT, "·", "other"),
+)
+WORST_FIRST: Final = tuple(one.css for one in _RESULTS)
+"""The CSS classes of results."""
+WARNING: Final = Badge("warning", "△", "warning")
+"""For a finding that changes no result."""
+
+_VERDICTS: Final = {"accepted": "Accepted", "rejected": "Rejected", "dirty": "Needs repair"}
+_ANSWERS: Final = {
+    "yes": ("accepted", "yes"),
+    "no": ("rejected", "no"),
+    "met": ("accepted", "met"),
+    "not_met": ("rejected", "not met"),
+    "accepted": ("accepted", "met"),
+    "rejected": ("rejected", "not met"),
+    "not proven": ("not proven", "not measured"),
+    "not_there": ("not applicable", results.NO_RESULT),
+    "not applicable": ("not applicable", results.NO_RESULT),
+}
+
+
+def badge(result: str) -> Badge:
+    """Return the badge of a stored verdict, or of one of the five words."""
+    return next(one for one in _RESULTS if one.text == results.word(result))
+
+
+def of_test(test: Mapping[str, Any]) -> Badge:
+    """Return the badge of a test in verdict.json."""
+    return badge(results.word_of(test["verdict"], results.caveat(test)))
+
+
+def of_run(verdict: str) -> Badge:
+    """Return the badge of a run's or a record's verdict, with the words that head page one."""
+    result = badge(verdict)
+    return replace(result, text=_VERDICTS.get(words.word(verdict), result.text.capitalize()))
+
+
+def answer(said: str) -> Badge:
+    """Return the badge of a check's or an expectation's answer, or of one measurement's verdict."""
+    if said == "warning":
+        return WARNING
+    verdict, text = _ANSWERS.get(said, ("inconclusive", results.UNCLEAR))
+    return replace(badge(verdict), text=text)
+
+
+def worst(badges: Iterable[Badge]) -> Badge:
+    """Return the worst of these results."""
+    return min(badges, key=lambda each: WORST_FIRST.index(each.css))

@@ -1,0 +1,148 @@
+"""The table "Would it come back?" in words, for the report and the record."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, Final, NamedTuple
+
+from pytest_pveha.judge.caveats import IN_PART, NOT_SHOWN
+from pytest_pveha.judge.shown_on_nodes import FAILED, PASSED, UNSEEN
+from pytest_pveha.record.kinds import RecoveryTimes, Timed
+from pytest_pveha.results.report import results, words
+from pytest_pveha.terms.completeness import GUEST, Requirement
+from pytest_pveha.terms.durations import length, limit, span
+
+Json = Mapping[str, Any]
+
+COLUMNS: Final = {"Guest": 17, "Result": 24, "Restarts on": 11, "Proven there": 20, "Expected recovery": 28}
+"""Heading → percent of the width."""
+
+_WORST_FIRST: Final = ("rejected", "warning", NOT_SHOWN, IN_PART, "not applicable", "accepted")
+_LATE: Final = {"no": "Its RTO would be missed.", "maybe": "Its RTO may be missed."}
+_BOOTS: Final = {
+    Timed.RESTART: "It booted in {time} (run {run}).",
+    Timed.COPY: "Its restored copy's agent responded within {high} (run {run}).",
+    Timed.LIVE_COPY: "Its copy's agent responded within {high} during a live restore (run {run}).",
+}
+_FAILOVERS: Final = {
+    RecoveryTimes.OTHER: "A failover took {time} (run {run}).",
+    RecoveryTimes.MASTER: "A failover of the CRM master took {time} (run {run}).",
+}
+
+
+class Row(NamedTuple):
+    """The cells of ``COLUMNS``. Further lines of a cell explain its first one."""
+
+    guest: str
+    result: str
+    nodes: str
+    shown: str
+    expected: str
+
+    @property
+    def is_fine(self) -> bool:
+        """Whether it is proven without any remark."""
+        return self.result == results.PROVEN
+
+
+def rows(answers: Json, known: Mapping[str, str] | None = None) -> list[Row]:
+    """Return a row for each guest of the object ``come_back``, the worst first. ``known`` words replace its own."""
+    guests = sorted(answers["guests"], key=lambda guest: _WORST_FIRST.index(guest["result"]))
+    return [_row(guest, (known or {}).get(guest["guest"]) or word(guest)) for guest in guests]
+
+
+def names(answers: Json | None) -> dict[str, str]:
+    """Return the guests' names on the cluster. The inventory may not list them."""
+    guests = answers["guests"] if answers else ()
+    return {guest["guest"]: guest["name"] for guest in guests if guest["name"] != guest["guest"]}
+
+
+def words_of(needs: Iterable[Requirement]) -> dict[str, str]:
+    """Return the word for each guest among these requirements, which page one counts."""
+    return {one.id: results.word(one.state) for one in needs if one.kind == GUEST}
+
+
+def section(verdict: Json, known: Mapping[str, str], needs: Iterable[Requirement]) -> dict[str, Any] | None:
+    """Return the report's section; None if the run has no answers. ``known`` are the guests' names."""
+    if not (answers := verdict.get("come_back")):
+        return None
+    every_name = {**names(answers), **known}
+    failovers = [_told(_FAILOVERS.get(lost, ""), timed) for lost, timed in answers["failovers"].items()]
+    return {
+        "failovers": " ".join(failovers) or "No run has measured a failover, so HA's timers stand in for it.",
+        "columns": COLUMNS,
+        "rows": [row._replace(guest=words.named(row.guest, every_name)) for row in rows(answers, words_of(needs))],
+    }
+
+
+def word(guest: Json) -> str:
+    """Return the guest's result. One that was timed only up to its agent is proven, and its row names that limit."""
+    only_agent = guest["result"] == IN_PART and UNSEEN not in guest["shown"].values()
+    return results.PROVEN if only_agent else results.word(guest["result"])
+
+
+def _row(guest: Json, said: str) -> Row:
+    if not guest["ha"]:
+        return Row(
+            guest["guest"], f"{results.NO_RESULT}\nIt isn't under HA, so it stays down with its node.", "none", "", ""
+        )
+    by_earlier_runs = said == results.PROVEN != word(guest)
+    result = "\n".join([said, *(["Earlier runs have proven the rest."] if by_earlier_runs else _reasons(guest))])
+    nodes = " or ".join(guest["nodes"]) or "none"
+    if not guest["expected"]:
+        return Row(guest["guest"], result, nodes, "", "")
+    return Row(guest["guest"], result, nodes, "\n".join(_shown(guest)), "\n".join(_expected(guest)))
+
+
+def _reasons(guest: Json) -> Iterator[str]:
+    if not guest["expected"]:
+        yield f"It would stay down: {guest['why']}."
+        return
+    if guest["why"]:
+        yield f"It may stay down: {guest['why']}."
+    if FAILED in guest["shown"].values():
+        yield "A trial failed on its recovery node."
+    if guest["in_time"] in _LATE:
+        yield _LATE[guest["in_time"]]
+    elif guest["in_time"] == "agent":
+        yield "Only its agent was timed, not its application."
+    elif guest["doubt"]:
+        yield f"A test failed: {guest['doubt']}."
+    elif "stale" in guest:
+        yield guest["stale"]
+    elif guest["rto"] is None:
+        yield "The inventory gives it no RTO."
+    elif guest["boot"] is None:
+        yield "Its boot was never measured."
+    elif guest["in_time"] == "unknown":
+        yield "No failover was measured."
+    elif UNSEEN in guest["shown"].values():
+        yield "Not all that it needs was tried on its recovery node."
+
+
+def _shown(guest: Json) -> Iterator[str]:
+    booted_there = guest["boot"] and {*guest["nodes"]} <= {*guest["boot"]["nodes"]}
+    shown = {**guest["shown"], "its own boot": PASSED if booted_there else UNSEEN}
+
+    def having(outcome: str) -> str:
+        return ", ".join(need for need in shown if shown[need] == outcome)
+
+    yield having(PASSED) or "nothing"
+    if having(FAILED):
+        yield f"Failed: {having(FAILED)}."
+    if having(UNSEEN):
+        yield f"Not proven yet: {having(UNSEEN)}."
+
+
+def _expected(guest: Json) -> Iterator[str]:
+    boot, time = guest["boot"], span(*guest["expected"])
+    yield time if boot else f"{time}, plus its boot"
+    if guest["rto"] is not None:
+        yield f"Its RTO is {limit(guest['rto'])}."
+    if boot:
+        yield _told(_BOOTS.get(boot["by"], ""), boot)
+
+
+def _told(template: str, timed: Json) -> str:
+    low, high = length(timed["low"]), length(timed["high"])
+    return template.format(time=high if low == high else f"{low} to {high}", high=high, run=timed["run"])

@@ -1,0 +1,50 @@
+"""The reports in a run folder: the run writes them at its end, and ``pveha report`` creates them again."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from pytest_pveha.judge.timeline import timelines
+from pytest_pveha.record.journal import Line
+from pytest_pveha.results.report import markdown, words
+from pytest_pveha.results.report.html import STYLE, render, style
+from pytest_pveha.results.report.summary import summarise
+from pytest_pveha.results.report.terminal import remarks
+
+
+def reports(verdict: Mapping[str, Any], lines: Sequence[Line], environment: Mapping[str, Any]) -> dict[str, bytes]:
+    """Return the content of each report by its file name.
+
+    Args:
+        verdict: verdict.json.
+        lines: the journal.
+        environment: environment.json, or what is known of it.
+    """
+    page = render(verdict, timelines(lines), environment)
+    short = markdown.page(
+        summarise(verdict, environment), [*remarks(verdict, environment), f"run: {words.clean(verdict['run'])}"]
+    )
+    return {
+        "report.html": page.encode("utf-8", "replace"),
+        STYLE: style().encode(),
+        "summary.md": short.encode("utf-8", "replace"),
+    }
+
+
+def environment_of(folder: Path, lines: Sequence[Line]) -> dict[str, Any]:
+    """Return environment.json, which an interrupted run lacks; then what the journal's first line says."""
+    try:
+        known = json.loads((folder / "environment.json").read_bytes())
+    except (OSError, ValueError, RecursionError):
+        known = None
+    if isinstance(known, dict):
+        return known
+    opened = lines[0].data if lines and lines[0].kind == "run.open" else {}
+    return {key: opened[name] for key, name in _IN_JOURNAL.items() if opened.get(name)}
+
+
+_IN_JOURNAL = {"cluster": "cluster", "pveha": "pveha", "build": "build", "versions": "pve"}
+"""Keys of environment.json, and what the journal calls them."""

@@ -1,0 +1,48 @@
+"""summary.md: page one in Markdown, for the change ticket."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+
+from pytest_pveha.results.report import words
+from pytest_pveha.results.report.summary import COVERS, NEXT, NOTHING_NEXT, Summary
+
+
+def page(summary: Summary, more: Sequence[str] = ()) -> str:
+    """Return the page. ``more`` are further sentences for its end."""
+    return "\n".join(_lines(summary, more)) + "\n"
+
+
+def _lines(summary: Summary, more: Sequence[str]) -> Iterator[str]:
+    yield from (f"# {summary.title}: {_text(summary.subject)}", "", _text(summary.sentence))
+    if summary.simulated:
+        yield from ("", "**The site was simulated. This proves nothing about a real cluster.**")
+    yield from _list(COVERS, [words.joined(f"{fact.label}: {fact.value}.", fact.note) for fact in summary.scope])
+    remedies = [words.joined(*pair) for pair in summary.remedies()]
+    yield from _list(NEXT, remedies if remedies or summary.steps else [NOTHING_NEXT])
+    if not remedies and summary.steps:
+        yield from ("", f"## {NEXT}")
+    for step in summary.steps:
+        yield from ("", _text(step.text), *(f"\n    {command}" for command in step.commands))
+    if summary.results:
+        yield from ("", "## What was measured", "", "| | result | measured | note |", "| --- | --- | --- | --- |")
+    for one in summary.results:
+        yield f"| {' | '.join(map(_text, (one.name, one.word, one.figure, one.note)))} |"
+    if summary.left_out:
+        yield from ("", summary.left_out)
+    if timeline := summary.timeline:
+        yield from _list(timeline.title, [f"{stage.name}: {stage.time}" for stage in timeline.stages])
+    untold = [line for line in more if not any(line.strip() in note for note in summary.notes)]
+    yield from _list("Also worth knowing", [*summary.notes, *untold])
+    yield from _list("About this run", [f"{name}: {value}" for name, value in summary.facts.items()])
+    yield from ("", "The evidence is in the run's folder: report.html has the details, MANIFEST the checksums.")
+
+
+def _list(title: str, items: Sequence[str]) -> list[str]:
+    return ["", f"## {title}", "", *(f"- {_text(item)}" for item in items)] if items else []
+
+
+def _text(text: str) -> str:
+    """Return the text so that Markdown shows each character as it is."""
+    return re.sub(r"([\\`*_\[\]<>|#&~])", r"\\\1", text.replace("\n", " "))

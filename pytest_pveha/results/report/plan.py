@@ -1,0 +1,494 @@
+"""A plan in words: what happens to production, what breaks, what stands in the way, and what to do next."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from itertools import groupby
+from typing import Any, Protocol
+
+from pytest_pveha.results.report.one_screen import COLUMNS, Cut, fitted
+from pytest_pveha.results.report.price import production_lines, staging_lines
+from pytest_pveha.results.report.words import short
+from pytest_pveha.results.report.wrapping import wrapped
+from pytest_pveha.terms.counts import counted
+from pytest_pveha.terms.durations import length
+from pytest_pveha.terms.estimates import as_range
+from pytest_pveha.terms.finding import Finding
+
+UNSAID = "does not say what it breaks"
+NAMED = 5
+"""How many targets, tests or like findings a plan names without ``-v``."""
+
+Refusals = Mapping[str, Sequence[str]]
+Row = Mapping[str, Any]
+
+
+class Trouble(Protocol):
+    """A reason against the run besides the consent. Its text is one line."""
+
+    @property
+    def blocks(self) -> bool:
+        """Whether it refuses tests."""
+
+    @property
+    def warns(self) -> bool:
+        """Whether it leaves every result as it is."""
+
+    @property
+    def rejects(self) -> bool:
+        """Whether it rejects the run, although it refuses no test."""
+
+
+class Decided(Protocol):
+    """What is known about a test before it begins."""
+
+    @property
+    def refused(self) -> Sequence[Finding]:
+        """Why it can't run."""
+
+    @property
+    def doubts(self) -> Sequence[Finding]:
+        """What may refuse it."""
+
+    @property
+    def predicted(self) -> Sequence[Finding]:
+        """Why it will fail."""
+
+    @property
+    def skipped(self) -> Sequence[Finding]:
+        """Why it will skip itself."""
+
+
+Decisions = Mapping[str, Decided]
+
+
+@dataclass(frozen=True, slots=True)
+class PlanPage:
+    """A plan, and what else its reader must know."""
+
+    document: Row
+    digest: str
+    refusals: Refusals | None = None
+    """Test id → what the consent refuses; None if the consent wasn't asked."""
+    approval: str | None = None
+    """Why the second signature is invalid; empty if it is valid, None if none is needed."""
+    expected: str = ""
+    """The estimated duration in words."""
+    seconds: Mapping[str, float] | None = None
+    """Id of an event or test → its estimate, for those that will run. Default: all, as declared."""
+    trouble: Sequence[Trouble] = ()
+    """Other reasons why tests would be refused or something would remain unproven."""
+    decisions: Decisions = field(default_factory=dict)
+    """Test id → what the site's state and configuration say about it."""
+    warnings: Sequence[Finding] = ()
+    """Findings that refuse nothing."""
+    risks: Sequence[str] = ()
+    """Sentences about harm to production that the document doesn't have."""
+    notices: Sequence[str] = ()
+    """What else people must know."""
+    remarks: Sequence[str] = ()
+    """What a full screen can do without."""
+    proposes: bool = False
+    """The consent doesn't suffice, and a new one follows. What the present one refuses is then left out."""
+    next_step: str = ""
+
+    def lines(self, *, details: bool = False, width: int | None = None, following: Sequence[str] = ()) -> list[str]:
+        """Return the plan on one screen, or with all details.
+
+        Args:
+            width: the terminal's width. A log has none, and gets whole lines.
+            following: lines that should fit on the same screen.
+        """
+        columns = width or COLUMNS
+
+        def page(cut: Cut) -> list[str]:
+            return list(self._page(cut, columns))
+
+        lines = page(Cut.NOTHING) if details else fitted(page, columns, following)
+        if width is None:
+            return lines
+        return [row for line in lines for row in wrapped(line, width)]
+
+    @property
+    def _destructive(self) -> list[Row]:
+        return [test for test in self.document["tests"] if test["destructive"]]
+
+    @property
+    def _seconds(self) -> Mapping[str, float]:
+        if self.seconds is None:
+            return {_event(test): test["expected_seconds"] for test in self._destructive}
+        return self.seconds
+
+    @property
+    def _barred(self) -> dict[str, str]:
+        """Test id → why it is known not to run."""
+        return {name: word for word, found in _outcomes(self.decisions).items() for name in found if word in _NOT_RUN}
+
+    @property
+    def _running(self) -> list[Row]:
+        barred, seconds = self._barred, self._seconds
+        return [test for test in self._destructive if test["id"] not in barred and _event(test) in seconds]
+
+    def _page(self, cut: Cut, width: int) -> Iterator[str]:
+        if self._destructive:
+            yield from production_lines(self.document, self._running, self.risks, cut, width)
+            yield ""
+        yield from _site(self.document, cut, with_window=not self.proposes)
+        yield from self.document.get("update", ())
+        yield from self._faults(cut)
+        yield from self._figures(cut)
+        yield from (short(notice, width) for notice in self.notices) if cut >= Cut.ADVICE else self.notices
+        if cut < Cut.REMARKS:
+            yield from self.remarks
+        if cut is Cut.NOTHING or self.approval is not None:
+            yield f"plan {self.digest}"
+        yield from self._obstacles(cut, width)
+        if self.proposes:
+            yield "NOT GRANTED YET; nothing was touched"
+        elif self.refusals is not None:
+            running = len(self._running)
+            yield _conclusion(self.document, self.refusals, self.decisions, self.approval, running, self.trouble)
+        if self.next_step:
+            yield f"next: {self.next_step}"
+
+    def _faults(self, cut: Cut) -> Iterator[str]:
+        document, seconds = self.document, self._seconds
+        if cut is not Cut.NOTHING:
+            if self._running and cut < Cut.TIMETABLE:
+                yield from _timetable(self._running, seconds, {})
+            elif self._running:
+                yield _faults_in_short(self._running, cut)
+            if (guests := document.get("test_guests")) and cut < Cut.REMARKS:
+                yield f"The run creates {counted(len(guests), 'test guest')}, and removes what it has created."
+            return
+        if not self._destructive:
+            return
+        yield from _timetable(self._destructive, seconds, self._barred)
+        yield ""
+        if document.get("test_guests"):
+            yield from [*staging_lines(document), ""]
+        for number, test in enumerate(self._destructive, 1):
+            refused = None if self.refusals is None or self.proposes else self.refusals.get(test["id"], ())
+            yield from _test(document, number, test, seconds.get(_event(test), test["expected_seconds"]), refused)
+            yield ""
+
+    def _figures(self, cut: Cut) -> Iterator[str]:
+        """Yield how many tests run and how many don't, and how long they take."""
+        document, running = self.document, self._running
+        breaking = f"{_count(len(running))} would break something (scope {document['scope']})"
+        if self.expected:
+            yield breaking
+            yield f"estimate: {self.expected}"
+        elif running:
+            yield f"{breaking}, {_total(running, sum(self._seconds.values()))}"
+        else:
+            yield breaking
+        if looking := len(document["tests"]) - len(self._destructive):
+            yield f"{looking} more only look{'s' if looking == 1 else ''}"
+        yield from _left_out(document) if cut is Cut.NOTHING else _left_out_in_short(document, cut)
+        if cut < Cut.REPEATS:
+            yield from not_granted(document.get("not_granted") or ())
+
+    def _obstacles(self, cut: Cut, width: int) -> Iterator[str]:
+        """Yield the warnings, and then what is known to go wrong."""
+        warnings: list[str] = []
+        for code in dict.fromkeys(warning.code for warning in self.warnings):
+            alike = [warning for warning in self.warnings if warning.code == code]
+            warnings += _findings("warning", alike, cut, remedies=cut < Cut.REMARKS)
+        warnings += [f"warning: {reason}" for reason in self.trouble if _word_for(reason) == "warning"]
+        yield from (short(line, width) for line in warnings) if cut >= Cut.LISTS else warnings
+        yield from _known(self.decisions, cut)
+        for word in ("would not be proven", "will reject the run", _REFUSED):
+            yield from _first_of([f"{word}: {one}" for one in self.trouble if _word_for(one) == word], cut)
+        if self.proposes:
+            return
+        if cut is not Cut.NOTHING:  # otherwise each test has its own
+            reasons = Counter(reason for of_test in (self.refusals or {}).values() for reason in of_test)
+            yield from _first_of([f"REFUSED for {_count(count)}: {why}" for why, count in reasons.most_common()], cut)
+        if self.approval is not None:
+            yield f"second signature: {f'REFUSED: {self.approval}' if self.approval else 'valid'}"
+
+
+def _site(document: Row, cut: Cut, *, with_window: bool) -> Iterator[str]:
+    kind = "SIMULATED: nothing real is touched" if document["simulated"] else "real"
+    nodes = f": {', '.join(document['nodes'])}" if cut < Cut.REMARKS else ""
+    yield f"site {document['site']} ({kind}), cluster {document['cluster']}{nodes}"
+    if with_window and (window := document["window"]):
+        begin, end = (datetime.fromisoformat(window[key]) for key in ("not_before", "not_after"))
+        hours = document.get("recurring") or length((end - begin).total_seconds())
+        yield f"window {begin:%Y-%m-%d %H:%M} to {end:%Y-%m-%d %H:%M %Z}, {hours}"
+    if not document["connected"]:
+        yield "from the inventory alone: roles are not bound, guests on their preferred node, bystanders not known"
+    elif cut is Cut.NOTHING:
+        yield "targets are as roles and guests are now; each test looks again when it begins"
+    if document["unplaced"] and cut < Cut.REMARKS:
+        yield f"no preferred node, so not placed here: {', '.join(document['unplaced'])}"
+
+
+# --- what breaks
+
+
+def _timetable(tests: Sequence[Row], seconds: Mapping[str, float], barred: Mapping[str, str]) -> Iterator[str]:
+    """Yield a line for each event, or for equal ones in a row: from when, what breaks, where, and what it reaches."""
+    yield " from  fault"
+    begin = 0.0
+
+    def reach(test: Row) -> str:
+        if _event(test) not in seconds:
+            return f"{barred[test['id']]}, see below" if test["id"] in barred else "not applicable as the site is now"
+        return "production has left that node" if test.get("emptied") else str(test["blast"])
+
+    for (breaks, reached), group in groupby(_events(tests), key=lambda test: (test["breaks"], reach(test))):
+        alike = list(group)
+        hours, minutes = divmod(round(begin / 60), 60)
+        begin += sum(seconds.get(_event(test), 0.0) for test in alike)
+        times = f" ({len(alike)} times)" if len(alike) > 1 else ""
+        what = f"{', '.join(breaks) or UNSAID} on {_places(alike)}{times}"
+        yield f"{hours:>2}:{minutes:02}  {what}{f': {reached}' if reached else ''}"
+
+
+def _faults_in_short(tests: Sequence[Row], cut: Cut) -> str:
+    """Return each kind of fault once, with its targets or how often it comes."""
+    of_kind: dict[str, list[Row]] = {}
+    for test in _events(tests):
+        for kind in test["families" if cut >= Cut.ADVICE else "breaks"] or ["unnamed faults"]:
+            of_kind.setdefault(kind, []).append(test)
+    if len(of_kind) > 2 * NAMED or cut >= Cut.LISTS:
+        often = (f"{kind} ({len(alike)})" if len(alike) > 1 else kind for kind, alike in of_kind.items())
+        return f"faults: {', '.join(often)}"
+    return f"faults: {'; '.join(f'{kind} on {_places(alike)}' for kind, alike in of_kind.items())}"
+
+
+def _events(tests: Sequence[Row]) -> list[Row]:
+    """Return one test for each event."""
+    return list({_event(test): test for test in tests}.values())
+
+
+def _event(test: Row) -> str:
+    """Return the id of the event that the test judges, or its own if it shares none."""
+    return str(test.get("event") or test["id"])
+
+
+def _places(tests: Sequence[Row]) -> str:
+    places = list(dict.fromkeys(map(_where, tests)))
+    return ", ".join(places[:NAMED]) + ", …" * (len(places) > NAMED)
+
+
+def _where(test: Row) -> str:
+    """Return the test's target, or its role if the node isn't known yet."""
+    if test["families"] == ["restore"] and len(test["targets"]) > 1:
+        return f"{len(test['targets'])} guests in turn"
+    return str(test["targets"][0]["name"] if len(test["targets"]) == 1 else test["role"] or "the cluster")
+
+
+def _down(document: Row, test: Row, name: str) -> Sequence[Row]:
+    """Return the guests that go down with the target. Plans of version 0.1.0 have them in each test alone."""
+    inline = next((target.get("guests") for target in test["targets"] if target["name"] == name), None)
+    rows: Sequence[Row] = document["down"][name] if inline is None else inline
+    return rows
+
+
+def _left_out_in_short(document: Row, cut: Cut) -> Iterator[str]:
+    words = {
+        "not_applicable": "not applicable",
+        "waived": "waived",
+        "unprovable": "not proven",
+        "not_granted": "not covered",
+        "not_selected": "left out, so the verdict will be partial",
+    }
+    counts = [f"{len(document[key])} {word}" for key, word in words.items() if document.get(key)]
+    if counts and not document.get("update"):
+        yield f"other tests: {', '.join(counts)}"
+    unprovable: dict[str, list[str]] = {}
+    for row in document.get("unprovable") or ():
+        unprovable.setdefault(row["reason"], []).append(row["id"])
+    for reason, tests in unprovable.items() if cut < Cut.REMARKS else ():
+        yield f"{_UNPROVEN}: {reason}"
+        if cut < Cut.REPEATS:
+            yield f"  tests: {_names(tests)}"
+
+
+def not_granted(rows: Sequence[Row]) -> Iterator[str]:
+    """Yield the tests that are left out for want of a consent of their own, and how to ask for it."""
+    for reason, remedy in dict.fromkeys((row["reason"], row["finding"]["remedy"]) for row in rows):
+        yield f"not covered, because {reason}: {_names([row['id'] for row in rows if row['reason'] == reason])}"
+        yield f"  what to do: {remedy}"
+
+
+# --- what is known beforehand
+
+
+_REFUSED, _UNPROVEN, _APART = "would be REFUSED", "will be NOT PROVEN", "does not apply"
+_NOT_RUN = (_REFUSED, _UNPROVEN, _APART)
+
+
+def _outcomes(decisions: Decisions) -> dict[str, dict[str, Sequence[Finding]]]:
+    """Return for each outcome that is known beforehand its tests, each with its reasons."""
+    found: dict[str, dict[str, Sequence[Finding]]] = {}
+    for name, decision in decisions.items():
+        apart = all(finding.verdict == "not applicable" for finding in decision.skipped)
+        reasons = {
+            _REFUSED: decision.refused,
+            "may be REFUSED": decision.doubts,
+            "will be REJECTED": decision.predicted,
+            _APART if apart else _UNPROVEN: decision.skipped,
+        }
+        for word, findings in reasons.items():
+            if findings:
+                found.setdefault(word, {})[name] = findings
+    return found
+
+
+def _known(decisions: Decisions, cut: Cut) -> Iterator[str]:
+    """Yield each kind of reason against a test once: its findings, their remedies, and the tests."""
+    for word, found in _outcomes(decisions).items():
+        if word in (_APART, _UNPROVEN) and cut >= Cut.REMARKS:  # the conclusion counts them
+            continue
+        pairs = [(name, finding) for name, findings in found.items() for finding in findings]
+        for code in dict.fromkeys(finding.code for _, finding in pairs):
+            alike = list(dict.fromkeys(finding for _, finding in pairs if finding.code == code))
+            tests = list(dict.fromkeys(name for name, finding in pairs if finding.code == code))
+            yield from _findings(word, alike, cut, remedies=cut < Cut.ADVICE)
+            if cut < Cut.REPEATS:
+                yield f"  tests: {f'all {len(tests)}' if len(tests) == len(decisions) > 1 else _names(tests)}"
+    if any(decision.doubts for decision in decisions.values()) and cut < Cut.REMARKS:
+        yield "“may be” depends on the node that the run picks for the test, or on work that has to end first"
+
+
+def _findings(word: str, alike: Sequence[Finding], cut: Cut, *, remedies: bool) -> Iterator[str]:
+    """Yield findings with the same code, and then each of their remedies once."""
+    shown = alike if cut is Cut.NOTHING else alike[: NAMED if cut < Cut.REPEATS else 1]
+    yield from _with_the_rest([f"{word}: {finding.text}" for finding in shown], len(alike))
+    if remedies:
+        yield from dict.fromkeys(f"  what to do: {finding.remedy}" for finding in shown if finding.remedy)
+
+
+def _first_of(lines: Sequence[str], cut: Cut) -> list[str]:
+    """Return as many of these reasons as there is room for, and count the others."""
+    shown = lines if cut is Cut.NOTHING else lines[: NAMED if cut < Cut.ADVICE else 1]
+    return _with_the_rest(shown, len(lines))
+
+
+def _with_the_rest(lines: Sequence[str], total: int) -> list[str]:
+    """Return the lines; the last one says how many of the total aren't among them."""
+    if len(lines) == total:
+        return list(lines)
+    return [*lines[:-1], f"{lines[-1]} (and {total - len(lines)} more)"]
+
+
+def _word_for(reason: Trouble) -> str:
+    if reason.rejects:
+        return "will reject the run"
+    if reason.blocks:
+        return _REFUSED
+    return "warning" if reason.warns else "would not be proven"
+
+
+def _names(tests: Sequence[str]) -> str:
+    """Return the tests as ``-k`` takes them: without their files."""
+    return ", ".join(test.rpartition("::")[2] for test in tests)
+
+
+def _count(tests: int) -> str:
+    return f"{tests} test{'' if tests == 1 else 's'}"
+
+
+# --- each test in detail
+
+
+def _left_out(document: Row) -> Iterator[str]:
+    left_out_for = {"waived": "waived", "not applicable": "not_applicable", "not proven": "unprovable"}
+    for word, key in left_out_for.items():
+        for row in document.get(key) or ():
+            yield f"{word}: {row['id']}: {row['reason']}"
+    if left_out := document.get("not_selected"):
+        yield f"left out, so the verdict will be partial: {', '.join(row['id'] for row in left_out)}"
+
+
+def _test(document: Row, number: int, test: Row, seconds: float, refused: Sequence[str] | None) -> Iterator[str]:
+    targets = [target["name"] for target in test["targets"]]
+    falls = set(test["families"]) != {"restore"}
+    on = f"one of {', '.join(targets)}" if falls and len(targets) > 1 else ", ".join(targets)
+    role = f" ({test['role']})" if test["role"] else ""
+    what = ", ".join(test["breaks"]) or UNSAID
+    long = f"about {length(seconds)}" if seconds else "duration unknown"
+    yield f"{number:>3}  {what}, on {on}{role}: {long}"
+    yield f"     {test['title']}"
+    yield f"     {test['id']}"
+    if test.get("spares_guests", not falls):  # plans of earlier versions lack the key
+        yield "     no guest goes down"
+    else:
+        for name in targets:
+            where = f"if it is {name}, " if len(targets) > 1 else ""
+            guests = ", ".join(map(_guest, _down(document, test, name)))
+            yield f"     {where}may go down: {guests or 'no guest'}"
+    if test.get("second_node"):
+        yield "     so may the guests of any second node"
+    if test["site_reset"]:
+        yield "     may reset more than its victim (site_reset)"
+    if test.get("may"):
+        yield f"     where that is consented to, also: {', '.join(test['may'])}"
+    if test.get("combined"):
+        yield "     a second fault comes while the first is not over (combined)"
+    wanted = ", ".join(test["families"]) or "whatever it breaks"
+    for reason in refused or ():
+        yield f"     consent for {wanted}: REFUSED: {reason}"
+    if not refused:
+        yield f"     consent for {wanted}: {'needed' if refused is None else 'granted'}"
+
+
+def _guest(guest: Row) -> str:
+    name = f"{guest['id']} {guest['name']}".strip()
+    if guest["ha"] and guest["listed"] and guest["permitted"]:
+        return name
+    outside = [word for word, key in (("not in HA", "ha"), ("not in the inventory", "listed")) if not guest[key]]
+    leave = "permitted" if guest["permitted"] else "NOT PERMITTED"
+    return f"{name} ({', '.join([*(['bystander'] if outside else []), *outside, leave])})"
+
+
+# --- the end
+
+
+def _total(destructive: Sequence[Row], seconds: float) -> str:
+    silent = sum(not test["expected_seconds"] for test in destructive)
+    more = f", and {silent} without an estimate" if silent else ""
+    return f"{as_range(seconds)} in all{more}"
+
+
+def _conclusion(
+    document: Row,
+    refusals: Refusals,
+    decisions: Decisions,
+    approval: str | None,
+    running: int,
+    trouble: Sequence[Trouble],
+) -> str:
+    count = sum(test["destructive"] for test in document["tests"])
+    if not count:
+        return "NOTHING would be broken"
+    barred = {name for name, decision in decisions.items() if decision.refused}
+    if unconsented := {name for name, reasons in refusals.items() if reasons}:
+        return f"REFUSED now: {len(unconsented | barred)} of {count}; nothing was touched"
+    if approval:
+        return "REFUSED now: the consent grants it, and the second signature is missing; nothing was touched"
+    if any(reason.blocks for reason in trouble) or (barred and len(barred) == len(decisions)):
+        return "REFUSED now: the consent grants it, and the site is not ready for it; nothing was touched"
+    counts = {
+        "would be refused": len(barred),
+        "may be refused": sum(bool(decision.doubts) for decision in decisions.values()),
+        "will be rejected": sum(bool(decision.predicted) for decision in decisions.values()),
+    }
+    if known := ", ".join(f"{number} {words}" for words, number in counts.items() if number):
+        return f"NOT ALL CLEAR: of {_count(count)}, {known}; the others are granted; nothing was touched"
+    if any(reason.rejects for reason in trouble):
+        return "NOT ALL CLEAR: the tests are granted, but a readiness check will reject the run; nothing was touched"
+    why = ", because the site is simulated" if document["simulated"] and not document["window"] else ""
+    skipping = len(_outcomes(decisions).get(_UNPROVEN, ()))
+    more = skipping + len(document.get("unprovable") or ())
+    rest = f"; {more} more will not be proven" if more else ""
+    apart = count - running - skipping
+    rest += f"; {apart} more {'does' if apart == 1 else 'do'} not apply" if apart else ""
+    return f"GRANTED now: {running if rest else f'all {running}'}{why}{rest}; nothing was touched"

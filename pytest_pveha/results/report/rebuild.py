@@ -1,0 +1,80 @@
+"""A test's section on Ceph's rebuild: the load over time and in each phase, and how long rebuilds take."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from markupsafe import Markup
+
+from pytest_pveha.judge.measured import Measured
+from pytest_pveha.judge.measures.rebuilds import BEFORE, DEGRADED, REBUILDING
+from pytest_pveha.judge.rebuild_timeline import RebuildTimeline
+from pytest_pveha.record.kinds import LoadLine
+from pytest_pveha.results.report import svg, words
+from pytest_pveha.terms import durations, figures
+
+_PHASES: Final = {BEFORE: "Before the fault", DEGRADED: "OSD down, not yet out", REBUILDING: "During the rebuild"}
+
+
+def section(anchor: str, test: Mapping[str, Any], rebuild: RebuildTimeline) -> dict[str, Any]:
+    """Return the template's variables."""
+    claims = {(claim["measure"], claim["subject"]): claim for claim in test["claims"]}
+    phases = [
+        {
+            "name": _PHASES[phase],
+            "length": durations.length(writes.seconds),
+            "writes": f"{writes.took.total():,}",
+            "throughput": f"{writes.throughput:.2f} MiB/s",
+            "median": _milliseconds(writes.percentile(50)),
+            "p99": _milliseconds(writes.percentile(99)),
+            "longest": _milliseconds(writes.percentile(100)),
+        }
+        for phase, writes in rebuild.phases
+    ]
+    rows = [(claims[name, subject], remark) for name, subject, remark in rebuild.remarks if (name, subject) in claims]
+    unmeasured = [remark for claim, remark in rows if claim["unit"] != "s" and claim["low"] is None]
+    return {
+        "load": "" if rebuild.load.why_not else _described(rebuild.load),
+        "unmeasured": [words.clean(why) for why in dict.fromkeys(unmeasured)],
+        "chart": _chart(anchor, rebuild, phases),
+        "phases": phases,
+        "times": [
+            {
+                "name": f"{words.measure(claim['measure']).capitalize()} of {words.clean(claim['subject'])}",
+                "figure": figures.figure(claim),
+                "remark": words.clean(remark),
+            }
+            for claim, remark in rows
+            if claim["unit"] == "s"
+        ],
+    }
+
+
+def _described(load: LoadLine) -> str:
+    return (
+        f"{words.clean(load.node)} wrote blocks of {load.block / 1024:g} KiB to a scratch image of "
+        f"{load.size / 2**20:g} MiB in pool {words.clean(load.pool)}: up to {load.rate} a second, and up to "
+        f"{load.depth} at a time."
+    )
+
+
+def _milliseconds(measured: Measured) -> str:
+    if measured.value is None:
+        return f"more than {figures.quantity(measured.low, 'ms')}"
+    return (
+        durations.seconds(measured.value / 1000) if measured.value >= 1000 else figures.quantity(measured.value, "ms")
+    )
+
+
+def _chart(anchor: str, rebuild: RebuildTimeline, phases: list[dict[str, str]]) -> Markup | None:
+    if len(rebuild.windows) < 2:
+        return None
+    slowest = tuple((at, ms.value or ms.low) for at, writes in rebuild.windows for ms in [writes.percentile(99)])
+    curves = (
+        svg.Curve("Throughput, MiB/s", tuple((at, writes.throughput) for at, writes in rebuild.windows)),
+        svg.Curve("99th-percentile latency, ms", slowest, logarithmic=True),
+    )
+    described = "; ".join(f"{row['name']}: {row['throughput']}, 99th percentile {row['p99']}" for row in phases)
+    band = svg.Segment(*rebuild.rebuilding, "rebuild") if rebuild.rebuilding else None
+    return svg.curves(f"{anchor}-load", "The load before and during the rebuild", f"{described}.", curves, band)

@@ -1,0 +1,199 @@
+"""The result of a test as people read it: one of five words, and the main figure with its objective.
+
+Files keep the judge's verdicts. Every place that people read gets its word from here.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+
+from pytest_pveha.judge import caveats, classic
+from pytest_pveha.judge.registry import MEASURES
+from pytest_pveha.judge.requirements import is_named
+from pytest_pveha.results.report import words
+from pytest_pveha.terms import figures
+from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, GATE, is_test
+
+Json = Mapping[str, Any]
+
+PROVEN: Final = "proven"
+OPEN: Final = "not proven yet"
+UNCLEAR: Final = "can't tell"
+FAILED: Final = "failed"
+NO_RESULT: Final = "not applicable"
+WORST_FIRST: Final = (FAILED, UNCLEAR, OPEN, PROVEN, NO_RESULT)
+
+_WORDS: Final = {
+    **{word: word for word in WORST_FIRST},
+    "accepted": PROVEN,
+    "inconclusive": UNCLEAR,
+    "invalid": UNCLEAR,
+    "rejected": FAILED,
+    "dirty": FAILED,
+}
+_FIGURES: Final = {
+    "recovery_time": "back after {}",
+    "downtime": "down for {}",
+    "write_stall": "writes stalled for {}",
+    "restore_time": "restored in {}",
+    "time_after_return": "back {} after its node",
+}
+_STEPS: Final = {
+    GATE: "readiness checks before the first fault",
+    END: "readiness checks at the end",
+    ALERTS: "alerts for each fault",
+    COME_BACK: "forecast for production",
+    "evacuation": "moving production off {node}",
+    "return": "moving production back to {node}",
+}
+_ROLES: Final = {"crm-master": "CRM master", r"others?-1\b": "", r"others?-\d+": "another node", r"^all(-\d+)?$": ""}
+_MAIN_MEASURES: Final = frozenset(measure for one in classic.CLASSICS for measure in one.measures)
+
+ONLY_A_WARNING: Final = "It didn't meet its objective, which is only a warning here."
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    """A test, a step or a classic test with its result."""
+
+    name: str
+    word: str
+    measured: str = ""
+    objective: str = ""
+    note: str = ""
+    """Whole sentences about what the word and the figure don't say."""
+    claim: Json | None = None
+    """The claim behind ``measured`` and ``objective``."""
+
+    @property
+    def figure(self) -> str:
+        """The measurement with its objective: ``back after 2 min 21 s (objective: at most 5 min)``."""
+        return f"{self.measured} (objective: {self.objective})" if self.objective else self.measured
+
+
+def word(stored: str) -> str:
+    """Return the word for a stored verdict. Anything without a proof, such as a stale result, is not proven yet."""
+    return _WORDS.get(words.word(stored), OPEN)
+
+
+def caveat(test: Json) -> str:
+    """Return why an accepted test hasn't proven what its name says; empty if it has."""
+    if test["verdict"] != "accepted":
+        return ""
+    missed = any(one["verdict"] == "warning" and one["measure"] in _MAIN_MEASURES for one in test["claims"])
+    return words.joined(ONLY_A_WARNING if missed else "", caveats.caveat(test))
+
+
+def word_of(verdict: str, lacking: str) -> str:
+    """Return the word for a test with that verdict and caveat."""
+    return OPEN if lacking else word(verdict)
+
+
+def counted(results: Iterable[str]) -> str:
+    """Return how many results have each word: ``7 proven, 1 failed``."""
+    counts = Counter(results)
+    return ", ".join(f"{counts[one]} {one}" for one in reversed(WORST_FIRST) if counts[one])
+
+
+def name(entry: str) -> str:
+    """Return what page one calls a test or a step."""
+    for one in classic.CLASSICS:
+        if any(is_named(path, entry) for path in one.tests):
+            return one.name
+    if is_test(entry):
+        return "a readiness check" if words.is_readiness_check(entry) else words.scenario(entry)
+    kind = entry.partition("[")[0]
+    return _STEPS.get(kind, kind.replace("_", " ")).replace("{node}", words.role(entry))
+
+
+def target(test: str) -> str:
+    """Return what tells the runs of one test apart, in words; empty for the usual node."""
+    text = words.role(test)
+    for role, said in _ROLES.items():
+        text = re.sub(role, said, text)
+    return text.strip("-")
+
+
+def with_target(entry: str) -> str:
+    """Return the name of a test or event with its target, or that of a step."""
+    if entry.partition("[")[0] in _STEPS:
+        return name(entry)
+    which = target(entry)
+    return f"{words.scenario(entry)} ({which})" if which else words.scenario(entry)
+
+
+def of_test(test: Json) -> Result:
+    """Return the result of a test or step in verdict.json."""
+    lacking, claim = caveat(test), _main_claim(test)
+    felt = classic.longest_downtime([test], claim) if claim and claim["measure"] == "time_after_return" else None
+    return _result(with_target(test["id"]), word_of(test["verdict"], lacking), claim, felt, lacking)
+
+
+def classic_row(result: classic.Result) -> dict[str, Any]:
+    """Return a classic test as the acceptance record stores it."""
+    measured = [test for test in result.tests if any(claim is result.claim for claim in test["claims"])]
+    timed = next((test for test in (*measured, *result.tests) if test.get("phases")), {})
+    return {
+        "id": result.classic.id,
+        "name": result.classic.name,
+        "verdict": result.verdict,
+        "shown": result.shown,
+        "note": result.note,
+        "claim": result.claim,
+        "felt": result.felt,
+        "phases": timed.get("phases", []),
+        "isolated": "isolation" in timed.get("means", ()),
+    }
+
+
+def word_of_classic(row: Json) -> str:
+    """Return the word for such a row. A production guest that may be late has a result of its own."""
+    is_only_late = (row["verdict"], row["shown"], row["note"]) == ("accepted", caveats.IN_PART, caveats.MAYBE_LATE)
+    return PROVEN if is_only_late else word(row["shown"])
+
+
+def of_classic(row: Json) -> Result:
+    """Return the result of such a row. Why it failed is told elsewhere, among the causes."""
+    said, claim = word_of_classic(row), row["claim"]
+    note = row["note"] if row["verdict"] in ("accepted", "stale", "waived") else ""
+    if row["verdict"] == "waived":
+        note = f"It is waived: {words.sentence(note)}"
+    if row["shown"] == "warning":
+        note = words.joined(ONLY_A_WARNING, note)
+    if claim and claim["verdict"] == "accepted" and row["verdict"] != "accepted":
+        claim = None  # a figure that was met must not adorn a failure
+    return _result(row["name"], said, claim, row["felt"], note)
+
+
+def _result(title: str, said: str, claim: Json | None, felt: Json | None, note: str) -> Result:
+    if claim is None:
+        return Result(title, said, note=note)
+    objective = "" if claim["objective"] is None else figures.objective(claim)
+    if claim["measure"] == "time_after_return" and felt:  # users feel the whole reboot, which has no objective
+        after = f"Guests responded {figures.figure(claim)} after their node was back"
+        after += f" (objective: {objective})." if objective else "."
+        return Result(title, said, _figure(felt), note=words.joined(note, after))
+    return Result(title, said, _figure(claim), objective, note, claim)
+
+
+def _figure(claim: Json) -> str:
+    if claim["measure"] == "downtime" and claim["value"] == 0:
+        return "no outage seen"
+    if claim["measure"] == "recovery_time" and claim["low"] is not None and claim["high"] is None:
+        return f"not back after {figures.quantity(claim['low'], 's')}"
+    if claim["measure"] in _FIGURES and claim["low"] is not None:
+        return _FIGURES[claim["measure"]].format(figures.figure(claim))
+    return f"{words.measure(claim['measure'])} {figures.figure(claim)}"
+
+
+def _main_claim(test: Json) -> Json | None:
+    """Return the worst claim of the first measure that the test missed, or else claimed. Recovery comes first."""
+    measured = [one for one in test["claims"] if one["unit"] != "count" and one["low"] is not None]
+    worst = sorted((one for one, _ in words.worst(measured)), key=lambda one: one["measure"] != "recovery_time")
+    missed = [one for one in worst if one["verdict"] == "rejected"]
+    claimed = [one for one in worst if one["measure"] in MEASURES and test["verdict"] == "accepted"]
+    return next(iter(missed or claimed), None)

@@ -1,0 +1,259 @@
+"""The table of scenarios: what was broken, on which node, the tightest margin and the verdict.
+
+The runs of a scenario (its roles, guests or links) share a row that expands. The table can be filtered by verdict, node
+and guest with CSS alone: the n-th node is the class ``nN`` of an option and of its runs, and the style has a rule for
+each of the first ``OPTIONS`` classes.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+from markupsafe import Markup
+
+from pytest_pveha.judge.slow_phase import only_late
+from pytest_pveha.judge.timeline import ChartedFault, TestTimeline
+from pytest_pveha.results.report import margins, results, svg, words
+from pytest_pveha.results.report.badges import WORST_FIRST, Badge, of_test, worst
+from pytest_pveha.terms import figures
+from pytest_pveha.terms.finding import Finding
+
+OPTIONS: Final = 60
+"""How many nodes, and how many guests, can be chosen in the filter."""
+MOST_RUNS: Final = 100
+"""How many runs of a scenario have a row: the worst ones."""
+_MOST_NAMES: Final = 3
+_ONLY_LATE: Final = "A guest was late; all else passed."
+
+
+@dataclass(frozen=True, slots=True)
+class Margin:
+    """The claim that failed worst or came nearest to its objective."""
+
+    drawing: Markup | None
+    """None if the objective is no positive number."""
+    figure: str
+    objective: str
+    about: str
+    """Which measure of whom."""
+
+
+@dataclass(frozen=True, slots=True)
+class TestRow:
+    """One test with its own row."""
+
+    id: str
+    title: str
+    anchor: str
+    """The place of the test's details in the page; empty if it has none there."""
+    what: str
+    where: str
+    role: str
+    verdict: Badge
+    margin: Margin | None
+    css: str
+    """The classes by which the filter finds it."""
+    name: str
+    """The short name; the title is the test's promise."""
+    note: str
+    """What the verdict doesn't say: a caveat, or that only a late guest failed the test."""
+
+
+@dataclass(frozen=True, slots=True)
+class ScenarioRows:
+    """The runs of one test function. With more than one, the first row sums them up."""
+
+    title: str
+    what: str
+    where: str
+    verdict: Badge
+    margin: Margin | None
+    counts: str
+    """How many runs have which verdict."""
+    runs: tuple[TestRow, ...]
+    hidden: int
+    """How many more runs have no row. None of them is worse than those that have one."""
+
+
+@dataclass(frozen=True, slots=True)
+class Option:
+    """A choice of the filter."""
+
+    css: str
+    text: str
+
+
+@dataclass(frozen=True, slots=True)
+class Table:
+    """The scenarios with the choices of the filter."""
+
+    scenarios: tuple[ScenarioRows, ...]
+    verdicts: tuple[Option, ...]
+    nodes: tuple[Option, ...]
+    guests: tuple[Option, ...]
+    more_guests: int
+    """How many guests can't be chosen, because there are too many."""
+
+
+def function(test: str) -> str:
+    """Return the test's id without its parameters."""
+    return test.partition("[")[0]
+
+
+def by_function(tests: Iterable[Mapping[str, Any]]) -> dict[str, list[Mapping[str, Any]]]:
+    """Return the tests of each test function, the worst first."""
+    groups: dict[str, list[Mapping[str, Any]]] = {}
+    for test in tests:
+        groups.setdefault(function(test["id"]), []).append(test)
+    return {name: sorted(group, key=_badness, reverse=True) for name, group in groups.items()}
+
+
+def table(
+    tests: Sequence[Mapping[str, Any]],
+    timelines: Mapping[str, TestTimeline],
+    anchors: Mapping[str, str],
+    names: Mapping[str, str],
+) -> Table:
+    """Return the table of these tests.
+
+    Args:
+        timelines: each test's timeline, if it has one, by the test's id.
+        anchors: the places of single tests' details, by the test's id.
+        names: the names that people use for guests, by id.
+    """
+    broken = {test["id"]: _broken(timelines.get(test["id"])) for test in tests}
+    nodes = sorted({node for each in broken.values() for node in _nodes(each)}, key=_natural)[:OPTIONS]
+    guests, more = _guests(tests)
+    classes = {name: f"n{number}" for number, name in enumerate(nodes, start=1)}
+    classes |= {name: f"g{number}" for number, name in enumerate(guests, start=1)}
+    scenarios = []
+    for group in by_function(tests).values():
+        runs = tuple(_run(test, broken[test["id"]], anchors, names, classes) for test in group[:MOST_RUNS])
+        scenarios.append(
+            ScenarioRows(
+                runs[0].title,
+                _some(dict.fromkeys(run.what for run in runs)),
+                _some(sorted({run.where for run in runs}, key=_natural)),
+                worst(run.verdict for run in runs),
+                runs[0].margin,
+                results.counted(of_test(test).text for test in group),
+                runs,
+                len(group) - len(runs),
+            )
+        )
+    verdicts = {shown.css: shown for shown in (of_test(test) for test in tests)}
+    return Table(
+        tuple(scenarios),
+        tuple(Option(f"v-{css}", shown.text) for css, shown in verdicts.items()),
+        tuple(Option(classes[node], node) for node in nodes),
+        tuple(Option(classes[guest], names.get(guest, guest)) for guest in guests),
+        more,
+    )
+
+
+def filters() -> list[str]:
+    """Return the classes of all options that the filter may have. The style has a rule for each."""
+    numbered = (f"{kind}{number}" for kind in "ng" for number in range(1, OPTIONS + 1))
+    return [*(f"v-{css}" for css in WORST_FIRST), *numbered]
+
+
+def _run(
+    test: Mapping[str, Any],
+    broken: Sequence[ChartedFault],
+    anchors: Mapping[str, str],
+    names: Mapping[str, str],
+    classes: Mapping[str, str],
+) -> TestRow:
+    verdict = of_test(test)
+    concerned = dict.fromkeys((*_nodes(broken), *(claim["subject"] for claim in test["claims"]), *_hit(broken)))
+    css = [f"v-{verdict.css}", *(classes[name] for name in concerned if name in classes)]
+    return TestRow(
+        test["id"],
+        test["title"] or test["id"],
+        anchors.get(test["id"], ""),
+        _some(dict.fromkeys(each.fault.replace("-", " ") for each in broken)) or "nothing",
+        _where(broken, names),
+        results.target(test["id"]),
+        verdict,
+        _margin(margins.tightest(test["claims"]), names),
+        " ".join(css),
+        words.capital(words.scenario(test["id"])),
+        _note(test),
+    )
+
+
+def _note(test: Mapping[str, Any]) -> str:
+    if only_late(map(Finding.from_json, test["findings"])):
+        return _ONLY_LATE
+    result = results.of_test(test)
+    felt = f"Guests were {result.measured}." if result.measured and result.claim is None else ""
+    warned = "With a warning." if test["verdict"] == "accepted" and test["findings"] else ""
+    return words.joined(felt, results.caveat(test) or warned)
+
+
+def _margin(claim: Mapping[str, Any] | None, names: Mapping[str, str]) -> Margin | None:
+    if claim is None:
+        return None
+    drawing = None
+    if margins.used(claim) is not None:
+        value, low, high, limit = claim["value"], claim["low"], claim["high"], claim["objective"]
+        drawing = svg.margin(value, low, high, limit, claim["verdict"], origin=margins.origin(claim))
+    subject = "" if claim["subject"] == "cluster" else f" of {names.get(claim['subject'], claim['subject'])}"
+    about = f"{words.measure(claim['measure'])}{subject}"
+    return Margin(drawing, figures.figure(claim), figures.objective(claim), about)
+
+
+def _broken(timeline: TestTimeline | None) -> tuple[ChartedFault, ...]:
+    return () if timeline is None else timeline.broken
+
+
+def _hit(broken: Sequence[ChartedFault]) -> list[str]:
+    return [words.clean(name) for each in broken for name in each.of]
+
+
+def _nodes(broken: Sequence[ChartedFault]) -> list[str]:
+    """Return the nodes that the faults were aimed at; a guest's id has a colon."""
+    return [
+        words.clean(name) for each in broken for name in (*([each.node] if each.node else each.of),) if ":" not in name
+    ]
+
+
+def _where(broken: Sequence[ChartedFault], names: Mapping[str, str]) -> str:
+    places = []
+    for each in broken:
+        hit = ", ".join(names.get(name, name) for name in map(words.clean, each.of))
+        places.append(f"{hit} on {words.clean(each.node)}" if each.node and each.node not in each.of else hit)
+    return "; ".join(dict.fromkeys(places))
+
+
+def _guests(tests: Sequence[Mapping[str, Any]]) -> tuple[list[str], int]:
+    """Return the guests that can be chosen, the worst ones if there are too many, and how many can't be."""
+    strains: dict[str, tuple[int, float]] = {}
+    for test in tests:
+        for claim in test["claims"]:
+            if ":" in claim["subject"]:
+                strains[claim["subject"]] = max(margins.strain(claim), strains.get(claim["subject"], (0, -1.0)))
+    chosen = sorted(strains, key=lambda guest: strains[guest], reverse=True)[:OPTIONS]
+    return sorted(chosen, key=_natural), len(strains) - len(chosen)
+
+
+def _badness(test: Mapping[str, Any]) -> tuple[int, tuple[int, float]]:
+    """Return a sort key that is greatest for the worst test, or else for the one with the tightest margin."""
+    claim = margins.tightest(test["claims"])
+    rank = 2 * -WORST_FIRST.index(of_test(test).css) + bool(test["findings"])
+    return rank, (0, -1.0) if claim is None else margins.strain(claim)
+
+
+def _some(names: Iterable[str]) -> str:
+    """Return the first names, and how many more there are."""
+    known = [name for name in names if name]
+    more = len(known) - _MOST_NAMES
+    return ", ".join(known[:_MOST_NAMES]) + (f" and {more} more" if more > 0 else "")
+
+
+def _natural(name: str) -> list[tuple[int, str]]:
+    """Return a sort key that puts ``pve9`` before ``pve10``."""
+    return [(int(part), "") if part.isdecimal() else (-1, part) for part in re.split(r"(\d+)", name)]

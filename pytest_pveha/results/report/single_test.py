@@ -1,0 +1,258 @@
+"""The details of one test: its figures, where the time went, who answered when, and what was expected on the way.
+
+A chart or table shows the worst guests of a large site, and the page counts the others.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+from markupsafe import Markup
+
+from pytest_pveha.judge.timeline import ProbeTimeline, TestTimeline
+from pytest_pveha.results.report import badges, forecasts, margins, means, rebuild, results, svg, words
+from pytest_pveha.results.report.paths import matrix
+from pytest_pveha.results.report.timeline import Gap, gaps, worst_probes
+from pytest_pveha.terms import durations, figures
+
+_ANSWERING: Final = "application"
+"""The phase at whose begin everything that was watched answers again."""
+_LABELS: Final = {"start": "HA starts the guest", "running": "guest's boot", _ANSWERING: "guests respond"}
+"""Names for the phases whose stored names don't say what takes the time."""
+_REPORTED: Final = badges.Badge("no objective", "·", "other")
+_MOST_DRAWN: Final = 16
+"""How many bars or lanes a chart has."""
+_MOST_ROWS: Final = 40
+"""How many rows a table has."""
+
+
+def has_details(test: Mapping[str, Any], timeline: TestTimeline | None) -> bool:
+    """Return whether anything was measured or watched in the test."""
+    return bool(test["claims"] or test["phases"] or (timeline and (timeline.probes or timeline.paths)))
+
+
+def details(
+    anchor: str, test: Mapping[str, Any], timeline: TestTimeline | None, names: Mapping[str, str]
+) -> dict[str, Any]:
+    """Return the template's variables for one test.
+
+    Args:
+        anchor: the id of its place in the page.
+        names: the names that people use for guests, by id.
+    """
+    return _Test(anchor, test, timeline, names).context()
+
+
+class _Test:
+    def __init__(
+        self, anchor: str, test: Mapping[str, Any], timeline: TestTimeline | None, names: Mapping[str, str]
+    ) -> None:
+        self._anchor, self._test, self._timeline, self._names = anchor, test, timeline, names
+
+    def context(self) -> dict[str, Any]:
+        test, timeline = self._test, self._timeline
+        claims = margins.worst(test["claims"], _MOST_ROWS)
+        outages = self._outages()
+        forecast = forecasts.rows(test, self._names)
+        accepted = words.word(test["verdict"]) == "accepted" and not test["findings"]
+        reason = words.named(test["reason"], self._names)
+        return {
+            "anchor": self._anchor,
+            "id": test["id"],
+            "title": test["title"] or test["id"],
+            "role": results.target(test["id"]),
+            "verdict": badges.of_test(test),
+            "reason": f"All {len(test['claims'])} claims hold. {results.caveat(test)}".strip() if accepted else reason,
+            "roles": words.clean(timeline.roles) if timeline else [],
+            "repaired": test.get("repaired") or [],
+            "means": means.told([test]),
+            "has_fault": timeline is None or timeline.has_fault,
+            "zero": self._zero(),
+            "claims": [self._claim(claim) for claim in claims],
+            "more_claims": len(test["claims"]) - len(claims),
+            "claims_charts": self._claims_charts(),
+            "rebuild": rebuild.section(self._anchor, test, timeline.rebuild) if timeline and timeline.rebuild else None,
+            "forecast": forecast[:_MOST_ROWS],
+            "more_forecast": max(0, len(forecast) - _MOST_ROWS),
+            "phases": self._phases(),
+            "phases_chart": self._phases_chart(),
+            "lanes_chart": self._lanes_chart(),
+            "more_lanes": max(0, self._watched() - _MOST_DRAWN),
+            "outages": outages[:_MOST_ROWS],
+            "more_outages": len(outages) - len(outages[:_MOST_ROWS]),
+            "watched": self._watched(),
+            "expectations": self._expectations(),
+            "paths": matrix(timeline.paths) if timeline else None,
+        }
+
+    def _name(self, subject: str) -> str:
+        return self._names.get(subject, subject)
+
+    def _zero(self) -> str:
+        return "the fault" if self._timeline is None or self._timeline.has_fault else "the beginning of the test"
+
+    # --- its figures
+
+    def _claim(self, claim: Mapping[str, Any]) -> dict[str, Any]:
+        return {
+            "measure": words.measure(claim["measure"]),
+            "subject": self._name(claim["subject"]),
+            "observed": claim.get("observed", ""),
+            "figure": figures.figure(claim),
+            "error": figures.error(claim),
+            "objective": figures.objective(claim),
+            "verdict": _REPORTED if _only_reported(claim) else badges.answer(claim["verdict"]),
+        }
+
+    def _claims_charts(self) -> list[dict[str, Any]]:
+        """Return a chart for each measure in seconds. Each has its own axis."""
+        drawn = [claim for claim in self._test["claims"] if claim["unit"] == "s" and claim["low"] is not None]
+        drawn = [claim for claim in drawn if not _only_reported(claim)]
+        charts = []
+        for number, name in enumerate(dict.fromkeys(claim["measure"] for claim in drawn), start=1):
+            every = [claim for claim in drawn if claim["measure"] == name]
+            claims = margins.worst(every, _MOST_DRAWN)
+            described = "; ".join(
+                f"{self._name(claim['subject'])}: {figures.figure(claim)}, objective {figures.objective(claim)}, "
+                f"{badges.answer(claim['verdict']).text}"
+                for claim in claims
+            )
+            rows = [
+                svg.Bar(
+                    self._name(claim["subject"]),
+                    claim["value"],
+                    claim["low"],
+                    claim["high"],
+                    claim["objective"],
+                    claim["verdict"],
+                    floor=figures.direction(claim) == "at_least",
+                )
+                for claim in claims
+            ]
+            title = f"{words.measure(name).capitalize()} against its objective"
+            drawing = svg.bars(f"{self._anchor}-claims-{number}", title, f"{described}.", rows)
+            charts.append({"name": title, "drawing": drawing, "more": len(every) - len(claims)})
+        return charts
+
+    # --- where the time went
+
+    def _phases(self) -> list[dict[str, str]]:
+        return [
+            {
+                "number": str(number),
+                "name": _label(phase),
+                "start": durations.duration(phase["start"]),
+                "bounds": _span(phase["low"], phase["high"]),
+                "source": str(phase["source"] or ""),
+            }
+            for number, phase in enumerate(self._phases_in_order(), start=1)
+        ]
+
+    def _phases_in_order(self) -> list[Mapping[str, Any]]:
+        """Return the phases sorted by their begin. Those that began together stay in the judge's order."""
+        known = [phase for phase in self._test["phases"] if phase["start"] is not None]
+        return sorted(known, key=lambda phase: phase["start"])
+
+    def _phases_chart(self) -> Markup | None:
+        phases = self._phases_in_order()
+        if len(phases) < 2:
+            return None
+        ends = [*(phase["start"] for phase in phases[1:]), None]
+        names = [phase["name"] for phase in phases]
+        answering = names.index(_ANSWERING) if _ANSWERING in names else len(names)
+        rows = [
+            svg.PhaseBar(index + 1, _label(phase), phase["start"], end, calm=index >= answering)
+            for index, (phase, end) in enumerate(zip(phases, ends, strict=True))
+        ]
+        described = "; ".join(f"{_label(phase)} at {durations.duration(phase['start'])}" for phase in phases)
+        title = f"Phases of recovery: {self._test['title']}"
+        return svg.steps(f"{self._anchor}-phases", title, f"{described} after the fault.", rows)
+
+    # --- who answered when
+
+    def _watched(self) -> int:
+        return sum(bool(probe.segments) for probe in self._timeline.probes) if self._timeline else 0
+
+    def _shown_probes(self) -> Sequence[ProbeTimeline]:
+        return worst_probes(self._timeline.probes, _MOST_DRAWN) if self._timeline else ()
+
+    def _lanes_chart(self) -> Markup | None:
+        if not self._watched() or self._timeline is None:
+            return None
+        rows = [
+            svg.Lane(
+                self._lane_name(probe),
+                tuple(svg.Segment(part.start, part.end, part.answer) for part in probe.segments),
+            )
+            for probe in self._shown_probes()
+        ]
+        marks = [
+            svg.Mark(number, phase["start"], _label(phase))
+            for number, phase in enumerate(self._phases_in_order(), start=1)
+        ]
+        shown = self._outages()[:_MOST_ROWS]
+        described = "; ".join(f"{outage['subject']}: {outage['text']}" for outage in shown)
+        return svg.lanes(
+            f"{self._anchor}-lanes",
+            f"Who responded when: {self._test['title']}",
+            f"{described or 'Every probe answered throughout'}. Times are counted from {self._zero()}.",
+            rows,
+            marks,
+            fault=self._timeline.has_fault,
+        )
+
+    def _lane_name(self, probe: ProbeTimeline) -> str:
+        probes = self._timeline.probes if self._timeline else ()
+        several = sum(other.subject == probe.subject for other in probes) > 1
+        name = self._name(words.clean(probe.subject))
+        return f"{name} {words.clean(probe.what or probe.probe)}" if several else name
+
+    def _outages(self) -> list[dict[str, str]]:
+        return [
+            {
+                "subject": self._lane_name(probe),
+                "from": durations.duration(gap.start),
+                "to": durations.duration(gap.end) if gap.end is not None else f"not by {durations.duration(gap.last)}",
+                "text": _gap_text(gap),
+                "kind": ("" if gap.known else "unknown: ") + (words.clean(gap.saw) or "no good response"),
+            }
+            for probe in self._shown_probes()
+            for gap in gaps(probe)
+        ]
+
+    # --- what was expected
+
+    def _expectations(self) -> list[dict[str, Any]]:
+        return [
+            {
+                "condition": words.clean(expected.condition),
+                "within": durations.limit(expected.within) if expected.within is not None else "",
+                "badge": badges.answer(expected.outcome),
+                "at": _span(expected.low, expected.high),
+                "saw": words.clean(expected.saw),
+            }
+            for expected in (self._timeline.expectations if self._timeline else ())
+        ]
+
+
+def _label(phase: Mapping[str, Any]) -> str:
+    return _LABELS.get(phase["name"], str(phase["name"]))
+
+
+def _only_reported(claim: Mapping[str, Any]) -> bool:
+    return claim["verdict"] == "accepted" and claim["objective"] is None and claim.get("op") != "none"
+
+
+def _gap_text(gap: Gap) -> str:
+    kind = "no good response" if gap.known else "unknown"
+    end = f"to {durations.duration(gap.end)}" if gap.end is not None else "and not back while watched"
+    return f"{kind} from {durations.duration(gap.start)} {end}"
+
+
+def _span(low: float | None, high: float | None) -> str:
+    """Return two moments as a span; as one if they read the same."""
+    if low is None or high is None:
+        return ""
+    first, last = durations.duration(low), durations.duration(high)
+    return first if first == last else f"{first} to {last}"

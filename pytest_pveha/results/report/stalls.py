@@ -1,0 +1,72 @@
+"""The stalls of writes on Ceph in words, for summary, report and acceptance record."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, Final
+
+from pytest_pveha.results.report import results, words
+from pytest_pveha.results.report.downtime import lasted, middle
+from pytest_pveha.terms.durations import duration
+
+Row = Mapping[str, Any]
+
+BRIEF: Final = 5
+"""Stalls of fewer seconds are only listed in the report."""
+
+_SEEN_BY: Final = {
+    "writes": "a canary that no fault hit",
+    "ceph": "the time until Ceph noticed the loss",
+    "groups": "the time until Ceph called all placement groups active again",
+    "cut": "the length of the cut",
+    "nothing": "no canary wrote on another node",
+}
+
+
+def notable(stalls: Sequence[Row]) -> list[Row]:
+    """Return the stalls that aren't known to be brief. Those that single guests only may have had are left out."""
+    certain = [row for row in stalls if row["observed"] != "groups"]
+    return [row for row in certain if row["high"] is None or row["high"] >= BRIEF]
+
+
+def in_short(stalls: Sequence[Row]) -> str:
+    """Return the longest stall that all guests on Ceph had; empty if there was none."""
+    of_all = [row for row in stalls if row["low"] and not row["cut_off"]]
+    if not of_all:
+        return ""
+    longest = max(of_all, key=middle)
+    return f"writes stalled for {'up to ' if longest['high'] is not None else ''}{_length(longest)}"
+
+
+def exceptions(stalls: Sequence[Row]) -> str:
+    """Return sentences about what that figure leaves out."""
+    sentences = []
+    if cuts := [row for row in stalls if row["cut_off"]]:
+        sentences.append(f"Guests that were cut off from Ceph waited {_length(max(cuts, key=middle))}.")
+    if unseen := [row for row in stalls if row["observed"] == "nothing"]:
+        sentences.append(f"In {len(unseen)} of the faults, stalls on Ceph weren't measured.")
+    return " ".join(sentences)
+
+
+def in_words(stall: Row) -> dict[str, str]:
+    """Return the cells of a table's row."""
+    return {
+        "test": results.with_target(stall["test"]),
+        "began": words.moment(stall["began"]),
+        "lasted": _length(stall),
+        "guests": _guests(stall),
+        "seen": _SEEN_BY.get(stall["observed"], ""),
+    }
+
+
+def _guests(stall: Row) -> str:
+    if stall["cut_off"]:
+        return f"those on Ceph among {', '.join(stall['cut_off'])}"
+    if stall["observed"] == "groups":
+        return "those that wrote to an inactive placement group"
+    return "all on Ceph"
+
+
+def _length(stall: Row) -> str:
+    has_both_bounds = stall["low"] and stall["high"] is not None
+    return duration(middle(stall)) if has_both_bounds else lasted(stall)

@@ -1,0 +1,110 @@
+"""What a run was asked to prove."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from pytest_pveha.observe.failover.evacuation import Evacuation
+from pytest_pveha.observe.state.snapshot import Snapshot
+from pytest_pveha.record.kinds import Trial
+from pytest_pveha.results.history import History
+from pytest_pveha.staging.moves.changes import Change
+from pytest_pveha.staging.provision.layout import OwnGuest
+from pytest_pveha.staging.trials.trial import PlannedTrial
+from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.purposes import NIGHT, Purpose
+
+
+@dataclass(frozen=True, slots=True)
+class TakenOver:
+    """What keeps production off the node at which an update stopped. The run that continues it undoes that."""
+
+    node: str
+    changes: tuple[Change, ...]
+    found: Snapshot
+    """The site before that update."""
+    run: str
+    folder: Path
+    """That update's id and folder. It stays on the register until the gate lets this run begin."""
+
+
+@dataclass(frozen=True, slots=True)
+class Staging:
+    """What a run will set up for its tests."""
+
+    guests: tuple[OwnGuest, ...] = ()
+    to_back_up: frozenset[str] = frozenset()
+    """Those of them that a test restores."""
+    to_move: frozenset[str] = frozenset()
+    """Those that a test moves."""
+    emptied: tuple[Evacuation, ...] = ()
+    """Each time that a node is emptied, in order."""
+    trials: tuple[PlannedTrial, ...] = ()
+    """Those that the consent grants."""
+    ungranted_trials: tuple[PlannedTrial, ...] = ()
+    update: tuple[str, ...] = ()
+    """What the plan says about the update that the run steers; nothing in any other run."""
+    taken_over: TakenOver | None = None
+    tried_before: tuple[Trial, ...] = ()
+    """The baseline of the update that the run continues."""
+    awaits_repair: bool = False
+    """Whether that update has a bad node. Trials on all nodes would fail, although the command may repair it."""
+    wait: float = 0.0
+    """Seconds for which the update watches production on its first node."""
+    later_turns: tuple[Evacuation, ...] = ()
+    """How later runs will empty the other nodes, if a consent is being asked for."""
+    without_turn: tuple[Finding, ...] = ()
+    """Why other nodes can't be emptied."""
+
+    @property
+    def continued_run(self) -> str | None:
+        return self.taken_over.run if self.taken_over else None
+
+    @property
+    def trial_seconds(self) -> float:
+        """How long the trials take: all at the beginning, and some around each evacuation."""
+        at_first = 0.0 if self.awaits_repair else sum(trial.seconds() for trial in self.trials)
+        if self.update:
+            return at_first + self.wait + sum(self.proof_seconds(one.node) for one in self.emptied)
+        nodes = [one.node for one in self.emptied if one.guests]
+        again = [trial.seconds(node) for trial in self.trials if trial.guards_moves for node in (*nodes[1:], *nodes)]
+        return at_first + sum(again)
+
+    def proof_seconds(self, node: str) -> float:
+        """Return how long the trials on that node take after its update."""
+        return sum(trial.seconds(node) for trial in self.trials)
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """The tests by id and title, selected or left out, with the reason."""
+
+    scope: str
+    selected: list[dict[str, Any]]
+    not_selected: list[dict[str, Any]] = field(default_factory=list)
+    not_applicable: list[dict[str, Any]] = field(default_factory=list)
+    waived: list[dict[str, Any]] = field(default_factory=list)
+    unprovable: list[dict[str, Any]] = field(default_factory=list)
+    """Selected tests that the site can't pass, because it lacks the redundancy that they put to the test."""
+    not_asked: list[dict[str, Any]] = field(default_factory=list)
+    """Tests that only look and were not selected. A run without them is still whole, but leaves questions open."""
+    not_granted: list[dict[str, Any]] = field(default_factory=list)
+    """Tests that need a consent of their own, and don't have it. A run without them is still whole, too."""
+    wanted: list[dict[str, Any]] = field(default_factory=list)
+    """What there is to prove: by which fault, in which role, of which node or guest."""
+    history: History = field(default_factory=History)
+    """What earlier runs proved."""
+    destructive: bool = True
+    """Whether any selected test breaks something."""
+    draw: dict[str, Any] | None = None
+    """Seed and steps, where the tests were drawn at random."""
+    staging: Staging = field(default_factory=Staging)
+    purpose: Purpose = NIGHT
+    """The narrowest purpose of a consent that allows the run."""
+
+    @property
+    def whole(self) -> bool:
+        """Whether every test that breaks something was selected."""
+        return self.destructive and not self.not_selected

@@ -1,0 +1,91 @@
+"""What the loss of one host costs Ceph: by its maps over SSH, or else by the pools' sizes in the API."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.handles.ceph.api import PoolSize, has_none
+from pytest_pveha.observe.ceph_facts import ceph_map
+from pytest_pveha.observe.ceph_facts.ceph_prediction import CephMap, without
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.cluster_state import ClusterState
+
+CEPH_TYPES = ("rbd", "cephfs")
+"""Types of storage on Ceph."""
+
+
+@dataclass(frozen=True, slots=True)
+class HostLoss:
+    """Ceph without one host."""
+
+    osds: int
+    """How many it loses."""
+    mons_left: int
+    mons: int
+    blocked: frozenset[str]
+    """Pools that stop serving some or all of their data."""
+    lost: frozenset[str]
+    """Pools that have the only copy of some data on the host."""
+    rebuilds: bool | None
+    """Whether Ceph restores all copies on the other hosts; None if that can't be told."""
+
+    @property
+    def has_quorum(self) -> bool:
+        return 2 * self.mons_left > self.mons
+
+    def stops(self, pool: str) -> bool:
+        """Return whether that pool stops serving."""
+        return not self.has_quorum or pool in self.blocked
+
+
+def host_losses(state: ClusterState) -> dict[str, HostLoss]:
+    """Return the loss of each host with an OSD or a mon; nothing if the nodes don't run Ceph."""
+    site = state.site
+    if not site.has_ceph and not any(storage.type in CEPH_TYPES for storage in state.storages.values()):
+        return {}
+    try:
+        daemons, status = site.ceph.daemons(state.online), site.ceph.status()
+        pools = site.ceph.pools(state.online)
+    except SiteError as error:
+        if not (isinstance(error, ProtocolError) and has_none(error)):
+            state.unknown["Ceph couldn't be read, so we can't tell what the loss of a host does to it."] = None
+        return {}
+    maps = state.optional(
+        lambda: ceph_map.read(Observer(site, lambda kind, data: None)),
+        "Only SSH shows Ceph's CRUSH rules; the forecast assumes that each copy is on another host.",
+    )
+    holders = {host for host, osds in daemons.osds.items() if osds}
+    up = {host for host in holders if state.membership.online.get(host, True)}
+    losses = {}
+    for host in sorted((holders | daemons.mons.keys()) - {""}):
+        osds = daemons.osds.get(host, ())
+        effect = _by_sizes(pools, up, host) if maps is None else _by_maps(maps, osds)
+        left = len(set(status.quorum).difference(daemons.mons.get(host, ())))
+        losses[host] = HostLoss(len(osds), left, status.mons, *effect)
+    return losses
+
+
+_Effect = tuple[frozenset[str], frozenset[str], bool | None]
+
+
+def _by_maps(maps: CephMap, osds: tuple[int, ...]) -> _Effect:
+    prediction = without(maps, osds, noout="noout" in maps.osd_map.flags)
+    pools = {pg.id: pool.name for pg in maps.pgs if (pool := maps.osd_map.pools.get(pg.pool))}
+    return (
+        frozenset(pools[pg] for pg in prediction.inactive),
+        frozenset(pools[pg] for pg in prediction.unreadable),
+        None if prediction.unsure else prediction.clean_again,
+    )
+
+
+def _by_sizes(pools: Mapping[str, PoolSize], hosts: set[str], host: str) -> _Effect:
+    if host not in hosts:
+        return frozenset(), frozenset(), True
+    left = {name: min(pool.size, len(hosts)) - 1 for name, pool in pools.items()}
+    return (
+        frozenset(name for name, pool in pools.items() if left[name] < pool.min_size),
+        frozenset(name for name in pools if not left[name]),
+        all(len(hosts) > pool.size for pool in pools.values()),
+    )

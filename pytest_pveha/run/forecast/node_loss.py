@@ -1,0 +1,120 @@
+"""The outcomes of a failover with their times, and with the data that replicated guests lose."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import dataclass, replace
+from typing import Literal
+
+from pytest_pveha.clock import SECOND
+from pytest_pveha.observe.failover import model
+from pytest_pveha.observe.replication import worst_lag
+from pytest_pveha.observe.site_facts.cluster_state import ClusterState
+from pytest_pveha.run.forecast import timing
+from pytest_pveha.run.forecast.timing import Measured, Span
+from pytest_pveha.terms.guest_id import GuestId
+
+Fate = model.Fate | Literal["may-stay-down", "stops"]
+"""``may-stay-down``: any fate that isn't certain. ``stops``: it loses its storage, or its node resets itself."""
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """What becomes of one guest. Times are seconds since the failure."""
+
+    sid: str
+    name: str
+    fate: Fate
+    why: str = ""
+    """Why it doesn't simply restart, as a clause."""
+    nodes: tuple[str, ...] = ()
+    """The nodes on which HA may start it."""
+    why_unsure: str = ""
+    """Why there are several, as a clause."""
+    starts: Span | None = None
+    responds: Span | None = None
+    """None until a run has measured its boot."""
+    overfills: str = ""
+    """Its new node, if it overcommits the memory there."""
+    loses: float | None = None
+    """The most seconds of writes that its replica lacks; None if it isn't replicated."""
+    replicated_every: float | None = None
+    rto: float | None = None
+
+    @property
+    def misses_rto(self) -> bool | None:
+        """Whether it is certain to miss its RTO, or to meet it; None if that is open, or it has none."""
+        if self.rto is None or self.fate in ("may-stay-down", "no-memory"):
+            return None
+        if self.starts is None or (self.responds or self.starts)[0] > self.rto:
+            return True
+        return False if self.responds is not None and self.responds[1] <= self.rto else None
+
+
+def keeps_quorum(state: ClusterState, lost: Collection[str]) -> bool:
+    """Return whether the other nodes stay quorate."""
+    return state.votes.left(lost) >= state.votes.needed
+
+
+def outcomes(state: ClusterState, lost: Collection[str], measured: Measured, lives_on: float = 0.0) -> list[Outcome]:
+    """Return what becomes of each running guest of the lost nodes.
+
+    Args:
+        lives_on: the most seconds for which the nodes stay members after the fault.
+    """
+    halts = "HA is disarmed" if state.manager.disarmed else "" if keeps_quorum(state, lost) else "quorum is lost"
+    restarts = _Restarts(state, lost, measured, lives_on)
+    found = {sid: restarts.next(one) for sid, one in state.failover(model.Loss(frozenset(lost), halts=halts)).items()}
+    return [found[sid] for sid in state.running if sid in found]
+
+
+class _Restarts:
+    """The starts on the remaining nodes, in HA's order. Each takes a worker."""
+
+    def __init__(self, state: ClusterState, lost: Collection[str], measured: Measured, lives_on: float) -> None:
+        self._state = state
+        self._lost = lost
+        self._measured = measured
+        self._lives_on = lives_on
+        self._ahead: dict[str, list[float]] = {}
+
+    def next(self, one: model.Outcome) -> Outcome:
+        fate: Fate = one.fate if one.certain else "may-stay-down"
+        outcome = Outcome(one.sid, self._state.names[one.sid], fate, one.why, one.nodes, one.why_unsure)
+        if fate not in ("restarts", "may-stay-down"):
+            return outcome
+        return self._timed(replace(outcome, overfills=" or ".join(one.nodes) if one.overcommits else ""))
+
+    def _timed(self, outcome: Outcome) -> Outcome:
+        state, manager, nodes = self._state, self._state.manager, outcome.nodes
+        master = manager.master in self._lost if manager.master in state.online else None
+        fence = timing.fenced(master=master, noticed=state.ring.settles, lives_on=self._lives_on)
+        # an LRM without guests may become idle at any time
+        idle = any(not manager.at_work(node) for node in nodes)
+        task = timing.start_task(GuestId.of(outcome.sid).number, state.start_tasks)
+        queues = [self._ahead.setdefault(node, []) for node in nodes]
+        starts = max(
+            timing.started(fence, idle=idle, task=task, ahead=queue, workers=state.workers, measured=self._measured)
+            for queue in queues
+        )
+        for queue in queues:
+            queue.append(task)
+        return replace(
+            outcome, starts=starts, responds=timing.responding(starts, self._measured.boots.get(outcome.sid))
+        )
+
+
+def with_data_loss(state: ClusterState, outcome: Outcome) -> Outcome:
+    """Add how old the replica can be from which the guest starts. A job that fails leaves an older one."""
+    jobs = state.replicas(outcome.sid, state.running[outcome.sid]) if outcome.starts else None
+    jobs = [job for job in jobs or () if job.target in outcome.nodes and job.last_sync]
+    if not jobs:
+        return outcome
+    lag = state.optional(lambda: worst_lag(state.site, jobs, outcome.nodes), "A replication schedule couldn't be read.")
+    if lag is None:
+        return outcome
+    now = state.site.clock.now().utc / SECOND
+    ages = [now - job.last_sync for job in jobs if job.fail_count or lag.interval == float("inf")]
+    if lag.interval == float("inf"):
+        return replace(outcome, loses=max(ages))
+    return replace(outcome, loses=max([lag.seconds, *ages]), replicated_every=lag.interval)

@@ -1,0 +1,62 @@
+"""What earlier runs add to a forecast: the site's own times, and how often forecasts held."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+from pytest_pveha.results.history import Entry, History
+from pytest_pveha.results.history.samples import FENCING, GUEST_START, START_BY_HA, Sample
+from pytest_pveha.run.forecast.timing import Measured
+
+RECENT: Final = 5
+"""How many of the newest measurements of a boot or start count."""
+LAST: Final = 20
+"""How many of the newest forecasts the track record counts."""
+
+
+@dataclass(frozen=True, slots=True)
+class TrackRecord:
+    """The newest forecasts that a run has checked."""
+
+    held: int
+    checked: int
+
+    @property
+    def sentence(self) -> str:
+        if not self.checked:
+            return "No run has checked a forecast on this site yet."
+        if self.checked == 1:
+            return f"The only forecast that a run has checked {'held' if self.held else 'missed'}."
+        if self.held == self.checked:
+            return f"The last {self.held} of {self.checked} forecasts held."
+        return f"Of the last {self.checked} forecasts, {self.held} held."
+
+
+def _runs(history: History) -> list[Entry]:
+    return sorted((*history.entries, *history.killed), key=lambda entry: entry.folder)
+
+
+def track_record(history: History) -> TrackRecord:
+    results = [held for entry in _runs(history) for held in entry.forecasts][-LAST:]
+    return TrackRecord(sum(results), len(results))
+
+
+def measured(history: History) -> Measured:
+    """Return the times of the newest recoveries after a fence. A start in a migration or reboot is no such boot."""
+    boots: dict[str, list[Sample]] = {}
+    starts: list[float] = []
+    for entry in _runs(history):
+        fenced = {sample.event for sample in entry.samples if sample.of == FENCING}
+        for sample in entry.samples:
+            if sample.of == GUEST_START and sample.event in fenced:
+                boots.setdefault(sample.subject, []).append(sample)
+            elif sample.of == START_BY_HA:
+                starts.append(sample.high)
+    return Measured(
+        {
+            sid: (min(sample.low for sample in samples[-RECENT:]), max(sample.high for sample in samples[-RECENT:]))
+            for sid, samples in boots.items()
+        },
+        max(starts[-RECENT:], default=0.0),
+    )

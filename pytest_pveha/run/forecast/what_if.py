@@ -1,0 +1,243 @@
+"""What happens if a node, a corosync link, a storage, a Ceph host or the quorum device fails. Only reads the site."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import asdict, dataclass, replace
+from typing import Any, Literal
+
+from pytest_pveha.handles.cluster import corosync
+from pytest_pveha.handles.site import Site
+from pytest_pveha.handles.storage.storages import Defined
+from pytest_pveha.observe.site_facts.cluster_state import ClusterState
+from pytest_pveha.run.forecast import node_loss
+from pytest_pveha.run.forecast.ceph_loss import CEPH_TYPES, HostLoss, host_losses
+from pytest_pveha.run.forecast.node_loss import Outcome
+from pytest_pveha.run.forecast.timing import Measured
+from pytest_pveha.run.forecast.topology import Topology, topology
+from pytest_pveha.run.forecast.words import about, listed, sentences
+from pytest_pveha.terms.durations import length
+
+Kind = Literal["node", "link", "storage", "ceph-host", "quorum-device"]
+
+_STAYS_DOWN = ("no-memory", "cannot-start", "no-node", "not-recovered", "stops")
+_UNMEASURED = Measured()
+
+
+@dataclass(frozen=True, slots=True)
+class Row:
+    """One failure."""
+
+    kind: Kind
+    name: str
+    """As in the topology: the node, the link's number, the storage, the Ceph host, or the quorum device's address."""
+    title: str
+    """Such as ``pve2 fails``."""
+    sentences: tuple[str, ...]
+    single_point: bool = False
+    """Whether this failure alone stops the cluster, a shared storage, or a guest that HA should protect."""
+    guests: tuple[Outcome, ...] = ()
+    """Every guest that is hit. The sentences may name only some."""
+
+
+@dataclass(frozen=True, slots=True)
+class WhatIf:
+    """The forecast for each single failure."""
+
+    rows: tuple[Row, ...]
+    topology: Topology
+    unknown: tuple[str, ...] = ()
+    """Sentences about what the given access couldn't show."""
+
+    @property
+    def missed_objectives(self) -> list[str]:
+        """A sentence for each node whose loss makes guests miss their RTO."""
+        one, several = ("If {node} failed now, {guests} would miss " + end for end in ("its RTO.", "their RTO."))
+        return [
+            about(late, one, several, node=row.name)
+            for row in self.rows
+            if row.kind == "node" and (late := [guest.name for guest in row.guests if guest.misses_rto])
+        ]
+
+    def to_json(self) -> dict[str, Any]:
+        data = asdict(self) | {"missed_objectives": self.missed_objectives}
+        for row, values in zip(self.rows, data["rows"], strict=True):
+            for guest, fields in zip(row.guests, values["guests"], strict=True):
+                fields["misses_rto"] = guest.misses_rto
+        return data
+
+
+def what_if(site: Site, measured: Measured = _UNMEASURED, rto: Mapping[str, float] | None = None) -> WhatIf:
+    """Read the cluster, and forecast each single failure. A token with the role PVEAuditor suffices.
+
+    In the pass of the readiness checks it asks little that they haven't read.
+
+    Args:
+        measured: the site's own boot and start times.
+        rto: guest → its RTO in seconds.
+
+    Raises:
+        SiteError: the members, HA's state or the list of guests can't be read.
+    """
+    state, rto = ClusterState(site, needs=True), rto or {}
+    state.read_hardware(state.running)
+    ceph, links = host_losses(state), state.site.cluster.links()
+    layout = topology(state, links, ceph)
+    rows = [
+        *(_node(state, node.name, ceph.get(node.name), measured, rto) for node in layout.nodes),
+        *_links(state, links),
+        *(_storage(state, state.storages[storage.name], ceph) for storage in layout.storages),
+        *(_ceph_host(state, host, loss) for host, loss in ceph.items()),
+        *_quorum_device(state),
+    ]
+    return WhatIf(tuple(rows), layout, tuple(state.unknown))
+
+
+def _node(state: ClusterState, node: str, ceph: HostLoss | None, measured: Measured, rto: Mapping[str, float]) -> Row:
+    title = f"{node} fails"
+    if node not in state.online:
+        return Row("node", node, title, (f"{node} is offline already.",))
+    guests = [node_loss.with_data_loss(state, guest) for guest in node_loss.outcomes(state, [node], measured)]
+    said, stopped = [], []
+    if not (quorate := node_loss.keeps_quorum(state, [node])):
+        others = [name for name in state.online if name != node]
+        votes = state.votes
+        said.append(f"The cluster loses quorum: it needs {votes.needed} votes and keeps {votes.left([node])}.")
+        said += _resets(state, others)
+        stopped = _stopped(state, _on(state, state.resetting(others)), "its node resets itself")
+    elif ceph is not None and (hung := _on_ceph(state, ceph)):
+        guests = [guest for guest in guests if guest.sid not in hung or guest.fate == "not-ha"]
+        stopped = _stopped(state, hung.difference(guest.sid for guest in guests), "Ceph stops")
+        said.append(f"Ceph stops serving the disks of {listed([state.names[sid] for sid in sorted(hung)])}.")
+    guests = [replace(guest, rto=rto.get(guest.sid)) for guest in (*guests, *stopped)]
+    said += sentences(guests)
+    unprotected = bool(guests) and not state.manager.services
+    single = not quorate or unprotected or any(guest.fate in _STAYS_DOWN for guest in guests)
+    return Row("node", node, title, tuple(said or ["No guest runs there."]), single, tuple(guests))
+
+
+def _on(state: ClusterState, nodes: Collection[str]) -> set[str]:
+    return {sid for sid, node in state.running.items() if node in nodes}
+
+
+def _stopped(state: ClusterState, sids: Collection[str], why: str) -> list[Outcome]:
+    return [Outcome(sid, state.names[sid], "stops", why) for sid in state.running if sid in sids]
+
+
+def _resets(state: ClusterState, nodes: Sequence[str]) -> Iterator[str]:
+    """Say what these nodes do without quorum."""
+    resetting = state.resetting(nodes)
+    if resetting and len(resetting) == len(state.online):
+        yield "All nodes reset themselves, and all guests stop."
+    elif resetting:
+        one, several = "{nodes} resets itself, and its guests stop.", "{nodes} reset themselves, and their guests stop."
+        yield about(resetting, one, several)
+    if rest := [node for node in nodes if node not in resetting]:
+        yield f"Guests on {listed(rest)} keep running, but none can be started or changed."
+
+
+def _links(state: ClusterState, links: Mapping[int, Mapping[str, str]]) -> Iterator[Row]:
+    reached = None
+    if len(links) > 1:
+        without = "Only SSH shows whether each corosync link is up; the forecast assumes that it is."
+        reached = state.over_ssh(corosync.links, without)
+    offline = len(state.membership.online) - len(state.online)
+    down = {link for link, peers in (reached or {}).items() if list(peers.values()).count(False) > offline}
+    for link in links:
+        title, others = f"link {link} fails", [str(other) for other in links if other != link]
+        if working := [other for other in others if int(other) not in down]:
+            said = f"Corosync continues on link {listed(working, 'or')}, and no guest is affected."
+            yield Row("link", str(link), title, (said,))
+            continue
+        cause = f"link {listed(others)} doesn't reach all nodes" if others else "there is no second link"
+        if others:
+            effect = ["Nodes that are cut off reset themselves if they run HA guests."]
+        elif state.votes.device and max(state.votes.nodes.values()) + state.votes.device >= state.votes.needed:
+            effect = [
+                "One node stays quorate if it reaches the quorum device over another network.",
+                "The others reset themselves if they run HA guests.",
+            ]
+        else:
+            hit = _stopped(state, _on(state, state.resetting(state.online)), "its node resets itself")
+            effect = list(_resets(state, state.online))
+            yield Row("link", str(link), title, (f"The cluster loses quorum: {cause}.", *effect), True, tuple(hit))
+            continue
+        yield Row("link", str(link), title, (f"The cluster splits: {cause}.", *effect), single_point=True)
+
+
+def _storage(state: ClusterState, storage: Defined, ceph: Mapping[str, HostLoss]) -> Row:
+    name = storage.name
+    users = _stopped(state, {sid for sid in state.running if name in state.storages_of(sid)}, f"a disk is on {name}")
+    title = f"storage {name} fails" if storage.shared else f"storage {name} fails on a node"
+    names = [guest.name for guest in users]
+    if not users:
+        return Row("storage", name, title, ("No running guest has a disk on it.",))
+    if not storage.shared:
+        said = about(names, "{guests} stops if that is its node.", "Of {guests}, those on that node stop.")
+        return Row("storage", name, title, (said, "HA moves no guest, because the node lives."), guests=tuple(users))
+    said = about(names, "{guests} stops, and HA can't help.", "{guests} stop, and HA can't help.")
+    single, server = False, state.storages.get(storage.base, storage)
+    if storage.type in CEPH_TYPES:
+        why = (
+            "It is on the nodes' own Ceph."
+            if ceph and not storage.external
+            else "It is on a Ceph cluster that the forecast can't see."
+        )
+    elif state.site.served.get(name) or state.site.served.get(server.name):
+        why = "The inventory declares its server redundant."
+    else:
+        single = True
+        why = f"It depends on {f'the server {server.server}' if server.server else 'one storage system'}; "
+        why += "Proxmox VE can't see whether that is redundant."
+    return Row("storage", name, title, (said, why), single, tuple(users))
+
+
+def _on_ceph(state: ClusterState, loss: HostLoss) -> set[str]:
+    """Return the running guests whose disks Ceph no longer serves."""
+    stopped = {
+        name
+        for name, storage in state.storages.items()
+        if storage.type in CEPH_TYPES and not storage.external and loss.stops(storage.pool or "rbd")
+    }
+    return {sid for sid in state.running if stopped & state.storages_of(sid)} if stopped else set()
+
+
+def _ceph_host(state: ClusterState, host: str, loss: HostLoss) -> Row:
+    said = []
+    if not loss.has_quorum:
+        said.append(f"Ceph stops: only {loss.mons_left} of {loss.mons} monitors are left.")
+    elif loss.blocked:
+        said.append(f"Ceph blocks I/O in {listed(sorted(loss.blocked))}: fewer than min_size copies are left.")
+    elif not loss.osds:
+        said.append(f"Ceph keeps serving with {loss.mons_left} of {loss.mons} monitors.")
+    elif loss.rebuilds is None:
+        said.append("Ceph is recovering now, so we can't tell whether it would keep serving.")
+    elif loss.rebuilds:
+        said.append("Ceph keeps serving, and rebuilds the missing copies on the other hosts.")
+    else:
+        said.append("Ceph keeps serving, but doesn't rebuild the missing copies until the host is back.")
+    if loss.lost:
+        said.append(f"Some data in {listed(sorted(loss.lost))} has no other copy.")
+    hung = _stopped(state, _on_ceph(state, loss), "Ceph stops")
+    if hung:
+        said.append(about([guest.name for guest in hung], "{guests} hangs.", "{guests} hang."))
+    single = not loss.has_quorum or bool(loss.blocked)
+    return Row("ceph-host", host, f"Ceph on {host} fails", tuple(said), single, tuple(hung))
+
+
+def _quorum_device(state: ClusterState) -> Iterator[Row]:
+    device, votes = state.device, state.votes
+    if device is None:
+        return
+    left, title = votes.left(device=False), "the quorum device fails"
+    if left < votes.needed:
+        hit = _stopped(state, _on(state, state.resetting(state.online)), "its node resets itself")
+        lost = f"The cluster loses quorum: it needs {votes.needed} votes and keeps {left}."
+        yield Row("quorum-device", device.host, title, (lost, *_resets(state, state.online)), True, tuple(hit))
+        return
+    said = ["No guest is affected." if device.connected else "It doesn't vote now, so nothing changes."]
+    if left - max(votes.nodes.values()) < votes.needed:
+        said.append("Until it is back, the loss of one node costs the cluster its quorum.")
+    else:
+        said.append(f"Until it is back, the loss of a node stalls quorum for up to {length(corosync.DEVICE_WAIT)}.")
+    yield Row("quorum-device", device.host, title, tuple(said))

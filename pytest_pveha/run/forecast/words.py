@@ -1,0 +1,129 @@
+"""The guests' outcomes as sentences. Guests with the same outcome share one, and long lists are cut short."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from typing import Final
+
+from pytest_pveha.run.forecast.node_loss import Outcome
+from pytest_pveha.terms.durations import length, span
+
+MOST_NAMES: Final = 5
+MOST_SENTENCES: Final = 4
+"""Of one kind. More are summed up."""
+
+_DOWN: Final = {
+    "may-stay-down": ("{guests} may stay down ({why}).", "{guests} may stay down ({why})."),
+    "no-memory": (
+        "{guests} doesn't fit where HA puts it ({why}).",
+        "{guests} don't fit where HA puts them (for each: {why}).",
+    ),
+    "cannot-start": (
+        "{guests} can't start where HA puts it ({why}).",
+        "{guests} can't start where HA puts them ({why}).",
+    ),
+    "no-node": ("{guests} stays down ({why}).", "{guests} stay down ({why})."),
+    "not-recovered": ("{guests} stays down ({why}).", "{guests} stay down ({why})."),
+    "not-ha": ("{guests} stays down ({why}).", "{guests} stay down ({why})."),
+}
+"""Fate → its sentence for one guest and for several."""
+
+
+def listed(names: Sequence[str], last: str = "and") -> str:
+    """Return ``a, b and c``, or ``a, b, c, d and 12 more``."""
+    if len(names) > MOST_NAMES:
+        return f"{', '.join(names[: MOST_NAMES - 1])} {last} {len(names) - MOST_NAMES + 1} more"
+    return f" {last} ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))
+
+
+def about(names: Sequence[str], one: str, several: str, **fields: str) -> str:
+    """Return the sentence for one name or for several. It has them as ``{guests}`` or ``{nodes}``."""
+    return (one if len(names) == 1 else several).format(guests=listed(names), nodes=listed(names), **fields)
+
+
+def sentences(outcomes: Sequence[Outcome]) -> list[str]:
+    """Return what happens to the guests of a lost node."""
+    return [*_restarts(outcomes), *_data_loss(outcomes), *_down(outcomes), *_objectives(outcomes)]
+
+
+def _groups(outcomes: Iterable[Outcome], key: Callable[[Outcome], Hashable]) -> list[list[Outcome]]:
+    groups: dict[Hashable, list[Outcome]] = {}
+    for outcome in outcomes:
+        groups.setdefault(key(outcome), []).append(outcome)
+    return list(groups.values())
+
+
+def _names(outcomes: Iterable[Outcome]) -> list[str]:
+    return [outcome.name for outcome in outcomes]
+
+
+def _restarts(outcomes: Sequence[Outcome]) -> Iterator[str]:
+    restarting = [outcome for outcome in outcomes if outcome.fate == "restarts"]
+    groups = _groups(restarting, lambda outcome: (outcome.nodes, outcome.responds is None))
+    spread = len(groups) > MOST_SENTENCES
+    for group in _groups(restarting, lambda outcome: outcome.responds is None) if spread else groups:
+        nodes = sorted({node for outcome in group for node in outcome.nodes})
+        where = listed(nodes, "or") if len(nodes) <= MOST_NAMES else f"any of {len(nodes)} nodes"
+        where = f"{len(nodes)} nodes" if spread and len(nodes) > 1 else where
+        times = [time for outcome in group if (time := outcome.responds or outcome.starts)]
+        when = span(min(low for low, _ in times), max(high for _, high in times))
+        if group[0].responds is None:
+            one = "{guests} restarts on {where} in {when}, plus its boot."
+            several = "{guests} restart on {where} in {when}, plus their boot."
+        else:
+            one = "{guests} restarts on {where} and responds after {when}."
+            several = "{guests} restart on {where} and respond after {when}."
+        yield about(_names(group), one, several, where=where, when=when)
+    for why in dict.fromkeys(outcome.why_unsure for outcome in restarting if len(outcome.nodes) > 1):
+        yield f"HA's choice of node can't be known: {why}."
+    if overfilling := [outcome for outcome in restarting if outcome.overfills]:
+        yield about(
+            _names(overfilling),
+            "HA puts {guests} on {where}, and overcommits the memory there.",
+            "HA puts {guests} on {where}, and overcommits the memory there.",
+            where=listed(sorted({outcome.overfills for outcome in overfilling})),
+        )
+
+
+def _data_loss(outcomes: Sequence[Outcome]) -> Iterator[str]:
+    def late(outcome: Outcome) -> bool:
+        return outcome.replicated_every is None or (outcome.loses or 0) > 2 * outcome.replicated_every + 60
+
+    losing = [outcome for outcome in outcomes if outcome.loses is not None]
+    for group in _groups(losing, lambda outcome: None if late(outcome) else outcome.replicated_every):
+        most = max(outcome.loses or 0 for outcome in group)
+        why = (
+            "replication is behind" if late(group[0]) else f"replication every {length(group[0].replicated_every or 0)}"
+        )
+        yield about(
+            _names(group),
+            "{guests} loses up to {most} of data ({why}).",
+            "{guests} lose up to {most} of data ({why}).",
+            most=length(most if most < 300 else round(most / 60) * 60),
+            why=why,
+        )
+
+
+def _down(outcomes: Sequence[Outcome]) -> Iterator[str]:
+    for fate, (one, several) in _DOWN.items():
+        groups = _groups((outcome for outcome in outcomes if outcome.fate == fate), lambda outcome: outcome.why)
+        shown = groups if len(groups) <= MOST_SENTENCES else groups[: MOST_SENTENCES - 1]
+        for group in shown:
+            yield about(_names(group), one, several, why=group[0].why)
+        if rest := [outcome for group in groups[len(shown) :] for outcome in group]:
+            yield f"The same goes for {listed(_names(rest))}, for similar reasons."
+
+
+def _objectives(outcomes: Sequence[Outcome]) -> Iterator[str]:
+    for group in _groups((outcome for outcome in outcomes if outcome.misses_rto), lambda outcome: outcome.rto):
+        one, several = "{guests} misses its RTO of {rto}.", "{guests} miss their RTO of {rto}."
+        yield about(_names(group), one, several, rto=length(group[0].rto or 0))
+    open_ = (outcome for outcome in outcomes if outcome.misses_rto is None and _may_be_late(outcome))
+    for group in _groups(open_, lambda outcome: outcome.rto):
+        one, several = "{guests} may miss its RTO of {rto}.", "{guests} may miss their RTO of {rto}."
+        yield about(_names(group), one, several, rto=length(group[0].rto or 0))
+
+
+def _may_be_late(outcome: Outcome) -> bool:
+    times = outcome.responds or outcome.starts
+    return outcome.rto is not None and times is not None and times[1] > outcome.rto

@@ -1,0 +1,38 @@
+"""Whether a run will be able to check the site's alerts."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from pytest_pveha.faults.catalogue import FAULTS
+from pytest_pveha.handles.site import Site
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.inventory.findings import meant
+from pytest_pveha.observe.answer import Answer, yes
+from pytest_pveha.run.planning.answer import PreflightAnswer, answer_to
+from pytest_pveha.terms.alerts import Names
+from pytest_pveha.terms.finding import some
+
+
+def check_expected(inventory: InventoryFile) -> None:
+    """Raise InventoryError if ``alerts.expect`` names a kind of fault that doesn't exist."""
+    kinds = sorted(fault.kind for fault in FAULTS.values())
+    for kind in inventory.model.alerts.expect if inventory.model.alerts else ():
+        if kind not in kinds:
+            what = f"is no kind of fault;{meant(kind, kinds)} expected one of: {', '.join(kinds)}"
+            raise inventory.refuse(("alerts", "expect", kind), what)
+
+
+def ask_alerts(site: Site) -> Iterator[PreflightAnswer]:
+    """Yield whether the alerts can be read, if the inventory says where. That blocks no test."""
+    monitoring = site.monitoring
+    if monitoring is None:
+        return
+
+    def read() -> Answer:
+        alerts, names = monitoring.source.read(), Names(monitoring.names)
+        ours = [f"{one.name} ({', '.join(named)})" for one in alerts if (named := names.subjects_in(one.text))]
+        about = f"; these name parts of this site, and won't count for a fault: {some(ours)}" if ours else ""
+        return yes(f"{monitoring.source} lists {len(alerts)} open alert{'s' * (len(alerts) != 1)}{about}")
+
+    yield answer_to("Alerts can be read", read, blocks=False)

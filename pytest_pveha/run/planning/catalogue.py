@@ -1,0 +1,81 @@
+"""The tests of the suites and the readiness checks, whatever the site."""
+
+from __future__ import annotations
+
+import inspect
+import runpy
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field
+from importlib import import_module
+from typing import Any
+
+from pytest_pveha.readiness.check import PARTS, Check
+from pytest_pveha.readiness.checks import checks_about
+from pytest_pveha.run.selection.suite_files import SUITES
+from pytest_pveha.scenario.destructive_marker import Declared
+from pytest_pveha.scenario.footprint import Risk, footprint_of
+from pytest_pveha.scenario.played_events import EVENTS
+from pytest_pveha.terms.durations import length
+
+
+@dataclass(frozen=True, slots=True)
+class ListedTest:
+    """A test of the suites, without its targets."""
+
+    id: str
+    """``suites/FILE::NAME``"""
+    promise: str
+    declared: Declared | None
+    """What it breaks; None if it only looks."""
+    event: str = ""
+    """The fault that it shares with other tests."""
+    params: Mapping[str, object] = field(default_factory=dict)
+    """The names of its fixtures."""
+
+    @property
+    def file(self) -> str:
+        """Its path from the project's folder."""
+        return self.id.partition("::")[0]
+
+    @property
+    def takes(self) -> str:
+        """How long it takes for one target, in words."""
+        if self.declared is None:
+            return "seconds"
+        return length(self.declared.expected) + (f", shared: {self.event.replace('_', ' ')}" if self.event else "")
+
+    @property
+    def risk(self) -> Risk:
+        """What it takes away, at the least: a test on the CRM master risks more."""
+        return footprint_of(self.declared, self.params).risk
+
+
+def tests() -> list[ListedTest]:
+    """Return the tests, those that risk least first."""
+    import_module("pytest_pveha.hooks.events")
+    return sorted(_tests(), key=lambda test: test.risk)
+
+
+def checks() -> list[Check]:
+    """Return the readiness checks that need nothing but the site."""
+    return [check for part in PARTS for check in checks_about(part)]
+
+
+def _tests() -> Iterator[ListedTest]:
+    for file in sorted(SUITES.glob("*/test_*.py")):
+        module = runpy.run_path(str(file))
+        for name, function in module.items():
+            if name.startswith("test_") and inspect.isfunction(function):
+                yield _listed(f"suites/{file.relative_to(SUITES).as_posix()}::{name}", function, module)
+
+
+def _listed(test: str, function: Callable[..., Any], module: Mapping[str, Any]) -> ListedTest:
+    fixtures = dict.fromkeys(inspect.signature(function).parameters, "")
+    of_file = module.get("pytestmark", [])
+    marks = [*getattr(function, "pytestmark", []), *(of_file if isinstance(of_file, list) else [of_file])]
+    declared = next((Declared.of(mark.kwargs) for mark in marks if mark.name == "destructive"), None)
+    event = next((EVENTS[name] for name in fixtures if name in EVENTS), None)
+    promise = (inspect.getdoc(function) or "").partition("\n")[0]
+    if event is None:
+        return ListedTest(test, promise, declared, params=fixtures)
+    return ListedTest(test, promise, event.declared, event.name, dict.fromkeys(event.fixtures, ""))

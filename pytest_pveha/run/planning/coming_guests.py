@@ -1,0 +1,68 @@
+"""The site as it will be with test guests, for a plan that is made before they exist."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from pytest_pveha.handles.site import Site
+from pytest_pveha.run.plan import PlanScene, Resident
+from pytest_pveha.scenario import target_needs as needs
+from pytest_pveha.scenario.target_needs import Asked, Need
+from pytest_pveha.staging.provision.layout import OwnGuest
+from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.left_out import NOT_APPLICABLE
+from pytest_pveha.terms.refusals import WATCHDOG_UNARMED
+
+
+def scene_with(scene: PlanScene, own: Sequence[OwnGuest]) -> PlanScene:
+    """Return the scene with these test guests. Nobody knows which node an idle cluster will make CRM master."""
+    if not own:
+        return scene
+    guests = (*scene.guests, *(Resident(guest.sid, guest.name, guest.node, ha=True) for guest in own))
+    busy = Counter(scene.busy) + Counter(guest.node for guest in own)
+    return replace(scene, guests=guests, busy=busy, master=scene.master if scene.busy else None)
+
+
+def lacked(asked: Asked, own: Sequence[OwnGuest], need: Need, target: str) -> Finding | None:
+    """Return why the target won't have what is needed once these test guests run; None if it will."""
+    here = [guest for guest in own if guest.node == target]
+    if need is needs.no_ha_guests and here:
+        return replace(NOT_APPLICABLE(why=f"{target} isn't idle, because it gets a test guest"), subject=target)
+    given = {
+        needs.ha_guests: bool(here),
+        needs.guests_to_migrate: bool(here),
+        needs.ha_guests_elsewhere: len(own) > len(here),
+        needs.replicas: any(guest.replicas for guest in here),
+    }
+    if given.get(need) or any(guest.sid == target for guest in own):
+        return None
+    if own and need in (needs.disks, needs.disks_of_one_node) and homes_on(asked.site, own, target):
+        return None
+    return need.lacked_by(asked, target)
+
+
+def remaining(refusals: Sequence[Finding], scene: PlanScene, own: Sequence[OwnGuest], node: str) -> list[Finding]:
+    """Return the refusals of that node that will still hold with these test guests, which arm an idle node."""
+    here = {guest.sid for guest in own if guest.node == node}
+    arms = bool(here) and all(guest.id in here for guest in scene.guests if guest.node == node and guest.ha)
+    return [why for why in refusals if not (arms and why.code == WATCHDOG_UNARMED.name)]
+
+
+def homes_on(site: Site, own: Sequence[OwnGuest], storage: str) -> list[str]:
+    """Return the nodes of the test guests whose disks are on that storage, or on a volume group above it."""
+    defined = site.storages.defined()
+    return [guest.node for guest in own if storage in (guest.storage, defined[guest.storage].base)]
+
+
+def armed_watchdogs(site: Site, scene: PlanScene, own: Sequence[OwnGuest]) -> Iterator[str]:
+    """Yield a line for each idle node with other guests whose watchdog the test guests will arm."""
+    lrms = site.cluster.manager().lrms if own else {}
+    for node in scene.nodes if own else ():
+        there = [guest.id for guest in scene.guests if guest.node == node and not guest.ha]
+        if there and not (node in lrms and lrms[node].guarded):
+            yield (
+                f"test guests arm the watchdog of {node} until about 15 min after their removal: if it loses quorum "
+                f"meanwhile, it resets itself with {', '.join(there)}"
+            )

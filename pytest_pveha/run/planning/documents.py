@@ -1,0 +1,67 @@
+"""Requirements of a run besides the site: a key that signs its evidence, a runbook, and promised times."""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import Callable, Iterator
+from datetime import date
+from pathlib import Path
+
+from pytest_pveha.errors import PvehaError
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.observe.answer import Answer, no, yes
+from pytest_pveha.readiness import organisation
+from pytest_pveha.record.evidence import sshsig
+from pytest_pveha.record.evidence.seal import NO_KEY
+from pytest_pveha.run.planning.answer import PreflightAnswer
+
+Key = Callable[[Path], Path | None]
+"""Returns the path of the signing key; writes it into that folder if it isn't in a file. None if there is no key."""
+
+
+def ask_papers(inventory: InventoryFile, today: date, key: Key, *, unnamed: bool = False) -> Iterator[PreflightAnswer]:
+    """Yield an answer for each requirement that the inventory names. Only its signing key blocks tests.
+
+    Args:
+        today: the site's date.
+        unnamed: also warn if there is no signing key.
+    """
+    signs = ask_signature(inventory, key)
+    if signs is None and unnamed:
+        yield PreflightAnswer("no", "The evidence won't be signed", NO_KEY, blocks=False, warns=True)
+    if signs is not None:
+        saw = signs.saw if signs.verdict == "yes" else f"not yet: {signs.saw}"
+        yield PreflightAnswer(signs.verdict, "The evidence will be signed", saw, blocks=must_sign(inventory))
+    if (block := inventory.model.organisation) is not None:
+        path = inventory.file(block.runbook)
+        runbook = organisation.known(path, block.acknowledged_by, block.acknowledged_on, block.revalidate_every, today)
+        yield PreflightAnswer(runbook.verdict, organisation.RUNBOOK, runbook.saw, blocks=False)
+    backup = inventory.model.backup
+    if backup is not None and backup.restore is not None and inventory.model.standby is None:
+        promised = inventory.model.objectives.restore_rto
+        answer = (
+            no("none, so a restore can't prove anything; set objectives.restore_rto")
+            if promised is None
+            else yes(f"within {promised:g} s")
+        )
+        yield PreflightAnswer(answer.verdict, "The inventory promises a time for restores", answer.saw, blocks=False)
+
+
+def must_sign(inventory: InventoryFile) -> bool:
+    """Return whether a run may only start if it can sign."""
+    return inventory.model.evidence.signing_key is not None
+
+
+def ask_signature(inventory: InventoryFile, key: Key) -> Answer | None:
+    """Return whether that key can sign, by a test signature; None if there is no key."""
+    try:
+        with tempfile.TemporaryDirectory(prefix="pveha-") as place:
+            path = key(Path(place))
+            if path is None:
+                return None
+            identity = inventory.model.evidence.signer or sshsig.owner(path)
+            sshsig.allowed_signers(identity, path)
+            sshsig.sign(b"pveha check", path)
+    except (PvehaError, OSError) as error:
+        return no(str(error))
+    return yes(f"by {identity}")

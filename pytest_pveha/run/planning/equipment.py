@@ -1,0 +1,181 @@
+"""Find out whether the nodes have the programs that faults declare, and reach the BMCs and PDUs. Only reads."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+
+from pytest_pveha.errors import SiteError
+from pytest_pveha.faults.power import BMC, bmc_of, rescuers
+from pytest_pveha.faults.prerequisites import RESCUERS, Device, Prerequisites, Switched
+from pytest_pveha.handles.bmc import NodeCommands
+from pytest_pveha.handles.fence_path import STDIN, FencePath
+from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.nodes.installed import missing_programs
+from pytest_pveha.handles.site import Site
+from pytest_pveha.terms.finding import Finding, define
+from pytest_pveha.terms.packages import IPMITOOL, PROGRAMS, Program, program_named
+from pytest_pveha.terms.refusals import OUT_OF_REACH, PROGRAM_MISSING, READ_ONLY, program_missing
+
+PDU_COMMAND_FAILS = define(
+    "pdu-command-fails",
+    "the command pdu.from_nodes.status of {subject} fails on {nodes}, so tests that switch its outlets may be refused",
+    "Try the command there. It got its secret through a pipe, whereas a run gives it a file",
+    "warning",
+)
+
+
+@dataclass(frozen=True, slots=True)
+class _Way:
+    """What happened when a node asked another node's BMC or PDU for the power state."""
+
+    trouble: str = ""
+    """Why it failed; empty if it worked."""
+    missing: Program | None = None
+    is_optional: bool = False
+    """Whether that program is a fence agent. Nodes without one needn't be able to switch the victim."""
+    is_doubtful: bool = False
+    """Whether it may have failed only because of how we asked."""
+
+
+class Equipment:
+    """Asks each question once: one command for all programs of a node, and one for each way that is needed."""
+
+    def __init__(self, site: Site) -> None:
+        self._site = site
+        self._missing: dict[tuple[str, Program], bool] = {}
+        self._ways: dict[tuple[str, str, Device], _Way] = {}
+        self._refused: dict[tuple[str, Device], _Way] = {}
+        self._rights: dict[str, list[Finding]] = {}
+
+    def lacks(self, needs: Prerequisites, victim: Node, unusable: Collection[str] = ()) -> list[Finding]:
+        """Return what such a fault lacks on that node. A finding of the level ``unknown`` says what wasn't answered.
+
+        Args:
+            unusable: the nodes whose BMCs don't respond to us, or refuse our login. No node tries them again.
+        """
+        nodes = self._site.nodes.names if needs.on_every_node else (victim.name,)
+        found = list(self._programs(needs.programs, nodes))
+        switched = needs.switched(self._site, victim)
+        if any(name in unusable and device == "bmc" for name, device in switched.items()):
+            return found
+        for name in (name for name, device in switched.items() if device == "bmc"):
+            found += self._read_only(name)
+        if switched:
+            found += self._rescue(switched)
+        if switched and (peer := needs.peer(self._site, victim)) is not None:
+            found += self._shortfall([peer.name], 1, {victim.name: "bmc"})
+        return list(dict.fromkeys(found))
+
+    def without(self, program: Program) -> list[str]:
+        """Return the nodes that lack the program, as far as they tell."""
+        answers = self._site.nodes.answering(lambda node: self._is_missing(node.name, program))
+        return [name for name, missing in answers.items() if missing]
+
+    def _is_missing(self, node: str, program: Program) -> bool:
+        if (node, program) not in self._missing:
+            asked = dict.fromkeys((*PROGRAMS, program))
+            missing = missing_programs(self._site.nodes[node], asked)
+            self._missing |= {(node, one): one in missing for one in asked}
+        return self._missing[node, program]
+
+    def _programs(self, programs: Iterable[Program], nodes: Collection[str]) -> Iterator[Finding]:
+        for program in programs:
+            lacking = []
+            for name in nodes:
+                try:
+                    if self._is_missing(name, program):
+                        lacking.append(name)
+                except SiteError as error:
+                    yield PROGRAM_MISSING.unknown(f"{name} doesn't tell which programs it has", name, str(error))
+            if lacking:
+                yield program_missing(program, lacking)
+
+    def _read_only(self, victim: str) -> list[Finding]:
+        """Return a finding if the BMC says that our user may not switch power. Many BMCs don't tell."""
+        if victim not in self._rights:
+            self._rights[victim] = []
+            node = self._site.nodes[victim]
+            with suppress(SiteError):  # the fault, or `pveha check`, reports a BMC that doesn't respond
+                status = self._commands(node, "bmc").status
+                if status and status[0][0] == IPMITOOL.name:  # IPMI refuses the login of such a user
+                    return []
+                access = bmc_of(node).access(self._site.clock.deadline(BMC))
+                if access.may_switch is False:
+                    self._rights[victim] = [READ_ONLY(victim, user=access.user, role=access.level)]
+        return self._rights[victim]
+
+    def _rescue(self, switched: Switched) -> Iterator[Finding]:
+        """Ask the nodes in the order in which their dead-men would be armed."""
+        others = [name for name in rescuers(self._site, next(iter(switched))) if name not in switched]
+        return self._shortfall(others, RESCUERS, switched)
+
+    def _shortfall(self, peers: list[str], wanted: int, switched: Switched) -> Iterator[Finding]:
+        """Yield why fewer than ``wanted`` of these nodes reach all those devices; nothing if enough do, or all."""
+        able, failed, unanswered = 0, dict[str, tuple[str, _Way]](), list[Finding]()
+        for peer in peers:
+            try:
+                failure = self._first_failure(peer, switched)
+            except SiteError as error:
+                headline = f"we can't tell whether {peer} could switch {', '.join(switched)}"
+                unanswered.append(OUT_OF_REACH.unknown(headline, peer, str(error)))
+                continue
+            if failure is None:
+                able += 1
+            elif not failure[1].is_optional:
+                failed[peer] = failure
+            if able == wanted:
+                return
+        needed = min(wanted, able + len(failed) + len(unanswered))
+        if able + len(unanswered) >= needed:
+            yield from unanswered
+            return
+        for peer, (victim, way) in failed.items():
+            if way.missing is not None:
+                yield program_missing(way.missing, self._lacking(way.missing, peer))
+            elif way.is_doubtful:
+                yield PDU_COMMAND_FAILS(victim, way.trouble, nodes=[peer])
+            else:
+                alike = [name for name in failed if failed[name] == (victim, way)]
+                yield OUT_OF_REACH(victim, way.trouble, device=switched[victim].upper(), nodes=alike)
+
+    def _lacking(self, program: Program, peer: str) -> list[str]:
+        """Return all nodes without it, so that one installation is enough for every test."""
+        return (self.without(program) if program.package else []) or [peer]
+
+    def _first_failure(self, peer: str, switched: Switched) -> tuple[str, _Way] | None:
+        for victim, device in switched.items():
+            if (peer, victim, device) not in self._ways:
+                self._ways[peer, victim, device] = self._try(self._site.nodes[peer], victim, device)
+            if (way := self._ways[peer, victim, device]).trouble:
+                return victim, way
+        return None
+
+    def _try(self, peer: Node, victim: str, device: Device) -> _Way:
+        if refused := self._refused.get((victim, device)):  # another failed login may lock the account
+            return refused
+        commands = self._commands(self._site.nodes[victim], device)
+        if not commands.status:
+            return _Way()
+        program = program_named(commands.status[0][0])
+        with suppress(SiteError):  # the command itself tells, too
+            if program.package and self._is_missing(peer.name, program):
+                return _Way(f"{program} isn't installed", program)
+        reply = FencePath(peer, victim, commands, self._site.clock).power_state(round(BMC))
+        if reply.succeeded:
+            return _Way()
+        if reply.missing:
+            return _Way(reply.trouble, program_named(reply.missing), is_optional=reply.missing == commands.program)
+        if reply.refused:
+            return self._refused.setdefault((victim, device), _Way(f"it refused the login: {reply.trouble}"))
+        reads_a_pipe = device == "pdu" and any(STDIN in word for word in commands.status[0])
+        return _Way(reply.trouble, is_doubtful=reads_a_pipe and not reply.silent)
+
+    def _commands(self, victim: Node, device: Device) -> NodeCommands:
+        if device == "bmc":
+            return bmc_of(victim).from_a_node(STDIN, self._site.clock.deadline(BMC))
+        way = victim.pdu.from_nodes if victim.pdu is not None else None
+        assert way is not None  # no fault declares it otherwise
+        _, status = way.at(STDIN)
+        return NodeCommands(on=(), reset=(), status=(status,), off=(), tells=(), secret=way.secret())

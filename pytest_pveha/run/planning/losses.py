@@ -1,0 +1,47 @@
+"""Ask the interlock, as before a fault, whether each node could be broken now."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from pytest_pveha.faults.safety.dry_run import DryRun
+from pytest_pveha.faults.safety.objections.guests import NO_NODE
+from pytest_pveha.faults.safety.objections.ourselves import NO_PRIVILEGE
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.observe.condition import ask
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.readiness.capacity import NO_FAILOVER, capacity
+from pytest_pveha.run.gate import Gate, site_terms
+from pytest_pveha.run.interlock_check import node_losses
+from pytest_pveha.run.plan import PlanScene
+from pytest_pveha.run.planning.answer import PreflightAnswer
+from pytest_pveha.terms.finding import Finding
+
+WHAT = "The interlock lets a test break something now"
+
+
+def ask_losses(inventory: InventoryFile, observer: Observer) -> Iterator[PreflightAnswer]:
+    """Yield an answer for each objection of the interlock, with the nodes that it concerns.
+
+    Doesn't check which guests may go down with a node, or stay down: the consent decides that, and the plan lists it.
+    """
+    reaches, dry_run = node_losses(inventory), DryRun(observer, site_terms(inventory))
+    nodes_of: dict[Finding, list[str]] = {}
+    for name, reach in reaches.items():
+        for finding in dry_run.objections(reach):
+            if finding.code not in (NO_PRIVILEGE.name, NO_NODE.name):  # other answers cover these
+                nodes_of.setdefault(finding, []).append(name)
+    for finding, nodes in nodes_of.items():
+        yield PreflightAnswer.of(WHAT, finding, only=() if len(nodes) == len(reaches) else tuple(nodes))
+    if not nodes_of:
+        yield PreflightAnswer("yes", WHAT, ", ".join(reaches))
+
+
+def with_failovers(
+    scene: PlanScene, gate: Gate, inventory: InventoryFile, observer: Observer
+) -> tuple[PlanScene, Gate]:
+    """Add the guests that stay down with their node, and the warnings about them and about overcommitted memory."""
+    warnings = [one for one in inventory.levels.of(ask(capacity.ask, observer).findings) if not one.counts]
+    waiting = frozenset(one.subject for one in warnings if one.code == NO_FAILOVER.name)
+    return replace(scene, stay_down=waiting), replace(gate, warnings=(*gate.warnings, *warnings))

@@ -1,0 +1,162 @@
+"""What to do after a plan or a refusal, with commands that are ready to be pasted."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections.abc import Sequence
+from datetime import datetime
+from pathlib import Path
+
+import pytest
+
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.inventory.consent import window_refusal
+from pytest_pveha.record.evidence.approved import SUFFIX
+from pytest_pveha.run.approval import needed
+from pytest_pveha.run.folder import reports
+from pytest_pveha.run.selection.preset import RESTORE_ALL
+from pytest_pveha.run.selection.rest import OPTION as CONTINUE
+from pytest_pveha.run.selection.rest import TYPED
+from pytest_pveha.terms.purposes import QUICK, UPDATE
+
+_PLAN_OPTIONS = ("--pveha-plan", "--pveha-no-connect")
+"""The beginnings of the options that only a plan has."""
+_WITH_VALUES = ("--pveha-plan-json", "--pveha-plan-standing")
+
+
+class NextSteps:
+    """Repeats the selection of a pytest session, whose tests are for that purpose, in the commands that follow it."""
+
+    def __init__(self, config: pytest.Config, inventory: InventoryFile, purpose: str) -> None:
+        self._config = config
+        self._inventory = inventory
+        self._purpose = purpose
+
+    def after_proposal(self, *, standing: bool, hindered: bool) -> str:
+        """Say what to do with the consent that the plan proposes.
+
+        Args:
+            standing: whether that has a recurring window.
+            hindered: whether the site stands in the way of some tests.
+        """
+        present = self._inventory.model.consent
+        put = f"Add it to {self._file}" if present is None else f"Replace the consent in {self._file} by it"
+        sentences = ["Have the block below approved.", f"{put}, and fill in granted_by and ticket."]
+        if present is not None and present.window is not None and not standing:
+            sentences.append("Put the standing consent back afterwards.")
+        first = self._before_the_run(unsigned=needed(self._inventory), hindered=hindered)
+        sentences.append(first or f"Then run: {self._starting()}")
+        return " ".join(sentences)
+
+    def after_limited_proposal(self) -> str:
+        """Say what to do if the present consent protects guests that the proposed one would not.
+
+        The present one must stay in the inventory, because the next block takes its limits, such as ``never_touch``.
+        """
+        return (
+            "The present consent protects some guests, so this plan shows less than the block below grants. Give it "
+            f"`destructive: false` and `bystanders: all` in {self._file}, and run: {self._asking()}"
+        )
+
+    def after_refusal(self, reasons: Sequence[str], now: datetime, *, unsigned: bool, hindered: bool) -> str:
+        """Say what to do if the consent refuses tests now, for these reasons."""
+        if (consent := self._inventory.model.consent) is not None:
+            begin, end = consent.opening(now)
+            closed = window_refusal(consent, now)
+            if closed and begin < end and all(reason.endswith(closed) for reason in reasons):
+                first = self._before_the_run(unsigned=unsigned, hindered=hindered)
+                return first or f"When the window is open, run: {self._starting()}"
+        return self.ask_for_consent()
+
+    def after_grant(self, *, unsigned: bool, hindered: bool) -> str:
+        """Say what to do if the consent grants the plan. ``unsigned``: it lacks the second signature."""
+        return self._before_the_run(unsigned=unsigned, hindered=hindered) or self._starting()
+
+    def ask_for_consent(self) -> str:
+        return f"To get a consent for this, run: {self._asking()}"
+
+    @property
+    def _file(self) -> str:
+        return self._short(self._inventory.path)
+
+    def _before_the_run(self, *, unsigned: bool, hindered: bool) -> str:
+        """Say what must happen before a run that the consent grants; empty if nothing must."""
+        consent = self._inventory.model.consent
+        if hindered:
+            return f"Correct what stands in the way, and plan again: {self._planning_again()}"
+        if not unsigned or consent is None or consent.approval is None:
+            return ""
+        plan = self._short(self._inventory.file(consent.approval.file)).removesuffix(SUFFIX)
+        signing = shlex.join(["pveha", "approve", plan, "--key", "FILE", "--identity", "ID"])
+        return f"Write the plan with `{self._planning_again('--json', plan)}`, and have it signed: {signing}"
+
+    def _asking(self) -> str:
+        """Return the command that proposes a consent for the session's tests."""
+        option = self._config.option
+        words = ["--standing", option.pveha_plan_standing] if option.pveha_plan_standing else []
+        asks = {"--shutdowns": option.pveha_plan_shutdowns, "--site-reset": option.pveha_plan_site_reset}
+        words += ["--consent", *(word for word, is_asked in asks.items() if is_asked)]
+        return self._planning(QUICK if self._purpose == QUICK else option.pveha_preset, words)
+
+    def _planning_again(self, *words: str) -> str:
+        """Return the command that plans the session's tests under the inventory's consent."""
+        option = self._config.option
+        if self._purpose == UPDATE:
+            return self._planning(None, ["--plan", *words])
+        return self._planning(option.pveha_preset, ["--no-connect", *words] if option.pveha_no_connect else words)
+
+    def _planning(self, preset: str | None, more: Sequence[str]) -> str:
+        """Return a command that plans the session's tests, with these further options."""
+        option = self._config.option
+        if self._purpose == UPDATE:
+            return shlex.join([*self._update(), *more])
+        values = {
+            "--preset": preset,
+            "--scope": option.pveha_scope,
+            "--node": option.pveha_node,
+            "--production": option.pveha_production,
+            "-m": "" if option.markexpr == "destructive" else option.markexpr,
+            "-k": option.keyword,
+        }
+        words = [word for name, value in values.items() if value for word in (name, value)]
+        if option.pveha_restore_all:
+            words.append(RESTORE_ALL)
+        return shlex.join(["pveha", "plan", self._file, *words, *more, *self._for_pytest()])
+
+    def _starting(self) -> str:
+        """Return the command that starts the run which the session plans."""
+        if self._purpose == UPDATE:
+            return shlex.join([*self._update(), "--", "COMMAND"])
+        if typed := os.environ.get(TYPED):
+            return typed
+        given = [str(word) for word in self._config.invocation_params.args]
+        kept = [
+            word
+            for before, word in zip(["", *given], given, strict=False)
+            if before not in _WITH_VALUES and not word.startswith(_PLAN_OPTIONS)
+        ]
+        return shlex.join(["pytest", *kept])
+
+    def _update(self) -> list[str]:
+        words = shlex.split(os.environ.get(TYPED, "")) or ["pveha", "update", self._file]
+        if self._config.option.pveha_update:
+            words.append("--continue")
+        return [word for word in words if word != "--reports=reports"]
+
+    def _for_pytest(self) -> list[str]:
+        """Return the paths and options that ``pveha plan`` only passes on."""
+        config, words = self._config, list[str]()
+        if config.args_source is config.ArgsSource.ARGS:
+            words += [self._short(Path(word)) for word in config.args]
+        for name in ("--pveha-within", "--pveha-campaign", "--pveha-seed", CONTINUE):
+            if (value := config.getoption(name)) is not None:
+                words.append(f"{name}={value}")
+        words += [f"--deselect={test}" for test in config.option.deselect or ()]
+        if (folder := reports(config)) != config.rootpath / "reports":  # its runs decide whose turn it is
+            words.append(f"--pveha-reports={self._short(folder)}")
+        return ["--", *words] if words else []
+
+    def _short(self, path: Path) -> str:
+        here = self._config.invocation_params.dir
+        return str(path.relative_to(here) if path.is_relative_to(here) else path)

@@ -1,0 +1,235 @@
+"""How a site's boots, migrations, replication and backups change the time that a test's mark names.
+
+Method: docs/reference/plan.md, "How long it takes".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from math import ceil, inf
+from statistics import fmean
+
+from pytest_pveha.errors import SiteError
+from pytest_pveha.faults.backup_restore import GuestRestored
+from pytest_pveha.faults.catalogue import by_kind
+from pytest_pveha.faults.guest import GuestMoved
+from pytest_pveha.faults.isolation import Isolation
+from pytest_pveha.faults.mains import MainsCut
+from pytest_pveha.faults.maintenance import Maintenance
+from pytest_pveha.faults.power import PowerCut
+from pytest_pveha.faults.shutdown import CleanPowerOff, CleanReboot
+from pytest_pveha.handles.cluster import migration
+from pytest_pveha.handles.cluster.cluster import MAX_WORKERS
+from pytest_pveha.handles.site import Site
+from pytest_pveha.observe.site_facts.boots import USUAL, read_boot_time
+from pytest_pveha.passes import one_pass
+from pytest_pveha.scenario.footprint import Footprint
+from pytest_pveha.staging.moves.trips import at_once
+from pytest_pveha.staging.provision.layout import OwnGuest
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.shutdown_policies import Handling, handlings
+
+ASSUMED = 1000.0
+"""Mbit/s of a migration link that reports no speed, and of a restore."""
+
+PAYLOAD = 0.94 * 1e6 / 8
+"""Bytes per second that TCP carries for each Mbit/s of Ethernet: 1,448 of the 1,538 bytes that a frame takes."""
+
+IN_MARKS = 30.0
+"""Seconds for the migration of small guests, which the marks include."""
+
+MARKED_RESTORE = 90.0
+"""Seconds for the data of a small backup, which the marks include."""
+
+MARKED_BOOT = 130.0
+"""Seconds for a node's boot, which the marks include."""
+
+BESIDE_FAILOVER, SAVED_BY_RESET = 210.0, 60.0
+"""A node that resets itself boots while its guests fail over. The marks include so many seconds of that boot, and a
+faster one saves no more than so many."""
+
+REPLICATIONS = 150.0
+"""Seconds in which replication jobs run before a power loss, and turn round twice after it: each waits for a minute."""
+
+BATCH, AROUND_MOVES = 35.0, 30.0
+"""Seconds for HA's rounds and the probes with each few guests that move, and for watching before and after all."""
+
+ROUTE = 70.0
+"""Seconds in which a test guest migrates to a node and back, and one production guest follows alone."""
+
+RESTARTS = 45.0
+"""Seconds in which a few guests stop and boot. Nothing tells beforehand how long their applications take."""
+
+TEST_GUESTS, SEVERAL_REPLICAS = 60.0, 120.0
+"""Seconds in which test guests are created and later removed, and how many more if they have several replicas."""
+
+_CLEAN = frozenset({CleanReboot.kind, CleanPowerOff.kind})
+
+
+@dataclass(frozen=True, slots=True)
+class Pace:
+    """What takes long on a site, in seconds. Without arguments, it is the site that the marks assume."""
+
+    boots: Mapping[str, float] = field(default_factory=dict)
+    """Node → its boot."""
+    migrations: Mapping[str, float] = field(default_factory=dict)
+    """Node → the migration of all its HA guests; guest → its own. Only those that take long."""
+    restores: Mapping[str, float] = field(default_factory=dict, kw_only=True)
+    """Guest or tier → how much longer its restore takes than the marks assume; negative for a small one."""
+    policy: str = "conditional"
+    """HA's shutdown policy."""
+    replicating: frozenset[str] = frozenset()
+    """The nodes whose HA guests are replicated."""
+    memory: Mapping[str, int] = field(default_factory=dict)
+    """Running VM → its bytes."""
+    link: float = inf
+    limit: float = inf
+    """As for ``migration_time``."""
+    workers: int = MAX_WORKERS
+    one_at_a_time: bool = field(default=False, kw_only=True)
+    """Whether guests leave a node one by one, because migrations share corosync's only NIC."""
+    setup: float = 0.0
+    """What the run as a whole needs for its test guests and trials."""
+    own_replicating: frozenset[str] = frozenset()
+    """The nodes whose test guests are replicated."""
+
+    def emptied(self) -> Pace:
+        """Return the pace of nodes that have only their test guests."""
+        return replace(self, migrations={}, replicating=self.own_replicating)
+
+    def evacuation(self, moves: Sequence[str], stops: Sequence[str], routes: int = 0) -> float:
+        """Return the seconds in which these guests leave their node, live or by a stop, and later return."""
+        workers = 1 if self.one_at_a_time else self.workers
+        rounds = ceil(len(moves) / workers)
+        transfer = migration_time([self.memory.get(sid, 0) for sid in moves], self.link, self.limit, workers)
+        live = transfer + BATCH * rounds
+        beside = -len(moves) % workers  # so many stops fill up the last batch of migrations
+        later, restarts = (RESTARTS * ceil(len(some) / workers) for some in (stops[beside:], stops))
+        return 2 * (max(live + later, restarts) + AROUND_MOVES * bool(moves or stops) + ROUTE * routes)
+
+    def added(self, taken: Footprint, marked: float, among: Sequence[str] = ()) -> float:
+        """Return the seconds to add to those of the test's mark. They are negative where nodes boot faster.
+
+        Args:
+            among: the nodes that the test may hit; their average counts. If none is known, the slowest node does.
+        """
+        kinds = set(taken.kinds)
+        if GuestMoved.kind in kinds:
+            return 2 * self.migrations.get(taken.guest, 0.0)
+        if GuestRestored.kind in kinds:
+            tier = taken.targets.get("whole_tier") or taken.targets.get("standby_tier", "")
+            return self.restores.get(taken.guest or tier, 0.0)
+        if cuts := {kind for kind in kinds if by_kind()[kind].family == "power"}:  # a node's means decide on one
+            kinds = (kinds - cuts - {Isolation.kind}) | {min(cuts)}
+        boots = [kind for kind in kinds if _boots(kind, marked)]
+        trips = self._trips(kinds) if boots or Maintenance.kind in kinds else 0
+        waits = REPLICATIONS * (kinds in ({PowerCut.kind}, {MainsCut.kind}, {Isolation.kind}))
+        each = {
+            node: max(sum(_for_boot(kind, boot) for kind in boots), -marked / 2)
+            + trips * self.migrations.get(node, 0.0)
+            + waits * (node in self.replicating)
+            for node, boot in self.boots.items()
+        }
+        if taken.node:
+            return each.get(taken.node, 0.0)
+        if Maintenance.kind in kinds and not taken.targets:  # it has no victim, and takes all nodes in turn
+            return sum(each.values())
+        if possible := [each[node] for node in among if node in each]:
+            return fmean(possible)
+        return max(each.values(), default=0.0)
+
+    def _trips(self, kinds: set[str]) -> int:
+        """Return how often the guests of a node that is emptied or goes down migrate: away and home, or only home."""
+        possible = handlings(self.policy, reboot=CleanReboot.kind in kinds)
+        if Maintenance.kind in kinds or (kinds & _CLEAN and Handling.MIGRATED in possible):
+            return 2
+        return 0 if kinds == {CleanReboot.kind} and possible == {Handling.FROZEN} else 1
+
+
+def _boots(kind: str, marked: float) -> bool:
+    """Return whether a node boots after that fault. A test that is shorter than a boot ends it before any reset."""
+    fault = by_kind()[kind]
+    return fault.family == "power" or kind in _CLEAN or (fault.may_reset and marked > USUAL)
+
+
+def _for_boot(kind: str, boot: float) -> float:
+    """Return the seconds that a boot of that length adds to a mark, after that fault."""
+    if kind in _CLEAN or by_kind()[kind].family == "power":
+        return boot - MARKED_BOOT
+    return max(boot - BESIDE_FAILOVER, -SAVED_BY_RESET)
+
+
+def migration_time(sizes: Sequence[int], link: float, limit: float, workers: int) -> float:
+    """Return the seconds in which VMs with so many bytes of memory migrate.
+
+    Args:
+        link: bytes per second that all migrations share.
+        limit: bytes per second of each.
+        workers: how many run at a time.
+    """
+    lanes = [0] * workers
+    for size in sizes:
+        lanes[lanes.index(min(lanes))] += size
+    return max(sum(sizes) / link, max(lanes) / limit)
+
+
+def read_pace(site: Site, own: Sequence[OwnGuest] = (), trial_seconds: float = 0.0) -> Pace:
+    """Ask the site. What it doesn't tell adds no time; the readiness checks say why."""
+    with one_pass(site.clock):
+        pace = Pace(site.nodes.each(lambda node: read_boot_time(node, site.clock).estimate))
+        with suppress(SiteError):
+            pace = replace(pace, restores=_restores(site) | {guest.sid: _longer(guest.size) for guest in own})
+        with suppress(SiteError):
+            if site.cluster.proxmox:
+                pace = replace(_with_migrations(pace, site), policy=site.cluster.ha_options()["shutdown_policy"])
+                pace = replace(pace, one_at_a_time=bool(own) and at_once(site, site.nodes.names) == 1)
+                ours = frozenset(guest.node for guest in own if guest.replicas)
+                setup = TEST_GUESTS * bool(own) + SEVERAL_REPLICAS * any(len(guest.replicas) > 1 for guest in own)
+                setup += trial_seconds
+                return replace(pace, replicating=_replicating(site) | ours, own_replicating=ours, setup=setup)
+        return pace
+
+
+def _restores(site: Site) -> dict[str, float]:
+    if site.backups is None or site.backups.block.restore is None:
+        return {}
+    own, left = site.backups.block.storage, {guest.sid: guest.tier for guest in site.guests}
+    if site.standby is not None:
+        left = {sid: guest.tier for sid, guest in site.standby.guests.items()}
+    longer: dict[str, float] = {}
+    for storage in sorted(site.storages.defined().values(), key=lambda storage: storage.name != own):
+        if not (left and storage.takes_backups):
+            continue
+        with suppress(SiteError):
+            for backup in site.storages.backups_on(storage, site.nodes.names, list(left)):
+                if (tier := left.pop(backup.sid, None)) is not None:
+                    longer[backup.sid] = _longer(backup.size)
+                    longer[tier] = longer.get(tier, 0.0) + max(0.0, longer[backup.sid])
+    return longer
+
+
+def _longer(size: int) -> float:
+    return size / (PAYLOAD * ASSUMED) - MARKED_RESTORE
+
+
+def _replicating(site: Site) -> frozenset[str]:
+    vmids = {str(job.vmid) for job in site.replication.jobs().values() if not job.disabled}
+    rows = site.cluster.guests().values()
+    return frozenset(row.node for row in rows if row.ha_state and GuestId.of(row.sid).number in vmids)
+
+
+def _with_migrations(pace: Pace, site: Site) -> Pace:
+    cluster = site.cluster
+    vms = [row for row in cluster.guests().values() if row.status == "running" and GuestId.of(row.sid).is_vm]
+    network, addresses = migration.network(cluster), cluster.addresses()
+    speeds = site.nodes.answering(lambda node: migration.link_speed(node, network, addresses.get(node.name, "")))
+    link = PAYLOAD * min(filter(None, speeds.values()), default=ASSUMED)
+    rates = link, migration.limit(cluster) or inf, cluster.max_workers()
+    seconds = {row.sid: migration_time([row.memory], *rates) for row in vms}
+    for node in site.nodes.names:
+        seconds[node] = migration_time([row.memory for row in vms if row.node == node and row.ha_state], *rates)
+    slow = {name: long for name, long in seconds.items() if long > IN_MARKS}
+    memory = {row.sid: row.memory for row in vms}
+    return replace(pace, migrations=slow, memory=memory, link=link, limit=rates[1], workers=rates[2])

@@ -1,0 +1,374 @@
+"""Plan a run's test guests, and keep its faults away from production: on which node each test runs, and which can't."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import cache, cached_property
+from itertools import groupby
+from typing import NamedTuple
+
+from pytest_pveha.faults.guest import BridgeDown, GuestMoved
+from pytest_pveha.handles.site import Site
+from pytest_pveha.inventory import InventoryFile, grants
+from pytest_pveha.observe.failover.evacuation import Evacuation
+from pytest_pveha.results.history import plain
+from pytest_pveha.results.history.turns import node_turns
+from pytest_pveha.run.evacuations import DOWNTIME_NOT_GRANTED, NOT_GRANTED, STOPS_NOT_GRANTED, Evacuations
+from pytest_pveha.run.planning.decision import Knowledge
+from pytest_pveha.run.read_only import visited
+from pytest_pveha.run.selection.covering import EVENT, takes_every_node
+from pytest_pveha.run.selection.suite_test import Pin, SuiteTest
+from pytest_pveha.scenario.footprint import Risk, StorageLoss
+from pytest_pveha.scenario.objectives import tier_of_test_guest
+from pytest_pveha.scenario.roles import LED, Fit, Fits, place_of
+from pytest_pveha.staging.provision.ceph_writer import with_writer_elsewhere
+from pytest_pveha.staging.provision.layout import OwnGuest, lay_out
+from pytest_pveha.terms import left_out
+from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.production import crashes_once
+
+
+def with_test_guests(inventory: InventoryFile, only: str | None = None) -> tuple[InventoryFile, tuple[OwnGuest, ...]]:
+    """Ask the site where test guests can run. Return the inventory that knows them, and their layout.
+
+    Each gets the tier with the shortest RTO; a replicated one among those that may lose writes.
+
+    Args:
+        only: the one node that a consent will grant which is still to be written.
+
+    Raises:
+        PreflightRefused: there is no room for them.
+        SiteError: the site doesn't respond.
+    """
+    tiers = inventory.model.objectives.model_dump()["tiers"]
+    with visited(inventory) as site:
+        targets, guests = laid_out(inventory, site, only)
+
+    def tier(guest: OwnGuest) -> str:
+        return tier_of_test_guest(tiers, replicated=bool(guest.replicas))
+
+    homes = {guest.node for guest in targets}
+    only_write = frozenset(guest.sid for guest in guests if guest.node not in homes)
+    return replace(inventory, own=tuple(guest.entry(tier(guest)) for guest in guests), only_write=only_write), guests
+
+
+def laid_out(
+    inventory: InventoryFile, site: Site, only: str | None = None
+) -> tuple[tuple[OwnGuest, ...], tuple[OwnGuest, ...]]:
+    """Return the test guests on the nodes that tests may hit, and all test guests. Raises PreflightRefused."""
+    nodes = [name for name in inventory.model.nodes if grants(inventory, target=name)]
+    targets = lay_out(site, [only] if only and only in inventory.model.nodes else nodes, updating=inventory.updating)
+    allowed = [name for name in inventory.model.nodes if name not in inventory.never_touch]
+    return targets, with_writer_elsewhere(site, targets, allowed)
+
+
+def without_network(test: SuiteTest, own: Sequence[OwnGuest]) -> Finding | None:
+    """Return why a test of a guest's network doesn't apply to its test guest; None if it does."""
+    offline = any(guest.sid == test.footprint.guest and not guest.address for guest in own)
+    if offline and BridgeDown.kind in test.footprint.kinds:
+        return left_out.NOT_APPLICABLE(why="test guests have no network without test_guests.bridge")
+    return None
+
+
+def hits_production(test: SuiteTest, inventory: InventoryFile) -> bool:
+    """Return whether the test would stop or freeze production guests, even with one node emptied."""
+    taken = test.footprint
+    if taken.site_reset or taken.storage_loss is StorageLoss.ALL_PATHS:
+        return True
+    if taken.storage_loss is StorageLoss.ALL_PATHS_OF_ONE_NODE or _only_migrates_live(test):
+        return False
+    if taken.guest and taken.risk > Risk.RESTORE:
+        return taken.guest not in inventory.own_ids or taken.hits_a_node
+    one_node = test.role in LED or place_of(test.role) > 0 or bool(taken.node)
+    return taken.hits_a_node and (taken.losses > 1 or not one_node)
+
+
+def _only_migrates_live(test: SuiteTest) -> bool:
+    if plain(test.id) != test.id:  # a campaign's step may come while the guest is kept off its emptied node
+        return False
+    taken = test.footprint
+    return taken.kinds == {GuestMoved.kind} and taken.tours and GuestId.of(taken.guest).is_vm
+
+
+class _Turn(NamedTuple):
+    """When a test runs among those of equal risk. The lowest is first."""
+
+    hits_a_node: bool
+    crashes_production: bool
+    place: int
+    """Which of the tested nodes it hits: the first, the second, and so on."""
+
+
+def by_node(tests: Sequence[SuiteTest], mode: str) -> list[SuiteTest]:
+    """Return the ordered tests so that, among those of equal risk, the tests of one node follow each other."""
+
+    def turn(test: SuiteTest) -> _Turn:
+        if not test.footprint.hits_a_node:
+            return _Turn(hits_a_node=False, crashes_production=_crashes_once(test, mode), place=0)
+        return _Turn(hits_a_node=True, crashes_production=_crashes_once(test, mode), place=max(1, place_of(test.role)))
+
+    return [
+        test for _, alike in groupby(tests, key=lambda test: test.footprint.risk) for test in sorted(alike, key=turn)
+    ]
+
+
+def _crashes_once(test: SuiteTest, mode: str) -> bool:
+    return crashes_once(mode) and EVENT in test.fixtures
+
+
+class _Cost(NamedTuple):
+    """What it costs production to empty a node, with the weightiest part first."""
+
+    shutdowns: int = 0
+    tests_that_need_another_node: int = 0
+    stops: int = 0
+    crowded_members: int = 0
+    effort: int = 0
+
+
+class _Rank(NamedTuple):
+    """What speaks against a node for a test, with the weightiest reason first. The lowest gets the test."""
+
+    unfit: Fit
+    cannot_be_emptied: bool
+    stays_refused: bool
+    had_this_test: bool
+    is_not_due: bool
+    fits_only_partly: bool
+    new_evacuation: bool
+    nodes_before_it: int
+    cost: _Cost
+    idleness: int
+    """Where production may crash, the node with most HA guests proves most."""
+    is_master: bool
+
+
+Downtimes = Callable[["Pins"], Mapping[str, float]]
+"""Returns each guest's seconds of downtime by the plan's price, for the pins that the tests have now."""
+
+
+@dataclass
+class Pins:
+    """Gives each test that hits a node its node, so that production moves as seldom as possible.
+
+    The node with the oldest proof plays all roles that it can, because a run can make any node CRM master. Only power
+    losses, the watchdog's test, and roles such as ``other-2`` need further nodes.
+    """
+
+    known: Knowledge
+    evacuations: Evacuations
+    homes_on: Callable[[str], list[str]]
+    """Returns the nodes that have a test guest on that storage."""
+    asking: bool
+    """Whether the consent is still to be written. It then asks to restart containers, so that each node has a turn."""
+    asks_for_shutdowns: bool = False
+    """Whether it may also ask for shutdowns."""
+    chosen: Mapping[SuiteTest, str] = field(default_factory=dict)
+    """The tests whose node is decided already."""
+    too_costly: Mapping[str, Finding] = field(default_factory=dict)
+    """The nodes whose guests would be down for longer than the consent allows."""
+    emptied: list[Evacuation] = field(init=False, default_factory=list)
+    """Each time that a node is emptied, in order."""
+    left_out: dict[SuiteTest, Finding] = field(init=False, default_factory=dict)
+    """The tests for which no further node is left."""
+    later_turns: list[Evacuation] = field(init=False, default_factory=list)
+    """How later runs will empty the other nodes. Only a plan that asks for a consent has them."""
+    without_turn: list[Finding] = field(init=False, default_factory=list)
+    """Why some of the other nodes can't be emptied in later runs either."""
+    _due: set[str] = field(init=False, default_factory=set)
+    """The nodes with the oldest proof that can be tested, until the run has lost one of them."""
+    _now: str = field(init=False, default="")
+    """The node that is empty after the tests so far."""
+    _had: dict[str, set[str]] = field(init=False, default_factory=dict)
+    """Test → the nodes that it has had in its other roles."""
+
+    def give(self, tests: Sequence[SuiteTest]) -> None:
+        """Set the ``pin`` of these tests, which are in the run's order."""
+        mode, events = self.known.inventory.production, dict[str, list[SuiteTest]]()
+        for test in (test for test in tests if test.footprint.hits_a_node):
+            test.pin = Pin(emptied=not _crashes_once(test, mode))
+            events.setdefault(test.event or test.id, []).append(test)
+        nodes = list(self.known.inventory.model.nodes)
+        fits = {name: dict(zip(nodes, map(self.known.fits(one), nodes), strict=True)) for name, one in events.items()}
+        misfits = cache(lambda node: len([fit for fit in fits.values() if fit[node] is not Fit.GOOD]))
+        self._due = self._oldest((events[name][0], fit) for name, fit in fits.items())
+        for name, judging in events.items():
+            pin = self._pin(judging, fits[name].__getitem__, misfits)
+            for test in judging:
+                test.pin = pin
+        if self.emptied or self.too_costly:
+            self._look_ahead(node for node in nodes if any(fit[node] is not Fit.BARRED for fit in fits.values()))
+
+    def within(self, limit: float, tests: Sequence[SuiteTest], downtimes: Downtimes) -> Pins:
+        """Pin the tests again until no guest is down for more than ``limit`` seconds, and return the new pins.
+
+        If no choice of nodes achieves that, the first one stays, and the run refuses its price as a whole.
+        """
+        pins, first = self, {test: test.pin for test in tests}
+        while costly := self._above(limit, downtimes(pins)):
+            further = costly.keys() - pins.too_costly.keys()
+            pins = replace(self, too_costly={**costly, **pins.too_costly})
+            pins.give(tests)
+            if not further or not pins._taken:
+                for test in tests:
+                    test.pin = first[test]
+                return self
+        return pins
+
+    def _above(self, limit: float, downtimes: Mapping[str, float]) -> dict[str, Finding]:
+        """Return a refusal for each node with a guest whose downtime exceeds the limit."""
+        guests: dict[str, list[str]] = {}
+        for guest in self.known.scene.guests:
+            if guest.node and downtimes.get(guest.id, 0) > limit:
+                guests.setdefault(guest.node, []).append(guest.id)
+        return {
+            node: DOWNTIME_NOT_GRANTED(node, guests=sids, downtime=max(downtimes[sid] for sid in sids), limit=limit)
+            for node, sids in guests.items()
+        }
+
+    @property
+    def _taken(self) -> set[str]:
+        return {node for nodes in self._had.values() for node in nodes}
+
+    @cached_property
+    def _turns(self) -> dict[str, int]:
+        return node_turns(self.known.history, self.known.inventory.model.nodes)
+
+    def _oldest(self, tests: Iterable[tuple[SuiteTest, Mapping[str, Fit]]]) -> set[str]:
+        """Return the first in turn of the nodes whose loss one of these tests can prove."""
+        provable: set[str] = set()
+        for test, fit in tests:
+            if test.footprint.crashes_a_node:
+                fitting = [node for node in self._candidates(test) if fit[node] <= Fit.PARTLY]
+                provable.update(node for node in fitting if not self._lasting(self._refusals(test, node), node))
+        first = min((self._turns[node] for node in provable), default=0)
+        return {node for node in provable if self._turns[node] == first}
+
+    def _look_ahead(self, nodes: Iterable[str]) -> None:
+        """Note what the nodes that this run doesn't empty will need for their turns."""
+        never = self.known.inventory.never_touch
+        for node in sorted(set(nodes) - never - {one.node for one in self.emptied}):
+            evacuation, refused = self.evacuations.of(node), self.evacuations.refusals(node)
+            if self._asks_for(node):
+                refused = tuple(why for why in refused if why.code not in NOT_GRANTED)
+            if refused and node in self._taken:  # its guests crash, so it has its turn without being emptied
+                continue
+            if node in self.too_costly:
+                self.without_turn.append(self.too_costly[node])
+            elif refused:
+                self.without_turn.append(refused[0])
+            elif self.asking:
+                self.later_turns.append(evacuation)
+
+    def _pin(self, judging: Sequence[SuiteTest], fit: Fits, misfits: Callable[[str], int]) -> Pin:
+        test = judging[0]
+        nodes, had = self._candidates(test), self._nodes_had(test)
+        if not nodes:
+            return self._leave_out(judging, left_out.SPARES_PRODUCTION(mode=self.known.inventory.production))
+        needs_further_node = place_of(test.role) > 1 and bool(had)
+        if needs_further_node:
+            nodes = [name for name in nodes if name not in had] or nodes
+        node = min(nodes, key=lambda name: self._rank(test, name, fit(name), misfits(name)))
+
+        refused = self._lasting(self._refusals(test, node), node)
+        if needs_further_node and refused:
+            return self._leave_out(judging, refused[0])
+        if needs_further_node and not fit(node).suits:
+            return self._leave_out(judging, self.known.skips(test, node) or left_out.NODE_NOT_GRANTED(node=node))
+        pin = Pin(node, self._empties(test, node), refused)
+        if refused or fit(node) > Fit.PARTLY:
+            return pin
+        had.add(node)
+        if node in self._due and test.footprint.crashes_a_node:
+            self._due.clear()
+        return self._with_moves(pin, node)
+
+    def _rank(self, test: SuiteTest, node: str, fit: Fit, misfits: int) -> _Rank:
+        scene = self.known.scene
+        refused = self._refusals(test, node)
+        codes = {why.code for why in refused}
+        if self._empties(test, node):
+            cost, idleness = self._cost(node, misfits), 0
+        else:
+            cost, idleness = _Cost(), -scene.busy.get(node, 0)
+        return _Rank(
+            unfit=max(fit, Fit.PARTLY),
+            cannot_be_emptied=bool(codes - {STOPS_NOT_GRANTED.name}),
+            stays_refused=bool(self._lasting(refused, node)),
+            had_this_test=takes_every_node(test) and node in self._nodes_had(test),
+            is_not_due=node not in self._due,
+            fits_only_partly=fit is Fit.PARTLY,
+            new_evacuation=self._empties(test, node) and node != self._now,
+            nodes_before_it=self._turns[node],
+            cost=cost,
+            idleness=idleness,
+            is_master=node == scene.master,
+        )
+
+    def _cost(self, node: str, misfits: int) -> _Cost:
+        evacuation = self.evacuations.of(node)
+        return _Cost(
+            shutdowns=len(evacuation.shutdowns),
+            tests_that_need_another_node=misfits,
+            stops=len(evacuation.stops),
+            crowded_members=len(evacuation.crowded),
+            effort=self.evacuations.effort(node),
+        )
+
+    def _with_moves(self, pin: Pin, node: str) -> Pin:
+        """Note which node is empty for this test, and return its pin with the moves that this takes."""
+        if not pin.emptied:
+            self._now = ""
+            return pin
+        if node == self._now:
+            return pin
+        self._now = node
+        evacuation = self.evacuations.of(node)
+        self.emptied.append(evacuation)
+        live = tuple(sid for sid in evacuation.moves if sid not in evacuation.stops)
+        return replace(pin, moves=live, stops=tuple(evacuation.stops), routes=len({*evacuation.moves.values()}))
+
+    def _leave_out(self, judging: Sequence[SuiteTest], why: Finding) -> Pin:
+        self.left_out |= dict.fromkeys(judging, why)
+        return Pin()
+
+    def _nodes_had(self, test: SuiteTest) -> set[str]:
+        """Return the test's entry of ``_had``. All tests of a power loss share one."""
+        name = EVENT if EVENT in test.fixtures else test.of_all_roles
+        return self._had.setdefault(name, set())
+
+    def _empties(self, test: SuiteTest, node: str) -> bool:
+        """Return whether the node is emptied for the test. Guests that have crashed once are spared from then on."""
+        return test.pin.emptied or node in self._nodes_had(test)
+
+    def _lasting(self, refused: tuple[Finding, ...], node: str) -> tuple[Finding, ...]:
+        """Return the node's refusals that remain with the consent that this plan asks for."""
+        if refused and self._asks_for(node):
+            return tuple(why for why in refused if why.code != STOPS_NOT_GRANTED.name)
+        return refused
+
+    def _asks_for(self, node: str) -> bool:
+        """Return whether this plan asks for a consent to what it takes to empty that node."""
+        evacuation = self.evacuations.of(node)
+        if not self.asking or self.known.inventory.never_touch & {*evacuation.guests, *evacuation.kept}:
+            return False
+        return self.asks_for_shutdowns or not self.evacuations.ungranted_shutdowns(node)
+
+    def _candidates(self, test: SuiteTest) -> list[str]:
+        if test in self.chosen:
+            return [self.chosen[test]]
+        if test.footprint.node:
+            return [test.footprint.node]
+        if test.footprint.storage:
+            return self.homes_on(test.footprint.storage)
+        return list(self.known.inventory.model.nodes)
+
+    def _refusals(self, test: SuiteTest, node: str) -> tuple[Finding, ...]:
+        if node in self.too_costly:
+            return (self.too_costly[node],)
+        emptied_before = any(earlier.node == node for earlier in self.emptied)
+        if emptied_before or not self._empties(test, node):
+            return ()
+        return self.evacuations.refusals(node)

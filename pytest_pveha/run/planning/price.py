@@ -1,0 +1,189 @@
+"""What a run costs each guest at most: crashes, clean restarts, live migrations, downtime and stalled writes.
+
+Method: docs/reference/plan.md, "What it costs the guests".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import asdict, dataclass
+from functools import reduce
+from itertools import product
+from operator import or_
+
+from pytest_pveha.faults.fault import Effect
+from pytest_pveha.observe.failover.evacuation import Evacuation
+from pytest_pveha.observe.site_facts.boots import USUAL
+from pytest_pveha.run.plan import Document, PlanScene, Resident
+from pytest_pveha.run.planning.strikes import Strike
+from pytest_pveha.terms import ha_timers
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.shutdown_policies import Handling, handlings
+
+GUEST_BOOT = 30.0
+"""Seconds for the boot of a guest that no run has measured."""
+
+FAILOVER = ha_timers.MASTER_FENCED[0] + ha_timers.STARTED[1]
+"""Seconds until HA has restarted the guests of a lost CRM master. Other nodes fail over sooner."""
+
+STALL = 45
+"""Seconds for which writes wait at most when OSDs vanish, with Ceph's defaults: 20 of osd_heartbeat_grace, 6 between
+heartbeats, 15 for an election of the mons, and peering. Ceph 18.2.7 took 11 to 29 s (tests/real_runs/ceph)."""
+
+
+@dataclass(frozen=True, slots=True)
+class Cost:
+    """What happens to one guest, or to several together."""
+
+    crashes: int = 0
+    restarts: int = 0
+    migrations: int = 0
+    downtime: int = 0
+    """Seconds."""
+
+    def __add__(self, other: Cost) -> Cost:
+        return Cost(*(mine + its for mine, its in zip(self._figures, other._figures, strict=True)))
+
+    def __or__(self, other: Cost) -> Cost:
+        """Return the worst case if either of the two happens, but not both."""
+        return Cost(*map(max, self._figures, other._figures))
+
+    @property
+    def _figures(self) -> tuple[int, int, int, int]:
+        return self.crashes, self.restarts, self.migrations, self.downtime
+
+    @staticmethod
+    def worst(costs: Collection[Cost], count: int) -> Cost:
+        """Return the bound for any ``count`` of these together."""
+        columns = zip(*(cost._figures for cost in costs), strict=True)
+        return Cost(*(sum(sorted(column, reverse=True)[:count]) for column in columns))
+
+
+@dataclass(frozen=True, slots=True)
+class Rates:
+    """What decides on this site how much a fault costs a guest."""
+
+    scene: PlanScene
+    policies: Collection[str]
+    """HA's shutdown policy, or all that it may be."""
+    node_boots: Mapping[str, float]
+    guest_boots: Mapping[str, float]
+
+    def of_node_fault(self, guest: Resident, effects: Collection[Effect]) -> Cost:
+        """Return the cost of faults with these effects on the guest's node, including its way home."""
+        cost = Cost()
+        if self._leaves(guest) and Effect.MOVE in effects:
+            cost += self._move(guest) + self._move(guest)
+        else:
+            ways = [
+                self._shutdown(guest, effect, handling)
+                for effect in {Effect.REBOOT, Effect.POWER_OFF}.intersection(effects)
+                for policy in self.policies
+                for handling in handlings(policy, reboot=effect is Effect.REBOOT)
+            ]
+            cost += reduce(or_, ways, Cost())
+        if Effect.CRASH in effects:
+            cost += Cost(crashes=1) + self._without_node(guest, FAILOVER)
+        return cost
+
+    def of_guest_fault(self, guest: Resident, strike: Strike) -> Cost:
+        """Return the cost of the faults that are aimed at the guest itself."""
+        cost = Cost()
+        if Effect.CRASH in strike.taken.on_guests:
+            cost += Cost(crashes=1) + self._down(guest, ha_timers.ROUND)
+        if Effect.MOVE in strike.taken.on_guests and strike.taken.tours:
+            cost = sum([self._move(guest)] * 2 * (len(self.scene.nodes) - 1), cost)
+        elif Effect.MOVE in strike.taken.on_guests:
+            cost += self._restart(guest) + self._move(guest)
+        if Effect.OFFLINE in strike.taken.on_guests:
+            cost += Cost(downtime=round(strike.seconds))
+        return cost
+
+    def _shutdown(self, guest: Resident, effect: Effect, handling: Handling) -> Cost:
+        """Return the cost of a node's clean shutdown."""
+        waits_for_node = handling is Handling.FROZEN or not self._leaves(guest)
+        if handling is Handling.MIGRATED and not waits_for_node:
+            return self._move(guest) + self._move(guest)
+        if effect is Effect.REBOOT and waits_for_node:
+            return Cost(restarts=1) + self._down(guest, self._node_boot(guest))
+        return Cost(restarts=1) + self._without_node(guest, FAILOVER, frozen=waits_for_node)
+
+    def _without_node(self, guest: Resident, away: float, *, frozen: bool = False) -> Cost:
+        """Return the cost of a node's absence: HA recovers the guest and it moves home, or it waits for the boot."""
+        if self._leaves(guest) and not frozen:
+            return self._down(guest, away) + self._move(guest)
+        return self._down(guest, away + self._node_boot(guest))
+
+    def of_site_reset(self, guest: Resident) -> Cost:
+        """Return the cost if all nodes reset, so that HA can't act until they have booted."""
+        waits = self._down(guest, FAILOVER + self._node_boot(guest))
+        return Cost(crashes=1) + waits + (self._move(guest) if self._leaves(guest) else Cost())
+
+    def of_evacuation(self, guest: Resident, evacuation: Evacuation, seconds: float) -> Cost:
+        """Return the cost of keeping the guest off its node, or shut down, for tests that take so long."""
+        if guest.id in evacuation.shutdowns:
+            return Cost(restarts=1) + self._down(guest, seconds)
+        return self._move(guest) + self._move(guest) if guest.id in evacuation.moves else Cost()
+
+    def _move(self, guest: Resident) -> Cost:
+        return Cost(migrations=1) if GuestId.of(guest.id).is_vm else self._restart(guest)
+
+    def _restart(self, guest: Resident) -> Cost:
+        return Cost(restarts=1) + self._down(guest, ha_timers.ROUND)
+
+    def _down(self, guest: Resident, until_start: float) -> Cost:
+        return Cost(downtime=round(until_start + self.guest_boots.get(guest.id, GUEST_BOOT)))
+
+    def _node_boot(self, guest: Resident) -> float:
+        return self.node_boots.get(guest.node or "", USUAL)
+
+    def _leaves(self, guest: Resident) -> bool:
+        return guest.ha and guest.id not in self.scene.stay_down
+
+
+def price(strikes: Iterable[Strike], rates: Rates, emptied: Iterable[tuple[Evacuation, float]] = ()) -> Document:
+    """Return the plan's ``price``: each guest's bound, and that of all together, which may be less than their sum.
+
+    Args:
+        emptied: each evacuation, with the seconds for which it lasts.
+    """
+    guests = rates.scene.guests
+    each, total = dict.fromkeys((guest.id for guest in guests), Cost()), Cost()
+    stalls = 0
+    for strike in strikes:
+        stalls += strike.stalls
+        with_node, all_with_nodes = _with_their_nodes(strike, rates)
+        aimed = {guest.id: rates.of_guest_fault(guest, strike) for guest in guests if guest.id in strike.guests}
+        for sid in with_node.keys() | aimed.keys():
+            one, other = with_node.get(sid, Cost()), aimed.get(sid, Cost())
+            each[sid] += one | other if strike.taken.combined else one + other
+        total += all_with_nodes + Cost.worst(aimed.values(), 1 if strike.taken.combined else len(aimed))
+    for (evacuation, seconds), guest in product(emptied, guests):
+        cost = rates.of_evacuation(guest, evacuation, seconds)
+        each[guest.id] += cost
+        total += cost
+    document: Document = {
+        "guests": [{"id": guest.id, "name": guest.name, "ha": guest.ha, **asdict(each[guest.id])} for guest in guests],
+        "total": asdict(total),
+    }
+    on_ceph = [guest.id for guest in guests if guest.id in rates.scene.on_ceph]
+    if stalls and on_ceph:
+        document["stalls"] = {"faults": stalls, "seconds": STALL, "guests": on_ceph}
+    return document
+
+
+def _with_their_nodes(strike: Strike, rates: Rates) -> tuple[dict[str, Cost], Cost]:
+    """Return what the faults on nodes cost each guest that may be there, and all guests together."""
+    costs: dict[str, Cost] = {}
+    of_node: dict[str | None, Cost] = {}
+    for guest in rates.scene.guests if strike.nodes else ():
+        if guest.node is None or guest.node in strike.nodes:
+            cost = (
+                rates.of_site_reset(guest) if strike.resets_all else rates.of_node_fault(guest, strike.taken.on_nodes)
+            )
+            if Effect.DISKS_HANG in strike.taken.on_nodes and guest.id in rates.scene.on_ceph:
+                cost += Cost(downtime=round(strike.seconds))
+            costs[guest.id] = cost
+            of_node[guest.node] = of_node.get(guest.node, Cost()) + cost
+    unplaced = of_node.pop(None, Cost())
+    return costs, unplaced + Cost.worst(of_node.values(), strike.count)

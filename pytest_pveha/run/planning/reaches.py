@@ -1,0 +1,108 @@
+"""What a test's faults will take away, as far as its marks and targets tell before it runs."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
+
+from pytest_pveha.faults.ceph import PUBLIC, CephNetworkCut, OsdKilled, OsdLost
+from pytest_pveha.faults.fault import Act, CephLoss, GuestLoss, QuorumLoss, Reach
+from pytest_pveha.faults.isolation import Isolation
+from pytest_pveha.faults.maintenance import Maintenance
+from pytest_pveha.faults.network import Partition, QdeviceLoss
+from pytest_pveha.faults.safety.dry_run import NOTHING
+from pytest_pveha.faults.shutdown import CleanPowerOff, CleanReboot
+from pytest_pveha.run.plan import PlanScene
+from pytest_pveha.run.selection.suite_test import SuiteTest
+from pytest_pveha.scenario.roles import side_size
+
+Way = tuple[Reach, ...]
+"""What a test takes away, fault by fault, if the run chooses certain targets for it."""
+
+OsdsOn = Callable[[str], Sequence[int]]
+
+_SHUTDOWNS = frozenset({CleanReboot.kind, CleanPowerOff.kind})
+
+
+def ways(
+    test: SuiteTest, targets: Sequence[str], scene: PlanScene, osds_on: OsdsOn, rooms: Iterable[Sequence[str]] = ()
+) -> list[Way]:
+    """Return each way that the test may go. There are several if the run chooses its nodes later.
+
+    Args:
+        targets: what the test hits, or the nodes among which the run will choose.
+        rooms: the nodes of each room.
+    """
+    choices = [targets]
+    if "room" in test.footprint.targets and len(targets) < len(scene.nodes):
+        # if another node must become CRM master first, the targets are several rooms, and only one of them is lost
+        choices = [room for room in rooms if set(room) <= set(targets)] or choices
+    found = [way for chosen in choices for way in _ways(test, chosen, scene, osds_on)]
+    if not test.pin.emptied:
+        return found
+    return [tuple(replace(reach, guests=replace(reach.guests, evacuated=True)) for reach in way) for way in found]
+
+
+def _ways(test: SuiteTest, targets: Sequence[str], scene: PlanScene, osds_on: OsdsOn) -> list[Way]:
+    taken = test.footprint
+    if taken.guest and taken.families == ("guest",):
+        return [(_beside(guests=GuestLoss(down=frozenset({taken.guest}))),)]
+    if taken.shuts_down or taken.loses_a_node:
+        return _node_losses(test, targets, scene)
+    if QdeviceLoss.kind in taken.kinds:
+        return [(_beside(quorum=QuorumLoss(device=True)),)]
+    return [(_part_of(node, test, scene, osds_on),) for node in targets] or [(NOTHING,)]
+
+
+def _node_losses(test: SuiteTest, targets: Sequence[str], scene: PlanScene) -> list[Way]:
+    taken, kinds = test.footprint, test.footprint.kinds
+
+    def loss(*nodes: str, quorum: bool = False) -> Reach:
+        asked = frozenset(
+            (f"/nodes/{node}", "Sys.PowerMgmt") for node in nodes if kinds <= {*_SHUTDOWNS, Maintenance.kind}
+        )
+        cut = QuorumLoss(intended=quorum, splits=Partition.kind in kinds or kinds == {Isolation.kind})
+        guests = GuestLoss(moved_by_operator=test.by_operator)
+        return Reach(frozenset(nodes), quorum=cut, guests=guests, act=Act(privileges=asked))
+
+    if {"room", "feed"} & taken.targets.keys() or side_size(taken.targets.get("minority", "")) > 1:
+        known = len(targets) < len(scene.nodes)
+        return [(loss(*targets),)] if known else [(loss(node),) for node in targets]
+    if taken.side or taken.node or taken.guest:
+        if taken.losses > 1:
+            return [(loss(node), loss(second)) for node in targets for second in scene.nodes if second != node]
+        return [(loss(node),) for node in targets]
+    if taken.site_reset:
+        return [(loss(*targets, quorum=True),)]
+    if Maintenance.kind in kinds:  # every node in turn
+        return [tuple(loss(node) for node in targets)]
+    return [(loss(node, quorum=Partition.kind in kinds),) for node in targets]
+
+
+def _part_of(node: str, test: SuiteTest, scene: PlanScene, osds_on: OsdsOn) -> Reach:
+    """Return the reach of faults that leave the node running."""
+    kinds = test.footprint.kinds
+    if Maintenance.kind in kinds:
+        return _beside(guests=GuestLoss(emptied=frozenset({node})))
+    if kinds & {OsdKilled.kind, OsdLost.kind}:
+        return _beside(ceph=CephLoss(osds=frozenset(osds_on(node)[:1])))
+    if CephNetworkCut.kind in kinds:
+        cuts_clients = scene.one_ceph_network or test.params.get("network") == PUBLIC
+        cut_off = frozenset([node] if cuts_clients else [])
+        guests = frozenset(guest.id for guest in scene.guests if guest.node in cut_off)
+        return _beside(ceph=CephLoss(osds=frozenset(osds_on(node)), mons=cut_off), guests=GuestLoss(down=guests))
+    return NOTHING
+
+
+def _beside(
+    *, quorum: QuorumLoss = NOTHING.quorum, guests: GuestLoss = NOTHING.guests, ceph: CephLoss = NOTHING.ceph
+) -> Reach:
+    """Return the reach of a fault that takes no node away."""
+    return Reach(frozenset(), costs_membership=False, quorum=quorum, guests=guests, ceph=ceph)
+
+
+def touched(reach: Reach, scene: PlanScene) -> frozenset[str]:
+    """Return the nodes and guests that such a fault takes down, empties or moves."""
+    emptied = reach.guests.emptied
+    guests = (guest.id for guest in scene.guests if guest.node in reach.nodes or (guest.ha and guest.node in emptied))
+    return frozenset({*reach.nodes, *emptied, *reach.guests.down, *guests})

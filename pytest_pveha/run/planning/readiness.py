@@ -1,0 +1,35 @@
+"""What the readiness checks that refuse no fault say about a future run."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.observe.condition import ask
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.readiness.check import CheckResult
+from pytest_pveha.readiness.standby import checks_of
+from pytest_pveha.run.planning.answer import PreflightAnswer
+from pytest_pveha.run.ready_checks import other_checks
+
+
+def ask_configuration(inventory: InventoryFile, observer: Observer) -> Iterator[PreflightAnswer]:
+    """Yield an answer for each finding, and one for each check that has none. A failure rejects the run.
+
+    A check that can't tell decides nothing, so it is a warning here.
+    """
+    for result in (*other_checks(inventory, observer, interlock=False), *_of_standby(inventory, observer)):
+        title, findings = result.check.title, inventory.levels.of(result.findings)
+        if not findings:
+            yield PreflightAnswer("yes", title, result.answer.saw)
+        for finding in findings:
+            fails = finding.counts and finding.verdict == "rejected"
+            yield replace(PreflightAnswer.of(title, finding, blocks=False), warns=not fails, rejects=fails)
+
+
+def _of_standby(inventory: InventoryFile, observer: Observer) -> Iterator[CheckResult]:
+    model = inventory.model
+    for tier in model.standby.tiers if model.standby else ():
+        for check in checks_of(observer.site, model.objectives, tier):
+            yield CheckResult(check, ask(check.ask, observer))

@@ -1,0 +1,167 @@
+"""Check our API token's rights on every path that a run uses: a deeper role replaces those from above."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from functools import partial
+
+from pytest_pveha.errors import PreflightRefused, SiteError
+from pytest_pveha.faults.backup_restore import node_with_newest
+from pytest_pveha.faults.fault import Reach
+from pytest_pveha.faults.restore_allowed import not_restorable
+from pytest_pveha.faults.safety.objections.ourselves import AGENT_ASKED, AGENT_USED, lacking, needs
+from pytest_pveha.handles.backup.backups import Backups, unseen
+from pytest_pveha.handles.cluster.access import Right
+from pytest_pveha.handles.guests.canary import NoShell
+from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.handles.site import Site
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.observe.answer import Answer, no, yes
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.backups import backups_with
+from pytest_pveha.observe.site_facts.renewals import require_lasting_token
+from pytest_pveha.readiness.backups import protected
+from pytest_pveha.run.planning.answer import PreflightAnswer, answer_to
+from pytest_pveha.run.planning.prerequisites import granted_faults
+from pytest_pveha.terms.counts import counted
+from pytest_pveha.terms.finding import carried_by
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.production import empties_nodes
+
+_SEES_STORAGE = "Datastore.Audit|Datastore.AllocateSpace"
+"""Either privilege shows a storage (pve-storage 9.1.7, API2/Storage/Config.pm)."""
+_SEES_MAPPING = "Mapping.Audit|Mapping.Use|Mapping.Modify"
+"""Any of them shows a mapping (pve-manager 9.2, API2/Cluster/Mapping/PCI.pm)."""
+
+
+def ask_rights(inventory: InventoryFile, observer: Observer) -> Iterator[PreflightAnswer]:
+    """Yield an answer for the rights that every test needs, and one for each kind of test that needs more."""
+    site = observer.site
+    if not site.cluster.proxmox:
+        return
+    yield from _expiry(inventory, site)
+    yield _line("may read the site, and heal it", site, partial(_always, site))
+    yield _line("sees the guests' disks and devices", site, partial(_hardware, site))
+    vms = [guest for guest in site.guests if GuestId.of(guest.sid).is_vm]
+    if probed := [guest for guest in vms if guest.agent]:
+        yield _line("may ask the guests' agents", site, partial(_on, probed, AGENT_ASKED))
+    if declared := {name for fault in granted_faults(inventory) for name in fault.prerequisites.privileges}:
+        on_nodes = {(f"/nodes/{node}", name) for node in site.nodes.names for name in declared}
+        yield _line("may shut nodes down cleanly", site, lambda: on_nodes, blocks=False)
+    if canaries := [guest for guest in vms if guest.canary]:  # containers are reached over SSH
+        yield _line("may count the canaries' writes", site, partial(_on, canaries, AGENT_USED), blocks=False)
+        yield from _windows_canaries(site, canaries)
+    if inventory.model.test_guests is not None:
+        yield _line("may use test guests", site, partial(_for_test_guests, inventory, site))
+    if site.backups is not None and site.standby is None:
+        seen = answer_to(f"{_OURS} sees the guests' backups", partial(_backups, observer, site.backups), blocks=False)
+        yield seen
+        if site.backups.block.restore is not None and seen.verdict == "yes":
+            yield answer_to(f"{_OURS} may restore them", partial(_restores, observer, site.backups), blocks=False)
+
+
+_OURS = "Our API token"
+
+
+def _expiry(inventory: InventoryFile, site: Site) -> Iterator[PreflightAnswer]:
+    try:
+        require_lasting_token(inventory, site)
+    except PreflightRefused as error:
+        yield from (PreflightAnswer.of(f"{_OURS} outlasts the tests", finding) for finding in carried_by(error))
+
+
+def _line(what: str, site: Site, needed: Callable[[], Iterable[Right]], *, blocks: bool = True) -> PreflightAnswer:
+    return answer_to(f"{_OURS} {what}", lambda: _needed(site, frozenset(needed())), blocks=blocks)
+
+
+def _needed(site: Site, needed: frozenset[Right]) -> Answer:
+    held = site.cluster.privileges_on((path for path, _ in needed), site.cluster.guests())
+    if missing := lacking(held, needed):
+        return no(missing)
+    return yes(", ".join(sorted({privilege.partition("|")[0] for _, privilege in needed})) or "nothing is needed")
+
+
+def _always(site: Site) -> Iterator[Right]:
+    """Yield the rights for a fault that reaches every node, and those to see each node and guest.
+
+    PVE's lists omit guests that our token may not see, but the inventory and HA name them.
+    """
+    guests = site.cluster.guests()
+    yield from needs(guests, Reach(frozenset(site.nodes.names)))
+    for name in site.nodes.names:
+        yield f"/nodes/{name}", "Sys.Audit"
+    managed = site.cluster.ha_rules().resources
+    for sid in {*guests, *managed, *site.guests.sids}:
+        yield _path(sid), "VM.Audit"
+    for sid in {*managed, *site.guests.sids} - guests.keys():
+        yield _path(sid), "VM.PowerMgmt"
+
+
+def _for_test_guests(inventory: InventoryFile, site: Site) -> Iterator[Right]:
+    """Yield the rights to watch test guests and to write in them, and to move production guests without HA."""
+    assert inventory.model.test_guests is not None
+    for sid in inventory.own_ids or [f"vm:{inventory.model.test_guests.ids[0]}"]:
+        yield from ((_path(sid), privilege) for privilege in ("VM.Audit", "VM.PowerMgmt", AGENT_USED))
+    for sid, row in site.cluster.guests().items() if empties_nodes(inventory.production) else ():
+        if row.status == "running" and row.ha_state in (None, "ignored"):
+            yield _path(sid), "VM.Migrate"
+
+
+def _hardware(site: Site) -> Iterator[Right]:
+    rows = site.cluster.guests()
+    homes = {sid: rows[sid].node for sid in site.guests.sids if sid in rows}  # the answer before reports the others
+    for hardware in site.cluster.hardware_of(homes).values():
+        for storage in {drive.storage for drive in hardware.drives if drive.storage}:
+            yield f"/storage/{storage}", _SEES_STORAGE
+        for kind, name in hardware.mapped:
+            yield f"/mapping/{kind}/{name}", _SEES_MAPPING
+
+
+def _on(guests: Iterable[Guest], privilege: str) -> set[Right]:
+    return {(_path(guest.sid), privilege) for guest in guests}
+
+
+def _windows_canaries(site: Site, canaries: Iterable[Guest]) -> Iterator[PreflightAnswer]:
+    """Yield a line for each canary that runs Windows."""
+    for guest in canaries:
+        with suppress(SiteError, KeyError):  # other lines say why a guest doesn't respond
+            if site.inside(guest.sid, site.cluster.guests()[guest.sid].node).is_windows():
+                yield PreflightAnswer("no", f"Canary {guest.sid}", str(NoShell(guest.sid)), blocks=False)
+
+
+def _backups(observer: Observer, backups: Backups) -> Answer:
+    guests = [guest.sid for guest in protected(observer)]
+    hidden = backups.hidden(guests)
+    return no(unseen(hidden)) if hidden else yes(f"those of {counted(len(guests), 'guest')}")
+
+
+def _restores(observer: Observer, backups: Backups) -> Answer:
+    """Check each guest's newest backup: the rights for a restore depend on the configuration in the backup."""
+    site = observer.site
+    terms = backups.block.restore
+    assert terms is not None
+    rows = site.cluster.guests()
+    refused: dict[str, list[str]] = {}
+    count = 0
+    for guest in protected(observer):
+        node = terms.node or (rows[guest.sid].node if guest.sid in rows else next(iter(site.nodes.names)))
+        storage = backups_with(site, guest.sid)
+        node = node_with_newest(site, storage, guest.sid, node)
+        if not (backups_of := storage.of(guest.sid, node)):
+            continue  # ask_backups() reports guests without a backup
+        copy = str(GuestId(GuestId.of(guest.sid).kind, str(terms.ids[0])))
+        if backups_of[0].key and not storage.key_on(site.nodes[node]):
+            raise SiteError(f"the backup of {guest.sid} is encrypted, and {node} has no key to read its configuration")
+        settings = backups.settings(backups_of[0], node)
+        inside = AGENT_USED if guest.canary or terms.runs_programs(guest.sid) else AGENT_ASKED
+        if why := not_restorable(site, settings, copy, terms.storage, inside):
+            refused.setdefault(why, []).append(guest.sid)
+        count += 1
+    if refused:
+        return no("; ".join(f"{', '.join(sids)}: {why}" for why, sids in refused.items()))
+    return yes(f"{count} guests' newest backups")
+
+
+def _path(sid: str) -> str:
+    return f"/vms/{GuestId.of(sid).number}"

@@ -1,0 +1,80 @@
+"""Ask whether the site has room for a run: for the guests of an emptied node, and for a restored copy."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from pytest_pveha.errors import SiteError
+from pytest_pveha.faults.backup_restore import GuestRestored
+from pytest_pveha.faults.safety.objections.backups import NEARFULL
+from pytest_pveha.handles.site import Site
+from pytest_pveha.inventory import InventoryFile, grants
+from pytest_pveha.run.evacuations import MOVES_UNKNOWN, NOT_GRANTED, Evacuations
+from pytest_pveha.run.planning.answer import PreflightAnswer
+from pytest_pveha.run.planning.prerequisites import granted_faults, refusing_some
+from pytest_pveha.scenario.footprint import loses_a_node
+from pytest_pveha.staging.provision.layout import OwnGuest
+from pytest_pveha.staging.provision.ownership import LISTING
+from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.production import empties_nodes
+from pytest_pveha.terms.purposes import UPDATE
+
+EMPTIED = "A node can be emptied for its tests"
+COPIES = "Restored copies have a storage"
+
+
+def ask_evacuations(inventory: InventoryFile, site: Site, own: Sequence[OwnGuest]) -> list[PreflightAnswer]:
+    """Return each node's obstacle if no node can be emptied. One is enough for a run, and its plan names the others."""
+    consent = inventory.model.consent
+    if not empties_nodes(inventory.production) or not any(map(loses_a_node, granted_faults(inventory))):
+        return []
+    if consent is not None and consent.purpose == UPDATE:  # its guests take other routes, which its plan decides
+        return []
+    try:
+        obstacles = _obstacles(inventory, site, own)
+    except SiteError as error:
+        return [PreflightAnswer("cant_tell", EMPTIED, str(error), refuses_some=True)]
+    if unread := [why for why in obstacles if why.code == MOVES_UNKNOWN.name]:
+        return [replace(answer, verdict="cant_tell") for answer in refusing_some(EMPTIED, unread[:1])]
+    return refusing_some(EMPTIED, obstacles)
+
+
+def _obstacles(inventory: InventoryFile, site: Site, own: Sequence[OwnGuest]) -> list[Finding]:
+    evacuations, obstacles = Evacuations(inventory, site, own), []
+    for node in site.nodes.names:
+        if not grants(inventory, target=node):
+            continue
+        refusals = list(evacuations.refusals(node))
+        if inventory.model.consent is None:  # the plan will ask for what is needed
+            refusals = [why for why in refusals if why.code not in NOT_GRANTED]
+        if not refusals:
+            return []
+        obstacles.append(refusals[0])
+    return obstacles
+
+
+def ask_copies(inventory: InventoryFile, site: Site) -> Iterator[PreflightAnswer]:
+    """Yield why the interlock would refuse every restore. Whether a certain guest fits, the plan says."""
+    terms = site.backups.block.restore if site.backups is not None else None
+    if terms is None or GuestRestored not in granted_faults(inventory):
+        return
+    nodes, shares = [terms.node] if terms.node else site.nodes.names, []
+    for node in nodes:
+        try:
+            state = site.storages.found(node, site.clock.deadline(LISTING)).get(terms.storage)
+        except SiteError as error:
+            yield PreflightAnswer("cant_tell", COPIES, str(error), refuses_some=True)
+            return
+        if state is None or not state.active or not state.total:
+            continue
+        if state.used < NEARFULL * state.total:
+            return
+        shares.append(state.used / state.total)
+    if shares:
+        saw = (
+            f"{terms.storage} is {min(shares):.0%} full, and no restore may fill it to {NEARFULL:.0%}. Make room there"
+        )
+    else:
+        saw = f"our token sees no active storage {terms.storage} on {', '.join(nodes)}. Check `pvesm status` there"
+    yield PreflightAnswer("no", COPIES, f"{saw}, or correct backup.restore.storage", refuses_some=True)

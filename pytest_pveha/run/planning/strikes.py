@@ -1,0 +1,113 @@
+"""Whom the faults of a run's tests can hit, whichever nodes get their roles."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, replace
+
+from pytest_pveha.faults.fault import Effect
+from pytest_pveha.inventory import InventoryFile, grants
+from pytest_pveha.inventory.rooms import third_room
+from pytest_pveha.run.plan import PlanScene, Subject, candidates, permitted, rooms_of
+from pytest_pveha.run.selection.granted import granted
+from pytest_pveha.run.selection.suite_test import SuiteTest
+from pytest_pveha.scenario.footprint import Footprint
+from pytest_pveha.scenario.roles import ROOM_ROLES, Fit, is_single, place_of, side_size
+
+
+@dataclass(frozen=True, slots=True)
+class Strike:
+    """Faults that hit each node and guest once at most."""
+
+    taken: Footprint
+    nodes: frozenset[str]
+    """Those that may be hit."""
+    count: int
+    """How many of them are hit at most."""
+    resets_all: bool
+    """Whether they may all be down at once."""
+    guests: frozenset[str]
+    """Those at which a fault may be aimed."""
+    seconds: float
+    stalls: int = 0
+    """How often they may take OSDs or their network away. That reaches every guest on Ceph, on whichever node."""
+
+
+@dataclass(frozen=True, slots=True)
+class Strikes:
+    """Tells the strikes of tests on a site in that state."""
+
+    inventory: InventoryFile
+    scene: PlanScene
+    new_consent: bool = False
+    """Whether a consent will be written that grants all but ``never_touch``."""
+
+    def of(self, tests: Iterable[tuple[SuiteTest, Subject]]) -> Iterator[Strike]:
+        """Yield the strikes of these tests, which are in the run's order and judge different events.
+
+        A test's roles ``other-2``, ``other-3``, … go to nodes that it hasn't had (``roles.cast``), so they join the
+        strike of its earlier role.
+        """
+        in_turn: dict[str, Strike] = {}
+        for test, subject in tests:
+            if not (self.new_consent or granted(test, self.inventory, on_any_target=True)):
+                continue
+            strike, place = self._strike(test, subject), place_of(test.role)
+            if test.pin.emptied or test.footprint.guest in self.inventory.own_ids:
+                yield replace(strike, nodes=frozenset(), guests=frozenset())
+                continue
+            earlier = in_turn.get(test.of_all_roles)
+            if not place or strike.count > 1 or strike.guests or (earlier and place == 1):
+                yield strike
+            elif earlier:
+                in_turn[test.of_all_roles] = replace(
+                    earlier,
+                    nodes=earlier.nodes | strike.nodes,
+                    count=earlier.count + 1,
+                    stalls=earlier.stalls + strike.stalls,
+                )
+            else:
+                in_turn[test.of_all_roles] = strike
+        yield from in_turn.values()
+
+    def _strike(self, test: SuiteTest, subject: Subject) -> Strike:
+        assert test.declared is not None
+        taken = test.footprint
+        nodes, count = self._nodes(test, subject) if taken.on_nodes else ([], 0)
+        resets_all = taken.site_reset and taken.crashes_a_node and "power" not in taken.families
+        if resets_all:
+            nodes, count = list(self.inventory.model.nodes), len(self.inventory.model.nodes)
+        aimed = [taken.guest] if taken.guest else [guest.id for guest in self.inventory.model.ha_guests]
+        return Strike(
+            taken,
+            frozenset(filter(self._may_hit, nodes)),
+            count,
+            resets_all,
+            frozenset(filter(self._may_hit, aimed if taken.on_guests else ())),
+            test.declared.expected,
+            stalls=count if taken.on_nodes - {Effect.MOVE} else taken.stalls,
+        )
+
+    def _nodes(self, test: SuiteTest, subject: Subject) -> tuple[list[str], int]:
+        """Return the nodes that the test may choose, and how many of them it hits at most."""
+        nodes, rooms = list(self.inventory.model.nodes), rooms_of(self.inventory)
+        if test.footprint.losses > 1:
+            return nodes, max(test.footprint.losses, side_size(test.role))
+        if is_single(test.role):
+            return [node for node in nodes if subject.fit(node) < Fit.LACKING], 1
+        if test.role in ROOM_ROLES:
+            sides = [members for room, members in rooms.items() if room != third_room(rooms)]
+            return [node for side in sides for node in side], max(map(len, sides), default=0)
+        if test.role:
+            return nodes, side_size(test.role)
+        if test.marked("tiebreaker_node"):
+            return rooms[third_room(rooms)], 1
+        named = [name for name in candidates(self.inventory, self.scene, subject) if name in nodes] or nodes
+        return named, len(named) // 2 if test.marked("even") else len(named)
+
+    def _may_hit(self, target: str) -> bool:
+        """Return whether the consent lets a fault hit that node or guest. Without one, the plan is for asking."""
+        there = [guest.id for guest in self.scene.guests if guest.node == target]
+        if self.new_consent or self.inventory.model.consent is None:
+            return self.inventory.never_touch.isdisjoint([target, *there])
+        return grants(self.inventory, target=target) and all(permitted(self.inventory, sid) for sid in there)

@@ -1,0 +1,45 @@
+"""The trials of a run, and those that its consent leaves out."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+from pytest_pveha.handles.site import Site
+from pytest_pveha.inventory import InventoryFile, grants
+from pytest_pveha.observe.failover.routing import routed_bridges
+from pytest_pveha.observe.site_facts.move_facts import MoveFacts
+from pytest_pveha.run.assignment import Staging
+from pytest_pveha.run.read_only import visited
+from pytest_pveha.staging.trials.catalogue import plan_trials
+from pytest_pveha.terms import left_out
+
+
+def with_trials(staging: Staging, inventory: InventoryFile, *, new_consent: bool = False) -> Staging:
+    """Ask the site which trials it needs. A consent that is still to be written gets all. Raises SiteError."""
+    with visited(inventory) as site:
+        needed = plan_trials(inventory, site, staging.tried_before)
+    granted = tuple(trial for trial in needed if new_consent or grants(inventory, fault=trial.consent))
+    return replace(staging, trials=granted, ungranted_trials=tuple(one for one in needed if one not in granted))
+
+
+def risks_of(site: Site, staging: Staging) -> list[str]:
+    """Return what the approver must know about the trials, and about moves that no trial can try. Raises SiteError."""
+    moved = sorted({sid for evacuation in staging.emptied for sid in evacuation.moves})
+    facts, routed = MoveFacts(site), dict[str, list[str]]()
+    for sid in (sid for sid in moved if sid in facts.state.running):
+        for bridge in routed_bridges(facts, sid):
+            routed.setdefault(bridge, []).append(sid)
+    sentences = [
+        f"{', '.join(sids)} may be unreachable on another node: the nodes seem to route or NAT for {bridge}."
+        for bridge, sids in routed.items()
+    ]
+    return [*sentences, *(risk for trial in staging.trials for risk in trial.risks)]
+
+
+def ungranted_rows(staging: Staging) -> list[dict[str, Any]]:
+    """Return the trials that aren't granted, as plans and journals list tests that are left out."""
+    return [
+        left_out.row(trial.step(), trial.title, left_out.NOT_GRANTED(kind=trial.consent))
+        for trial in staging.ungranted_trials
+    ]

@@ -1,0 +1,69 @@
+"""Which watchdogs nobody has tried, although a test leaves it to them to stop production's guests."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from pytest_pveha.faults.crash import DaemonKilled, DaemonsFrozen
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.judge.coverage import Proof
+from pytest_pveha.results.history import History, plain
+from pytest_pveha.run.plan import Document
+from pytest_pveha.run.selection.covering import WATCHDOG
+from pytest_pveha.run.selection.granted import granted
+from pytest_pveha.run.selection.suite_test import SuiteTest
+
+
+def tried_before(history: History) -> set[str]:
+    """Return the nodes that their watchdog has reset in an accepted test, unless that proof has lapsed."""
+    kinds = (DaemonKilled.kind, DaemonsFrozen.kind)
+    proofs = [proof for proof in history.proofs if proof.cell.fault in kinds]
+    return {proof.cell.subject for proof in proofs if not _has_lapsed(proof, history)}
+
+
+def _has_lapsed(proof: Proof, history: History) -> bool:
+    """Return whether later runs have found other watchdogs, or hit the node in such a test without accepting it."""
+    since = [entry for entry in (*history.entries, *history.killed) if entry.past.at >= proof.at]
+    if len({entry.software["watchdog"] for entry in since if "watchdog" in entry.software}) > 1:
+        return True
+    for entry in since:
+        for test, hit in entry.targets.items():
+            function = test.partition("[")[0]
+            tries_it = function == proof.test or function.endswith(f"::{WATCHDOG}")
+            if tries_it and proof.cell.subject in hit and plain(test) not in entry.accepted:
+                return True
+    return False
+
+
+def to_come_first(selected: Sequence[SuiteTest], others: Sequence[SuiteTest]) -> list[SuiteTest]:
+    """Return those of the other tests that try the watchdogs for which the selected ones wait."""
+    roles = {test.role for test in selected if test.footprint.waits_for_watchdog}
+    trying = [test for test in others if roles and test.footprint.tries_watchdog]
+    return [test for test in trying if test.role == "other-1" or roles != {"other-1"}]
+
+
+def counted_on(tests: Sequence[SuiteTest], inventory: InventoryFile) -> list[SuiteTest]:
+    """Return the tests without those of a watchdog that the consent will refuse."""
+    return [test for test in tests if not test.footprint.tries_watchdog or granted(test, inventory)]
+
+
+def untried(document: Document, tests: Sequence[SuiteTest], history: History) -> Iterator[str]:
+    """Yield a sentence if one of these tests, which will run in this order, waits for an untried watchdog."""
+    targets = {row["id"]: {target["name"] for target in row["targets"]} for row in document["tests"]}
+    hosts = {
+        node
+        for node, guests in document["down"].items()
+        if document["unplaced"] or any(guest["ha"] and not guest.get("test_guest") for guest in guests)
+    }
+    trying = [test for test in tests if test.footprint.tries_watchdog]
+    possible = hosts & set().union(*(targets[test.id] for test in trying))
+    # each role takes another node
+    tried = tried_before(history) | (possible if len({test.role for test in trying}) >= len(possible) else set())
+    found: set[str] = set()
+    for test in tests:
+        if test in trying and len(targets[test.id]) == 1:
+            tried |= targets[test.id]
+        elif test.footprint.waits_for_watchdog and not test.pin.emptied:
+            found |= (targets[test.id] & hosts) - tried
+    if found:
+        yield f"The watchdog is untried on {', '.join(sorted(found))}. If it fails in a test, HA guests run twice."

@@ -1,0 +1,274 @@
+"""The files of the run folder: verdict, reports, environment and plan, and the seal over all of them."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import platform
+import tempfile
+from collections.abc import Callable, Iterator
+from importlib import metadata
+from pathlib import Path
+from typing import Any
+
+from pytest_pveha import __version__
+from pytest_pveha.build import build
+from pytest_pveha.errors import PvehaError, Unrecorded
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.judge.verdict import Verdict, dump
+from pytest_pveha.record.evidence import sshsig, timestamp
+from pytest_pveha.record.evidence.seal import NO_KEY, seal
+from pytest_pveha.record.journal import Line, read
+from pytest_pveha.record.private import private_file
+from pytest_pveha.results.comparison.baseline import choose
+from pytest_pveha.results.comparison.comparison import compared
+from pytest_pveha.results.comparison.trend import trend
+from pytest_pveha.results.history import Entry, History, remember
+from pytest_pveha.results.history.entry import entry
+from pytest_pveha.results.report import files
+from pytest_pveha.run.approval import Approved
+from pytest_pveha.run.plan import canonical
+from pytest_pveha.run.run import Run
+from pytest_pveha.terms.pasting import shell_word
+
+_PACKAGES = ("pytest", "pytest-html", "proxmoxer", "paramiko", "pyghmi", "pytest-testinfra", "requests", "cryptography")
+
+
+class Evidence:
+    """Writes and seals the run folder."""
+
+    def __init__(self, inventory: InventoryFile, root: Path, key: Path | None, typed: str) -> None:
+        """Prepare the evidence of a run.
+
+        Args:
+            root: the folder for run folders.
+            key: signs instead of the inventory's key.
+            typed: the command line, for the record.
+        """
+        self._inventory = inventory
+        self.root = root
+        self._key = key
+        self._typed = typed
+        self.plan: dict[str, Any] = {}
+        """What the run was to do."""
+        self.approved: Approved | None = None
+        """The second person's signature, if one was needed."""
+        self.comparison: dict[str, Any] | None = None
+        """How the run compares with an earlier one, as environment.json has it."""
+        self._baseline: Entry | None = None
+
+    @property
+    def approval(self) -> dict[str, str] | None:
+        """The second person's signature for the journal."""
+        return None if self.approved is None else self.approved.to_json()
+
+    def compare_with(
+        self, history: History, wanted: str | None, *, destructive: bool = False, watched: bool = False
+    ) -> None:
+        """Choose the earlier run to compare this one with; see ``baseline.choose``."""
+        site = self.root / self._inventory.name
+        self._baseline = choose(site, history.entries, wanted, destructive=destructive, watched=watched)
+
+    def write(
+        self, run: Run, verdict: Verdict, finished: str, more: Callable[[], dict[str, Any]] = dict
+    ) -> dict[str, Any]:
+        """Write verdict.json, environment.json, plan.json and the reports. Return the environment.
+
+        Args:
+            more: returns further keys of the environment, once verdict.json is written.
+
+        Raises:
+            Unrecorded: one of them cannot be written. No file is left incomplete.
+        """
+        folder = run.folder
+        lines = read(folder / "journal.jsonl")
+        _write(folder / "verdict.json", dump(verdict))
+        self.comparison = self._compare(run, lines, verdict)
+        environment = self._environment(run, finished) | more()
+        _write_json(folder / "environment.json", environment)
+        if self.plan:
+            _write(folder / "plan.json", canonical(self.plan))
+        for name, content in files.reports(verdict.to_json(), lines, environment).items():
+            _write(folder / name, content)
+        if self._inventory.simulated:
+            _write(folder / "SIMULATED", b"This run was made on a simulated site; it proves nothing of a real one.\n")
+        return environment
+
+    @contextlib.contextmanager
+    def _signing_key(self) -> Iterator[Path | None]:
+        """Yield the path of the key; None if nobody signs. Raises PvehaError or OSError if it cannot be read."""
+        reference = self._inventory.model.evidence.signing_key
+        if self._key is not None or reference is None or reference.kind == "file":
+            yield self._key or declared_key(self._inventory, self.root)
+            return
+        with tempfile.TemporaryDirectory(prefix="pveha-") as place:
+            yield declared_key(self._inventory, Path(place))
+
+    def signer(self) -> str | None:
+        """Return who is to sign the evidence; None if there is no key, or none that names its owner."""
+        evidence = self._inventory.model.evidence
+        if not (self._key or evidence.signing_key):
+            return None
+        if evidence.signer is None:
+            with contextlib.suppress(PvehaError, OSError), self._signing_key() as key:  # sealing says why
+                if key:
+                    return sshsig.owner(key)
+        return evidence.signer
+
+    def fingerprint(self) -> str | None:
+        """Return the signing key's fingerprint; None without a key. Raises PvehaError or OSError if it is unusable."""
+        with self._signing_key() as key:
+            return None if key is None else sshsig.Signature(sshsig.public_key(key), sshsig.NAMESPACE).fingerprint
+
+    def _environment(self, run: Run, finished: str) -> dict[str, Any]:
+        evidence, consent = self._inventory.model.evidence, self._inventory.model.consent
+        return {
+            "pveha": __version__,
+            "build": build(),
+            "python": platform.python_version(),
+            "system": platform.platform(),
+            "controller": platform.node(),
+            "packages": {name: _version(name) for name in _PACKAGES},
+            "inventory": self._inventory.path.name,
+            "inventory_path": str(self._inventory.path),
+            "inventory_sha256": self._inventory.sha256,
+            "cluster": run.found.cluster,
+            "nodes": sorted(run.found.nodes),
+            "versions": run.versions,
+            "ticket": None if consent is None else consent.ticket,
+            "guests": run.declared.model.names,
+            "comparison": self.comparison,
+            "operator": evidence.operator,
+            "approver": evidence.approver,
+            "signer": self.signer(),
+            timestamp.ENVIRONMENT_KEY: evidence.timestamp.url if evidence.timestamp else None,
+            "findings": _findings(self._inventory),
+            "approval": self.approval,
+            "written": finished,
+            "command": self._typed,
+        }
+
+    def _compare(self, run: Run, lines: list[Line], verdict: Verdict) -> dict[str, Any] | None:
+        """Return the comparison with the baseline; None if there is none, or this run measured nothing."""
+        if self._baseline is None:
+            return None
+        this = entry(run.folder.name, lines, verdict.to_json())
+        if not this.samples:
+            return None
+        earlier = [one for one in run.asked.history.entries if one.watched == this.watched]
+        comparison = compared(run.folder, this, self._baseline, earlier)
+        return comparison.to_json() | {"trend": trend(run.folder.parent, earlier, this)}
+
+    def seal(self, run: Run) -> list[str]:
+        """Seal the folder, and return lines for the terminal that say how.
+
+        Raises:
+            Unrecorded: the disk is full or read-only.
+        """
+        folder = run.folder
+        try:
+            self._gather(folder)
+            lines = self.seal_folder(folder)
+            remember(folder)
+        except OSError as error:
+            raise Unrecorded(f"{error.filename or folder}: cannot be written: {error.strerror}") from error
+        _point_latest(self.root, folder)
+        return lines
+
+    def seal_folder(self, folder: Path) -> list[str]:
+        """Seal any folder of this site's evidence, and return lines that say how. Raises OSError."""
+        _close_to_others(folder)
+        lines = [*self._seal(folder), *self._timestamp(folder)]
+        _close_to_others(folder)
+        return lines
+
+    def _gather(self, folder: Path) -> None:
+        """Add the files of others to the folder; there are none here."""
+
+    def _seal(self, folder: Path) -> list[str]:
+        identity = self._inventory.model.evidence.signer
+        check, trouble = f"check with: pveha verify {shell_word(folder)}", ""
+        with contextlib.ExitStack() as kept:
+            try:
+                key = kept.enter_context(self._signing_key())
+            except (PvehaError, OSError) as error:
+                key, trouble = None, str(error)
+            try:
+                if key is not None:
+                    return [f"sealed: signed by {seal(folder, key, identity).identity}; {check}"]
+            except PvehaError as error:
+                trouble = str(error)
+        try:
+            seal(folder, None, None)
+        except PvehaError as error:
+            return [f"NOT SEALED: {error}"]
+        why = trouble or NO_KEY
+        return [f"NOT SIGNED: {why}", f"the folder has only its checksums, in MANIFEST; {check}"]
+
+    def _timestamp(self, folder: Path) -> list[str]:
+        authority = self._inventory.model.evidence.timestamp
+        if authority is None:
+            return []
+        certificates = self._inventory.file(authority.ca)
+        try:
+            timestamp.keep_authority(folder, certificates)
+            return [f"timestamped: {timestamp.request(folder, authority.url, certificates)}"]
+        except (PvehaError, OSError) as error:
+            return [f"NOT TIMESTAMPED: {error}; add it later with: pveha timestamp {folder}"]
+
+
+def _findings(inventory: InventoryFile) -> dict[str, Any]:
+    """Return who remedies findings, and within how many seconds; None where the inventory doesn't say it."""
+    organisation = inventory.model.organisation
+    if organisation is None:
+        return {"owner": None, "within": None}
+    return {"owner": organisation.findings_owner or organisation.on_call, "within": organisation.findings_within}
+
+
+def declared_key(inventory: InventoryFile, place: Path) -> Path | None:
+    """Return the path of the key that the inventory names. One that is no file is written into ``place``."""
+    reference = inventory.model.evidence.signing_key
+    if reference is None or reference.kind == "file":
+        return None if reference is None else reference.path(inventory.base)
+    key = place / "key"  # the caller soon removes this folder
+    key.touch(mode=0o600)
+    key.write_text(reference.resolve_text(inventory.base))
+    return key
+
+
+def _write_json(path: Path, value: Any) -> None:
+    _write(path, (json.dumps(value, indent=2, sort_keys=True, ensure_ascii=False) + "\n").encode("utf-8", "replace"))
+
+
+def _write(path: Path, content: bytes) -> None:
+    """Write the whole file, or leave none."""
+    try:
+        with private_file(path) as file:
+            file.write(content)
+    except OSError as error:
+        with contextlib.suppress(OSError):
+            path.unlink()
+        raise Unrecorded(f"{path}: cannot be written: {error.strerror}") from error
+
+
+def _close_to_others(folder: Path) -> None:
+    """Allow only the owner to read the folder's files, whatever permissions their writers gave them."""
+    for path in folder.rglob("*"):
+        if not path.is_symlink():
+            path.chmod(0o700 if path.is_dir() else 0o600)
+
+
+def _version(package: str) -> str:
+    try:
+        return metadata.version(package)
+    except metadata.PackageNotFoundError:
+        return "absent"
+
+
+def _point_latest(root: Path, folder: Path) -> None:
+    """Let the link ``reports/latest`` point to this run, where the file system has links."""
+    draft = root / f".latest-{os.getpid()}"
+    with contextlib.suppress(OSError):
+        draft.symlink_to(folder.relative_to(root))
+        draft.replace(root / "latest")

@@ -1,0 +1,69 @@
+"""The scope ``covering``: every fault in every role, and every node loses power once.
+
+A node loses its power in several tests, so the event ``power_loss`` needs to hit only the others. Tests that only
+repeat the faults of other selected tests are left out.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from pytest_pveha.run.selection.suite_test import SuiteTest
+from pytest_pveha.scenario.footprint import Risk
+
+POWER = frozenset({"power-cut", "power-cut-by-peer"})
+"""Kinds of fault after which a node has lost power."""
+
+EVENT = "power_loss"
+"""The event that hits the nodes that no other test takes the power from."""
+
+WATCHDOG = "test_killed_daemon_resets_its_node"
+"""The test that proves a node's watchdog. Where production is out of the way, it runs on every node."""
+
+
+def repeated(tests: Sequence[SuiteTest]) -> list[SuiteTest]:
+    """Return the tests whose marker ``repeats`` names only selected tests.
+
+    On this site, one of those must inject no other faults than the test itself: a power loss may use a BMC, or cut
+    mains power. A test of our suites means others of our suites, and not a user's tests of the same name.
+    """
+    every = {test.id.rpartition("::")[2]: test.footprint.kinds for test in tests}
+    ours = {test.id.rpartition("::")[2]: test.footprint.kinds for test in tests if _is_ours(test)}
+
+    def is_covered(test: SuiteTest) -> bool:
+        selected = ours if _is_ours(test) else every | ours
+        return test.repeats <= selected.keys() and any(selected[name] <= test.footprint.kinds for name in test.repeats)
+
+    return list(filter(is_covered, tests))
+
+
+def surplus(tests: Sequence[SuiteTest], nodes: int, busy: Callable[[], int]) -> list[SuiteTest]:
+    """Return the power losses that aren't needed, because other tests cut the power of those nodes.
+
+    Args:
+        tests: the selected ones.
+        nodes: how many the site has. One of them is CRM master, and has a power loss of its own.
+        busy: returns how many of them run HA guests; it may ask the site. The others have a test of their own.
+    """
+    others = [test for test in tests if str(test.params.get("victim", "")).startswith("other-")]
+    # riskier tests follow the master's loss, when the node that is left may have become master
+    sure = [test for test in others if not _judges_event(test) and test.footprint.risk is Risk.NODE]
+    elsewhere = {test.id for test in sure if POWER & test.footprint.kinds}
+    places = [(test, int(test.params["victim"].removeprefix("other-"))) for test in others if _judges_event(test)]
+    needed = max(1, nodes - 1 - len(elsewhere))
+    if any(1 < place <= needed for _, place in places):  # the master may be one of the busy nodes
+        needed = max(1, min(needed, busy() - 1))
+    return [test for test, place in places if place > needed]
+
+
+def takes_every_node(test: SuiteTest) -> bool:
+    """Return whether the test's roles are meant to be played by different nodes, the CRM master's too."""
+    return _judges_event(test) or test.item.name.partition("[")[0] == WATCHDOG
+
+
+def _is_ours(test: SuiteTest) -> bool:
+    return "/suites/" in f"/{test.id}"
+
+
+def _judges_event(test: SuiteTest) -> bool:
+    return EVENT in test.fixtures

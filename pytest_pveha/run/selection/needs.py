@@ -1,0 +1,332 @@
+"""The marker ``needs``: whether a test applies to a site by the inventory alone, and what its target must have."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Set
+from typing import Any
+
+import pytest
+
+from pytest_pveha.faults.means import impossible
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.inventory.power import controls
+from pytest_pveha.inventory.rooms import by_room, has_tiebreaker_node, room_count, third_room
+from pytest_pveha.run.selection.targets import (
+    KINDS,
+    ROLE,
+    corosync_links,
+    feeds,
+    names_switches,
+    only_ring_switch,
+    switches,
+    whole_tiers,
+)
+from pytest_pveha.scenario.destructive_marker import Declared
+from pytest_pveha.scenario.target_needs import NEEDS, Need
+from pytest_pveha.terms.production import never_crashes
+
+WORDS = (
+    "any_bmc", "backup", "bmcs", "ceph", "even", "feeds", "guests", "links", "live_restore", "losses", "mains",
+    "manual_failover", "nodes", "pbs", "practice", "proxmox", "quorum_device", "replication", "restore", "rooms",
+    "san", "second_link", "services", "standby", "storage_failover", "storage_network", "storages", "switch_hand",
+    "switches", "target", "tiebreaker", "tiebreaker_node", "whole_tiers",
+)  # fmt: skip
+"""The arguments of the marker ``needs``."""
+
+
+def not_applicable(item: pytest.Item, inventory: InventoryFile) -> str | None:
+    """Return why the test does not apply to the inventory's site; None if it does.
+
+    Raises:
+        pytest.UsageError: a marker ``needs`` or ``roles`` has an unknown argument.
+    """
+    return _out_of_scope(item, inventory) or ruled_out(item, inventory)
+
+
+def _out_of_scope(item: pytest.Item, inventory: InventoryFile) -> str | None:
+    _refuse_unknown(item)
+    if not inventory.model.cluster.proxmox and not any(
+        mark.kwargs.get("proxmox") is False for mark in item.iter_markers("needs")
+    ):
+        return "it needs a Proxmox API, and the inventory says that there is none (cluster.proxmox)"
+    if inventory.model.standby is not None and not _needs(item).get("standby"):
+        return "the inventory describes a standby"
+    for marker in item.iter_markers("needs"):
+        if (missing := _missing(item, dict(marker.kwargs), inventory)) is not None:
+            return missing
+    if "ceph" in getattr(item, "fixturenames", ()) and inventory.model.ceph is None:
+        return _no_block("ceph")
+    return None
+
+
+def _no_block(name: str) -> str:
+    return f"the inventory has no {name} block"
+
+
+def outdated_reasons(inventory: InventoryFile) -> set[str]:
+    """Return the reasons for leaving out a classic test that may have held once, and don't for this inventory."""
+    model = inventory.model
+    blocks = {"ceph": model.ceph, "backup.restore": model.backup.restore if model.backup else None}
+    return {_no_block(name) for name, block in blocks.items() if block is not None}
+
+
+def of_target(test: pytest.Item, ours: Set[str]) -> tuple[Need, ...]:
+    """Return what the test needs of its target, by its marker and its fixtures.
+
+    Args:
+        ours: those of our fixtures that it uses.
+
+    Raises:
+        pytest.UsageError: a need is unknown, or the test has no such target.
+    """
+    names: set[str] = set()
+    for marker in test.iter_markers("needs"):
+        given = marker.kwargs.get("target", ())
+        names.update(map(str, given if isinstance(given, tuple | list) else [given]))
+    if unknown := sorted(names - NEEDS.keys()):
+        raise pytest.UsageError(
+            f"{test.nodeid}: the mark needs has no target={unknown[0]!r}; it knows {', '.join(NEEDS)}"
+        )
+    kinds = {"cluster", *(kind for fixture, kind in KINDS.items() if fixture in ours)}
+    for need in (NEEDS[name] for name in sorted(names) if NEEDS[name].of not in kinds):
+        fixtures = ", ".join(fixture for fixture, kind in KINDS.items() if kind == need.of)
+        raise pytest.UsageError(
+            f"{test.nodeid}: needs(target={need.name!r}) is about a {need.of}; use one of the fixtures {fixtures}"
+        )
+    return tuple(
+        need for need in NEEDS.values() if need.of in kinds and (need.name in names or ours & {*need.fixtures})
+    )
+
+
+def without_means(
+    item: pytest.Item, kinds: Iterable[str], victims: Collection[str], inventory: InventoryFile
+) -> str | None:
+    """Return why one of these nodes lacks the power control for one of the test's faults; None if none does."""
+    nodes = controls(inventory.model)
+    lacking = [name for name, node in nodes.items() if name in victims and not (node.pdu or node.operator)]
+    if lacking and _needs(item).get("mains"):
+        return f"the inventory has neither pdu nor operator for {', '.join(lacking)}"
+    return next((why for kind in kinds if (why := impossible(kind, inventory.model, victims))), None)
+
+
+def within_reach(params: Mapping[str, Any], inventory: InventoryFile) -> set[str]:
+    """Return the nodes that a test with these parameters hits, or all among which it may choose."""
+    nodes = inventory.model.nodes
+    if named := {str(params.get(fixture)) for fixture in ("victim", "node")} & nodes.keys():
+        return named
+    if "feed" in params:
+        return {name for name, node in nodes.items() if node.feed == (params["feed"],)}
+    if "room" in params:
+        third = third_room({room: names for room, names in by_room(inventory).items() if room is not None})
+        return {name for name, node in nodes.items() if node.room != third}
+    return set(nodes)
+
+
+def _refuse_unknown(item: pytest.Item) -> None:
+    for role in (role for marker in item.iter_markers("roles") for role in marker.args):
+        if not ROLE.fullmatch(str(role)):
+            raise pytest.UsageError(
+                f"{item.nodeid}: the mark roles has no {role!r}; it knows other, crm-master, each, fullest, other-room "
+                "and room-with-master"
+            )
+    for marker in item.iter_markers("needs"):
+        if marker.args:
+            raise pytest.UsageError(
+                f"{item.nodeid}: the mark needs has {marker.args[0]!r} without a name; write it like needs(ceph=True)"
+            )
+        if unknown := [word for word in marker.kwargs if word not in WORDS]:
+            raise pytest.UsageError(
+                f"{item.nodeid}: the mark needs has no {', '.join(unknown)}; it knows {', '.join(WORDS)}"
+            )
+
+
+def unprovable(item: pytest.Item, inventory: InventoryFile) -> str | None:
+    """Return why the site can't survive the loss of one node, if the test needs that; else None.
+
+    Such a test is reported as not proven, because it is what HA is for.
+    """
+    if _needs(item).get("losses") == 1 and (short := _short(inventory, 1)):
+        return f"{short}; add a quorum device (`pvecm qdevice setup`) or a node, also to the inventory"
+    if (
+        inventory.model.cluster.proxmox
+        and not inventory.tested
+        and not inventory.lacks_guests
+        and not inventory.model.test_guests
+        and _is_about_ha(item)
+    ):
+        return "HA is idle without a guest; add an HA guest (`ha-manager add`), also to the inventory"
+    return None
+
+
+def _is_about_ha(item: pytest.Item) -> bool:
+    """Return whether the test breaks a guest, a node, the membership or HA's daemons."""
+    breaks = {kind for marker in item.iter_markers("destructive") for kind in Declared.of(marker.kwargs).breaks}
+    of_ha = not breaks.isdisjoint({"partition", "service-restarted"})
+    return of_ha or "losses" in _needs(item) or "guest" in getattr(item, "fixturenames", ())
+
+
+def _needs(item: pytest.Item) -> dict[str, Any]:
+    return {name: wanted for marker in item.iter_markers("needs") for name, wanted in marker.kwargs.items()}
+
+
+def ruled_out(item: pytest.Item, inventory: InventoryFile) -> str | None:
+    """Return which redundancy the site lacks, if that is the only reason why the test does not apply; else None."""
+    needs = _needs(item)
+    if _out_of_scope(item, inventory):
+        return None
+    if (losses := needs.get("losses", 0)) > 1 and (short := _short(inventory, losses)):
+        nodes = len(inventory.model.nodes)
+        return f"on {nodes} nodes, a failure while another node is down stops the cluster: {short}"
+    if not needs.get("second_link"):
+        return None
+    if (missing := _no_second_link(inventory)) is None and needs.get("switches") and not names_switches(inventory):
+        return (
+            "the inventory names no switch, so whether the site outlasts the loss of one isn't known; add `switch` to "
+            "each corosync network under networks"
+        )
+    return missing
+
+
+def _no_second_link(inventory: InventoryFile) -> str | None:
+    links = corosync_links(inventory)
+    where = "simulator.links" if inventory.simulated else "networks"
+    if not links:
+        return f"the inventory names no corosync link, so a second one isn't known; add them to {where}"
+    if links == 1:
+        return (
+            "corosync has one link, so nodes that lose it lose quorum and reset themselves; add a second one over "
+            f"another NIC and switch, and to {where} in the inventory"
+        )
+    if switch := only_ring_switch(inventory):
+        return (
+            f"all {links} corosync links go over switch {switch} alone, so if it fails, all nodes lose quorum and "
+            "reset themselves; move a link to another switch"
+        )
+    return None
+
+
+def _missing(item: pytest.Item, needs: dict[str, Any], inventory: InventoryFile) -> str | None:
+    """Return the first of these needs that the inventory does not meet; None if it meets all."""
+    if (nodes := needs.get("nodes")) is not None and len(inventory.model.nodes) < nodes:
+        return f"it needs {nodes} nodes, the inventory has {len(inventory.model.nodes)}"
+    if (guests := needs.get("guests")) is not None and len(inventory.tested) < guests:
+        return f"it needs {guests} HA guests, the inventory has {len(inventory.tested)}"
+    if (links := needs.get("links")) is not None and corosync_links(inventory) < links:
+        return f"it needs {links} corosync links, the inventory names {corosync_links(inventory)}"
+    if (
+        needs.get("switches")
+        and not switches(inventory)
+        and (names_switches(inventory) or not needs.get("second_link"))
+    ):
+        return "no network of the inventory that carries corosync, nor its quorum device, names its one switch"
+    if needs.get("switch_hand") and (unmanned := _unmanned(item, inventory)):
+        return unmanned
+    if needs.get("storage_failover") and (nobody := _no_failover(item, inventory)):
+        return nobody
+    if (
+        needs.get("san")
+        and (played := inventory.model.simulator)
+        and all(one.type != "san" for one in played.storages.values())
+    ):
+        return "the simulated site has no storage of type san"
+    if needs.get("feeds") and not feeds(inventory):
+        return "the inventory names no power feed on which a part of the nodes hangs alone"
+    if (needs.get("manual_failover") or needs.get("practice")) and not (
+        inventory.model.replication is not None and inventory.model.replication.manual_failover
+    ):
+        return "the inventory has no replication with manual_failover"
+    if needs.get("practice") and (why := _no_practice(inventory)):
+        return why
+    if needs.get("even") and len(inventory.model.nodes) % 2:
+        return f"it needs an even number of nodes, the inventory has {len(inventory.model.nodes)}"
+    if (rooms := needs.get("rooms")) is not None and (count := room_count(inventory)) != rooms:
+        have = f"the inventory has them in {count}" if count else "in the inventory each has its own, or none"
+        return f"it needs nodes in {rooms} rooms, {have}"
+    if needs.get("tiebreaker_node") and not has_tiebreaker_node(inventory):
+        return "no node of the inventory stands alone in a third room as the tiebreaker"
+    if needs.get("tiebreaker") and inventory.model.quorum_device is None and not has_tiebreaker_node(inventory):
+        return "the inventory has no quorum_device block, nor a node in a third room"
+    if needs.keys() & {"mains", "bmcs", "any_bmc"} and (switchless := _no_switch(needs, inventory)):
+        return switchless
+    if needs.get("pbs") and (inventory.model.backup is None or _no_pbs(inventory)):
+        return "the inventory has no backup.pbs block"
+    if needs.get("restore") and (inventory.model.backup is None or inventory.model.backup.restore is None):
+        return _no_block("backup.restore")
+    if needs.get("live_restore"):
+        restore = inventory.model.backup.restore if inventory.model.backup is not None else None
+        if restore is None or not restore.live:
+            return "the inventory does not ask for live restores (backup.restore.live)"
+    if needs.get("whole_tiers") and not whole_tiers(inventory):
+        return "the inventory names no tier to restore completely (backup.restore.whole_tiers)"
+    if needs.get("storage_network") and inventory.model.ceph is None and not inventory.model.storages:
+        return "the inventory has neither a ceph nor a storages block"
+    for block in ("ceph", "backup", "quorum_device", "replication", "services", "standby", "storages"):
+        if needs.get(block) and getattr(inventory.model, block) in (None, {}):
+            return _no_block(block)
+    if needs.get("storages") and not inventory.model.served:
+        return "the inventory's storages only have a command for their health"
+    return None
+
+
+def _no_practice(inventory: InventoryFile) -> str | None:
+    """Return why people don't practise a failover with test guests; None if they do."""
+    if not never_crashes(inventory.production):
+        return "it practises with test guests, and the run doesn't spare production"
+    if sum(node.operator for node in controls(inventory.model).values()) < 2:  # one of them may be the victim
+        return "it calls an operator, and fewer than two nodes of the inventory have one"
+    return None
+
+
+def _no_switch(needs: dict[str, Any], inventory: InventoryFile) -> str | None:
+    """Return which power control the test needs and the nodes lack; None if they lack none."""
+    nodes = controls(inventory.model)
+    if needs.get("mains") and not any(node.pdu or node.operator for node in nodes.values()):
+        return f"the inventory has neither pdu nor operator for {', '.join(nodes)}"
+    if needs.get("bmcs") and (lacking := [name for name, node in nodes.items() if not node.bmc]):
+        return f"the inventory has no bmc for {', '.join(lacking)}"
+    if needs.get("any_bmc") and not any(node.bmc for node in nodes.values()):
+        return "no node has a bmc in the inventory"
+    return None
+
+
+def _unmanned(item: pytest.Item, inventory: InventoryFile) -> str:
+    """Return the reason to skip the test if its switch has no operator; otherwise an empty string."""
+    callspec = getattr(item, "callspec", None)
+    given = callspec.params.get("switch") if callspec is not None else None
+    name = given if isinstance(given, str) else ""  # pytest has no string for a test without parameters
+    simulator, switch = inventory.model.simulator, inventory.model.switches.get(name)
+    if (simulator is not None and simulator.operator is not None) or (
+        switch is not None and switch.operator is not None
+    ):
+        return ""
+    return f"the inventory names nobody who takes it off the network (switches.{name or 'NAME'}.operator)"
+
+
+def _no_failover(item: pytest.Item, inventory: InventoryFile) -> str:
+    """Return the reason to skip the test if nobody can fail its storage over; otherwise an empty string."""
+    given = getattr(getattr(item, "callspec", None), "params", {}).get("served")
+    name = given if isinstance(given, str) else "NAME"
+    if any(block.failover and name in (key, "NAME") for key, block in inventory.model.storages.items()):
+        return ""
+    return f"the inventory names no command or operator that fails the storage over (storages.{name}.failover)"
+
+
+def _no_pbs(inventory: InventoryFile) -> bool:
+    """Return whether the inventory lacks the access to a backup server. A simulated site supplies it."""
+    model = inventory.model
+    return model.simulator is None and (model.backup is None or model.backup.pbs is None)
+
+
+def _short(inventory: InventoryFile, losses: int) -> str:
+    """Return why the cluster would lose quorum with so many nodes; empty if it would stay quorate.
+
+    Each node has one vote. A quorum device has one with ffsplit, and one less than all nodes together with lms
+    (corosync-qdevice(8)).
+    """
+    nodes, device = len(inventory.model.nodes), inventory.model.quorum_device
+    votes = nodes + (0 if device is None else 1 if device.algorithm == "ffsplit" else nodes - 1)
+    left, quorum = votes - losses, votes // 2 + 1
+    if left >= quorum:
+        return ""
+    lost = "one node" if losses == 1 else f"{losses} nodes"
+    return f"of {votes} votes the loss of {lost} leaves {left}, and quorum takes {quorum}"

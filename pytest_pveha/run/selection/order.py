@@ -1,0 +1,87 @@
+"""Order a run's tests so that small faults come before large ones; see docs/reference/plan.md."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Mapping
+from typing import NamedTuple
+
+from pytest_pveha.results.history import plain
+from pytest_pveha.run.selection.suite_test import SuiteTest
+from pytest_pveha.scenario.footprint import Risk, StorageLoss
+
+
+class _Turn(NamedTuple):
+    """When a test runs. The lowest is first."""
+
+    risk: Risk
+    storage_loss: StorageLoss
+    relies_on_all_it_tries: bool
+    """False for a test that can find a defect without doing harm. Such a test runs first."""
+    last_accepted: str
+    place: int
+
+
+def in_order(tests: Iterable[SuiteTest], accepted: Mapping[str, str]) -> list[SuiteTest]:
+    """Return the tests in the order in which they run. Those that judge the same event follow each other.
+
+    Args:
+        accepted: test → when an earlier run accepted it last (UTC).
+    """
+    given = list(tests)
+    oldest: dict[str, str] = {}
+    first: dict[str, int] = {}
+    risks: dict[str, Risk] = {}
+    for place, test in enumerate(given):
+        event = test.event or test.id
+        when = accepted.get(plain(test.id), "")
+        oldest[event] = min(when, oldest.get(event, when))
+        first.setdefault(event, place)
+        risks[event] = max(test.footprint.risk, risks.get(event, Risk.NOTHING))
+
+    def turn(test: SuiteTest) -> _Turn:
+        event, taken = test.event or test.id, test.footprint
+        return _Turn(
+            risk=risks[event],
+            storage_loss=taken.storage_loss,
+            relies_on_all_it_tries=taken.tries in taken.relies_on,
+            last_accepted=oldest[event],
+            place=first[event],
+        )
+
+    return sorted(given, key=turn)
+
+
+def nights(
+    tests: Iterable[SuiteTest],
+    accepted: Mapping[str, str],
+    takes: Callable[[SuiteTest], float],
+    within: float,
+    repeated: Collection[SuiteTest] = (),
+) -> list[list[SuiteTest]]:
+    """Distribute the tests over nights: first what was never proven, or the longest ago.
+
+    Args:
+        accepted: as for ``in_order``.
+        takes: returns the seconds that a test takes, with its event.
+        within: the seconds of one night. A test that takes longer has a night of its own.
+        repeated: tests that come before all others, because their result may cancel those.
+    """
+    accepted = {**accepted, **{plain(test.id): "" for test in repeated}}
+
+    def turn(judging: list[SuiteTest]) -> tuple[bool, str]:
+        is_repeated = any(test in repeated for test in judging)
+        return not is_repeated, min(accepted.get(plain(test.id), "") for test in judging)
+
+    events: dict[str, list[SuiteTest]] = {}
+    for test in in_order(tests, accepted):
+        events.setdefault(test.event or test.id, []).append(test)
+    plans: list[list[SuiteTest]] = []
+    left = 0.0
+    for judging in sorted(events.values(), key=turn):
+        needed = takes(judging[0])
+        if not plans or needed > left:
+            plans.append([])
+            left = within
+        plans[-1] += judging
+        left -= needed
+    return [in_order(night, accepted) for night in plans]

@@ -1,0 +1,66 @@
+"""The preset ``quick``: the six classic tests, once each."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+
+from pytest_pveha.faults.backup_restore import GuestRestored
+from pytest_pveha.inventory import Inventory
+from pytest_pveha.inventory.workload import Guest
+from pytest_pveha.judge.classic import CLASSICS
+from pytest_pveha.results.history import History
+from pytest_pveha.results.history.restores import last_restores
+from pytest_pveha.run.selection.rotation import Suits
+from pytest_pveha.run.selection.suite_test import SuiteTest
+from pytest_pveha.run.selection.waivers import waives
+from pytest_pveha.scenario.footprint import Risk
+from pytest_pveha.terms.guest_id import GuestId
+
+RESTORE_ALL = "--pveha-restore-all"
+
+
+def outside(tests: Sequence[SuiteTest], *, restore_all: bool = False) -> list[SuiteTest]:
+    """Return the destructive tests that the preset leaves out. Tests that judge the same event cost no time, and stay.
+
+    Args:
+        tests: the selected ones that apply to the site, each with its targets in the order of the scope.
+    """
+    first: dict[str, SuiteTest] = {}
+    for test in tests:
+        first.setdefault(test.place, test)
+    taken = {next((first[name] for name in classic.tests if name in first), None) for classic in CLASSICS}
+    if restore_all:
+        taken |= {test for test in tests if test.footprint.risk is Risk.RESTORE and first[test.place] in taken}
+    taken |= {first.get(name) for classic in CLASSICS for name in classic.besides}
+    taken |= {test for test in tests if "standby_tier" in test.params}  # a standby has no classic test
+    events = {test.event for test in taken if test is not None and test.event}
+    return [test for test in tests if test.declared is not None and test not in taken and test.event not in events]
+
+
+def covers(asked: Sequence[SuiteTest], every: Sequence[SuiteTest]) -> bool:
+    """Return whether the preset has each of the asked destructive tests, in that role and at least as often.
+
+    Their nodes and guests don't matter, because those take turns from run to run.
+
+    Args:
+        every: the tests that apply to the site, whatever the command line selects, in the order of ``outside``.
+    """
+
+    def counted(tests: Sequence[SuiteTest]) -> Counter[tuple[str, str]]:
+        return Counter((test.place, test.role) for test in tests if test.declared is not None)
+
+    return counted(asked) <= counted(every) - counted(outside(every))
+
+
+def restored(model: Inventory, guests: Sequence[Guest], test: str, history: History, suits: Suits) -> str | None:
+    """Return the guest of the preset's only restore: of those that suit, the one with the oldest proof.
+
+    Among equals, a VM whose boot was never timed is first, because an acceptance needs that time.
+    """
+    proven = {row.guest: place for place, row in enumerate(last_restores(history, GuestRestored.kind))}
+    untimed = {guest.id for guest in guests if GuestId.of(guest.id).is_vm} - history.times.boots.keys()
+    for guest in sorted(guests, key=lambda guest: (proven.get(guest.id, -1), guest.id not in untimed)):
+        if not any(waives(waiver, f"{test}[{guest.id}]") for waiver in model.waivers) and suits(guest.id):
+            return guest.id
+    return None

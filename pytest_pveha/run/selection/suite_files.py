@@ -1,0 +1,101 @@
+"""The files of the suites: the ids of installed ones, and every test in them, whatever the command line selects."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+import pytest
+from _pytest.main import search_pypath
+
+_PACKAGE = Path(__file__).parents[2]
+INSTALLED = _PACKAGE / "suites"
+"""The folder of the suites in an installed package. In a clone they lie beside the package."""
+SUITES = INSTALLED if INSTALLED.is_dir() else _PACKAGE.parent / "suites"
+"""The folder of the suites that this package comes with."""
+
+_FOR_US = re.compile(rb"mark\.(readiness|destructive|roles|needs)\b|pytest_pveha")
+
+
+def default_paths(folder: Path) -> list[str]:
+    """Return the test paths of a folder without our configuration: the suites, and its own tests for this plugin.
+
+    Those lie in the folder or below ``tests``. It may be a home folder, so nothing else is searched or imported.
+    """
+    files = [*sorted(folder.glob("test_*.py")), *sorted(folder.glob("tests/**/test_*.py"))]
+    return [str(SUITES), *(str(file) for file in files if SUITES not in file.parents and _is_for_us(file))]
+
+
+def _is_for_us(file: Path) -> bool:
+    try:
+        return _FOR_US.search(file.read_bytes()) is not None
+    except OSError:  # pytest will say why it can't be read
+        return file.exists()
+
+
+def installed_id(path: Path, root: Path) -> str | None:
+    """Return the id of a file of these suites; None for other files, and if the suites lie below ``root``.
+
+    By itself pytest names a file outside of its root by what was asked for: ``nodes/test_hang.py``, ``test_hang.py``,
+    or nothing.
+    """
+    if root in path.parents or SUITES not in path.parents:
+        return None
+    return path.relative_to(_PACKAGE.parent).as_posix()
+
+
+def every_test(session: pytest.Session, more: Iterable[Path] = ()) -> Iterator[pytest.Item]:
+    """Collect all tests of the suites again, also those that paths, node ids, ``--lf`` or ``--ignore`` leave out.
+
+    pytest reports what it deselects, but not what it never collects. This second collection reports nothing, and omits
+    files that cannot be imported.
+
+    Args:
+        more: further files of tests.
+    """
+    config = session.config
+    declared = [config.rootpath / _path_of(config, argument) for argument in config.getini("testpaths")]
+    asked = [config.invocation_params.dir / _path_of(config, str(argument)) for argument in config.args]
+    installed = [INSTALLED] if any(INSTALLED in path.parents for path in [*declared, *asked]) else []
+    skipping = [config.pluginmanager.get_plugin(name) for name in ("lfplugin-collwrapper", "lfplugin-collskip")]
+    report = config.pluginmanager.subset_hook_caller(
+        "pytest_make_collect_report", [plugin for plugin in skipping if plugin]
+    )
+    ignored = {name: getattr(config.option, name, None) for name in ("ignore", "ignore_glob")}
+    try:
+        for name in ignored:
+            setattr(config.option, name, None)
+        for path in dict.fromkeys([*declared, *asked, *installed, *more]):
+            yield from _items(report, _collectors(session, path))
+    finally:
+        for name, value in ignored.items():
+            setattr(config.option, name, value)
+
+
+def parametrised_again(test: pytest.Function) -> list[pytest.Item]:
+    """Return the tests that the function of this test gives now."""
+    made = test.ihook.pytest_pycollect_makeitem(collector=test.parent, name=test.originalname, obj=test.function)
+    return list(made)
+
+
+def _path_of(config: pytest.Config, argument: str) -> str:
+    """Return the path in an argument of pytest. With ``--pyargs`` the argument may name a module."""
+    name = argument.partition("::")[0]
+    return (search_pypath(name) if config.option.pyargs else None) or name
+
+
+def _collectors(session: pytest.Session, path: Path) -> Sequence[pytest.Item | pytest.Collector]:
+    if path.is_dir():
+        directory = session.ihook.pytest_collect_directory(path=path, parent=session)
+        return [directory] if directory is not None else []
+    return session.ihook.pytest_collect_file(file_path=path, parent=session) if path.is_file() else []
+
+
+def _items(report: Any, nodes: Iterable[pytest.Item | pytest.Collector]) -> Iterator[pytest.Item]:
+    for node in nodes:
+        if isinstance(node, pytest.Item):
+            yield node
+        else:
+            yield from _items(report, report(collector=node).result)

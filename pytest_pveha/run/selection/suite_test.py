@@ -1,0 +1,284 @@
+"""A test of the suites as its marks and fixtures describe it: interpreted once, and kept on the pytest item."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Set
+from dataclasses import dataclass, replace
+from functools import cached_property
+from typing import Any
+
+import pytest
+
+from pytest_pveha.clock import LiveClock
+from pytest_pveha.errors import UsageError
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.run.selection.needs import (
+    not_applicable,
+    of_target,
+    ruled_out,
+    unprovable,
+    within_reach,
+    without_means,
+)
+from pytest_pveha.run.selection.targets import ROLE
+from pytest_pveha.run.selection.waivers import waives
+from pytest_pveha.scenario.destructive_marker import Declared
+from pytest_pveha.scenario.footprint import Footprint, footprint_of
+from pytest_pveha.scenario.played_events import EVENTS, Event
+from pytest_pveha.scenario.roles import LED, is_single, place_of
+from pytest_pveha.scenario.target_needs import Need
+from pytest_pveha.terms import left_out
+from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.production import empties_nodes
+
+FIXTURES = frozenset({"pytest_pveha.hooks.fixtures", "pytest_pveha.hooks.released_fixtures"})
+"""The modules of our fixtures. A test that uses one of these fixtures is a suite test."""
+
+INVENTORY = pytest.StashKey[InventoryFile]()
+"""On pytest's config: the inventory of this session."""
+
+NODE_OPTION = "--pveha-node"
+
+_STEP = re.compile(r"step-\d+(?=\]$)")
+
+_KEPT = pytest.StashKey["SuiteTest | None"]()
+
+
+@dataclass(frozen=True, slots=True)
+class Pin:
+    """The node that a test must hit in a run that spares production."""
+
+    node: str = ""
+    """Empty if the run chooses it when the test begins."""
+    emptied: bool = False
+    """Whether its production guests leave first."""
+    refused: tuple[Finding, ...] = ()
+    """Why they can't."""
+    moves: tuple[str, ...] = ()
+    """Those that migrate live for this test, because it is the first one there."""
+    stops: tuple[str, ...] = ()
+    """Those that are restarted elsewhere, or shut down, for the same reason."""
+    routes: int = 0
+    """The number of nodes to which they go."""
+
+
+class SuiteTest:
+    """What one suite test breaks, whom it hits, and whether it applies and counts on this site."""
+
+    def __init__(self, item: pytest.Item, inventory: InventoryFile) -> None:
+        self.item = item
+        self._inventory = inventory
+        self.params: Mapping[str, Any] = getattr(getattr(item, "callspec", None), "params", {})
+        """The values that the test is parametrised with, by fixture."""
+        self.fixtures = frozenset[str](getattr(item, "fixturenames", ()))
+        self.pin = Pin()
+
+    @property
+    def id(self) -> str:
+        """The id as pytest prints it. Other plugins may change it after the collection."""
+        return self.item.nodeid
+
+    @property
+    def place(self) -> str:
+        """Its folder, file and function, which are the same in every copy of the suites."""
+        path = self.item.path
+        return f"{path.parent.name}/{path.name}::{self.item.name.partition('[')[0]}"
+
+    @cached_property
+    def title(self) -> str:
+        """What the test promises: the first line of its docstring."""
+        text = (
+            getattr(getattr(self.item, "function", None), "__doc__", None) or self.item.name.partition("[")[0]
+        ).strip()
+        return str(text.splitlines()[0])
+
+    @cached_property
+    def only_looks(self) -> bool:
+        """Whether the test has the mark ``readiness``, and so may break nothing."""
+        return self.item.get_closest_marker("readiness") is not None
+
+    @cached_property
+    def declared(self) -> Declared | None:
+        """What the test breaks on this site; None if it only looks.
+
+        For the best node to get the test's role, the run may first make another one CRM master.
+
+        Raises:
+            pytest.UsageError: the mark ``destructive`` has an unknown word or value.
+        """
+        if self._marked is None:
+            return None
+        declared = self._marked.on_site(self._inventory.model)
+        if "whole_tier" in self.params:  # the mark has the time for one guest
+            guests = sum(guest.tier == self.params["whole_tier"] for guest in self._inventory.model.ha_guests)
+            return replace(declared, expected=declared.expected * guests)
+        if "standby_tier" in self.params and (standby := self._inventory.model.standby):
+            return replace(declared, expected=declared.expected * len(standby.of_tier(self.params["standby_tier"])))
+        if self.role in LED or (place_of(self.role) and empties_nodes(self._inventory.production)):
+            return declared.with_another_master()
+        return declared
+
+    @cached_property
+    def footprint(self) -> Footprint:
+        """What the test takes away, tries and relies on."""
+        return footprint_of(self.declared, self.params, self.needs, self._losses)
+
+    @cached_property
+    def _marked(self) -> Declared | None:
+        """What the test's marker, or its event, says that it breaks."""
+        if self.only_looks:
+            return None
+        marker = self.item.get_closest_marker("destructive")
+        kind = self._kind_of_event
+        try:
+            return kind.declared if kind else Declared.of(marker.kwargs if marker is not None else {})
+        except UsageError as error:
+            raise pytest.UsageError(f"{self.id}: {error}") from None
+
+    @property
+    def role(self) -> str:
+        """The role of the nodes that it hits, such as ``other-1``; empty if it has none."""
+        given = next((str(self.params[name]) for name in ("victim", "minority", "room") if name in self.params), "")
+        return given if ROLE.fullmatch(given) else ""
+
+    @property
+    def of_all_roles(self) -> str:
+        """What the test's instances for all roles have in common: the id of the test or its event without the role."""
+        return (self.event or self.id).replace(self.role, "", 1) if self.role else self.id
+
+    @cached_property
+    def needs(self) -> tuple[Need, ...]:
+        """What its target must have.
+
+        Raises:
+            pytest.UsageError: the mark ``needs`` names something unknown, or of a target that the test doesn't have.
+        """
+        return needs_of(self.item)
+
+    def barred_from(self, node: str) -> Finding | None:
+        """Return why the node can't play the test's role, whatever the site's state; None if it can."""
+        if (only := self.pin.node or self.item.config.getoption(NODE_OPTION)) and node != only:
+            return left_out.OTHER_NODE(node=only)
+        why = self._without_means({node})
+        return None if why is None else left_out.NOT_APPLICABLE(why=why)
+
+    def _without_means(self, victims: Set[str]) -> str | None:
+        return without_means(self.item, self._marked.breaks if self._marked else (), victims, self._inventory)
+
+    def marked(self, word: str) -> bool:
+        """Return whether its mark ``needs`` has that argument."""
+        return any(mark.kwargs.get(word) for mark in self.item.iter_markers("needs"))
+
+    @cached_property
+    def _losses(self) -> int:
+        """How many nodes the site must survive losing at the same time, by the mark ``needs``."""
+        return max((int(mark.kwargs.get("losses", 0)) for mark in self.item.iter_markers("needs")), default=0)
+
+    @property
+    def by_operator(self) -> bool:
+        """Whether an operator moves the guests instead of HA, by the mark ``needs``."""
+        return self.marked("manual_failover")
+
+    @cached_property
+    def repeats(self) -> frozenset[str]:
+        """The names of the tests that together inject this test's faults, by the mark ``repeats``."""
+        victim = str(self.params.get("victim", ""))
+        names = (name for mark in self.item.iter_markers("repeats") for name in mark.args)
+        return frozenset(str(name).replace("{victim}", victim) for name in names)
+
+    @cached_property
+    def event(self) -> str | None:
+        """The id of the event that the test judges; None if it judges none."""
+        kind = self._kind_of_event
+        return kind.id_for(self.params, "".join(_STEP.findall(self.id))) if kind else None
+
+    @cached_property
+    def _kind_of_event(self) -> Event | None:
+        """The event's description.
+
+        Raises:
+            pytest.UsageError: the test judges several events.
+        """
+        names = sorted(self.fixtures & EVENTS.keys())
+        if len(names) > 1:
+            raise pytest.UsageError(f"{self.id}: a test judges one event, not {' and '.join(names)}; make two tests")
+        return EVENTS[names[0]] if names else None
+
+    @cached_property
+    def not_applicable(self) -> str | None:
+        """Why the test does not apply to this site; None if it does."""
+        _ = self.needs  # a wrong mark is an error on every site
+        if (why := not_applicable(self.item, self._inventory)) is not None:
+            return why
+        nodes = within_reach(self.params, self._inventory)
+        # a test that loses two nodes takes the second one beside its victim and the CRM master
+        enough = 3 if self._losses > 1 else 1
+        if is_single(self.role) and sum(self._without_means({node}) is None for node in nodes) >= enough:
+            return None
+        return self._without_means(nodes)
+
+    @cached_property
+    def unprovable(self) -> str | None:
+        """Which redundancy the site lacks to pass the test; None if it lacks none."""
+        return unprovable(self.item, self._inventory)
+
+    @cached_property
+    def ruled_out(self) -> bool:
+        """Whether the test does not apply because the site isn't built to survive its fault."""
+        return ruled_out(self.item, self._inventory) is not None
+
+    @cached_property
+    def waived(self) -> Finding | None:
+        """Why the test is waived today, by whom, and until when; None if it counts."""
+        today = LiveClock().utc().date()
+        for waiver in self._inventory.model.waivers:
+            if waives(waiver, self.id) and today <= waiver.expires:
+                return left_out.WAIVED(why=waiver.reason, owner=waiver.owner, until=waiver.expires.isoformat())
+        return None
+
+    def row(self, why: Finding | None = None) -> dict[str, Any]:
+        """Return the test as the journal lists it, with the reason if it is left out."""
+        return {"id": self.id, "title": self.title} if why is None else left_out.row(self.id, self.title, why)
+
+
+def suite_test(item: pytest.Item) -> SuiteTest | None:
+    """Return what the marks and fixtures of a suite test say; None for one without our fixtures and ``readiness``.
+
+    A fixture of another project may have the same name, such as ``site`` or ``cluster``.
+    """
+    if _KEPT not in item.stash:
+        ours = bool(_our_fixtures(item))
+        inventory = item.config.stash.get(INVENTORY, None)
+        if ours and inventory is None:
+            raise pytest.UsageError(
+                "these tests need a site. Name one with --inventory FILE, "
+                "or try the embedded one: pytest --inventory inventories/sim-3node.yml -m destructive"
+            )
+        ours = ours or item.get_closest_marker("readiness") is not None
+        item.stash[_KEPT] = SuiteTest(item, inventory) if ours and inventory is not None else None
+    return item.stash[_KEPT]
+
+
+def _our_fixtures(test: pytest.Item) -> set[str]:
+    info = getattr(test, "_fixtureinfo", None)
+    definitions = info.name2fixturedefs if info is not None else {}
+    return {name for name, same_name in definitions.items() if same_name and same_name[-1].func.__module__ in FIXTURES}
+
+
+def _own_parameters(test: pytest.Item) -> set[str]:
+    found: set[str] = set()
+    for mark in test.iter_markers("parametrize"):
+        argument = mark.args[0] if mark.args else mark.kwargs.get("argnames", ())
+        found.update(name.strip() for name in (argument.split(",") if isinstance(argument, str) else argument))
+    return found
+
+
+def needs_of(test: pytest.Item) -> tuple[Need, ...]:
+    """Return what a test, or a function that isn't parametrised yet, needs of its target."""
+    return of_target(test, _our_fixtures(test))
+
+
+def uses_our(metafunc: pytest.Metafunc, name: str) -> bool:
+    """Return whether a test uses our fixture of that name, and neither another project's nor a parameter of its own."""
+    return name in _our_fixtures(metafunc.definition) - _own_parameters(metafunc.definition)

@@ -1,0 +1,46 @@
+"""Which nodes have something to install or to boot."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+
+from pytest_pveha.clock import READ
+from pytest_pveha.errors import SiteError
+from pytest_pveha.handles.nodes import boot, software
+from pytest_pveha.handles.site import Site
+from pytest_pveha.observe.site_facts import routes
+from pytest_pveha.passes import in_parallel
+
+
+@dataclass(frozen=True, slots=True)
+class Present:
+    """A node's software before its turn."""
+
+    software: routes.Software
+    pending: int | None = None
+    """How many packages apt would install; None if it doesn't say."""
+    boots_another_kernel: bool = True
+
+
+def read(site: Site) -> dict[str, Present]:
+    """Ask every node. One that doesn't respond counts as due, and the readiness checks say what is wrong with it."""
+
+    def ask(name: str) -> Present:
+        node, packages, pending = site.nodes[name], {}, None
+        with suppress(SiteError):
+            packages = dict(routes.software(site, name))
+            pending = software.pending_packages(node)
+            running, next_kernel = boot.kernels(node, site.clock.deadline(READ))
+            return Present(packages, pending, running != next_kernel)
+        return Present(packages, pending)
+
+    return in_parallel(site.nodes.names, ask)
+
+
+def is_due(node: str, nodes: Mapping[str, Present]) -> bool:
+    """Return whether the node may need an update. One that is behind another does, whatever its package lists say."""
+    present = nodes[node]
+    is_behind = any(routes.age(other.software) > routes.age(present.software) for other in nodes.values())
+    return present.pending != 0 or present.boots_another_kernel or is_behind

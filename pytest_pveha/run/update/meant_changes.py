@@ -1,0 +1,64 @@
+"""What the user's command has changed on purpose. The audit after the reboot doesn't take that for a loss."""
+
+from __future__ import annotations
+
+import re
+
+from pytest_pveha.errors import SiteError
+from pytest_pveha.handles.cluster.configuration import ENABLED, RUNS, network_of_next_boot
+from pytest_pveha.handles.digests import Digest
+from pytest_pveha.handles.nodes.boot import NETWORK
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.state import configuration
+from pytest_pveha.terms.changes import Cause, Change
+from pytest_pveha.terms.requests import NODE
+
+_NEEDED = re.compile(
+    r"(?:pve-(?:cluster|ha-crm|ha-lrm|guests|firewall|storage)|pvedaemon|pveproxy|pvestatd|pvescheduler|qmeventd|lxc|"
+    r"lxcfs|corosync|corosync-qdevice|watchdog-mux|networking|openvswitch-switch|frr|multipathd|iscsid|open-iscsi|"
+    r"ceph|ceph-(?:mon|mgr|osd|mds)|zfs|zfs-(?:import|mount|volumes))\.(?:service|target)"
+)
+"""Units on which the cluster, its guests or their networks and storages depend. No update retires one of them."""
+
+_COMMAND = Cause("colleague", "the update's command")
+
+
+def is_retirement(change: Change) -> bool:
+    """Return whether a unit was removed or disabled that the cluster doesn't need. One that only fails is a loss."""
+    return change.before in (ENABLED, RUNS) and change.after is None and not _NEEDED.fullmatch(change.item)
+
+
+def explain(observer: Observer, node: str, found: configuration.Configured) -> None:
+    """Put the retired units and the new network file down to the command that has just ended. Raises SiteError.
+
+    The node's trials then show whether its new network works.
+    """
+    part = f"{NODE}{node}"
+    if (now := configuration.read(observer, [node]).get(part)) is None:
+        raise SiteError(f"{node} doesn't tell its configuration")
+    at_next_boot = {**now, NETWORK: network_of_next_boot(observer.site.nodes[node])}
+    for change in configuration.changes(found, {part: at_next_boot}):
+        if is_retirement(change) or _is_new_network(change):
+            observer.explained[change] = _COMMAND
+            observer.tell("", f"by the update's command: {configuration.in_words(change)}")
+
+
+def _is_new_network(change: Change) -> bool:
+    """A file that lacks a bridge or an address of the old one is a loss, whoever has written it."""
+    before, after = change.before, change.after
+    if change.item != NETWORK or not isinstance(before, Digest) or not isinstance(after, Digest):
+        return False
+    return _bridges_and_addresses(before) <= _bridges_and_addresses(after)
+
+
+def _bridges_and_addresses(interfaces: Digest) -> set[str]:
+    """Addresses come without their prefix length, which Proxmox takes from `netmask` when it writes the file anew."""
+    found, name = set(), ""
+    for key, value, *_ in (words for words in map(str.split, interfaces.lines) if len(words) > 1):
+        if key == "iface":
+            name = value
+        if key == "address":
+            found.add(value.partition("/")[0])
+        elif key.startswith("bridge") or (key == "iface" and name.startswith("vmbr")):
+            found.add(name)
+    return found

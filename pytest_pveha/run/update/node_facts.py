@@ -1,0 +1,100 @@
+"""What a node had before its update, apart from trials.
+
+The audits after a test compare a node with how that test found it. If an earlier run has broken the node, they would
+take the damage for normal.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Iterator
+from dataclasses import replace
+
+from pytest_pveha.errors import SiteError
+from pytest_pveha.observe.condition import ask
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.state import configuration
+from pytest_pveha.observe.state.snapshot import Snapshot, lost_storages
+from pytest_pveha.observe.storages import at_hand
+from pytest_pveha.passes import one_pass
+from pytest_pveha.readiness.check import PARTS, REGISTERED
+from pytest_pveha.record.kinds import NodeBefore
+from pytest_pveha.run.update.meant_changes import is_retirement
+from pytest_pveha.scenario.returned_nodes import Size, read_sizes
+from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.levels import Levels
+from pytest_pveha.terms.requests import NODE
+
+
+def in_snapshot(site: Snapshot, node: str) -> NodeBefore:
+    """Return what the snapshot knows of the node."""
+    return NodeBefore(
+        node, storages=site.storages.get(node) or (), configuration=site.configuration.get(f"{NODE}{node}", {})
+    )
+
+
+def read_before(observer: Observer, site: Snapshot, node: str) -> NodeBefore:
+    """Return what the node has now. ``site`` is a fresh snapshot with settings. Raises SiteError."""
+    size = _size(observer, node)
+    return replace(in_snapshot(site, node), memory=size.memory, cpus=size.cpus)
+
+
+def names_of(findings: Iterable[Finding]) -> list[str]:
+    """Return the readiness findings that count, as a baseline lists them."""
+    return sorted({_name(finding) for finding in findings if finding.counts})
+
+
+def losses(observer: Observer, before: NodeBefore, failing: Collection[str] | None, levels: Levels) -> list[str]:
+    """Return what the node had then and lacks now, in words. Raises SiteError.
+
+    Args:
+        failing: the readiness findings of the baseline; None if those aren't known.
+    """
+    node = before.node
+    lost = [f"it has {missing}" for missing in _size(observer, node).lacks(Size(before.memory, before.cpus))]
+    lost += _lost_storages(observer, before)
+    lost += _lost_configuration(observer, before)
+    if failing is not None:
+        news = (one for one in _readiness_findings(observer, levels) if _name(one) not in failing)
+        lost += [one.text for one in news if one.counts and _concerns(one, node)]
+    return lost
+
+
+def _size(observer: Observer, node: str) -> Size:
+    if (size := read_sizes(observer).get(node)) is None:
+        raise SiteError(f"the cluster doesn't report the memory and CPUs of {node}")
+    return size
+
+
+def _lost_storages(observer: Observer, before: NodeBefore) -> list[str]:
+    """A storage that colleagues have removed from the cluster since isn't lost."""
+    defined = observer.site.storages.defined()
+    wanted = [name for name in before.storages if name in defined]
+    return lost_storages({before.node: wanted}, at_hand(observer, [before.node]))
+
+
+def _lost_configuration(observer: Observer, before: NodeBefore) -> list[str]:
+    part = f"{NODE}{before.node}"
+    if (now := configuration.read(observer, [before.node]).get(part)) is None:
+        raise SiteError(f"{before.node} doesn't tell its configuration")
+    changes = configuration.changes({part: before.configuration or {}}, {part: now})
+    return [configuration.in_words(one) for one in changes if configuration.is_loss(one) and not is_retirement(one)]
+
+
+def _readiness_findings(observer: Observer, levels: Levels) -> Iterator[Finding]:
+    """Yield what the checks find that a reboot can affect. An update is meant to make the versions differ."""
+    site = observer.site
+    checks = [check for part, there in PARTS.items() if there(site) for check in REGISTERED[part].values()]
+    with one_pass(site.clock):
+        answers = {one: ask(one.ask_again or one.ask, observer) for one in checks if one.again}
+    for check, answer in answers.items():
+        if check.name != "versions" and answer.verdict != "not_there":
+            yield from levels.of(answer.found(check.code, check.title))
+
+
+def _name(finding: Finding) -> str:
+    return f"{finding.code} {finding.subject}".strip()
+
+
+def _concerns(finding: Finding, node: str) -> bool:
+    return finding.subject == node or node in re.findall(r"[\w-]+", finding.text)

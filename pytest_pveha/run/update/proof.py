@@ -1,0 +1,105 @@
+"""A node's proof is a list of trials that passed. The baseline says which ones it must have."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from typing import Final
+
+from pytest_pveha.record.kinds import Trial
+from pytest_pveha.staging.trials.trial import PlannedTrial
+from pytest_pveha.terms.finding import define, some
+from pytest_pveha.terms.production import GUEST_TRIALS
+from pytest_pveha.terms.refusals import refusal
+
+NOTHING_TO_SHOW: Final = define(
+    "update-unprovable",
+    "test guests can't show on the old software what would prove a node on the new one",
+    "Remove the cause that the message names; `pveha run` shows the same trials. To update without the network trial, "
+    "remove `network-trials` from consent.faults",
+    "unsafe",
+)
+
+_BACKUP: Final = "backup"
+"""The baseline has this trial on one node only, because all nodes write to the same backup storage."""
+
+
+def name_of(result: Trial) -> str:
+    return f"{result.what} ({result.subject})"
+
+
+def passed(results: Iterable[Trial], node: str) -> list[str]:
+    """Return what has passed on the node."""
+    return sorted({name_of(one) for one in results if (one.node, one.outcome) == (node, Trial.PASSED)})
+
+
+def untried(baseline: Sequence[Trial], now: Sequence[Trial], node: str) -> list[str]:
+    """Return what no test guest has shown on the node, although guests depend on it.
+
+    What passed on the old software and has failed now isn't untried: it is why the node isn't proven.
+    """
+    doubts = (one for one in (*baseline, *now) if one.node in ("", node) and one.outcome != Trial.PASSED)
+    failed = {name_of(one) for one in now if (one.node, one.outcome) == (node, Trial.FAILED)}
+    broken = failed.intersection(passed(baseline, node))
+    return sorted({*map(name_of, doubts)} - {*passed(now, node)} - broken)
+
+
+def merged(baseline: Sequence[Trial], today: Sequence[Trial], waiting: Collection[str]) -> list[Trial]:
+    """Return the baseline with today's results on nodes that still have the old software. No pass is given up."""
+    results = {_key(one): one for one in today if one.node in (*waiting, "")}
+    for one in baseline:
+        if one.outcome == Trial.PASSED or _key(one) not in results:
+            results[_key(one)] = one
+    return list(results.values())
+
+
+def require_evidence(
+    planned: Sequence[PlannedTrial], baseline: Sequence[Trial], nodes: Collection[str], busy: Collection[str]
+) -> None:
+    """Raise PreflightRefused unless the baseline can prove these nodes.
+
+    Args:
+        busy: the nodes that run production guests.
+    """
+    for trial in planned:
+        results = [one for one in baseline if one.what == trial.name]
+        if gap := next(_gaps(trial, results, [node for node in nodes if node in busy]), None):
+            raise refusal(NOTHING_TO_SHOW, f"nothing was moved, because {gap}")
+    if blank := [node for node in nodes if node in busy and not passed(baseline, node)]:
+        raise refusal(NOTHING_TO_SHOW, f"nothing was moved, because no trial has passed on {', '.join(blank)}")
+
+
+def _gaps(trial: PlannedTrial, results: Sequence[Trial], nodes: Iterable[str]) -> Iterator[str]:
+    """Yield where the whole trial has shown nothing."""
+    is_declined = trial.consent != GUEST_TRIALS and not trial.seconds()  # the inventory keeps it off all bridges
+    if results and not is_declined and not any(one.outcome == Trial.PASSED for one in results):
+        yield f"the {trial.name} trial has passed on no node: {results[0].detail}"
+    for node in nodes if trial.name != _BACKUP else ():
+        here = [one for one in results if one.node == node]
+        if here and not passed(here, node):
+            yield f"the {trial.name} trial has shown nothing on {node}: {here[0].detail}"
+
+
+def unshown(node: str, baseline: Sequence[Trial], required: Iterable[Trial], now: Sequence[Trial]) -> str:
+    """Say what the node must show and hasn't; empty if it is proven. A result that is missing or unknown is no proof.
+
+    Args:
+        required: the baseline's results that guests still depend on.
+    """
+    lost = sorted({*passed(required, node)} - {*passed(now, node)}) or list(_whole_trials_lost(node, baseline, now))
+    if not lost:
+        return ""
+    doubt = next((one.detail for one in now if one.outcome != Trial.PASSED), "it wasn't tried")
+    return f"test guests no longer show {some(lost)} on {node}: {doubt}"
+
+
+def _whole_trials_lost(node: str, baseline: Sequence[Trial], now: Sequence[Trial]) -> Iterator[str]:
+    """Yield the trials that once passed, and of which nothing passes now, whatever hardware the guests have today."""
+    passes = [one for one in baseline if one.outcome == Trial.PASSED]
+    for trial in sorted({one.what for one in passes if one.node == node or one.what == _BACKUP}):
+        results = [one for one in now if one.what == trial]
+        if results and not any(one.outcome == Trial.PASSED for one in results):
+            yield name_of(results[0])
+
+
+def _key(result: Trial) -> tuple[str, str, str]:
+    return result.what, result.subject, result.node

@@ -1,0 +1,182 @@
+"""One run's part of an update: it keeps the record, and decides when production may return to a node."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import replace
+
+from pytest_pveha.clock import READ
+from pytest_pveha.errors import EvidenceError, SiteError
+from pytest_pveha.handles.nodes import boot, software
+from pytest_pveha.observe.site_facts import routes
+from pytest_pveha.record.journal import of_kind
+from pytest_pveha.record.kinds import GateLine, LineData, NodeUpdate, Trial
+from pytest_pveha.run.run import Run
+from pytest_pveha.run.update import node_facts, proof
+from pytest_pveha.run.update.record import UpdateRecord, has_left_rebalancing_off
+from pytest_pveha.staging.moves import rebalancing
+from pytest_pveha.staging.trials.baseline import still_required
+from pytest_pveha.terms.placement import Placement
+from pytest_pveha.terms.refusals import RUN_ENDED, refusal
+from pytest_pveha.terms.updates import CURRENT, DONE, HARMFUL, MAIN_PARTS, PROVEN, UNPROVEN, WAITING
+
+
+class Rollout:
+    """Each change of its ``record`` goes into the run's journal."""
+
+    def __init__(self, run: Run, earlier: UpdateRecord) -> None:
+        self.run, self.record = run, earlier
+        self._earlier = earlier
+        self._installed: dict[str, Mapping[str, str]] = {}
+        """Each node's packages before the command."""
+        self._untouched: dict[str, NodeUpdate] = {}
+        """The row to go back to if the node's command never begins."""
+
+    # --- before the first node -----------------------------------------------------------------------------------
+
+    def inherit_rebalancing(self) -> None:
+        """Take over the duty to switch HA's rebalancing on again, also without ``--continue``. Raises SiteError."""
+        run = self.run
+        with run.observer.tolerating("we can't tell whether the last update has left a setting off", EvidenceError):
+            if has_left_rebalancing_off(run.folder.parent, but=run.folder):
+                rebalancing.inherit(run.observer)
+
+    def begin(self, current: Collection[str] = ()) -> None:
+        """Make this run the one that ``--continue`` finds. ``current`` are the nodes that need no update."""
+        run, record = self.run, self.record
+        nodes = run.site.nodes.names
+        goal = [node for node in nodes if node not in run.declared.never_touch]
+        rows = {node: record.nodes.get(node) or NodeUpdate(node, WAITING) for node in nodes}
+        rows |= {node: NodeUpdate(node, CURRENT) for node in current}
+        self.record = replace(record, baseline=replace(record.baseline, nodes=goal), nodes=rows)
+        self._write(*self.record.lines)
+
+    def fix_baseline(self, nodes: Collection[str]) -> None:
+        """Record what the trials have shown on the old software.
+
+        Raises:
+            PreflightRefused: that can't prove these nodes.
+        """
+        run, known = self.run, self.record.baseline
+        today = [result for _, result in of_kind(run.journal.lines, Trial)]
+        trials = proof.merged(known.trials, today, self.record.in_state(WAITING, CURRENT))
+        if not self._earlier.awaits_repair:
+            places = [Placement.of(place) for place in run.found.guests.values()]
+            busy = {place.node for place in places if place.state == "running"}
+            waiting = [node for node in nodes if self.record.state(node) in (WAITING, CURRENT)]
+            proof.require_evidence(run.asked.staging.trials, trials, waiting, busy)
+        failing = known.failing if self._has_begun else self._failing_checks()
+        self.record = replace(self.record, baseline=replace(known, trials=trials, failing=failing))
+        self._write(self.record.baseline)
+
+    @property
+    def _has_begun(self) -> bool:
+        return any(row.state not in (WAITING, CURRENT) for row in self.record.nodes.values())
+
+    def _failing_checks(self) -> list[str]:
+        gates = [gate for _, gate in of_kind(self.run.journal.lines, GateLine)]
+        findings = [one for gate in gates for check in (*gate.checks, *gate.others) for one in check.findings]
+        return node_facts.names_of(self.run.declared.levels.of(findings))
+
+    # --- one node ------------------------------------------------------------------------------------------------
+
+    def command_begins(self, node: str) -> None:
+        """Keep production off the node from now on, whatever becomes of this process. Raises SiteError."""
+        run, row = self.run, self.record.nodes[node]
+        original = row.before or {}
+        self._installed[node] = installed = {**software.every_version(run.site.nodes[node]), **original}
+        if row.state in (WAITING, CURRENT):
+            before = node_facts.read_before(run.observer, run.found_by_test, node)
+            self.record = replace(self.record, before={**self.record.before, node: before})
+            self._write(before)
+        if node not in run.stage.distrusted:
+            self._untouched[node] = row
+        self.run.stage.distrust(node)
+        main = {part: installed.get(part, "") for part in MAIN_PARTS}
+        self._set(NodeUpdate(node, UNPROVEN, {**main, **original}))
+
+    def command_never_began(self, node: str) -> None:
+        """Leave the node as trusted or distrusted as it was."""
+        if (row := self._untouched.get(node)) is None:
+            self.note_versions(node)
+            return
+        self.run.stage.trust(node)
+        self._set(row)
+
+    def note_versions(self, node: str) -> None:
+        """Record what has changed on the node, if it tells."""
+        with self.run.observer.tolerating(f"the versions of {node} remain unknown", SiteError):
+            old, new = self._installed[node], software.every_version(self.run.site.nodes[node])
+            parts = [part for part in old.keys() | new.keys() if old.get(part) != new.get(part) or part in MAIN_PARTS]
+            before, after = ({part: known.get(part, "") for part in sorted(parts)} for known in (old, new))
+            self._set(replace(self.record.nodes[node], before=before, after=after))
+
+    def waiting_kernel(self, node: str) -> str:
+        """Return the kernel of the node's next boot, unless the node runs it already. Raises SiteError."""
+        site = self.run.site
+        running, coming = boot.kernels(site.nodes[node], site.clock.deadline(READ))
+        return "" if coming == running else coming
+
+    def why_behind(self, node: str) -> str:
+        """Say which node has newer software, of those that are done or hold its guests. Raises SiteError."""
+        observer = self.run.observer
+        for other in self.record.in_state(DONE):
+            if why := routes.against(observer, other, node):
+                return why
+        return self.run.stage.way_home_barred(node)
+
+    def lost_since_baseline(self, node: str) -> list[str]:
+        """Return what an earlier run's command has cost the node, in words. Raises SiteError."""
+        if self._earlier.state(node) in (WAITING, CURRENT) or node not in self.record.before:
+            return []
+        run, record = self.run, self.record
+        return node_facts.losses(run.observer, record.before[node], record.baseline.failing, run.declared.levels)
+
+    def prove(self, node: str) -> None:
+        """Run the node's trials, and let HA start its test guest.
+
+        Raises:
+            PreflightRefused: it doesn't show all that the baseline asks of it.
+        """
+        stage, baseline = self.run.stage, self.record.baseline.trials
+        required, results = still_required(self.run.site, baseline), stage.prove(node)
+        shown, untried = proof.passed(results, node), proof.untried(baseline, results, node)
+        self._set(replace(self.record.nodes[node], proof=shown, untried=untried))
+        if why := stage.harm or proof.unshown(node, baseline, required, results):
+            raise refusal(RUN_ENDED, why)
+        if kernel := self.waiting_kernel(node):
+            self.add_result(node, f"the kernel {kernel} of its next boot", has_passed=False)
+        self.add_result(node, "the start of an HA guest", has_passed=stage.put_back(node))
+
+    def add_result(self, node: str, what: str, *, has_passed: bool) -> None:
+        """Add something to the node's proof, or to what remains untried on it."""
+        row = self.record.nodes[node]
+        self._set(replace(row, proof=[*row.proof, what]) if has_passed else replace(row, untried=[*row.untried, what]))
+
+    def bring_back(self, node: str) -> None:
+        """Return production to the proven node. Raises as ``Stage.empty`` does."""
+        stage = self.run.stage
+        stage.prove_again(node)  # a fence has booted it once more
+        stage.require_unharmed()
+        stage.trust(node)
+        self._set(replace(self.record.nodes[node], state=PROVEN))
+        stage.empty(None)
+        self._set(replace(self.record.nodes[node], state=DONE))
+
+    def note_watched(self, node: str) -> None:
+        """Record that production has worked on the node for the whole wait, so that no continuation repeats that."""
+        self.record = replace(self.record, baseline=replace(self.record.baseline, watched=node))
+        self._write(self.record.baseline)
+
+    def note_harm(self) -> None:
+        """Withdraw the proof of each updated node on which a guest or a trial has failed since."""
+        for node in self.run.stage.harmed_on.intersection(self.record.in_state(PROVEN, DONE)):
+            self._set(replace(self.record.nodes[node], state=HARMFUL))
+
+    def _set(self, row: NodeUpdate) -> None:
+        self.record = self.record.with_row(row)
+        self._write(row)
+
+    def _write(self, *lines: LineData) -> None:
+        for line in lines:
+            self.run.journal.write_for(None, line.KIND, line.to_json())

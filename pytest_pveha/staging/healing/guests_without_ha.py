@@ -1,0 +1,197 @@
+"""Give guests without HA their earlier state after their node's boot.
+
+The boot starts those with ``onboot``. So a guest that ran without it must be started, and one that was stopped with it
+must be shut down.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from pytest_pveha.clock import READ, SECOND, Deadline
+from pytest_pveha.errors import SiteError
+from pytest_pveha.faults.repairs import Repair, Repairs
+from pytest_pveha.handles.cluster.cluster import MAX_WORKERS
+from pytest_pveha.handles.nodes import start_all, system
+from pytest_pveha.observe.observer import Observer, View
+from pytest_pveha.observe.state.attribution import as_before_faults, as_people_left_it
+from pytest_pveha.observe.state.snapshot import Snapshot
+from pytest_pveha.observe.state.started_at_boot import shutdowns_after_boot, without_ha
+from pytest_pveha.terms.placement import Placement
+
+AGAIN = 60.0
+"""Seconds between two requests for one guest."""
+
+ONBOOT_DELAY = 300.0
+"""Most seconds by which a node delays its ``startall`` (pve-manager 9.2.11, NodeConfig.pm, startall-onboot-delay)."""
+
+SHUTDOWNS = 5
+"""How often a guest is asked to shut down: it may ignore that while it boots. Then it is left running."""
+
+SOON, AFTER_ERROR = 5.0, 20.0
+"""Seconds between two looks at a returned node during a test; the second if it didn't respond."""
+
+
+class GuestsWithoutHa:
+    """Starts and shuts down guests without HA until they are as found. What people did to them stays."""
+
+    def __init__(self, observer: Observer, found: Snapshot) -> None:
+        self._observer, self._found, self._clock = observer, found, observer.site.clock
+        self._guests: dict[str, Placement] = {}
+        self.nodes: list[str] = []
+        """The nodes that have such guests."""
+        self.repairs = Repairs(observer)
+        self._asked: dict[str, tuple[Deadline, int]] = {}
+        """Guest → when it may be requested again, and how often it was."""
+        self._delays: dict[str, Deadline] = {}
+        """Node that boots → by when its ``startall`` must have begun."""
+        self._returns = {node: observer.change(f"membership/{node}") for node in observer.site.nodes.names}
+        """Node → its last return that needs nothing more."""
+        self._due: dict[str, Deadline] = {}
+        self.follow_people()
+
+    def follow_people(self) -> None:
+        """From now on, restore the guests as people had left them before the latest fault."""
+        site = self._observer.site
+        self._found = as_before_faults(self._observer, self._found)
+        guests = without_ha(self._found) if site.cluster.proxmox else {}  # only the API starts or stops a guest
+        self._guests = {sid: was for sid, was in guests.items() if was.node in site.nodes.names}
+        self.nodes = sorted({was.node for was in self._guests.values()})
+
+    def after_return(self, view: View) -> None:
+        """Restore the guests of each node that has just returned. A listener: they don't wait for the test's end."""
+        if view.membership is None or not view.membership.quorate:
+            return
+        for node in self.nodes:
+            returned = self._observer.change(f"membership/{node}")
+            if returned is None or returned == self._returns[node] or not view.membership.online.get(node):
+                continue
+            settling = self._clock.now().mono - returned[1] < SOON * SECOND
+            if settling or (node in self._due and not self._due[node].expired()):
+                continue
+            try:
+                if not self.restore(node, held=self._measured()):
+                    self._returns[node] = returned
+            except SiteError:
+                self._due[node] = self._clock.deadline(AFTER_ERROR)
+            else:
+                self._due[node] = self._clock.deadline(SOON)
+
+    def _measured(self) -> frozenset[str]:
+        """Return the guests whose start could improve a result, so that the test would measure our repair.
+
+        Those are the members of services, and all guests while a service or a guest of the inventory is still down.
+        """
+        site, answers = self._observer.site, self._observer.guest_answers
+        running = [one for one in site.guests if Placement.of(self._found.guests.get(one.sid)).state == "running"]
+        if any(map(answers.silent, [*running, *(service.address for service in site.services)])):
+            return frozenset(self._guests)
+        return frozenset(sid for service in site.services for sid in service.members)
+
+    def restore(self, node: str, held: frozenset[str] = frozenset()) -> list[str]:
+        """Request what the node's guests need, a few at a time, and return what isn't as found yet, in words.
+
+        Args:
+            held: guests that mustn't be started yet.
+
+        Raises:
+            SiteError: the node doesn't respond or refuses a start, or the tasks can't be read.
+        """
+        if not self._has_booted(node):
+            return [f"{node} is still starting or stopping its guests"]
+        now = {sid: Placement(state, node) for sid, state in self._observer.site.cluster.guests_on(node).items()}
+        self.repairs.look(replace(self._found, guests={sid: str(is_) for sid, is_ in now.items()}))
+        rows, requests = [], 0
+        for sid, was in self._differing(node, now):
+            waits = sid in self._asked and not self._asked[sid][0].expired()
+            if waits or requests == MAX_WORKERS or (was.state == "running" and sid in held):
+                differs = True
+            else:
+                differs = self._start(sid, node) if was.state == "running" else self._shut_down(sid, node)
+                requests += differs
+            rows += [f"guest {sid}: {was} → {now[sid]}"] * differs
+        return rows
+
+    def shown_running(self, now: Snapshot) -> list[str]:
+        """Return the guests that we shut down and that the cluster still lists as running, in words.
+
+        It learns of a stop with the node's next broadcast (pvestatd).
+        """
+        return [
+            f"guest {sid}: {was} → {now.guests[sid]}"
+            for sid, was in self._guests.items()
+            if was.state == "stopped" and sid in self._asked and not self._asked[sid][0].expired()
+            if Placement.of(now.guests.get(sid)).state == "running"
+        ]
+
+    def _has_booted(self, name: str) -> bool:
+        node = self._observer.site.nodes[name]
+        if (state := system.state(node)) != system.STARTING:
+            self._delays.pop(name, None)
+            return state != system.STOPPING
+        if (progress := start_all.state(node)) == "not begun":
+            return self._delays.setdefault(name, self._clock.deadline(ONBOOT_DELAY)).expired()
+        return progress == "ended"
+
+    def _differing(self, node: str, now: dict[str, Placement]) -> Iterator[tuple[str, Placement]]:
+        """Yield the guests that are in the other state. Somebody may have moved one, or put it under HA."""
+        for sid, was in self._guests.items():
+            service = Placement.of(self._observer.last(f"service/{sid}") or "ignored").state
+            is_ours = service == "ignored" and sid not in self._observer.left_to_others
+            if was.node == node and is_ours and now.get(sid, was) != was:
+                yield sid, was
+
+    def _start(self, sid: str, node: str) -> bool:
+        """Start the guest unless somebody stopped it. Return whether it is ours to restore.
+
+        Raises:
+            SiteError: we can't tell who has stopped it, or the node refuses the start.
+        """
+        found = self._found
+        stopped = replace(found, guests=found.guests | {sid: str(Placement("stopped", node))})
+        meant = as_people_left_it(self._observer, found, stopped)
+        if sid in meant.unclear:
+            raise SiteError(meant.why_unclear)
+        if meant.site.guests[sid] != found.guests[sid]:
+            return False
+        self._ask(sid, starting(sid, node))
+        self._observer.site.cluster.start(sid, node, self._clock.deadline(READ))
+        return True
+
+    def _shut_down(self, sid: str, node: str) -> bool:
+        """Shut the guest down if the node's boot started it. Return whether it is still ours to restore."""
+        tasks = shutdowns_after_boot(self._observer, self._found, sid, node)
+        if tasks is None:
+            return False
+        if any(task.took is None for task in tasks):
+            return True
+        if max(len(tasks), self._asked[sid][1] if sid in self._asked else 0) >= SHUTDOWNS:
+            return False
+        self._ask(sid, _shutting_down(sid, node))
+        with self._observer.tolerating(f"that counts as a try to shut {sid} down", SiteError):
+            self._observer.site.cluster.shut_down(sid, node, self._clock.deadline(READ))
+        return True
+
+    def _ask(self, sid: str, repair: Repair) -> None:
+        self._asked[sid] = self._clock.deadline(AGAIN), 1 + (self._asked[sid][1] if sid in self._asked else 0)
+        self.repairs.ask(repair)
+
+
+def starting(sid: str, node: str) -> Repair:
+    """Return the repair of a guest that ran, and is stopped."""
+    return Repair(
+        f"{sid} was stopped on {node}, so it was started",
+        f"{sid} could not be started",
+        lambda now: Placement.of(now.guests.get(sid, "")).state == "running",
+        sid,
+    )
+
+
+def _shutting_down(sid: str, node: str) -> Repair:
+    return Repair(
+        f"{sid} was stopped before, and started with {node} (onboot), so it was shut down",
+        f"{sid} could not be shut down",
+        lambda now: Placement.of(now.guests.get(sid, "")).state == "stopped",
+        sid,
+    )

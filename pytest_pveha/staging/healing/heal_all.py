@@ -1,0 +1,327 @@
+"""Heal everything that earlier runs left on a site, for ``pveha heal`` and for the supervisor.
+
+This machine's register and the copies on the nodes tell what is left. The copies suffice to heal a run of another
+machine, or one whose folder is gone.
+"""
+
+from __future__ import annotations
+
+import os
+import socket
+from collections.abc import Callable
+from pathlib import Path
+from urllib.parse import quote
+
+from pytest_pveha.clock import Clock, LiveClock
+from pytest_pveha.errors import EvidenceError, HealFailed, PvehaError, SiteBusy, SiteError
+from pytest_pveha.extensions import load_usable
+from pytest_pveha.faults.safety.dead_man import STORE, DeadMen, Kept, remembered
+from pytest_pveha.handles.cluster.cluster_lease import (
+    HALF_MADE,
+    RUNS_FOR,
+    UNKNOWN,
+    Holder,
+    break_lease,
+    lease_holder,
+    seconds_left,
+)
+from pytest_pveha.handles.connect import connect
+from pytest_pveha.handles.guests.canary import sweep
+from pytest_pveha.handles.sim_client.process import attach
+from pytest_pveha.handles.site import Site
+from pytest_pveha.handles.storage import timed_reads
+from pytest_pveha.inventory import InventoryFile, load
+from pytest_pveha.observe.site_facts.renewals import unknown_certificates
+from pytest_pveha.record.healer import take
+from pytest_pveha.record.journal import Journal, read
+from pytest_pveha.record.kinds import ChangeLine, FaultPlan, Note, RunOpen, SnapshotLine, StageLine
+from pytest_pveha.record.lease import Lease
+from pytest_pveha.record.open_runs import OpenRuns, open_runs, state_home
+from pytest_pveha.record.operator_questions import Desk
+from pytest_pveha.staging.healing.heal_run import heal, run_id
+
+Tell = Callable[[str], None]
+
+CLOCKS_DIFFER = 30.0
+"""Seconds by which a node's clock may have been changed since a lease was renewed."""
+
+SWEEP = 10.0
+"""Seconds allowed for removing a run's files from one guest."""
+
+
+def heal_site(
+    inventory: Path,
+    *,
+    by: str,
+    tell: Tell,
+    only: Path | None = None,
+    raw: bytes | None = None,
+    accept: bool = False,
+    release: bool = False,
+) -> int:
+    """Heal what earlier runs left on this site; return the number of runs that had left something.
+
+    Args:
+        by: who heals, for the journal.
+        tell: receives a line for each step.
+        only: heal only the run of this folder.
+        raw: the inventory's text when the run began, in case the file has changed.
+        accept: accept the differences from the original snapshot that remain when every fault is undone.
+        release: let production return to a node that isn't proven after its update.
+
+    Raises:
+        SiteBusy: a run still uses the site.
+        HealFailed: an undo failed; the message says what the operator must do.
+    """
+    declared = load(inventory, raw)
+    load_usable(tell)
+    runs = open_runs(declared.key, os.environ)
+    lease = Lease(declared.key)
+    if only is None:
+        take(lease, runs)
+    else:
+        lease.take(wait=True)
+    try:
+        if declared.simulated and only is None:
+            _adopt(declared.name, runs)
+        left = [path for path in runs.list() if only is None or path == only.resolve()]
+        bound, clock = declared, None
+        if declared.simulated:
+            embedded = attach(declared)
+            if embedded is None:  # the faults ended with the simulated site
+                for path in left:
+                    tell(f"{path}: its simulated site is gone; nothing is left to heal")
+                    runs.remove(path)
+                return len(left)
+            bound, clock = embedded.inventory, embedded.clock()
+        time: Clock = clock or LiveClock()
+        site = connect(bound, time)
+        try:
+            return _heal(
+                declared,
+                site,
+                runs,
+                left,
+                by=by,
+                tell=tell,
+                elsewhere=only is None,
+                dead=only,
+                accept=accept,
+                release=release,
+            )
+        finally:
+            for warning in unknown_certificates(site):
+                tell(f"warning: {warning}")
+            site.close()
+            if clock is not None:
+                clock.close()
+    finally:
+        lease.give_back()
+
+
+def _adopt(site: str, runs: OpenRuns) -> None:
+    """Move the entries of version 0.1.0, which registered simulated sites by name only, to the present register."""
+    old = open_runs(site, os.environ)
+    if Lease(site).holder() is None:
+        for path in old.list():
+            runs.add(path)
+            old.remove(path)
+
+
+def _heal(
+    declared: InventoryFile,
+    site: Site,
+    runs: OpenRuns,
+    left: list[Path],
+    *,
+    by: str,
+    tell: Tell,
+    elsewhere: bool,
+    accept: bool = False,
+    release: bool = False,
+    dead: Path | None = None,
+) -> int:
+    """Heal the runs in ``left`` and, if ``elsewhere``, those of other machines; release the lease of ``dead`` too."""
+    ours = {_id_of(path) for path in left}
+    litter = 0
+    if elsewhere:
+        there = [copies for run, copies in sorted(remembered(site).items()) if run not in ours]
+        if left or there:
+            _refuse_living(site, ours)
+        for kept in there:
+            if kept.unreadable:
+                raise HealFailed(
+                    f"the nodes remember run {kept.run} and what it broke ({', '.join(sorted(kept.unreadable))}), and "
+                    f"no copy of how to undo it can be read: look into {STORE}/{kept.run} there, heal it by hand, "
+                    f"then remove that folder on every node"
+                )
+            if not kept.plans and "found" not in kept.about:  # broke nothing: holds a request to stop, for example
+                DeadMen(site, kept.run).clear()
+                tell(f"the nodes remember run {kept.run}, which broke nothing, so we only remove what it left")
+                litter += 1
+                continue
+            path = _rebuilt(declared, site, kept, by)
+            tell(f"the nodes remember run {kept.run} of {kept.about.get('host', 'an unknown machine')}: {path}")
+            runs.add(path)
+            left.append(path)
+            _recalled(kept, tell)
+    failed: list[PvehaError] = []
+    for path in left:
+        try:
+            _heal_run(declared, site, runs, path, by=by, tell=tell, accept=accept, release=release)
+        except (HealFailed, EvidenceError) as error:  # the other runs are healed all the same
+            failed.append(error)
+    if len(failed) > 1:
+        raise HealFailed("; ".join(map(str, failed)))
+    if failed:
+        raise failed[0]
+    if left or litter:
+        _sweep(site, tell)
+    ended = {_id_of(path) for path in ([*left, dead] if dead else left)}
+    released = _release(site, ended, tell, others=elsewhere)
+    return len(left) + litter or int(released)
+
+
+def _release(site: Site, ended: set[str], tell: Tell, *, others: bool) -> bool:
+    """Release the cluster's lease if its run has ended; return whether there was one to release.
+
+    A run takes the lease before its first fault, so a killed run may have left nothing else.
+
+    Args:
+        ended: runs that are known to have ended.
+        others: also release the lease of any other run that is found dead. A run that may be alive keeps it.
+    """
+    holder = lease_holder(site.lease_on, site.clock, site.lease_folder)
+    if holder == UNKNOWN and others:  # a run may be taking it right now
+        site.clock.sleep(HALF_MADE)
+        holder = lease_holder(site.lease_on, site.clock, site.lease_folder)
+    if holder is None or not (others or holder.run in ended):
+        return False
+    if holder.run not in ended:
+        if left := may_live(site, holder):
+            tell(
+                f"{holder} has this cluster for {left} s more and may still be running, so no other run can "
+                f"begin: wait until it has ended, end it with `pveha stop`, or, if that machine is dead, "
+                "`pveha lease INVENTORY --break`"
+            )
+            return False
+        tell(f"{holder} has ended, but still held this cluster. We released it, so the next run can begin")
+    break_lease(site.lease_on, site.clock, site.lease_folder)
+    return True
+
+
+def _heal_run(
+    declared: InventoryFile, site: Site, runs: OpenRuns, path: Path, *, by: str, tell: Tell, accept: bool, release: bool
+) -> None:
+    """Heal that run, and report it. Raises HealFailed or EvidenceError if that fails."""
+    if not (path / "journal.jsonl").exists():
+        raise EvidenceError(f"{path}: the run's journal is gone; look at the site, then remove its register")
+    heal(path, site, runs, by=by, within=declared.model.objectives.settle, tell=tell, accept=accept, release=release)
+    tell(f"{path}: healed, the site is as it {'is meant to be' if accept else 'was found'}")
+
+
+def _recalled(kept: Kept, tell: Tell) -> None:
+    """Copy the run's questions to its operators to this machine, and report those that aren't settled."""
+    desk = Desk(kept.run)
+    for step, asked in sorted(kept.asked.items()):
+        desk.recall(step, asked.text, asked.who, asked.settled, asked.said)
+        if asked.settled:
+            continue
+        answer = (
+            f"{asked.said.user} said {asked.said.word}"
+            if asked.said
+            else "no answer is known: an operator may still do it"
+        )
+        tell(f"run {kept.run} asked {asked.who} ({step}): {asked.text} {answer}")
+
+
+def _sweep(site: Site, tell: Tell) -> None:
+    """End the nodes' timed reads, and remove the runs' ledgers from all canaries. Both also end by themselves."""
+    if site.served:
+        site.nodes.tried(lambda node: timed_reads.stop(node, site.clock.deadline(SWEEP)))
+    for guest in site.guests.canaries:
+        try:
+            node = site.cluster.guests(site.clock.deadline(SWEEP))[guest.sid].node
+            sweep(site.inside(guest.sid, node), guest.canary_folder, site.clock.deadline(SWEEP))
+        except (SiteError, KeyError) as error:
+            tell(f"our test files may remain in {guest.sid} until the next run removes them: {error}")
+
+
+def _id_of(path: Path) -> str:
+    try:
+        return run_id(path, read(path / "journal.jsonl", tolerant_tail=True))
+    except EvidenceError:
+        return path.name.rpartition("-")[2]
+
+
+def _refuse_living(site: Site, ours: set[str]) -> None:
+    """Raise SiteBusy if a run that isn't ours may be alive on this cluster, even between two of its faults.
+
+    Healing would remove its rules and dead-men, and move its guests.
+    """
+    holder = lease_holder(site.lease_on, site.clock, site.lease_folder)
+    if holder is None or holder.run in ours:
+        return
+    if left := may_live(site, holder):
+        raise SiteBusy(
+            f"{holder} has this cluster for {left} s more and may still be running: end it with `pveha stop`, or, "
+            f"if that machine is dead, break its lease with `pveha lease INVENTORY --break` and heal again"
+        )
+
+
+def may_live(site: Site, holder: Holder) -> int:
+    """Return the seconds left on the lease of a run that may be alive; 0 if the run is dead or lost its lease."""
+    left = seconds_left(holder, site.lease_on, site.clock)
+    if left <= 0:
+        return 0
+    if holder.host != socket.gethostname():
+        return left
+    if not _lives(holder.pid):
+        return 0
+    renewed = RUNS_FOR - left  # seconds ago, by that process: a younger process has only got the same number
+    return 0 if not site.simulated and _age(holder.pid) < renewed - CLOCKS_DIFFER else left
+
+
+def _lives(pid: int) -> bool:
+    """Return whether that process of this machine runs, whoever owns it."""
+    try:
+        os.kill(pid, 0)
+    except ProcessLookupError:
+        return False
+    except PermissionError:
+        return True
+    return True
+
+
+def _age(pid: int) -> float:
+    """Return the seconds since that process began (proc(5): field 22 of stat, in ticks since boot)."""
+    try:
+        began = int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[19])
+        return float(Path("/proc/uptime").read_text().split()[0]) - began / os.sysconf("SC_CLK_TCK")
+    except (OSError, IndexError, ValueError):
+        return float("inf")
+
+
+def _rebuilt(declared: InventoryFile, site: Site, kept: Kept, by: str) -> Path:
+    """Create a run folder from the nodes' copies, with enough of a journal to heal from."""
+    folder = state_home(os.environ) / "elsewhere" / quote(declared.name, safe="").replace(".", "%2E") / kept.run
+    folder.mkdir(parents=True, exist_ok=True, mode=0o700)
+    path = folder / "journal.jsonl"
+    if path.exists():  # left by an earlier attempt; the nodes' present copies count
+        path.rename(path.with_name(f"journal-{site.clock.now().utc}.jsonl"))
+    with Journal(path, site.clock, by=by) as journal:
+        # the nodes know no more than this about the run's opening
+        journal.write(RunOpen.KIND, {"run": kept.run, "site": declared.name, "simulated": declared.simulated})
+        if "found" in kept.about:
+            snapshot = kept.about["found"]
+            SnapshotLine("found", snapshot).write_to(journal.write)
+            requested = snapshot.get("wanted") if isinstance(snapshot, dict) else None
+            text = "what this run asked of HA is not known here, so whatever is asked for counts as its doing"
+            Note(text, requested=sorted(requested or ())).write_to(journal.write)
+        if "stage" in kept.about:
+            journal.write(StageLine.KIND, kept.about["stage"])
+        for change in kept.changes[max(kept.changes)] if kept.changes else ():
+            journal.write(ChangeLine.KIND, change)
+        for name, plan in sorted(kept.plans.items()):
+            journal.write(FaultPlan.KIND, {**plan, "fault": name})
+    return folder

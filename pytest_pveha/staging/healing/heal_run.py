@@ -1,0 +1,266 @@
+"""Heal what a killed run left: its open faults, then the site as found. Idempotent."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+from pytest_pveha.errors import EvidenceError, HealFailed, Interrupted, PvehaError, SiteError
+from pytest_pveha.faults.catalogue import FAULTS, from_plan
+from pytest_pveha.faults.fault import Danger
+from pytest_pveha.faults.safety.dead_man import DeadMen
+from pytest_pveha.faults.safety.session import heal as heal_fault
+from pytest_pveha.faults.safety.session import tell_fired
+from pytest_pveha.handles.site import Site
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.questions import Contact
+from pytest_pveha.observe.state.snapshot import Snapshot
+from pytest_pveha.record.journal import Line, of_kind
+from pytest_pveha.record.kinds import ChangeLine, FaultPlan, Note, RunOpen, SnapshotLine, StageLine
+from pytest_pveha.record.later_heals import open_for_healing, read_with_heals
+from pytest_pveha.record.open_runs import OpenFault, OpenRuns, awaited_node, open_changes, open_faults
+from pytest_pveha.record.operator_questions import Desk
+from pytest_pveha.staging.healing.direct_undos import open_undos, undo_all
+from pytest_pveha.staging.healing.failure_message import failure_message
+from pytest_pveha.staging.healing.since_the_run import recall
+from pytest_pveha.staging.healing.site_as_found import accepted, heal_site
+from pytest_pveha.staging.moves.changes import Unproven, left_in, name_of
+from pytest_pveha.staging.moves.convoy import Convoy
+from pytest_pveha.staging.moves.maintenance import keep_unproven_out
+from pytest_pveha.staging.moves.open_changes import OpenChanges
+from pytest_pveha.staging.moves.undo import remove_test_guests, require_undone, restore_production
+from pytest_pveha.terms.finding import some
+
+
+def heal(
+    run_dir: Path,
+    site: Site,
+    runs: OpenRuns,
+    *,
+    by: str,
+    within: float,
+    tell: Callable[[str], None],
+    accept: bool = False,
+    release: bool = False,
+) -> None:
+    """Heal the run's faults, the most dangerous first, then the site. Clean up the nodes and the register.
+
+    If one fault can't be healed, or the journal can't be written, heals the others all the same.
+
+    Args:
+        within: seconds until the site must be as found.
+        tell: gets a text for each step.
+        accept: accept what still differs from the site as found after all faults are healed.
+        release: let production return to a node that isn't proven after its update.
+
+    Raises:
+        HealFailed: a fault couldn't be healed, or this is another cluster. The register keeps the run.
+        EvidenceError: the journal can't be read; or all was healed, but the journal couldn't be written.
+    """
+    if not (accept or release):
+        _refuse_while_unproven(read_with_heals(run_dir))
+    with _record(run_dir, site, by) as record:
+        lines = read_with_heals(run_dir)
+        if release:
+            for change in left_in(lines):
+                if isinstance(change, Unproven):
+                    record(ChangeLine.KIND, ChangeLine(name_of(change), ChangeLine.THEIRS).to_json(), None)
+            lines = read_with_heals(run_dir)
+        test = next((fault.test for fault in reversed(open_faults(lines)) if fault.test), None)
+        dead_men = DeadMen(site, run_id(run_dir, lines))
+        observer = Observer(
+            site,
+            lambda kind, data: record(kind, data, test),
+            _once(tell),
+            contact=Contact(Desk(dead_men.run), keep=dead_men.asked),
+            requested=_requested(lines),
+        )
+        for _, plan in of_kind(lines, FaultPlan):
+            observer.boot_seconds.update(plan.boots or {})
+        recall(observer, lines)
+        whole = False
+        try:
+            with observer.undeterred():
+                _heal_all(observer, dead_men, run_dir, lines, within=within, tell=tell, accept=accept)
+                whole = True
+        except EvidenceError as error:
+            if not whole:
+                raise
+            raise EvidenceError(
+                f"the site is as it was found, and that could not be written down ({error}); make room there, then "
+                f"`pveha heal` again"
+            ) from error
+    runs.remove(run_dir)
+
+
+def waits_for_proof(lines: list[Line]) -> str:
+    """Return the unproven node from which an update keeps production away; empty if it has left anything else."""
+    return "" if open_faults(lines) else awaited_node(open_changes(lines))
+
+
+def _refuse_while_unproven(lines: list[Line]) -> None:
+    """Raise HealFailed if all that is left keeps production away from an unproven node."""
+    if node := waits_for_proof(lines):
+        why = f"{Unproven(node)}, so production stays on the other nodes. {Unproven(node).by_hand}"
+        rows = (row for _, snapshot in of_kind(lines, SnapshotLine) for row in snapshot.differences or ())
+        differences = [row for row in rows if not row.startswith(str(Unproven(node)))]
+        raise HealFailed(f"{why}. At the run's end: {some(differences, 12)}" if differences else why)
+
+
+@contextmanager
+def _record(run_dir: Path, site: Site, by: str) -> Iterator[Callable[[str, dict[str, Any], str | None], object]]:
+    """Yield a function that records the heal; it raises EvidenceError if the record can't be opened."""
+    try:
+        journal = open_for_healing(run_dir, site.clock, by=by)
+    except EvidenceError as error:
+        refused = error
+
+        def refuse(kind: str, data: dict[str, Any], test: str | None) -> object:
+            raise refused
+
+        yield refuse
+        return
+    with journal:
+        yield journal.write
+
+
+def _heal_all(
+    observer: Observer,
+    dead_men: DeadMen,
+    run_dir: Path,
+    lines: list[Line],
+    *,
+    within: float,
+    tell: Callable[[str], None],
+    accept: bool,
+) -> None:
+    _refuse_another(run_dir, observer, lines)
+    failed: list[Exception] = []
+    for fault in by_danger(open_faults(lines)):
+        tell(f"healing {fault.fault} ({fault.type} of {fault.params}), which was {fault.state}")
+        try:
+            heal_fault(from_plan(fault.type, fault.params, fault.package), fault.fault, observer, dead_men)
+        except Interrupted:
+            raise
+        except Exception as error:  # the other faults are as urgent, whatever went wrong
+            tell(f"{fault.fault} is NOT healed: {_named(error)}")
+            observer.tolerate(f"{fault.fault} stays open, and we heal the other faults", error)
+            failed.append(error)
+    try:
+        undo_all(observer, open_undos(lines))
+    except HealFailed as error:
+        failed.append(error)
+    try:
+        changes = OpenChanges(observer, dead_men, left_in(lines))
+        with closing(changes.timers):
+            _undo_changes(changes, lines, within=0.0 if failed else within, accept=accept, unhealed=bool(failed))
+    except HealFailed as error:
+        failed.append(error)
+    if failed:
+        raise _failure(failed, observer, lines) from failed[0]
+    before = site_as_found(lines)
+    if before is None:
+        raise HealFailed(f"{run_dir}: its journal has no snapshot of the site as found; compare by hand")
+    try:
+        if accept:
+            before, rows = accepted(observer, before, within)
+            for row in rows:
+                tell(f"accepted: {row}")
+                Note(f"accepted by `pveha heal --accept`: {row}").write_to(observer.write)
+        heal_site(observer, before, within)
+    except HealFailed as error:
+        raise _failure([error], observer, lines) from error
+    for name, fired in dead_men.clear().items():
+        tell_fired(observer.write, name, fired)
+    observer.questions.clear()
+    Note("the site is as it was found again").write_to(observer.write)
+
+
+def _undo_changes(changes: OpenChanges, lines: list[Line], *, within: float, accept: bool, unhealed: bool) -> None:
+    """Restore production and remove the test guests, also if a fault is ``unhealed``. Raises HealFailed."""
+    observer = changes.observer
+    if not changes:
+        return
+    observer.tell("bringing production guests home, and removing the test guests", "")
+    changes.timers.keep_waiting()
+    if any(of_kind(lines, StageLine)):  # from now on the journal tells of each change by itself
+        for line in (*changes.lines, StageLine()):
+            line.write_to(observer.write)
+    restore_production(Convoy(changes, {}), within, accept=accept, barred="a fault isn't healed" if unhealed else "")
+    for left in remove_test_guests(changes):
+        observer.tell(left, "")
+    keep_unproven_out(changes)
+    require_undone(changes)
+
+
+def _failure(errors: list[Exception], observer: Observer, lines: list[Line]) -> HealFailed:
+    """Return one error that tells of these errors, and of the guests that are down or away."""
+    found = None
+    with suppress(EvidenceError):  # a damaged snapshot must not hide the errors
+        found = site_as_found(lines)
+    return HealFailed(failure_message([_named(error) for error in errors], observer, found))
+
+
+def _named(error: Exception) -> str:
+    """Return the error's text, with its class if it isn't a PvehaError."""
+    return str(error) if isinstance(error, PvehaError) else f"{type(error).__name__}: {error}"
+
+
+def _refuse_another(run_dir: Path, observer: Observer, lines: list[Line]) -> None:
+    """Raise HealFailed if this isn't the run's cluster. A cluster that doesn't answer is healed all the same."""
+    name = next((snapshot.site.get("cluster") for _, snapshot in of_kind(lines, SnapshotLine)), None)
+    try:
+        now = observer.site.cluster.membership().cluster
+    except SiteError as error:
+        observer.tolerate("we heal without having confirmed the cluster's name", error)
+        return
+    if name and now and name != now:
+        raise HealFailed(
+            f"{run_dir}: that run broke cluster {name}, and this inventory reaches cluster {now}, where nothing was "
+            f"touched; heal with the inventory with which it ran"
+        )
+
+
+def run_id(run_dir: Path, lines: list[Line]) -> str:
+    """Return the run's id from its journal or, without one, its folder's name."""
+    opened = next((opened.run for _, opened in of_kind(lines, RunOpen)), "")
+    return opened or run_dir.name.rpartition("-")[2]
+
+
+def by_danger(faults: list[OpenFault]) -> list[OpenFault]:
+    """Sort faults in the order of healing: the most dangerous first, and inner faults before outer ones."""
+    kinds = {fault.type: FAULTS.get(fault.type) for fault in faults}
+    danger = {name: Danger.FILES if kind is None else kind.danger for name, kind in kinds.items()}
+    return sorted(reversed(faults), key=lambda fault: danger[fault.type])
+
+
+def _once(tell: Callable[[str], None]) -> Callable[[str, str], None]:
+    """Return a function that tells what we wait for and see, without repeating itself."""
+    last = ""
+
+    def say(waiting_for: str, saw: str) -> None:
+        nonlocal last
+        text = ": ".join(filter(None, (waiting_for, saw)))
+        if text != last:
+            last = text
+            tell(text)
+
+    return say
+
+
+def _requested(lines: list[Line]) -> set[str]:
+    """Return the HA services that the run, or an earlier ``pveha heal``, asked HA to start, stop or disable."""
+    return {sid for _, note in of_kind(lines, Note) for sid in note.requested or ()}
+
+
+def site_as_found(lines: list[Line]) -> Snapshot | None:
+    """Return the state to which that journal's run must restore the site."""
+    for _, snapshot in of_kind(reversed(lines), SnapshotLine):  # a run records the site again if it has changed
+        if snapshot.as_ == "found":
+            try:
+                return Snapshot.from_json(dict(snapshot.site))
+            except (KeyError, TypeError, ValueError, AttributeError) as error:
+                raise EvidenceError(f"the snapshot in the journal cannot be used: {error}") from error
+    return None

@@ -1,0 +1,64 @@
+"""What a heal must know from the run's journal, so that it undoes the run's work and nobody else's."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.routes import software_at_opening
+from pytest_pveha.observe.state.attribution import keep_place
+from pytest_pveha.observe.state.before_a_fault import QUEUED
+from pytest_pveha.observe.state.healed_run import HealedRun
+from pytest_pveha.record.journal import Line, of_kind
+from pytest_pveha.record.kinds import ChangeLine, FaultPlan, NodeUpdate, Note, RunOpen, SnapshotLine
+from pytest_pveha.record.open_runs import open_changes, open_faults
+
+
+def recall(observer: Observer, lines: Sequence[Line]) -> None:
+    """Tell the observer what the run found and when, and what other people have done to guests."""
+    observer.healed_run = _times(lines)
+    if not any(of_kind(lines, NodeUpdate)):
+        for _, opening in of_kind(lines, RunOpen):
+            observer.found_software = software_at_opening(opening)
+    for _, note in of_kind(lines, Note):
+        for sid, place in (note.placed or {}).items():
+            keep_place(observer, sid, place, note.placed_at or 0.0)
+    observer.left_to_others.update(one.guest for _, one in of_kind(lines, ChangeLine) if one.state == one.THEIRS)
+    observer.left_to_others.update(_left_as_found(lines))
+
+
+def _times(lines: Sequence[Line]) -> HealedRun | None:
+    """Return the run's times; None if it never saw the site.
+
+    A journal that was rebuilt from the nodes' copies names no tests, and its lines have the time of the heal.
+    """
+    snapshots = [(line, snapshot) for line, snapshot in of_kind(lines, SnapshotLine) if snapshot.as_ == "found"]
+    if not snapshots:
+        return None
+    line, found = snapshots[-1]
+    found_at = found.site.get("configured_at") or _moment(line)
+    of_tests = [line for line in lines if line.test]
+    faults = [line for line, _ in of_kind(of_tests, FaultPlan)]
+    began = min((_moment(line) - QUEUED for line in faults if line.test == faults[-1].test), default=found_at)
+    requested = {sid: _moment(line) for line, note in of_kind(of_tests, Note) for sid in note.requested or ()}
+    return HealedRun(found_at, max(found_at, began), requested)
+
+
+def _moment(line: Line) -> float:
+    return datetime.fromisoformat(line.utc).timestamp()
+
+
+def _left_as_found(lines: Sequence[Line]) -> set[str]:
+    """Return the guests that were as found when the run ended with all its faults healed.
+
+    Whatever has happened to them since is the work of others, even if the cluster has long forgotten its tasks.
+    """
+    ends = [index for index, line in enumerate(lines) if line.kind == SnapshotLine.KIND and line.data["as"] == "left"]
+    if not ends or open_faults(run := lines[: ends[-1] + 1]):
+        return set()
+    guests = {snapshot.as_: snapshot.site.get("guests", {}) for _, snapshot in of_kind(run, SnapshotLine)}
+    as_found = {sid for sid, place in guests.get("found", {}).items() if guests["left"].get(sid) == place}
+    placed = {sid: place for _, note in of_kind(run, Note) for sid, place in (note.placed or {}).items()}
+    not_restored = {sid for sid, place in placed.items() if guests["left"].get(sid) != place}
+    return as_found - not_restored - {change.guest for change in open_changes(run)}

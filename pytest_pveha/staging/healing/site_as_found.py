@@ -1,0 +1,391 @@
+"""Heal the site until it is as found: ask HA for what it doesn't do by itself, and wait."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable
+from contextlib import suppress
+from dataclasses import replace
+from functools import cache, partial
+from itertools import chain, islice
+
+from pytest_pveha.clock import READ, SECOND
+from pytest_pveha.errors import CantTell, HealFailed, NotMet, NotThere, SiteError
+from pytest_pveha.faults.ha_requests import request
+from pytest_pveha.faults.maintenance import LRM
+from pytest_pveha.faults.process import RESTART
+from pytest_pveha.faults.repairs import Repair, Repairs, note_repair
+from pytest_pveha.handles.nodes import leftovers
+from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
+from pytest_pveha.observe.condition import Condition, Met, wait_until
+from pytest_pveha.observe.ha import PASSING, all_online, nobody_moves
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.progress import Recovery, migrations
+from pytest_pveha.observe.quorum import divided
+from pytest_pveha.observe.site_facts import routes
+from pytest_pveha.observe.site_facts.agent_locks import cannot_start
+from pytest_pveha.observe.state import configuration
+from pytest_pveha.observe.state.attribution import Meant, as_before_faults, as_people_left_it, settings_as_left
+from pytest_pveha.observe.state.settings import (
+    BETWEEN,
+    NOTHING,
+    UNKNOWN,
+    changed,
+    is_ours_on,
+    of_the_cluster,
+    on_the_nodes,
+    ours_in,
+)
+from pytest_pveha.observe.state.snapshot import (
+    Snapshot,
+    by_others,
+    closer,
+    differences,
+    lost_storages,
+    outline,
+    take_with_retries,
+    with_settings,
+)
+from pytest_pveha.observe.storages import at_hand
+from pytest_pveha.staging.healing.guests_without_ha import GuestsWithoutHa, starting
+from pytest_pveha.terms.durations import limit
+from pytest_pveha.terms.finding import carried_by
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.placement import Placement
+from pytest_pveha.terms.tasks import MIGRATIONS
+
+AGAIN = 60.0
+"""Seconds between two equal requests: HA needs a CRM round and an LRM round for one (≤ 20 s). Also the seconds between
+two searches of the nodes."""
+
+ALIVE = 2
+"""Live migrations home that may fail before a guest is relocated, once: HA also recovers guests that can't move alive
+because of a device or the processor's type."""
+
+SHOWN = 3
+"""Changes of the configuration, and failed repairs, that a message names."""
+
+UNMANAGED = ("ignored", "disabled")
+"""States in which HA does nothing with a service."""
+
+AS_FOUND = "the site is as it was found"
+"""The name of the condition that ends healing."""
+PAUSE, TWENTIETH, SELDOM = 5.0, 20, 30.0
+"""Seconds between two looks at the site; later a twentieth of the wait so far, at most half a minute. Ceph's recovery
+may take an hour, and no measurement depends on these looks."""
+
+
+def heal_site(
+    observer: Observer,
+    found: Snapshot,
+    within: float,
+    without_ha: GuestsWithoutHa | None = None,
+    *,
+    may_relocate: bool = True,
+) -> Met:
+    """Wait until the site is as found, and request what HA doesn't do by itself.
+
+    Checks quorum, nodes, HA services and guests first, then settings such as rules and flags, leftovers of ours on the
+    nodes, which it removes by their tag, and last the nodes' storages. Guests, HA resources and settings that other
+    people changed stay as they are.
+
+    Args:
+        within: seconds to wait after the last progress of a migration, a guest's start or stop, or Ceph's recovery.
+        without_ha: has looked after the guests without HA so far.
+        may_relocate: whether a VM that can't migrate home live is restarted there.
+
+    Raises:
+        HealFailed: the site still differs after that time; the message says how.
+    """
+    clock = observer.site.clock
+    asked: dict[str, tuple[int, int]] = {}
+    requested = observer.requested
+    searched, repairs = _Search(observer, found), Repairs(observer)
+    others = without_ha or GuestsWithoutHa(observer, found)
+
+    def ask(observer: Observer) -> Answer:
+        left = Meant(as_before_faults(observer, found))
+        try:
+            now = outline(observer)
+            rows = differences(left.site, now, requested)
+            if rows and _is_whole(observer, now):
+                left = as_people_left_it(observer, found, now)
+                rows = differences(left.site, now, requested)
+            if not rows:  # earlier, nodes may still be booting
+                now = closer(observer, now)
+                rows = differences(left.site, now, requested)
+        except SiteError as error:
+            return cant_tell(str(error))
+        repairs.look(now)
+        if rows and left.why_unclear:
+            rows.append(left.why_unclear)
+        rows += [row for row in _restore(others, now) if row not in rows]
+        if not rows and found.settings:
+            cluster = of_the_cluster(observer)
+            meant = settings_as_left(observer, found, cluster)
+            rows = changed(meant, {**ours_in(found.settings), **cluster}, requested)
+            if not rows or searched.is_due:
+                rows = changed(meant, {**searched.anew(), **cluster}, requested)
+            rows = rows or lost_storages(found.storages, at_hand(observer, found.storages))
+        if not rows:
+            return yes("as found")
+        if _is_whole(observer, now):
+            rows += _request(observer, left, now, asked, repairs, may_relocate=may_relocate)
+            _free_lrms(observer, found, now, asked, repairs)
+        return no("; ".join(rows))
+
+    with clock.shielded(), observer.undeterred():
+        try:
+            return wait_until(
+                Condition(AS_FOUND, ask, progress=partial(_progress, ceph=Recovery())),
+                within,
+                observer,
+                every=PAUSE,
+                share=TWENTIETH,
+                seldom=SELDOM,
+            )
+        except (NotMet, CantTell) as error:
+            waited = error.within if isinstance(error, CantTell) else carried_by(error)[0].fields["within"]
+            why = f"it didn't return to its earlier state within {limit(waited)}. Last seen: {error.last_seen}"
+            if apart := divided(observer):
+                why = f"{apart}, so {why}"
+            if isinstance(error, CantTell):
+                why += _last_known(observer, found)
+            why += _reconfigured(observer, found)
+            failures = chain(repairs.failures(), others.repairs.failures())
+            why += "".join(f"; {failure}" for failure in islice(failures, SHOWN))
+            raise HealFailed(
+                f"the site is DIRTY: {why}. Repair it by hand, then type `pveha heal`. "
+                f"If it should stay as it is now, type `pveha heal --accept`."
+            ) from error
+
+
+def _is_whole(observer: Observer, now: Snapshot) -> bool:
+    """Return whether the cluster is quorate and every node is online, or in the maintenance of our own update."""
+    ours = (observer.site.kept_out, "maintenance")
+    return now.quorate and all(state == "online" or (node, state) == ours for node, state in now.nodes.items())
+
+
+def _restore(others: GuestsWithoutHa, now: Snapshot) -> list[str]:
+    """Restore the guests without HA on each node that is back, and return what isn't as found yet."""
+    rows = others.shown_running(now)
+    for node in others.nodes:
+        if now.quorate and now.nodes.get(node, "offline") != "offline":
+            try:
+                rows += others.restore(node)
+            except SiteError as error:
+                rows.append(str(error))
+    return list(dict.fromkeys(rows))
+
+
+def _last_known(observer: Observer, found: Snapshot) -> str:
+    """Return the HA services that weren't as found when HA last answered, to end a sentence with."""
+    rows = [
+        f"{sid} was {last} instead of {was}"
+        for sid, was in as_before_faults(observer, found).services.items()
+        if (last := observer.last(f"service/{sid}")) not in (None, was)
+    ]
+    return f"; when HA last answered, {', '.join(rows)}" if rows else ""
+
+
+def _reconfigured(observer: Observer, found: Snapshot) -> str:
+    """Return what is configured differently now, to end a sentence with: it may be the cause."""
+    members = [name for name in observer.site.nodes.names if observer.last(f"membership/{name}") == "online"]
+    if not found.configuration or not members:
+        return ""
+    differing = configuration.changes(found.configuration, configuration.read(observer, members))
+    words = [
+        configuration.in_words(one) for one in differing if configuration.is_loss(one) or configuration.is_of_file(one)
+    ]
+    return f" (changed since the run began: {'; '.join(words[:SHOWN])})" if words else ""
+
+
+def accepted(observer: Observer, found: Snapshot, within: float) -> tuple[Snapshot, list[str]]:
+    """Return the present site as the one to compare with, and the differences that this accepts, in words.
+
+    The cluster must be quorate with all nodes, and no HA service may be moving. Leftovers of ours aren't accepted.
+
+    Raises:
+        HealFailed: that isn't so within that time.
+    """
+    with observer.site.clock.shielded(), observer.undeterred():
+        try:
+            for condition in (all_online(observer.site.nodes), nobody_moves()):
+                with suppress(NotThere):
+                    wait_until(condition, within, observer)
+            now = with_settings(observer, take_with_retries(observer))
+        except (NotMet, CantTell, SiteError) as error:
+            raise HealFailed(f"the site is DIRTY, and cannot be accepted as it is: {error}") from error
+    ours = {name: text for name, text in now.settings.items() if name not in ours_in(now.settings)}
+    meant = replace(now, quorate=found.quorate, stuck=found.stuck, settings={**ours, **ours_in(found.settings)})
+    return meant, differences(found, meant, observer.requested)
+
+
+def _request(
+    observer: Observer,
+    meant: Meant,
+    now: Snapshot,
+    asked: dict[str, tuple[int, int]],
+    repairs: Repairs,
+    *,
+    may_relocate: bool,
+) -> list[str]:
+    """Move or start HA guests that aren't as found, each at most once a minute. Return why some must wait.
+
+    Guests that didn't run are never started, but move home: HA takes stopped services off a lost node, too
+    (pve-ha-manager, Manager.pm, next_state_stopped). Guests that other people changed stay as they are.
+
+    Args:
+        asked: guest → when it was last requested (mono ns), and how many migrations home were.
+    """
+    site, found = observer.site, meant.site
+    present = site.clock.now().mono
+    theirs = {change.subject for change in by_others(found, now, observer.requested)}
+    manager, tasks = cache(site.cluster.manager), cache(site.cluster.running_tasks)
+    hindered = cache(lambda node: cannot_start(observer, manager(), node))
+    older = cache(partial(_against_route, observer))
+    test_guests = {guest.sid for guest in site.guests if guest.test_guest}
+    reasons = set()
+    for sid, was in found.guests.items():
+        if sid in theirs or sid in meant.unclear:
+            continue
+        if Placement.of(found.services.get(sid, "ignored")).state in UNMANAGED:
+            continue
+        last, moves = asked.get(sid, (None, 0))
+        if last is not None and present - last <= AGAIN * SECOND:
+            continue
+        status, node = Placement.of(was)
+        is_status, is_node = Placement.of(now.guests.get(sid, "absent"))
+        service = Placement.of(now.services.get(sid, "")).state
+        at_rest = "stopped" if status == "stopped" else "started"
+        if service in ("started", at_rest) and is_node != node:
+            if any(task.type in MIGRATIONS and task.id == GuestId.of(sid).number for task in tasks()):
+                continue
+            if service == "started" and (why := hindered(node)):
+                reasons.add(why)
+                continue
+            if sid not in test_guests and (why := older(is_node, node)):
+                reasons.add(why)
+                continue
+            move = site.cluster.relocate if may_relocate and moves == ALIVE else site.cluster.migrate
+            asked[sid] = present, moves
+            repairs.ask(_moving(sid, is_node, node))
+            move(sid, node, site.clock.deadline(READ))
+            asked[sid] = present, moves + 1  # a request that got lost doesn't show that the VM can't migrate live
+        elif service == "error" and Placement.of(found.services[sid]).state == "started":
+            asked[sid] = present, moves  # disabled first, then started like any stopped service
+            repairs.ask(_disabling(sid))
+            request(observer, sid, "disabled")
+        elif status == "running" and is_status == "stopped" and service == "stopped":
+            asked[sid] = present, moves
+            repairs.ask(starting(sid, is_node))
+            site.cluster.start(sid, is_node, site.clock.deadline(READ))
+    return sorted(reasons)
+
+
+def _against_route(observer: Observer, source: str, home: str) -> str:
+    try:
+        why = routes.against(observer, source, home)
+    except SiteError as error:
+        why = str(error)
+    return why and f"we move no guest to {home}, because {why}"
+
+
+def _progress(observer: Observer, ceph: Recovery) -> list[Hashable]:
+    """Return the marks of the work that healing may wait for."""
+    marks = migrations(observer)
+    with suppress(SiteError):
+        marks += ceph(observer) if observer.site.has_ceph else []
+    return marks
+
+
+def _moving(sid: str, source: str, home: str) -> Repair:
+    return Repair(
+        f"{sid} was on {source}, so it was moved to {home}",
+        f"{sid} could not be moved to {home}",
+        lambda now: (
+            now.services.get(sid) in (str(Placement("started", home)), str(Placement("stopped", home)))
+            and _is_at_rest(now, sid)
+        ),
+        sid,
+    )
+
+
+def _is_at_rest(now: Snapshot, sid: str) -> bool:
+    """Return whether the guest is as HA wants it. HA calls a service started before it tries to start it."""
+    return now.guests.get(sid) == str(_process_for(Placement.of(now.services[sid])))
+
+
+def _disabling(sid: str) -> Repair:
+    return Repair(
+        f"{sid} was in error, so it was disabled",
+        f"{sid} could not be disabled",
+        lambda now: Placement.of(now.services.get(sid, "error")).state != "error",
+    )
+
+
+def _freeing(node: str) -> Repair:
+    return Repair(
+        f"the LRM of {node} is stuck in maintenance, so it is restarted",
+        f"restarting the LRM of {node} didn't end its maintenance",
+        lambda now: now.nodes.get(node) == "online" and node not in now.stuck,
+    )
+
+
+def _free_lrms(
+    observer: Observer, found: Snapshot, now: Snapshot, asked: dict[str, tuple[int, int]], repairs: Repairs
+) -> None:
+    """Restart LRMs that are stuck in maintenance, once no service is moving.
+
+    That touches no guest: HA freezes the node's services until the new LRM is there (pve-ha-manager 5.2, LRM.pm, work;
+    seen with its own simulator, PVE::HA::Sim).
+    """
+    if any(Placement.of(row).state in PASSING for row in now.services.values()):
+        return
+    clock = observer.site.clock
+    for node in (observer.site.nodes[name] for name in now.stuck if name not in found.stuck):
+        last, times = asked.get(f"LRM {node.name}", (None, 0))
+        if last is not None and clock.now().mono - last <= AGAIN * SECOND:
+            continue
+        asked[f"LRM {node.name}"] = clock.now().mono, times + 1
+        repairs.ask(_freeing(node.name))
+        node.units.restart(LRM, clock.deadline(RESTART))
+
+
+class _Search:
+    """Finds and removes leftovers of ours on the nodes that weren't there before."""
+
+    def __init__(self, observer: Observer, found: Snapshot) -> None:
+        self._observer = observer
+        self._before = found.settings
+        self._there = [name for name, state in found.nodes.items() if state != "offline"]
+        self._clock = observer.site.clock
+        self._last: int | None = None
+        self._removed: dict[str, list[str]] = {}
+        """Node → what it was last told to remove."""
+
+    @property
+    def is_due(self) -> bool:
+        """Whether the last search was more than a minute ago, or there was none."""
+        return self._last is None or self._clock.now().mono - self._last > AGAIN * SECOND
+
+    def anew(self) -> dict[str, str]:
+        """Return our leftovers on the nodes, and remove the new ones. The next search shows whether they are gone."""
+        self._last = self._clock.now().mono
+        ours, _ = on_the_nodes(self._observer, self._there)
+        for node in self._observer.site.nodes:
+            there = {setting: text for setting, text in ours.items() if is_ours_on(node.name, setting)}
+            before = {item for setting in there for item in self._before.get(setting, "").split(BETWEEN)}
+            here = {item for text in there.values() for item in text.split(BETWEEN)}
+            for item in self._removed.pop(node.name, ()) if UNKNOWN not in here else ():
+                if item not in here:
+                    note_repair(self._observer, f"removed from {node.name}: {item}")
+            for item in leftovers.in_order(frozenset(here - before - {NOTHING, UNKNOWN})):
+                self._removed.setdefault(node.name, []).append(item)
+                with self._observer.tolerating(f"{item} may still be on {node.name}", SiteError):
+                    leftovers.remove(node, item, self._clock.deadline(READ))
+        return ours
+
+
+def _process_for(service: Placement) -> Placement:
+    """Return the placement that a guest has if it follows its HA service."""
+    return service._replace(state="running") if service.state == "started" else service

@@ -1,0 +1,75 @@
+"""What people have done to a guest since we moved or stopped it. That stays, even if our undo comes days later.
+
+The evidence is the task history of the guest's node, which is much longer than the cluster's list of recent tasks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from pytest_pveha.clock import SECOND
+from pytest_pveha.handles.cluster.cluster import GuestRow
+from pytest_pveha.handles.site import Site
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.state.traces import as_task, read_power_offs
+from pytest_pveha.staging.moves.changes import Moved, Stopped
+from pytest_pveha.terms.tasks import BACKUP, REMOVALS, STARTS, What, task_type
+
+
+def interrupted_on_purpose(
+    site: Site, sid: str, node: str, since: float, but: Collection[str] = (), *, how: What = What.INTERRUPTED
+) -> bool:
+    """Return whether a task, a backup or the guest itself has stopped, paused or moved it on that node since then.
+
+    Args:
+        since: epoch seconds.
+        but: types of task that don't count.
+        how: what a task must do to count. A snapshot explains a short silence, but not that the guest is down.
+    """
+    if not _can_ask(site, node):
+        return False
+    if (row := site.cluster.guests().get(sid)) is None or row.lock == "backup":
+        return True
+    tasks = site.cluster.guest_tasks(sid, node, since)
+    if any(task.type not in but and not task.error and task_type(task.type).does & how for task in tasks):
+        return True
+    now = site.clock.now().utc / SECOND
+    asking = [as_task(task, now) for task in tasks if task.type != BACKUP]  # a backup leaves no guest stopped
+    return bool(read_power_offs(site, site.nodes[node], [sid], since, asking))
+
+
+def placed_by_others(site: Site, move: Moved, row: GuestRow) -> bool:
+    """Return whether somebody has moved the guest on, or has given its number to a new guest. Raises SiteError."""
+    if row.node == move.target:
+        return _was_removed(site, move.sid, move.target, move.since)
+    return not row.ha_state or interrupted_on_purpose(site, move.sid, move.target, move.since, how=What.DOWN)
+
+
+def stopped_by_others(observer: Observer, stop: Stopped, row: GuestRow) -> bool:
+    """Return whether the guest isn't ours to start any more. Raises SiteError.
+
+    That is so if somebody has replaced it, has made it a template, has moved it while it was shut down, or has started
+    it and then stopped it again.
+    """
+    site = observer.site
+    if row.template or _was_removed(site, stop.sid, stop.node, stop.since):
+        return True
+    if site.cluster.guest_status(row.sid, row.node) != "stopped":
+        return False
+    if stop.stays and row.node != stop.node:
+        return True
+    if stop.sid in observer.requested:  # we have asked HA to stop it, as the way out of the state `error`
+        return False
+    tasks = [task for task in site.cluster.guest_tasks(row.sid, row.node, stop.since) if not task.error]
+    last_start = max((task.began for task in tasks if task.type in STARTS), default=None)
+    stops = [task.began for task in tasks if What.STOPPED in task_type(task.type).does]
+    return last_start is not None and any(began > last_start for began in stops)
+
+
+def _was_removed(site: Site, sid: str, node: str, since: float) -> bool:
+    tasks = site.cluster.guest_tasks(sid, node, since) if _can_ask(site, node) else ()
+    return any(task.type in REMOVALS and not task.error for task in tasks)
+
+
+def _can_ask(site: Site, node: str) -> bool:
+    return node in site.nodes and node in site.cluster.online_nodes()

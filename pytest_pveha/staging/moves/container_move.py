@@ -1,0 +1,44 @@
+"""Let a node move a container without HA by itself, because the container may be our way to the cluster.
+
+``pct migrate --restart`` would kill a container that is slow to shut down (pve-container 6.1.10, LXC/Migrate.pm).
+"""
+
+from __future__ import annotations
+
+from pytest_pveha.faults.safety.dead_man import ACT, DeadMen
+from pytest_pveha.handles.cluster.cluster import GuestRow
+from pytest_pveha.handles.nodes.leftovers import LASTING
+from pytest_pveha.handles.shell import all_of, one_of, piped, quote
+from pytest_pveha.handles.site import Site
+from pytest_pveha.terms import ha_timers
+from pytest_pveha.terms.guest_id import GuestId
+
+
+def begin(site: Site, dead_men: DeadMen, row: GuestRow, target: str) -> None:
+    """Have the container shut down, migrated and started. If a step fails, it runs on its old node again."""
+    number, name = GuestId.of(row.sid).number, _name(row.sid)
+    there = f"/nodes/{target}/lxc/{number}"
+    status = quote("pvesh", "get", f"{there}/status/current", "--output-format=json")
+    lines = (
+        all_of(
+            quote("pct", "shutdown", number, f"--timeout={ha_timers.start_or_stop(row.memory):.0f}"),
+            quote("pct", "migrate", number, target),
+            quote("pvesh", "create", f"{there}/status/start"),
+        ),
+        all_of(piped(status, quote("grep", "-Eq", '"status": ?"running"')), quote("exit", "0")),
+        quote("pvesh", "create", f"{there}/migrate", f"--target={row.node}"),
+        one_of(piped(quote("pct", "status", number), quote("grep", "-q", "running")), quote("pct", "start", number)),
+    )
+    node, script, deadline = site.nodes[row.node], f"{dead_men.kept(name)}.sh", site.clock.deadline(ACT)
+    node.disk.write(script, "\n".join(("#!/bin/sh", *lines, "")), deadline)
+    node.units.arm(dead_men.tag(name), 1, script, deadline)
+
+
+def is_under_way(site: Site, dead_men: DeadMen, sid: str) -> bool:
+    """Return whether a live node is moving that container. Its transient units vanish when it is done."""
+    units, online = f"{dead_men.tag(_name(sid))}.*", site.nodes.named(site.cluster.online_nodes())
+    return any(online.answering(lambda node: node.units.listed(units)).values())
+
+
+def _name(sid: str) -> str:
+    return f"{LASTING}-ct{GuestId.of(sid).number}"

@@ -1,0 +1,89 @@
+"""Empty a node. What is easiest to undo comes first: settings, a test guest's trial, moves, and shutdowns last."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from itertools import groupby
+
+from pytest_pveha.clock import SECOND, heed_interrupt
+from pytest_pveha.observe.failover.evacuation import Evacuation
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.staging.moves.changes import Stopped
+from pytest_pveha.staging.moves.convoy import Convoy, Trouble
+from pytest_pveha.staging.moves.failback import with_versions
+from pytest_pveha.staging.moves.held_settings import hold, to_hold
+from pytest_pveha.staging.moves.mover import Goal, Mover
+from pytest_pveha.staging.moves.open_changes import OpenChanges
+from pytest_pveha.staging.moves.trips import Trip
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.refusals import NOT_EMPTIED, RUN_ENDED, refusal
+from pytest_pveha.terms.startup import start_order
+from pytest_pveha.terms.tasks import ASK_TO_MOVE, starts_or_moves
+
+
+def hold_settings(changes: OpenChanges, evacuation: Evacuation) -> None:
+    """Change the settings that would bring guests back to the node, or take stopped ones away."""
+    site = changes.observer.site
+    settings = list(to_hold(site, evacuation))
+    if any(setting.moves_guests for setting in settings):
+        settings = with_versions(changes.observer, settings, evacuation.node, evacuation.moves.values())
+    changes.open(*settings)
+    heed_interrupt(site.clock)
+    for setting in settings:
+        hold(site, setting)
+
+
+def depart(convoy: Convoy, evacuation: Evacuation, may_go: Callable[[], None]) -> None:
+    """Move the node's guests away, and shut down those that can't move. ``may_go`` raises if the run is to end.
+
+    Raises:
+        PreflightRefused: a guest couldn't leave or was harmed. What was done so far is among the open changes.
+    """
+    node, cluster = evacuation.node, convoy.changes.observer.site.cluster
+
+    def require(trouble: Trouble) -> None:
+        if why := str(trouble):
+            raise refusal(RUN_ENDED if trouble.harm else NOT_EMPTIED, f"{node} couldn't be emptied", details=why)
+
+    def still_there(targets: dict[str, str]) -> list[Trip]:
+        rows, states = cluster.guests(), cluster.guests_on(node)
+        groups = {sid: group[0] for group in evacuation.together for sid in group}
+        running = [sid for sid in targets if sid in rows and states.get(sid) == "running"]
+        return [convoy.prepare(rows[sid], targets[sid], groups.get(sid, "")) for sid in running]
+
+    require(convoy.scout(node, evacuation.moves.values(), may_go))
+    require(convoy.carry(still_there(dict(evacuation.moves)), leaving=True, may_go=may_go))
+    staying = sorted(still_there(dict.fromkeys(evacuation.shutdowns, node)), key=_turn, reverse=True)
+    for _, guests in groupby(staying, key=_turn):
+        may_go()
+        require(_shut_down(convoy, list(guests)))
+
+
+def who_brought(observer: Observer, sids: Iterable[str]) -> str:
+    """Say who last asked to move or start each of these guests, as far as the cluster's tasks tell."""
+    tasks = sorted(observer.site.cluster.recent_tasks(observer.opened), key=lambda task: task.began)
+    asked = [task for task in tasks if task.type == ASK_TO_MOVE or starts_or_moves(task.type)]
+    told = []
+    for sid in sorted(sids):
+        # HA and a migration's target work as root, so a request just before says more
+        users = [task.user for task in asked if task.id == GuestId.of(sid).number][-3:]
+        named = [user for user in users if user != "root@pam"] or users or ["somebody"]
+        told.append(f"{named[-1]} moved or started {sid}")
+    return "; ".join(told)
+
+
+def _turn(trip: Trip) -> float:
+    return start_order(trip.startup)
+
+
+def _shut_down(convoy: Convoy, guests: Sequence[Trip]) -> Trouble:
+    changes = convoy.changes
+    heed_interrupt(changes.observer.site.clock)
+    now = changes.observer.site.clock.now().utc / SECOND
+    changes.open(*(Stopped(trip.sid, trip.source, now, trip.startup, stays=True) for trip in guests))
+    for trip in guests:
+        convoy.moved.forget(trip.sid)
+    convoy.shut_down |= {trip.sid: trip for trip in guests}
+    mover = Mover(changes.observer, changes.dead_men, {trip.sid: Goal(state="stopped") for trip in guests})
+    mover.reach("the guests that can't move are shut down")
+    return Trouble(failed=mover.failed)

@@ -1,0 +1,190 @@
+"""Watch one guest during and after its move: it must stay the same boot, and respond as it did before."""
+
+from __future__ import annotations
+
+from pytest_pveha.clock import SECOND, Deadline, Instant
+from pytest_pveha.errors import SiteError
+from pytest_pveha.handles.cluster.cluster import GuestRow, GuestState
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.staging.moves.colleagues import interrupted_on_purpose
+from pytest_pveha.staging.moves.trips import Trip
+from pytest_pveha.terms.finding import Code, Finding
+from pytest_pveha.terms.move_harm import CRASHED, NOT_BACK, SILENCED
+from pytest_pveha.terms.tasks import MIGRATIONS, What
+
+SILENCE = 45.0
+"""Seconds for which a VM may not respond after a live migration. A switch port with spanning tree needs 30."""
+
+SELDOM = 15.0
+"""Seconds between two looks at a guest that was seen to work."""
+
+_SAVING = ("backup", "snapshot")
+"""The locks under which a guest may be silent for any time."""
+
+SLACK, DRIFT = 3.0, 0.001
+"""Seconds, and the share of its age, by which a process may look younger than it is."""
+
+
+class Escort:
+    """What we know of one guest since its move began.
+
+    Args:
+        settles: seconds for which it must respond on its new node.
+        boots: seconds in which it must respond if it starts anew; None for a VM that keeps running.
+        reboots: seconds for which it may be silent once it has worked, or after a snapshot or a backup.
+    """
+
+    def __init__(
+        self, observer: Observer, trip: Trip, settles: float, boots: float | None, reboots: float = SILENCE
+    ) -> None:
+        site = observer.site
+        self._observer, self._site, self._clock = observer, site, site.clock
+        self.trip, self._settles, self._boots = trip, settles, boots
+        self._reboots, self._has_worked = reboots, False
+        self._began = site.clock.now().utc / SECOND
+        self.works = False
+        """Whether it was seen to work where it has stayed."""
+        self.theirs = False
+        """Whether somebody else has stopped, moved or removed it. It is no longer watched then."""
+        self.harm: Finding | None = None
+        self.unseen = ""
+        """Why we have been unable to ask it for too long."""
+        self.last_good = self._began
+        """When it last responded (epoch seconds)."""
+        self.first_good = 0.0
+        """When it first responded after its move or start (epoch seconds); 0 if it hasn't."""
+        self.node = trip.source
+        self._there_since = site.clock.now().mono
+        self._pids: dict[str, int] = {}
+        self._page_faults = self._count_page_faults() if boots is None else 0
+        self._settled: Deadline | None = None
+        self._patience: Deadline | None = None
+        self._long_patience: Deadline | None = None
+        self._due: Deadline | None = None
+
+    @property
+    def is_decided(self) -> bool:
+        """Whether there is nothing to wait for."""
+        return self.works or self.theirs or self.harm is not None or bool(self.unseen)
+
+    @property
+    def is_settling(self) -> bool:
+        """Whether it responds on its new node, but hasn't done so for long enough yet."""
+        return self._settled is not None and self._patience is None and not self.is_decided
+
+    @property
+    def pid(self) -> int:
+        """The VM's process on its present node; 0 if that wasn't followed."""
+        return self._pids.get(self.node, 0)
+
+    def look(self, row: GuestRow | None, *, moving: bool, others_restart: bool = False) -> None:
+        """Ask the guest, if that is due.
+
+        Args:
+            moving: its requests are still under way.
+            others_restart: we have taken down another guest, which may be its router or its database.
+        """
+        self.theirs = self.theirs or row is None
+        if row is None or self.theirs or self.harm or (self.works and self._due and not self._due.expired()):
+            return
+        self._due = self._clock.deadline(SELDOM)
+        try:
+            asked = self._clock.now()
+            state = self._check_process(row)
+            if not (self.harm or self.theirs):
+                self._check_signs(row, asked, state, moving=moving, may_wait=others_restart and self._boots is None)
+        except SiteError as error:
+            if not moving and self._is_overdue():
+                self.unseen = f"we can't tell whether {row.sid} works on {row.node}: {error}"
+
+    def _check_process(self, row: GuestRow) -> GuestState | None:
+        """Note a crash if the VM's process has ended since it came to this node. Return its state if it lives on.
+
+        Raises:
+            SiteError: its node doesn't say.
+        """
+        if row.node != self.node:
+            if row.node != self.trip.target:
+                self._suffers(CRASHED if self._boots is None else SILENCED, f"HA took it to {row.node}", left=True)
+                return None
+            self.node, self._there_since = row.node, self._clock.now().mono
+        if self._boots is not None:
+            return None
+        stay = (self._clock.now().mono - self._there_since) / SECOND
+        state = self._site.cluster.guest_state(row.sid, row.node)
+        is_another = self._pids.setdefault(row.node, state.pid) != state.pid
+        ended = state.status == "stopped" or is_another or state.uptime < stay * (1 - DRIFT) - SLACK
+        if ended and self._site.cluster.guests().get(row.sid, row).node == row.node:
+            self._suffers(CRASHED, f"its process ended on {row.node}", how=What.DOWN | What.ASKED_OFF)
+        return None if ended else state
+
+    def _check_signs(
+        self, row: GuestRow, asked: Instant, state: GuestState | None, *, moving: bool, may_wait: bool
+    ) -> None:
+        trouble = self._trouble(state or self._site.cluster.guest_state(row.sid, row.node))
+        if self.trip.signs.ways:
+            self._observer.note(f"responds/{row.sid}", "no" if trouble else "yes", asked, self._clock.now(), "move")
+        if moving and row.node == self.trip.source:
+            if not trouble:
+                self.last_good = asked.utc / SECOND
+        elif not trouble:
+            self._responded(moving=moving)
+        elif self._is_overdue() and not may_wait:
+            self._judge_silence(row, trouble)
+
+    def _judge_silence(self, row: GuestRow, trouble: str) -> None:
+        """A stop or a pause lasts. A snapshot, a backup or a reboot only explains a silence that ends."""
+        may_be_silent = self._long_patience is not None and not self._long_patience.expired()
+        lasting = What.DOWN | What.PAUSED
+        if row.lock in _SAVING:
+            if not may_be_silent:
+                self.unseen = f"we can't tell whether {row.sid} works on {row.node}: {trouble} during its {row.lock}"
+        elif self._is_asked_for(lasting):
+            self.theirs = True
+        elif not (may_be_silent and (self._has_worked or self._is_asked_for(What.SILENT))):
+            self._suffers(NOT_BACK if self.trip.source == self.trip.target else SILENCED, trouble, how=lasting)
+
+    def _trouble(self, state: GuestState) -> str:
+        if state.status != "running":
+            return f"it is {state.status}"
+        missing = self.trip.signs.missing()
+        return missing and f"{missing} doesn't respond"
+
+    def _responded(self, *, moving: bool) -> None:
+        self.last_good, self._patience, self.unseen = self._clock.now().utc / SECOND, None, ""
+        self._long_patience = None
+        self.first_good = self.first_good or self.last_good
+        self._settled = self._settled or self._clock.deadline(self._settles)
+        if self.works or moving or not self._settled.expired():
+            return
+        if self._page_faults and not self._has_worked and 0 < self._count_page_faults() < self._page_faults:
+            self._suffers(CRASHED, "its system has booted anew")
+        else:
+            self.works = self._has_worked = True
+
+    def _is_overdue(self) -> bool:
+        """Note that the guest wasn't seen to respond, and return whether that has lasted too long."""
+        self.works = False
+        self._patience = self._patience or self._clock.deadline(self._boots or SILENCE)
+        self._long_patience = self._long_patience or self._clock.deadline(self._reboots)
+        return self._patience.expired()
+
+    def _count_page_faults(self) -> int:
+        """Return what the VM's balloon driver has counted since its boot; 0 if that is unknown."""
+        with self._observer.tolerating(f"we would miss a reboot inside {self.trip.sid}", SiteError):
+            if counts := self._site.cluster.vm_counts(self.node).get(self.trip.sid):
+                return counts.page_faults or 0
+        return 0
+
+    def _is_asked_for(self, how: What, *, left: bool = False) -> bool:
+        # after our own arrival only others migrate it; HA also does if it can't start the guest
+        ours = () if left and self.works else MIGRATIONS
+        return interrupted_on_purpose(self._site, self.trip.sid, self.node, self._began, but=ours, how=how)
+
+    def _suffers(self, code: Code, details: str, *, left: bool = False, how: What = What.INTERRUPTED) -> None:
+        """Note the harm, unless somebody has asked for it with a task that does one of these things."""
+        trip = self.trip
+        if self._is_asked_for(how, left=left):
+            self.theirs = True
+        else:
+            self.works, self.harm = False, code(trip.sid, details, source=trip.source, target=trip.target)

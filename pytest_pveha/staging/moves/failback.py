@@ -1,0 +1,63 @@
+"""Decide whether HA may bring guests back to an emptied node by itself, now and if the runner is lost."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+
+from pytest_pveha.errors import SiteError
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts import routes
+from pytest_pveha.staging.moves.changes import Moved
+from pytest_pveha.staging.moves.held_settings import Held
+from pytest_pveha.staging.moves.open_changes import OpenChanges
+
+
+def barred_from_home(changes: OpenChanges, home: str) -> dict[str, str]:
+    """Return the guests that the rule about versions keeps from returning to the node, each with the reason."""
+    observer, away = changes.observer, _away_from(changes, home)
+    reasons: dict[str, str] = {}
+    for node in sorted({*away.values()}):
+        try:
+            now = routes.read_patiently(observer, node, home)
+            reasons[node] = routes.objection(node, home, now, observer.found_software)
+        except SiteError as error:
+            reasons[node] = str(error)
+    return {sid: reasons[node] for sid, node in away.items() if reasons[node]}
+
+
+def with_versions(observer: Observer, settings: Sequence[Held], home: str, others: Iterable[str]) -> list[Held]:
+    """Return the settings as they must be held while the node's guests are on these other nodes. Raises SiteError.
+
+    If a guest would come back to older software, no timer may restore them. Otherwise a timer may, as long as the nodes
+    have their present versions.
+    """
+    now = routes.read_patiently(observer, home, *others)
+    is_older = any(routes.objection(node, home, now, observer.found_software) for node in now)
+    versions = " ".join(f"{node}={packages[routes.MANAGER]}" for node, packages in now.items())
+    return [replace(one, protects=is_older, versions=versions) if one.moves_guests else one for one in settings]
+
+
+def keep_ha_away(changes: OpenChanges, node: str, *, protects: bool) -> None:
+    """Decide whether the settings that keep HA from moving guests to the node stay, even if the runner is lost.
+
+    They also stay without ``protects``, unless the node's software is known to be as new as that of its guests' nodes.
+    """
+    held = [setting for setting in changes.of(Held) if setting.node == node and setting.moves_guests]
+    if protects:
+        changes.open(*(replace(setting, protects=True) for setting in held if not setting.protects))
+    elif protecting := [setting for setting in held if setting.protects and not setting.until_alike]:
+        observer = changes.observer
+        with observer.tolerating(f"failback to {node} stays off", SiteError):
+            allowed = with_versions(observer, protecting, node, _away_from(changes, node).values())
+            changes.open(*(setting for setting in allowed if not setting.protects))
+
+
+def _away_from(changes: OpenChanges, home: str) -> dict[str, str]:
+    """Return the node of each guest that we have moved away from there. If the cluster is silent, it is our target."""
+    places = {move.sid: move.target for move in changes.of(Moved) if move.home == home}
+    if places:
+        with changes.observer.tolerating("we take our guests to be where we left them", SiteError):
+            rows = changes.observer.site.cluster.guests()
+            places = {sid: rows[sid].node for sid in places if sid in rows}
+    return {sid: node for sid, node in places.items() if node != home}

@@ -1,0 +1,216 @@
+"""The settings that would bring guests back to an emptied node too early. A run changes them, and restores them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+
+from pytest_pveha.errors import SiteError
+from pytest_pveha.handles.cluster.cluster import Rules
+from pytest_pveha.handles.cluster.ha_homes import rightful, together
+from pytest_pveha.handles.shell import ShellLine, all_of, each_of, piped, quote
+from pytest_pveha.handles.site import Site
+from pytest_pveha.observe.failover.evacuation import Evacuation
+from pytest_pveha.terms.guest_id import GuestId
+
+WRITE = 60.0
+"""Seconds for one ``pvesh set``: as long as Proxmox lets a change hold the cluster's lock."""
+
+_BALANCES, _RESTS = "ha-auto-rebalance=1", "ha-auto-rebalance=0"
+_RESOURCE, _GROUP, _OPTIONS, _NODES = "/cluster/ha/resources/", "/cluster/ha/groups/", "/cluster/options", "/nodes/"
+
+
+@dataclass(frozen=True, slots=True)
+class Held:
+    """One key under a path of the API has another value while a node is emptied."""
+
+    path: str
+    key: str
+    before: str
+    """Empty if it wasn't set."""
+    during: str
+    node: str
+    """The emptied node; empty for a test guest's setting."""
+    protects: bool = False
+    """Whether only this setting keeps HA from moving production to a node that is harmful, unproven or older."""
+    versions: str = ""
+    """``NODE=VERSION`` for each node that must still have that pve-manager if a timer is to restore the setting."""
+    members: str = ""
+    """The HA resources of a group, separated by spaces."""
+    until_alike: bool = False
+    """Whether it stays until all nodes have the same versions."""
+
+    def __str__(self) -> str:
+        return f"{self.key} of {self.sid or self.path} is {self.during}"
+
+    @property
+    def sid(self) -> str:
+        """The guest whose setting it is; empty for a group or the datacenter."""
+        if self.path.startswith(_NODES):
+            _, _, _, api_type, number, _ = self.path.split("/")
+            return str(GuestId.from_api(api_type, number))
+        return self.path.removeprefix(_RESOURCE) if self.path.startswith(_RESOURCE) else ""
+
+    @property
+    def moves_guests(self) -> bool:
+        """Whether HA may move guests to the node once it is restored. The others are about guests that stay there."""
+        return self.key not in ("state", "onboot")
+
+    @property
+    def heirs(self) -> list[Held]:
+        """The settings that a group's ``nofailback`` becomes when version 9 turns the groups into rules.
+
+        Source: pve-ha-manager 5.2.0, Manager.pm, migrate_group_persistently.
+        """
+        return [Held(_RESOURCE + sid, "failback", "", "0", self.node) for sid in self.members.split()]
+
+    @property
+    def by_hand(self) -> str:
+        advice = f"When {self.node or 'the cluster'} works, run `{quote(*_setting(self, self.before))}`"
+        if commands := [quote(*_setting(heir, heir.before)) for heir in self.heirs]:
+            return f"{advice}. If the group has become a rule, run `{each_of(*commands)}` instead"
+        return advice
+
+    @property
+    def script(self) -> list[ShellLine]:
+        """The lines with which a node restores it, unless somebody else has changed it."""
+        versions = (pair.partition("=") for pair in self.versions.split())
+        as_before = [_has(f"{_NODES}{node}/version", "version", version) for node, _, version in versions]
+        if self.path == _OPTIONS:
+            return [all_of(*as_before, quote("sed", "-i", f"s/{_RESTS}/{_BALANCES}/", "/etc/pve/datacenter.cfg"))]
+        return [
+            all_of(*as_before, _has(one.path, one.key, one.during), quote(*_setting(one, one.before)))
+            for one in (self, *self.heirs)
+        ]
+
+
+def to_hold(site: Site, evacuation: Evacuation) -> tuple[Held, ...]:
+    """Return the settings that this evacuation must change. Only reads."""
+    node, rules = evacuation.node, site.cluster.ha_rules()
+    settings = [
+        Held(path, key, site.cluster.setting(path, key), during, node, members=" ".join(_members(rules, path)))
+        for path, key, during in dict.fromkeys(_wanted(site, rules, evacuation))
+    ]
+    if _BALANCES in (crs := scheduling(site)):
+        settings.append(rebalancing_off(crs, node))
+    return tuple(one for one in settings if one.before != one.during and (one.before or one.key != "onboot"))
+
+
+def scheduling(site: Site) -> str:
+    """Return the datacenter's option ``crs``."""
+    return site.cluster.setting(_OPTIONS, "crs")
+
+
+def rebalances(site: Site) -> bool:
+    """Return whether HA's automatic rebalancing is switched on."""
+    return _BALANCES in scheduling(site)
+
+
+def rebalancing_off(crs: str, node: str) -> Held:
+    """Return the setting with which automatic rebalancing rests. In ``crs`` it may be on, or off already."""
+    return Held(_OPTIONS, "crs", crs.replace(_RESTS, _BALANCES), crs.replace(_BALANCES, _RESTS), node)
+
+
+def out_of_ha(sid: str) -> Held:
+    """Return the setting with which a test guest migrates without HA's rounds, and doesn't fail back."""
+    return Held(_RESOURCE + sid, "state", "started", "ignored", node="")
+
+
+def _wanted(site: Site, rules: Rules, evacuation: Evacuation) -> Iterator[tuple[str, str, str]]:
+    """Yield the path, key and value of each setting of a guest or group."""
+    ruled = rightful(rules, site.nodes.names).keys() & evacuation.moves.keys()
+    for sid in sorted(ruled.union(*(bundle for bundle in together(rules) if bundle & ruled))):
+        if group := rules.resources[sid].get("group"):
+            yield _GROUP + group, "nofailback", "1"
+        else:
+            yield _RESOURCE + sid, "failback", "0"
+    for sid in (*evacuation.shutdowns, *evacuation.kept):
+        # HA would kill a VM that takes long to shut down, and move a stopped one to a node without its disks
+        if sid in rules.resources:
+            yield _RESOURCE + sid, "state", "ignored"
+        yield _config(sid, evacuation.node), "onboot", "0"
+
+
+def _members(rules: Rules, path: str) -> list[str]:
+    """Return the resources of the group with that path; none for another path."""
+    return sorted(sid for sid, resource in rules.resources.items() if _GROUP + resource.get("group", "") == path)
+
+
+def _present_forms(site: Site, setting: Held) -> list[Held]:
+    """Return the setting as it exists now: unchanged, as the heirs of a group that has become a rule, or not at all."""
+    if not setting.path.startswith((_RESOURCE, _GROUP)):
+        return [setting]
+    rules, name = site.cluster.ha_rules(), setting.path.rpartition("/")[2]
+    if name in {*rules.resources, *(rules.groups or ())}:
+        return [setting]
+    if not setting.path.startswith(_GROUP) or rules.groups is not None:
+        return []
+    # The rule also has the resources that joined the group while we held it (pve-ha-manager 5.2.0, Groups.pm).
+    in_rule = (rules.rules or {}).get(f"ha-group-{name}", {}).get("resources", "").split(",")
+    members = rules.resources.keys() & {*setting.members.split(), *in_rule}
+    return replace(setting, members=" ".join(sorted(members))).heirs
+
+
+def hold(site: Site, setting: Held) -> None:
+    """Change the setting."""
+    _write(site, setting, setting.during)
+
+
+def is_held(site: Site, setting: Held) -> bool:
+    """Return whether it still has our value. A node's timer or a colleague may have changed it."""
+    return any(_has_our_value(site, form) for form in _present_forms(site, setting))
+
+
+def _has_our_value(site: Site, setting: Held) -> bool:
+    now = site.cluster.setting(setting.path, setting.key)
+    return _RESTS in now if setting.path == _OPTIONS else now == setting.during
+
+
+def release(site: Site, setting: Held) -> None:
+    """Restore the setting, as far as nobody else has changed or removed it. Idempotent.
+
+    Raises:
+        SiteError: that failed, or the guest's node is offline. HA would then recover the guest without its disks.
+    """
+    if setting.node and not setting.moves_guests:
+        if (row := site.cluster.guests().get(setting.sid)) is None:
+            return
+        if row.node not in site.cluster.online_nodes():
+            raise SiteError(f"{row.node} is offline")
+        if setting.path.startswith(_NODES):
+            setting = replace(setting, path=_config(setting.sid, row.node), node=row.node)
+    for form in _present_forms(site, setting):
+        if not _has_our_value(site, form):
+            continue
+        if form.path == _OPTIONS:
+            _write(site, form, site.cluster.setting(_OPTIONS, form.key).replace(_RESTS, _BALANCES))
+        else:
+            _write(site, form, form.before)
+
+
+def _has(path: str, key: str, value: str) -> ShellLine:
+    """Return a line that succeeds if the key under that path of the API can be read, and has that value."""
+    reading = quote("pvesh", "get", path, "--output-format=json")
+    return piped(reading, quote("grep", "-Eq", f'"{key}": ?"?{value}"?[,}}]'))
+
+
+def _config(sid: str, node: str) -> str:
+    guest = GuestId.of(sid)
+    return f"{_NODES}{node}/{guest.api_type}/{guest.number}/config"
+
+
+def _setting(setting: Held, value: str) -> tuple[str, ...]:
+    return "pvesh", "set", setting.path, f"--{setting.key}={value}" if value else f"--delete={setting.key}"
+
+
+def _write(site: Site, setting: Held, value: str) -> None:
+    """Set the value as root on any live node, the emptied one first."""
+    failure = SiteError("no node is online")
+    for node in sorted(site.nodes.named(site.cluster.online_nodes()), key=lambda node: node.name != setting.node):
+        try:
+            node.act(site.clock.deadline(WRITE), *_setting(setting, value))
+        except SiteError as error:
+            failure = error
+        else:
+            return
+    raise failure

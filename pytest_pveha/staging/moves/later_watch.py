@@ -1,0 +1,242 @@
+"""Keep asking the guests that a run has moved or restarted, until it ends. A guest may freeze minutes later."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, replace
+from enum import Enum, auto
+from typing import NamedTuple
+
+from pytest_pveha.clock import SECOND
+from pytest_pveha.errors import CantTell, NotMet, SiteError
+from pytest_pveha.handles.cluster.cluster import GuestRow
+from pytest_pveha.observe.answer import Answer, no, yes
+from pytest_pveha.observe.condition import Condition, wait_until
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.passes import in_parallel, one_pass
+from pytest_pveha.staging.moves.colleagues import interrupted_on_purpose
+from pytest_pveha.staging.moves.escort import SELDOM, SLACK, Escort
+from pytest_pveha.staging.moves.signs import learn
+from pytest_pveha.staging.moves.trips import Trip
+from pytest_pveha.terms.durations import length
+from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.move_harm import CRASHED, SILENCED
+from pytest_pveha.terms.tasks import STARTS, What
+
+UNASKED = 60.0
+"""Seconds for which we try again if a guest can't be asked."""
+
+EXPLAINS = 600.0
+"""Seconds for which a colleague's task, such as a snapshot or a shutdown, explains that a guest doesn't respond."""
+
+
+class _Is(Enum):
+    WELL = auto()
+    GONE = auto()
+    """It was removed from the cluster."""
+    ENDED = auto()
+    """The process that we moved no longer runs."""
+    PAUSED = auto()
+    SILENT = auto()
+    UNKNOWN = auto()
+
+
+class _Sight(NamedTuple):
+    state: _Is
+    details: str = ""
+    runs_anew: bool = False
+    """Whether another process of the guest runs on the same node."""
+
+
+@dataclass(slots=True)
+class _Guest:
+    """A watched guest. Times are epoch seconds."""
+
+    trip: Trip
+    node: str
+    pid: int
+    """0 if it isn't known."""
+    boot_limit: float
+    arrived: float
+    last_good: float
+    missed: float = 0.0
+    """When it was first seen to fail since then; 0 if it wasn't."""
+
+
+class LateHarm(NamedTuple):
+    """What a guest has suffered after it had worked on its new node."""
+
+    finding: Finding
+    trip: Trip
+    node: str
+    since: float
+    """When it last responded (epoch seconds)."""
+    missed: float
+    """When it was first seen to fail (epoch seconds)."""
+
+
+@dataclass(slots=True)
+class Round:
+    """The result of asking the guests."""
+
+    harmed: list[LateHarm] = field(default_factory=list)
+    unseen: list[str] = field(default_factory=list)
+    """A sentence about each guest that couldn't be asked."""
+
+
+class LaterWatch:
+    """The production guests that have worked since their last move or start."""
+
+    def __init__(self, observer: Observer) -> None:
+        self._observer, self._site = observer, observer.site
+        self._guests: dict[str, _Guest] = {}
+
+    def add(self, escort: Escort, boot_limit: float) -> None:
+        """Watch a guest that works. It may be silent for ``boot_limit`` seconds, since it may reboot by itself."""
+        # an escort doesn't follow a container's process, so a crash since its first response is ours to find
+        arrived = escort.first_good if GuestId.of(escort.trip.sid).is_container else self._now
+        guest = _Guest(escort.trip, escort.node, escort.pid, boot_limit, arrived, escort.last_good)
+        self._guests.setdefault(escort.trip.sid, guest)
+
+    def forget(self, sid: str) -> None:
+        """Stop watching a guest that we are about to move or stop."""
+        self._guests.pop(sid, None)
+
+    @property
+    def nodes(self) -> set[str]:
+        """The nodes that have a watched guest."""
+        return {guest.node for guest in self._guests.values()}
+
+    def ask(self, *, older_than: float = SELDOM, emptied: str = "", excused: bool = False) -> Round:
+        """Ask the guests, and wait for those that don't respond at once. A harmed guest is watched no longer.
+
+        Args:
+            older_than: leave out the guests that have responded within so many seconds.
+            emptied: a node that mustn't be the only one to miss a guest, because its own network may be broken.
+            excused: a fault may have hit production since the last time. Its test judges what came of that.
+        """
+        result, began = Round(), self._now
+        waiting = [sid for sid, guest in self._guests.items() if excused or began - guest.last_good >= older_than]
+
+        def decided(_: Observer) -> Answer:
+            for sid, sight in self._look(waiting, emptied).items():
+                if self._is_decided(self._guests[sid], sight, self._now - began, result, excused=excused):
+                    waiting.remove(sid)
+            return no(f"{', '.join(waiting)} didn't respond") if waiting else yes("")
+
+        if waiting:
+            within = max(self._guests[sid].boot_limit for sid in waiting) + UNASKED
+            try:
+                wait_until(Condition("the guests that we have moved respond", decided), within, self._observer, every=5)
+            except (NotMet, CantTell) as error:
+                result.unseen += [f"we can't tell whether {sid} still works: {error.last_seen}" for sid in waiting]
+        return result
+
+    @property
+    def _now(self) -> float:
+        return self._site.clock.now().utc / SECOND
+
+    def _look(self, sids: list[str], emptied: str) -> dict[str, _Sight]:
+        with one_pass(self._site.clock):
+            try:
+                rows = self._site.cluster.guests()
+            except SiteError as error:
+                return dict.fromkeys(sids, _Sight(_Is.UNKNOWN, str(error)))
+            return in_parallel(sids, lambda sid: self._sight(self._guests[sid], rows.get(sid), emptied))
+
+    def _sight(self, guest: _Guest, row: GuestRow | None, emptied: str) -> _Sight:
+        if row is None:
+            return _Sight(_Is.GONE)
+        if row.node != guest.node:
+            return _Sight(_Is.ENDED, f"HA took it to {row.node}")
+        stay = self._now - guest.arrived
+        try:
+            state = self._site.cluster.guest_state(row.sid, row.node)
+            guest.pid = guest.pid or state.pid
+            if GuestId.of(row.sid).is_vm:
+                is_another = state.pid != guest.pid
+            else:
+                is_another = state.uptime < stay - SLACK and self._was_started_again(guest)
+            if state.status == "stopped" or is_another:
+                return _Sight(_Is.ENDED, f"its process ended on {row.node}", runs_anew=state.status != "stopped")
+            if state.status != "running":
+                return _Sight(_Is.PAUSED, f"it is {state.status}")
+            sight = self._by_signs(guest)
+        except SiteError as error:
+            return _Sight(_Is.UNKNOWN, str(error))
+        if sight.state is _Is.WELL:
+            return sight
+        # Its owner may have stopped a service or changed an address since the move. Any other sign is as good.
+        signs = learn(self._observer, row.sid, row.node, emptied)
+        if signs.show_life(by_network=guest.trip.signs.by_network):
+            guest.trip = replace(guest.trip, signs=signs)
+            return _Sight(_Is.WELL)
+        return sight
+
+    def _was_started_again(self, guest: _Guest) -> bool:
+        """Return whether a task has started the container since its arrival. A reboot from inside needs none.
+
+        If so, its last response before that start is what counts.
+        """
+        tasks = self._site.cluster.guest_tasks(guest.trip.sid, guest.node, guest.arrived)
+        starts = [task.began for task in tasks if task.type in STARTS and not task.error]
+        guest.last_good = min([guest.last_good, *starts])
+        return bool(starts)
+
+    def _by_signs(self, guest: _Guest) -> _Sight:
+        try:
+            missing = guest.trip.signs.missing()
+        except SiteError as error:
+            return _Sight(_Is.UNKNOWN, str(error))
+        return _Sight(_Is.SILENT, f"{missing} doesn't respond") if missing else _Sight(_Is.WELL)
+
+    def _is_decided(self, guest: _Guest, sight: _Sight, waited: float, result: Round, *, excused: bool) -> bool:
+        """Put what the sight shows into the result. Return False if the guest must be asked again."""
+        sid = guest.trip.sid
+        if sight.state is not _Is.UNKNOWN:
+            guest.missed = guest.missed or self._now
+        if sight.state is _Is.WELL:
+            guest.last_good, guest.missed = self._now, 0.0
+        elif sight.state is _Is.GONE or excused:
+            self.forget(sid)
+        elif sight.state is _Is.UNKNOWN:
+            if waited < UNASKED:
+                return False
+            result.unseen.append(f"we can't tell whether {sid} still works on {guest.node}: {sight.details}")
+        elif self._is_on_purpose(guest, sight):
+            if sight.state is _Is.ENDED and not self._is_backed_up(sid):
+                self.forget(sid)
+        elif sight.state is not _Is.ENDED and waited < guest.boot_limit:
+            return False
+        else:
+            self.forget(sid)
+            result.harmed.append(self._harm(guest, sight))
+        return True
+
+    def _is_backed_up(self, sid: str) -> bool:
+        """Only the end of a backup shows whether it has stopped the guest for a while, or the guest has crashed."""
+        row = self._site.cluster.guests().get(sid)
+        return row is not None and row.lock == "backup"
+
+    def _is_on_purpose(self, guest: _Guest, sight: _Sight) -> bool:
+        """A stop or a pause lasts, so an old task explains it. A snapshot only explains a silence, and not for long."""
+
+        def by_task(how: What, since: float) -> bool:
+            return interrupted_on_purpose(self._site, guest.trip.sid, guest.node, max(since, guest.arrived), how=how)
+
+        if sight.state is _Is.ENDED:
+            # a backup in the mode `stop` asks the guest to power off, and starts it again
+            return by_task(What.DOWN | What.ASKED_OFF if sight.runs_anew else What.DOWN, guest.last_good - EXPLAINS)
+        if sight.state is _Is.PAUSED and by_task(What.PAUSED, guest.arrived):
+            return True
+        return by_task(What.INTERRUPTED, self._now - EXPLAINS)
+
+    def _harm(self, guest: _Guest, sight: _Sight) -> LateHarm:
+        code, trip = CRASHED if sight.state is _Is.ENDED else SILENCED, guest.trip
+        details = f"{sight.details}; we noticed that {length(self._now - guest.arrived)} later"
+        finding = code(trip.sid, details, source=trip.source, target=trip.target)
+        if trip.source == trip.target:
+            headline = f"{trip.sid} failed on {trip.target}, where we had shut it down and started it again"
+            remedy = f"Look at the guest's console, and read the journal of {trip.target}"
+            finding = replace(finding, headline=headline, remedy=remedy)
+        return LateHarm(finding, trip, guest.node, guest.last_good, guest.missed)

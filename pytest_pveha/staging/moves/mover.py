@@ -1,0 +1,220 @@
+"""Request what brings guests to their goals, step by step. No guest is ever stopped by force."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Hashable, Iterator, Mapping
+from dataclasses import dataclass
+
+from pytest_pveha.clock import READ, SECOND, Deadline, heed_interrupt
+from pytest_pveha.errors import CantTell, NotMet, ProtocolError, SiteError, Unreachable
+from pytest_pveha.faults.ha_requests import request
+from pytest_pveha.faults.safety.dead_man import DeadMen
+from pytest_pveha.handles.cluster.cluster import GuestRow, Manager, Service
+from pytest_pveha.observe import progress
+from pytest_pveha.observe.answer import Answer, no, yes
+from pytest_pveha.observe.condition import Condition, wait_until
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts import routes
+from pytest_pveha.observe.site_facts.agent_locks import cannot_start
+from pytest_pveha.observe.watchers.cluster_tasks import first_failure
+from pytest_pveha.staging.moves import container_move
+from pytest_pveha.terms import ha_timers
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.tasks import BACKUP, task_type
+
+AGAIN = 6 * ha_timers.ROUND
+"""Seconds after which a request is repeated that had no effect. HA needs a round of the CRM and one of the LRM."""
+
+EVERY = 2.0
+"""Seconds between two looks."""
+
+_MOVES = ("is moved by HA", "migrates", "migrates live", "restarts")
+"""The steps that take a guest to another node."""
+
+
+@dataclass(frozen=True, slots=True)
+class Goal:
+    """Where a guest is to be."""
+
+    node: str = ""
+    """Empty for wherever it is."""
+    state: str = ""
+    """``running`` or ``stopped``; empty for a guest that moves as it is."""
+    rescue: bool = False
+    """Whether the guest is harmed where it is. It may then restart on older software, but not migrate there live."""
+
+
+class Mover:
+    """Takes each guest's next step. It decides by the site's present state, so it can continue a killed run's work."""
+
+    def __init__(self, observer: Observer, dead_men: DeadMen, goals: Mapping[str, Goal]) -> None:
+        self._observer, self._cluster, self._clock = observer, observer.site.cluster, observer.site.clock
+        self._dead_men = dead_men
+        self.goals = dict(goals)
+        """The guests that have neither arrived nor failed."""
+        self.failed: dict[str, str] = {}
+        """Guest → why we gave it up."""
+        self.unanswered: set[str] = set()
+        """The guests whose last request, or our last look at them, got no answer."""
+        self._since = self._clock.now().utc / SECOND
+        self._due: dict[tuple[str, str, Goal], Deadline] = {}
+        self._tries = Counter[tuple[str, str, Goal]]()
+        self._errors: dict[str, str] = {}
+        self._sending = progress.Replications()
+
+    def reach(self, name: str, within: float = progress.STALLED, watch: Callable[[], list[str]] = list) -> None:
+        """Go on until each guest has arrived or failed, or nothing has progressed for ``within`` seconds.
+
+        Args:
+            watch: is called before each step, may change the goals, and returns what else to wait for.
+        """
+
+        def step(observer: Observer) -> Answer:
+            view = observer.look()
+            if view.manager is None:
+                return view.unseen()
+            waiting = [*watch(), *self._waiting(view.manager)]
+            return no("; ".join(waiting)) if waiting else yes("done")
+
+        try:
+            wait_until(Condition(name, step, progress=self._marks), within, self._observer, every=EVERY)
+        except (NotMet, CantTell) as error:
+            self.failed |= dict.fromkeys(self.goals, error.last_seen)
+            if isinstance(error, CantTell):
+                self.unanswered.update(self.goals)
+
+    def _marks(self, observer: Observer) -> list[Hashable]:
+        """Return the marks of all moves, and of the replications and backups that hold our guests."""
+        marks = [*progress.migrations(observer), *self._sending(observer)]
+        locked = {row.node for sid, row in self._cluster.guests().items() if sid in self.goals and row.lock}
+        if any(task.type == BACKUP and task.node in locked for task in self._cluster.running_tasks()):
+            marks.append(self._clock.now().mono)
+        return marks
+
+    def _waiting(self, manager: Manager) -> Iterator[str]:
+        if not self.goals:
+            return
+        busy = {task.id for task in self._cluster.running_tasks() if task_type(task.type).begun == "also by HA"}
+        rows, wanted = self._cluster.guests(), self._cluster.wanted()
+        for sid, goal in list(self.goals.items()):
+            if (row := rows.get(sid)) is None:  # somebody has removed it
+                why = ""
+            elif (sid in manager.services) != (wanted.get(sid, "ignored") != "ignored"):
+                why = "waits for HA's next round"
+            elif row.lock or GuestId.of(sid).number in busy:
+                why = f"is busy ({row.lock or 'task'})"
+            else:
+                why = self._advance(row, goal, manager)
+            if why:
+                yield f"{sid} {why}"
+            else:
+                del self.goals[sid]
+
+    def _advance(self, row: GuestRow, goal: Goal, manager: Manager) -> str:
+        """Request the guest's next step; return what it waits for, or nothing if it has arrived or failed."""
+        try:
+            if goal.node not in ("", row.node) and self._is_replicating(row):
+                return "is being replicated"
+            if (service := manager.services.get(row.sid)) is None:
+                return self._without_ha(row, goal)
+            return self._with_ha(row, goal, service, manager)
+        except SiteError as error:
+            return f"can't be seen: {error}"
+
+    def _is_replicating(self, row: GuestRow) -> bool:
+        """A replication holds the guest's migration lock, for which a migration waits only ten seconds."""
+        try:
+            jobs = self._observer.site.replication.on(row.node).values()
+        except ProtocolError as error:
+            self._observer.tolerate("a migration may find its guest locked by a replication", error)
+            return False
+        return any(job.running and job.vmid == GuestId.of(row.sid).vmid for job in jobs)
+
+    def _runs(self, row: GuestRow) -> bool:
+        return self._cluster.guest_status(row.sid, row.node) != "stopped"
+
+    def _with_ha(self, row: GuestRow, goal: Goal, service: Service, manager: Manager) -> str:
+        if service.state == "error" and goal.state == "running":
+            return self._request(row, "leaves HA's state error", goal)
+        if service.state not in ("started", "stopped") or service.node != row.node:
+            return f"is in HA's state {service.state}"
+        if goal.node not in ("", row.node):
+            if why := cannot_start(self._observer, manager, goal.node):
+                return f"waits: {why}"
+            return self._request(row, "is moved by HA", goal)
+        if service.state == "started" and goal.state == "stopped":
+            self.failed[row.sid] = f"{row.sid} didn't shut down on {row.node}, because HA keeps it running"
+            return ""
+        if service.state == "started":
+            return "" if self._runs(row) else "starts"
+        disabled_by_us = goal.state == "running" and row.sid in self._observer.requested
+        return self._request(row, "starts", goal) if disabled_by_us else ""
+
+    def _without_ha(self, row: GuestRow, goal: Goal) -> str:
+        is_container = GuestId.of(row.sid).is_container
+        if is_container and container_move.is_under_way(self._observer.site, self._dead_men, row.sid):
+            return "restarts"
+        runs = self._runs(row)
+        if goal.node not in ("", row.node):
+            if not runs:
+                return self._request(row, "migrates", goal)
+            return self._request(row, "restarts" if is_container else "migrates live", goal)
+        if runs and goal.state == "stopped":
+            return self._request(row, "shuts down", goal)
+        if not runs and goal.state == "running":
+            return self._request(row, "starts", goal)
+        return ""
+
+    def _request(self, row: GuestRow, step: str, goal: Goal) -> str:
+        asked = row.sid, step, goal
+        if asked in self._due and not self._due[asked].expired():
+            return step
+        costs_a_restart = GuestId.of(row.sid).is_container and step in ("restarts", "is moved by HA")
+        if self._tries[asked] == (1 if costs_a_restart else progress.TRIES):
+            self._give_up(row, step)
+            return ""
+        if why := self._against_route(row, step, goal):
+            self.failed[row.sid] = f"{row.sid} stays on {row.node}, because {why}"
+            return ""
+        heed_interrupt(self._clock)  # arming the nodes and reading their versions may have taken long
+        self.unanswered.discard(row.sid)
+        self._tries[asked] += 1
+        self._due[asked] = self._clock.deadline(AGAIN)
+        try:
+            self._send(row, step, goal.node)
+        except SiteError as error:
+            self._errors[row.sid] = str(error)
+            if isinstance(error, Unreachable):
+                self.unanswered.add(row.sid)
+            self._observer.tolerate(f"the request for {row.sid} may be repeated", error)
+        return step
+
+    def _against_route(self, row: GuestRow, step: str, goal: Goal) -> str:
+        """Return why the versions of both nodes forbid that step. Raises SiteError if they can't be read."""
+        if step not in _MOVES:
+            return ""
+        starts_anew = step == "migrates" or GuestId.of(row.sid).is_container
+        return "" if goal.rescue and starts_anew else routes.against(self._observer, row.node, goal.node)
+
+    def _send(self, row: GuestRow, step: str, target: str) -> None:
+        sid, cluster, deadline = row.sid, self._cluster, self._clock.deadline(READ)
+        match step:
+            case "is moved by HA":
+                cluster.migrate(sid, target, deadline)
+            case "leaves HA's state error":
+                request(self._observer, sid, "disabled")
+            case "migrates" | "migrates live":
+                deadline = self._clock.deadline(3 * READ)  # it asks both nodes first
+                cluster.migrate_without_ha(sid, row.node, target, deadline, live=step == "migrates live")
+            case "restarts":
+                container_move.begin(self._observer.site, self._dead_men, row, target)
+            case "shuts down":
+                cluster.shut_down(sid, row.node, deadline, within=ha_timers.start_or_stop(row.memory))
+            case _:
+                cluster.start(sid, row.node, deadline)
+
+    def _give_up(self, row: GuestRow, step: str) -> None:
+        why = first_failure(self._observer, row.sid, self._since) or self._errors.get(row.sid, "see its last task")
+        failure = {"shuts down": "didn't shut down on", "starts": "didn't start on"}.get(step, "couldn't leave")
+        self.failed[row.sid] = f"{row.sid} {failure} {row.node}: {why}"

@@ -1,0 +1,146 @@
+"""How we see that a guest works, whether or not the inventory lists it: by whatever responded before its move."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator
+from dataclasses import dataclass, replace
+from functools import partial
+
+from pytest_pveha.clock import READ
+from pytest_pveha.errors import SiteError
+from pytest_pveha.handles.guests.application import Host
+from pytest_pveha.handles.network.link_latency import echoes
+from pytest_pveha.handles.network.services import is_mac
+from pytest_pveha.observe.failover.evacuation import Evacuation
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.second_try import with_second_try
+from pytest_pveha.observe.watchers.agents import AgentProbe
+from pytest_pveha.observe.watchers.slow_probes import SlowProbe, slow_probes
+from pytest_pveha.passes import in_parallel
+
+ADDRESSES = 4
+"""How many of a guest's addresses are pinged."""
+
+ECHO = 1.5
+"""Seconds for the runner's ping."""
+
+Sign = Callable[[], bool]
+"""Returns whether the guest responds now. Raises SiteError if it can't be asked."""
+
+
+@dataclass(frozen=True, slots=True)
+class Signs:
+    """The ways in which one guest responded, each by its name. Without any, only its process can be seen."""
+
+    ways: dict[str, Sign]
+    by_network: bool = False
+
+    def show_life(self, *, by_network: bool) -> bool:
+        """Return whether these are enough for a guest that has responded before, over the network or not."""
+        return self.by_network or (bool(self.ways) and not by_network)
+
+    def missing(self) -> str:
+        """Return the name of a way in which the guest doesn't respond now; empty if there is none.
+
+        Raises:
+            SiteError: it can't be asked.
+        """
+        return next((name for name, responds in self.ways.items() if not responds()), "")
+
+
+def learn(observer: Observer, sid: str, node: str, target: str = "") -> Signs:
+    """Ask the guest on that node in every way. Its agent counts only if nothing reaches it over the network."""
+    if ways := dict(_probes(observer, sid)) or dict(_pings(observer, sid, node, target)):
+        return Signs(ways, by_network=True)
+    agent = partial(_agent_responds, observer, sid, {})
+    responds = partial(_works, observer, agent, f"we don't watch {sid} by its agent")
+    return Signs({"its agent": agent} if responds() or responds() else {})
+
+
+def unseen(observer: Observer, evacuations: Iterable[Evacuation]) -> Iterator[str]:
+    """Yield the plan's line about the guests that will move, and of which only the process can be seen."""
+    routes = {sid: (one.node, target) for one in evacuations for sid, target in one.moves.items()}
+    signs = in_parallel(sorted(routes), lambda sid: learn(observer, sid, *routes[sid]))
+    if blind := [sid for sid, found in signs.items() if not found.ways]:
+        yield f"we can't see into {', '.join(blind)}: no agent or address responds, so we would miss a freeze"
+    if inside := [sid for sid, found in signs.items() if found.ways and not found.by_network]:
+        yield f"we can't reach {', '.join(inside)} over the network, so we would miss a lost VLAN"
+
+
+def _works(observer: Observer, sign: Sign, otherwise: str) -> bool:
+    """Return whether the guest responds in that way. One lost call must not leave it unwatched for the whole run."""
+    return bool(with_second_try(sign, observer.tolerate, otherwise))
+
+
+def _responds(probe: SlowProbe) -> bool:
+    answer, why = probe.ask()
+    if answer == "unknown":
+        raise SiteError(why or f"{probe.name} can't be asked")
+    return answer == "good"
+
+
+def _agent_responds(observer: Observer, sid: str, probes: dict[str, AgentProbe]) -> bool:
+    """Ask with one probe for each node. A probe goes on asking the node on which the guest last answered."""
+    row = observer.site.cluster.guests().get(sid)
+    return _responds(probes.setdefault(row.node if row else "", AgentProbe(observer, sid)))
+
+
+def _probes(observer: Observer, sid: str) -> Iterator[tuple[str, Sign]]:
+    """Yield the inventory's probes that reach the guest over the network."""
+    for guest in (*observer.site.guests, *observer.site.without_ha):
+        if guest.sid == sid:
+            outside = replace(guest, agent=False, process=False, slow_ports=(*guest.probes, *guest.slow_ports))
+            for probe in slow_probes(observer, outside):
+                sign = partial(_responds, probe)
+                if _works(observer, sign, f"we don't watch {sid} by its probe {probe.name}"):
+                    yield f"its probe {probe.name}", sign
+
+
+def _pings(observer: Observer, sid: str, node: str, target: str) -> Iterator[tuple[str, Sign]]:
+    """Yield the addresses that answer the runner or a third node. A guest's own node reaches it without a switch."""
+    site = observer.site
+    thirds = site.nodes.named({*site.cluster.online_nodes()} - {node, target}).names
+
+    def from_runner(address: str) -> bool:
+        return Host(address).echoes(site.clock, site.clock.deadline(ECHO))
+
+    def from_node(address: str) -> bool:
+        return bool(echoes(site.nodes[thirds[0]], address, 1, 1.0, site.clock.deadline(READ)).times)
+
+    pings = [] if site.simulated else [from_runner]  # a simulated address may be a real one on the runner's network
+    if thirds:
+        pings.append(from_node)
+    known = _addresses(observer, sid)
+    for address in known[:ADDRESSES]:
+        for ping in pings:
+            if _works(observer, partial(ping, address), f"we may not watch {sid} by its address {address}"):
+                yield f"its address {address}", partial(_echoes, observer, sid, address, known, ping)
+                break
+
+
+def _echoes(observer: Observer, sid: str, address: str, known: Collection[str], ping: Callable[[str], bool]) -> bool:
+    """Ping the address, or those that DHCP has given the guest instead."""
+    if ping(address):
+        return True
+    now = _addresses(observer, sid)
+    return address not in now and any(ping(new) for new in now[:ADDRESSES] if new not in known)
+
+
+def _addresses(observer: Observer, sid: str) -> list[str]:
+    """Return the addresses of the guest's own NICs, by its configuration and its own word. IPv6 is the last choice."""
+    site, found = observer.site, set[str]()
+
+    def read() -> bool:
+        if (row := site.cluster.guests().get(sid)) is None:
+            return False
+        node = row.node
+        configured = site.cluster.guest_addresses(sid, node)
+        found.update(address for address in configured if not is_mac(address))
+        for (_, mac), addresses in site.cluster.cards(sid, node).items():
+            if mac in configured:
+                found.update(str(address.ip) for address in addresses if not address.ip.is_link_local)
+        return True
+
+    # without an agent it ends half-way, and the configured addresses are all that we know
+    _works(observer, read, f"we may not know all addresses of {sid}")
+    return sorted([address for address in found if ":" not in address] or found)

@@ -1,0 +1,129 @@
+"""Dead-men for a run's changes: if the runner is lost, the nodes start what we stopped and restore what we held.
+
+They migrate nothing, because nobody would watch that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from pytest_pveha.clock import Task
+from pytest_pveha.errors import PreflightRefused, SiteError
+from pytest_pveha.faults.fault import DeadMan, Undo
+from pytest_pveha.faults.safety.dead_man import DeadMen
+from pytest_pveha.handles.nodes.leftovers import LASTING
+from pytest_pveha.handles.shell import ShellLine, all_of, one_of, piped, quote
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.staging.moves.changes import Change, Stopped, command
+from pytest_pveha.staging.moves.held_settings import Held
+from pytest_pveha.terms.startup import start_delay, start_order
+
+LOST_AFTER = 300.0
+"""Seconds without a sign of the runner after which a node acts."""
+
+RENEWAL = 60.0
+"""Seconds between two such signs."""
+
+ANSWERS = 5.0
+"""Seconds that a node gets for a renewal. One that is down begins its time anew when it boots."""
+
+Script = tuple[ShellLine, ...]
+
+
+class Timers:
+    """One timer on each node that has something to undo."""
+
+    def __init__(self, observer: Observer, dead_men: DeadMen, armed: Sequence[Change] = ()) -> None:
+        """``armed`` are the changes for which an earlier process has armed the nodes."""
+        self._observer, self._site, self._dead_men = observer, observer.site, dead_men
+        self._scripts = self._for(armed)
+        self._renewing: Task | None = None
+        self._paused = True
+
+    def cover(self, changes: Sequence[Change]) -> list[str]:
+        """Let the nodes undo these changes, and no others. Return why a node won't do as it should."""
+        wanted, troubles = self._for(changes), []
+        if wanted == self._scripts:
+            return []
+        self.close()
+        for node in sorted(self._scripts.keys() - wanted.keys()):
+            try:
+                self._dead_men.withdraw(LASTING, node)
+                del self._scripts[node]
+            except SiteError as error:  # the timer is still renewed, and the next change tries again
+                self._observer.tolerate(f"the timer on {node} is still armed", error)
+                self._scripts[node] = ()  # it may be gone all the same, so it must be armed anew if it is needed
+                if any(isinstance(change, Held) and change.protects for change in changes):
+                    troubles.append(f"a timer on {node} might let HA move guests back: {error}")
+        for node, script in wanted.items():
+            if script == self._scripts.get(node):
+                continue
+            try:
+                undo = Undo(node, (*self._waiting(), *script), outlives_reboot=True)
+                self._dead_men.arm(LASTING, DeadMan.on_every(undo), LOST_AFTER)
+                self._scripts[node] = script
+            except PreflightRefused as error:
+                troubles.append(str(error))
+        self.keep_waiting()
+        return troubles
+
+    def keep_waiting(self) -> None:
+        """Renew the timers in the background, until ``close``."""
+        if self._scripts and self._renewing is None:
+            self._paused = False
+            self._renewing = self._site.clock.spawn("change-timers", self._renew)
+
+    def close(self) -> None:
+        """Stop renewing the timers, so that the nodes undo what is still open."""
+        task, self._renewing, self._paused = self._renewing, None, True
+        if task is not None:
+            task.wake()
+            task.join()
+
+    def _renew(self) -> None:
+        clock = self._site.clock
+        while True:
+            for node in self._site.nodes.named(self._scripts):
+                try:
+                    node.units.restart(self._timer, clock.deadline(ANSWERS))
+                except SiteError as error:
+                    if node.name not in self._site.cluster.shunned:  # otherwise a fault of ours has taken it away
+                        self._observer.tolerate(f"the timer on {node.name} wasn't renewed", error)
+            if not self._paused:
+                clock.sleep(RENEWAL)
+            if self._paused:
+                return
+
+    @property
+    def _timer(self) -> str:
+        return f"{self._dead_men.tag(LASTING)}.timer"
+
+    def _waiting(self) -> Script:
+        """Return the lines that put the script off while the node has no quorum, or a fault is still to be undone."""
+        later = quote("systemctl", "restart", self._timer), quote("exit", "0")
+        quorate = piped(quote("corosync-quorumtool", "-s"), quote("grep", "-Ec", "Quorate: +Yes"))
+        units = quote("systemctl", "list-units", "--all", "--no-legend", "--plain", self._dead_men.tag("*"))
+        faults = piped(units, quote("grep", "-Fv", self._dead_men.tag(LASTING)), quote("grep", "-q", " waiting "))
+        return all_of(piped(quorate, quote("grep", "-q", "0")), *later), all_of(faults, *later)
+
+    def _for(self, changes: Sequence[Change]) -> dict[str, Script]:
+        scripts = {node: tuple(self._lines(node, changes)) for node in self._site.nodes.names}
+        return {node: script for node, script in scripts.items() if script}
+
+    def _lines(self, node: str, changes: Sequence[Change]) -> Iterator[ShellLine]:
+        stopped = [one for one in changes if isinstance(one, Stopped) and one.node == node]
+        for guest in sorted(stopped, key=lambda one: start_order(one.startup)):
+            runs = piped(quote(*command(guest.sid, "status")), quote("grep", "-q", "running"))
+            yield one_of(runs, quote(*command(guest.sid, "start")))
+            if delay := start_delay(guest.startup):
+                yield quote("sleep", str(delay))
+        for setting in changes:
+            if isinstance(setting, Held) and node in self._restorers(setting):
+                yield from setting.script
+
+    def _restorers(self, setting: Held) -> list[str]:
+        """Return the emptied node, and for a setting of the whole cluster another one, in case its timer is lost."""
+        if setting.protects:
+            return []
+        others = [name for name in self._site.nodes.names if name != setting.node]
+        return [setting.node, *others[:1]] if setting.moves_guests else [setting.node]

@@ -1,0 +1,409 @@
+"""Undo a run's changes, each whatever becomes of the others. Idempotent.
+
+Running production comes first, its place second, and test guests last. What can't be undone stays open.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
+from itertools import groupby
+
+from pytest_pveha.clock import SECOND
+from pytest_pveha.errors import HealFailed, SiteError
+from pytest_pveha.handles.cluster.cluster import GuestRow
+from pytest_pveha.handles.site import Site
+from pytest_pveha.observe.answer import Answer, no, yes
+from pytest_pveha.observe.condition import Condition, wait_until
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.record.kinds import ChangeLine
+from pytest_pveha.staging.moves import maintenance, rebalancing
+from pytest_pveha.staging.moves.changes import Change, Created, Maintained, Moved, Silent, Stopped, Unproven
+from pytest_pveha.staging.moves.colleagues import interrupted_on_purpose, placed_by_others, stopped_by_others
+from pytest_pveha.staging.moves.convoy import Convoy, Trouble
+from pytest_pveha.staging.moves.failback import barred_from_home, keep_ha_away
+from pytest_pveha.staging.moves.held_settings import Held, is_held, release
+from pytest_pveha.staging.moves.mover import Goal, Mover
+from pytest_pveha.staging.moves.open_changes import OpenChanges
+from pytest_pveha.staging.moves.signs import learn
+from pytest_pveha.staging.provision.removal import remove
+from pytest_pveha.terms import ha_timers
+from pytest_pveha.terms.startup import start_delay, start_order
+from pytest_pveha.terms.tasks import MIGRATIONS, What
+
+SHOWS = 3 * ha_timers.ROUND
+"""Seconds after which a request shows on the site. Until then a guest may look as if it had never left."""
+
+RETRY = 60.0
+"""Seconds for which a step is repeated if the site doesn't respond."""
+
+
+def restore_production(
+    convoy: Convoy,
+    within: float,
+    *,
+    accept: bool = False,
+    barred: str = "",
+    ask_moved: Callable[[], object] = lambda: None,
+) -> None:
+    """Start the guests that are down, move all home, and restore the settings.
+
+    Args:
+        within: seconds to wait for a node that is offline.
+        accept: leave the guests where they are.
+        barred: why no guest may move, such as a fault that isn't healed.
+        ask_moved: records what the guests have suffered while they were away.
+    """
+    changes = convoy.changes
+    with changes.undoing():
+        _await_requests(changes)
+        start_stopped(changes)
+        if _await_nodes(changes, within):
+            start_stopped(changes)
+        with _trying(changes, []):
+            ask_moved()
+        unclear = _leave_to_others(changes)
+        start_stopped(changes)
+        danger = barred or "we can't tell whether the guests that we have started respond"
+        with _trying(changes, []):
+            danger = convoy.confirm_starts().danger or barred
+        older = _hold_for_older_homes(changes)
+        _end_maintenance(changes, accept=accept)
+        if accept:
+            protecting = [setting for setting in changes.of(Held) if setting.protects]
+            _accept(changes, [*changes.of(Moved), *changes.of(Silent), *changes.of(Unproven), *protecting])
+        for home in sorted({move.home for move in changes.of(Moved)}):
+            with _trying(changes, changes.of(Moved)), _protecting_after_error(changes, home):
+                _move_home(convoy, home, danger, unclear | older)
+        start_stopped(changes)
+        if accept:
+            _accept(changes, changes.of(Stopped))
+        _hear_silent(changes)
+        _release_settings(changes)
+
+
+def recover(convoy: Convoy) -> None:
+    """Wait for the guests that we have started again, and end the silence of those that respond."""
+    with _trying(convoy.changes, []):
+        convoy.confirm_starts()
+    _hear_silent(convoy.changes)
+
+
+def start_stopped(changes: OpenChanges, only: Collection[str] | None = None) -> None:
+    """Start the guests that we stopped, or ``only`` some of them, in their start order, on each node that is online."""
+    observer, delay = changes.observer, 0
+    stopped = [guest for guest in changes.of(Stopped) if only is None or guest.sid in only]
+    stopped.sort(key=lambda guest: start_order(guest.startup))
+    for _, group in groupby(stopped, key=lambda guest: start_order(guest.startup)):
+        guests = list(group)
+        with _trying(changes, guests):
+            if guests := _still_ours(changes, _on_live_nodes(changes, guests)):
+                _pause(observer, "the start delay has passed", delay)
+                mover = Mover(observer, changes.dead_men, {guest.sid: Goal(state="running") for guest in guests})
+                mover.reach("the guests that we stopped run again")
+                _conclude(changes, guests, mover.failed)
+                delay = max(start_delay(guest.startup) for guest in guests)
+
+
+def remove_test_guests(changes: OpenChanges) -> list[str]:
+    """Remove the test guests. Return a sentence about each thing under their numbers that we must not delete."""
+    created = changes.of(Created)
+    with changes.undoing(), _trying(changes, created):
+        left = remove(changes.observer, [change.guest for change in created], changes.dead_men.run)
+        changes.close(*created)
+        return left
+    return []
+
+
+def require_undone(changes: OpenChanges, *, but_test_guests: bool = False) -> None:
+    """Raise HealFailed if a change is open. The message lists each with the command that ends it."""
+    now = changes.observer.site.clock.now().utc / SECOND
+    left = [line for line in changes.lines if not (but_test_guests and line.type == Created.__name__)]
+    if left:
+        left.sort(key=lambda line: line.down_since is None)
+        raise HealFailed(
+            f"the site is DIRTY: {' '.join(f'{line.told(now)}. {line.by_hand}.' for line in left)} Then type "
+            "`pveha heal`. If the guests should stay where they are, type `pveha heal --accept`."
+        )
+
+
+@contextmanager
+def _trying(changes: OpenChanges, these: Sequence[Change]) -> Iterator[None]:
+    """Keep an error from the other undos, and note it on those of these changes that are still open."""
+    try:
+        yield
+    except Exception as error:  # the other undos are as urgent, whatever went wrong
+        changes.observer.tolerate("we go on with the other undos", error)
+        for change in changes:
+            if change in these:
+                changes.failed(change, str(error))
+
+
+def _conclude(changes: OpenChanges, these: Sequence[Change], failed: dict[str, str]) -> None:
+    changes.close(*(change for change in these if change.sid not in failed))
+    for change in these:
+        if change.sid in failed:
+            changes.failed(change, failed[change.sid])
+
+
+def _accept(changes: OpenChanges, these: Sequence[Change]) -> None:
+    for change in these:
+        changes.observer.tell("", f"accepted: {change}. {change.by_hand}")
+    changes.close(*these, state=ChangeLine.ACCEPTED)
+
+
+def _pause(observer: Observer, name: str, seconds: float) -> None:
+    end = observer.site.clock.deadline(max(seconds, 0.0))
+    if not end.expired():
+        wait_until(Condition(name, lambda _: yes("") if end.expired() else no("")), 2 * seconds + RETRY, observer)
+
+
+def _retry(observer: Observer, name: str, act: Callable[[], object]) -> None:
+    def done(_: Observer) -> Answer:
+        act()
+        return yes("done")
+
+    wait_until(Condition(name, done), RETRY, observer, every=5.0)
+
+
+def _await_requests(changes: OpenChanges) -> None:
+    latest = max((change.since for change in changes if isinstance(change, Moved | Stopped)), default=0.0)
+    age = changes.observer.site.clock.now().utc / SECOND - latest
+    _pause(changes.observer, "our last requests show", min(SHOWS, SHOWS - age))
+
+
+def _await_nodes(changes: OpenChanges, within: float) -> bool:
+    """Wait until the nodes respond on which something is to be undone. Return whether there are any."""
+    nodes = {move.home for move in changes.of(Moved)}
+    nodes.update(change.node for change in changes if isinstance(change, Stopped | Held | Maintained) and change.node)
+
+    def respond(observer: Observer) -> Answer:
+        cluster = observer.site.cluster
+        if not cluster.is_quorate or not nodes.issubset(cluster.online_nodes()):
+            return no("a node is offline")
+        for node in nodes:
+            cluster.guests_on(node)
+        return yes("it is")
+
+    if nodes:
+        with _trying(changes, []):  # each undo says what it lacks
+            name = f"{', '.join(sorted(nodes))} is online"
+            wait_until(Condition(name, respond), max(within, RETRY), changes.observer, every=5.0)
+    return bool(nodes)
+
+
+def _on_live_nodes(changes: OpenChanges, guests: Sequence[Stopped]) -> list[Stopped]:
+    cluster = changes.observer.site.cluster
+    rows, online = cluster.guests(), cluster.online_nodes()
+    lost = [guest for guest in guests if guest.sid in rows and rows[guest.sid].node not in online]
+    for guest in lost:
+        changes.failed(guest, f"{rows[guest.sid].node} is offline")
+    return [guest for guest in guests if guest not in lost]
+
+
+def _still_ours(changes: OpenChanges, guests: Sequence[Stopped]) -> list[Stopped]:
+    """Close the stops of the guests that colleagues have retired since, and return the others."""
+    observer, ours = changes.observer, list(guests)
+    for guest in guests:
+        with observer.tolerating(f"we start {guest.sid} without having read its tasks", SiteError):
+            if not _is_theirs(observer, guest):
+                continue
+            ours.remove(guest)
+            # With its former HA state or `onboot`, HA or the node's next boot would start it.
+            settings = [setting for setting in changes.of(Held, guest.sid) if not setting.moves_guests]
+            kept = "".join(f", and {setting}" for setting in settings)
+            observer.tell("", f"we don't start {guest.sid}, because somebody has stopped, moved or replaced it{kept}")
+            changes.close(guest, *changes.of(Silent, guest.sid), *settings, state=ChangeLine.THEIRS)
+    return ours
+
+
+def _is_theirs(observer: Observer, guest: Stopped) -> bool:
+    """Ask twice if a call fails, but no more often, because the guest is down meanwhile. Raises SiteError."""
+
+    def ask() -> bool:
+        row = observer.site.cluster.guests().get(guest.sid)
+        return row is not None and stopped_by_others(observer, guest, row)
+
+    with observer.tolerating(f"we read the tasks of {guest.sid} again", SiteError):
+        return ask()
+    return ask()
+
+
+def _leave_to_others(changes: OpenChanges) -> dict[str, str]:
+    """Leave the guests that colleagues have moved or stopped as they are. A guest that has crashed is ours to start.
+
+    Returns the guests of which we can't tell that, each with the reason. They must not be moved.
+    """
+    observer = changes.observer
+    unclear = {move.sid: "we can't tell whether somebody has moved it since" for move in changes.of(Moved)}
+    for move in changes.of(Moved):
+        with _trying(changes, [move]):
+            _retry(observer, f"we know what has become of {move.sid}", partial(_follow, changes, move))
+            del unclear[move.sid]
+    return unclear
+
+
+def _follow(changes: OpenChanges, move: Moved) -> None:
+    site = changes.observer.site
+    row = site.cluster.guests().get(move.sid)
+    if row is None or row.node == move.home:
+        return
+    is_ours_to_start = bool(changes.of(Stopped, move.sid))
+    if not is_ours_to_start and placed_by_others(site, move, row):
+        changes.close(move, state=ChangeLine.THEIRS)
+    elif not is_ours_to_start and row.node == move.target and _is_down(site, row):
+        stopped = Stopped(row.sid, row.node, site.clock.now().utc / SECOND)
+        if interrupted_on_purpose(site, move.sid, move.target, move.since, how=What.DOWN):
+            changes.close(stopped, state=ChangeLine.THEIRS)
+        else:
+            changes.open(stopped)
+
+
+def _is_down(site: Site, row: GuestRow) -> bool:
+    return row.node not in site.cluster.online_nodes() or site.cluster.guest_status(row.sid, row.node) == "stopped"
+
+
+def _end_maintenance(changes: OpenChanges, *, accept: bool) -> None:
+    if not accept:
+        maintenance.keep_ignored(changes)
+    for change in changes.of(Maintained):
+        if accept or not maintenance.is_better_kept_out(changes, change.node):
+            with _trying(changes, [change]):
+                maintenance.leave(changes, change.node)
+
+
+def _hold_for_older_homes(changes: OpenChanges) -> dict[str, str]:
+    """Keep failback off where it would take guests to older software. Return those guests, each with the reason."""
+    older: dict[str, str] = {}
+    for home in sorted({move.home for move in changes.of(Moved)}):
+        barred = {move.sid: f"we can't tell the versions of {home}" for move in changes.of(Moved) if move.home == home}
+        with _trying(changes, []):
+            barred = barred_from_home(changes, home)
+        if barred:
+            keep_ha_away(changes, home, protects=True)
+        older |= barred
+    return older
+
+
+def _move_home(convoy: Convoy, home: str, danger: str, staying: Mapping[str, str]) -> None:
+    """Move the node's guests back, unless there is a ``danger``. ``staying`` has why single guests must not move."""
+    changes, observer = convoy.changes, convoy.changes.observer
+    if Unproven(home) in changes:
+        danger = str(Unproven(home))
+    trouble = Trouble(unseen=danger)
+    moves = _still_away(changes, home)
+    if (going := [move for move in moves if move.sid not in staying]) and not danger:
+        if why := _unfit(observer, home):
+            raise SiteError(why)
+        trouble = _travel_home(convoy, going, home)
+        moves = _still_away(changes, home)
+    why = f"{trouble.harm[0].subject} was harmed on its way there" if trouble.harm else trouble.unseen
+    for move in moves:
+        own_reason = trouble.failed.get(move.sid) or ("" if danger else staying.get(move.sid))
+        changes.failed(move, own_reason or why or "it wasn't running where we had left it")
+    must_stay = any(move.sid in staying or trouble.danger for move in moves)
+    keep_ha_away(changes, home, protects=must_stay)
+
+
+@contextmanager
+def _protecting_after_error(changes: OpenChanges, home: str) -> Iterator[None]:
+    """Keep failback off if an error ends the guests' return. HA would move them there, and nobody would watch."""
+    try:
+        yield
+    except Exception:
+        keep_ha_away(changes, home, protects=True)
+        raise
+
+
+def _unfit(observer: Observer, home: str) -> str:
+    """Return why the node can take no guest; empty if it can."""
+    cluster = observer.site.cluster
+    if home not in cluster.online_nodes():
+        return f"{home} is offline"
+    return f"{home} is in maintenance" if cluster.manager().nodes.get(home) == "maintenance" else ""
+
+
+def _still_away(changes: OpenChanges, home: str) -> list[Moved]:
+    """Wait for migrations that are under way, and close the moves of the guests that are at home or gone."""
+    observer, cluster = changes.observer, changes.observer.site.cluster
+    moves = [move for move in changes.of(Moved) if move.home == home]
+    services, tasks = cluster.manager().services, cluster.running_tasks()
+    numbers = {task.id for task in tasks if task.type in MIGRATIONS}
+    passing = {sid for sid, service in services.items() if service.state in ("migrate", "relocate")}
+    under_way = [move.sid for move in moves if move.sid in passing or move.sid.partition(":")[2] in numbers]
+    mover = Mover(observer, changes.dead_men, dict.fromkeys(under_way, Goal()))
+    mover.reach("no guest of ours is on its way")
+    rows = cluster.guests()
+    away = [move for move in moves if move.sid in mover.failed or (move.sid in rows and rows[move.sid].node != home)]
+    changes.close(*(move for move in moves if move not in away))
+    return away
+
+
+def _travel_home(convoy: Convoy, moves: Sequence[Moved], home: str) -> Trouble:
+    changes, cluster = convoy.changes, convoy.changes.observer.site.cluster
+    rows, online = cluster.guests(), cluster.online_nodes()
+    reachable = [move for move in moves if move.sid in rows and rows[move.sid].node in online]
+    running = [move for move in reachable if cluster.guest_status(move.sid, rows[move.sid].node) != "stopped"]
+    stopped = {move.sid: Goal(home) for move in reachable if move not in running}
+    mover = Mover(changes.observer, changes.dead_men, stopped)
+    mover.reach(f"the stopped guests are back on {home}")
+    if stopped:
+        start_stopped(changes)
+    trouble = _scout_way_home(convoy, home, [rows[move.sid].node for move in running])
+    if not trouble.danger:
+        trouble = convoy.carry([convoy.prepare(rows[move.sid], home, move.group) for move in running], leaving=False)
+    trouble.failed |= mover.failed
+    return trouble
+
+
+def _scout_way_home(convoy: Convoy, home: str, nodes: Sequence[str]) -> Trouble:
+    """Let a test guest try the routes, and once more after an error. One that can't migrate at all is no danger."""
+    known, unseen = len(convoy.harm), ""
+    for _ in range(2):
+        try:
+            unseen = convoy.scout(home, nodes).unseen
+            break
+        except SiteError as error:
+            convoy.changes.observer.tolerate(f"the test guest didn't finish its way to {home}", error)
+            unseen = f"no test guest could try the way there: {error}"
+        if convoy.harm[known:]:
+            break
+    return Trouble(convoy.harm[known:], unseen)
+
+
+def _hear_silent(changes: OpenChanges) -> None:
+    observer, site = changes.observer, changes.observer.site
+    for guest in changes.of(Silent):
+        with _trying(changes, [guest]):
+            if (row := site.cluster.guests().get(guest.sid)) is None:
+                changes.close(guest)
+                continue
+            if learn(observer, guest.sid, row.node).show_life(by_network=guest.by_network):
+                changes.close(guest)
+            elif not changes.of(Stopped, guest.sid) and _is_retired(site, row, guest.since):
+                changes.close(guest, state=ChangeLine.THEIRS)
+            elif row.node != guest.node:
+                changes.open(replace(guest, node=row.node))
+
+
+def _is_retired(site: Site, row: GuestRow, since: float) -> bool:
+    return _is_down(site, row) and interrupted_on_purpose(site, row.sid, row.node, since, but=MIGRATIONS, how=What.DOWN)
+
+
+def _release_settings(changes: OpenChanges) -> None:
+    observer, released = changes.observer, []
+    for setting in reversed(changes.of(Held)):
+        with _trying(changes, [setting]):
+            is_needed = setting.protects and any(isinstance(change, Moved | Unproven) for change in changes)
+            if is_needed and is_held(observer.site, setting):
+                changes.failed(setting, f"otherwise HA would move guests to {setting.node}")
+                continue
+            if setting.until_alike and is_held(observer.site, setting) and rebalancing.versions_differ(observer):
+                observer.tell("", rebalancing.STAYS_OFF)
+                changes.close(setting, state=ChangeLine.ACCEPTED)
+                continue
+            _retry(observer, f"{setting.key} is restored", partial(release, observer.site, setting))
+            released.append(setting)
+    changes.close(*released)

@@ -1,0 +1,253 @@
+"""Which test guests a run creates, and where. Only reads."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
+from itertools import islice
+from typing import NamedTuple
+
+from pytest_pveha.errors import SiteError
+from pytest_pveha.handles.cluster import next_id
+from pytest_pveha.handles.guests import machine_types
+from pytest_pveha.handles.guests.guest_devices import hardware
+from pytest_pveha.handles.nodes.processor_types import LEVELS
+from pytest_pveha.handles.site import Site
+from pytest_pveha.handles.storage.storages import Defined, Found
+from pytest_pveha.inventory.own_guests import OwnGuests
+from pytest_pveha.observe.site_facts.move_facts import MoveFacts
+from pytest_pveha.passes import in_parallel, one_pass
+from pytest_pveha.staging.provision import disk_image
+from pytest_pveha.staging.provision.own_guest import MIB, TAG
+from pytest_pveha.staging.provision.own_guest import OwnGuest as OwnGuest
+from pytest_pveha.staging.provision.ownership import LISTING, free_numbers
+from pytest_pveha.staging.provision.templates import Template, read_template
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.identity import one_way
+from pytest_pveha.terms.refusals import (
+    BAD_TEMPLATE,
+    INVENTORY_INCOMPLETE,
+    NO_IDS,
+    NO_MEMORY,
+    NO_SPACE,
+    NO_STORAGE,
+    NO_TOOL,
+    NOT_AMD64,
+    SITE_UNREADABLE,
+    refusal,
+)
+
+SPARE = 512 * MIB
+"""Bytes that must stay free, of a node's memory and of a storage."""
+EVERY_MINUTE = "*/1"
+"""The schedule of replication. A slower one could miss the site's RPO."""
+
+_BOOTABLE = {"lsi53c810": "lsi"}
+"""SeaBIOS finds no disk on that controller (seen with 1.16.3), so its sibling stands in."""
+_BUS = re.compile(r"(scsi|virtio|sata|ide)\d+")
+_CACHE = re.compile(r",cache=(\w+)")
+
+States = Mapping[str, Mapping[str, Found]]
+"""Node → storage → its state there."""
+
+
+class _Disk(NamedTuple):
+    """A disk of one of the site's guests."""
+
+    storage: str
+    ha: bool
+    attachment: tuple[str, str, str] | None
+    """A VM's bus, SCSI controller and cache mode."""
+
+
+def lay_out(site: Site, nodes: Iterable[str], *, updating: bool = False) -> tuple[OwnGuest, ...]:
+    """Return one guest on each of these nodes for each kind of storage that HA guests can use there.
+
+    Local ZFS counts if the inventory has the block ``replication``. A node without such a storage gets none.
+    In a half upgraded cluster, each guest is kept to the nodes from which it can migrate home. That isn't needed
+    while ``updating``, because an update tests a node only when it has the newest version.
+
+    Raises:
+        PreflightRefused: they can't be created, or the site doesn't say.
+    """
+    if site.test_guests is None:
+        raise refusal(INVENTORY_INCOMPLETE, "the inventory has no block test_guests, so no guest is created")
+    homes = site.nodes.named(nodes).names
+    try:
+        with one_pass(site.clock):
+            return _lay_out(site, site.test_guests, homes, updating=updating) if homes else ()
+    except SiteError as error:
+        why = "we can't tell where test guests fit, so we created none"
+        raise refusal(SITE_UNREADABLE, why, details=str(error)) from error
+
+
+def _lay_out(site: Site, block: OwnGuests, homes: Sequence[str], *, updating: bool) -> tuple[OwnGuest, ...]:
+    template = read_template(site, block.template, addressed=bool(block.addresses)) if block.template else None
+    states = storage_states(site)
+    versions, disks = site.versions(), _disks(site)
+    peers = {home: {node: states[node] for node in states if not one_way(versions, home, node)} for home in homes}
+    if updating:
+        peers = {home: dict(states) for home in homes}
+    if template:  # its clones migrate from its node
+        peers = {home: {} if one_way(versions, template.node, home) else peers[home] for home in homes}
+    usable = {home: _usable(site, peers[home], template) for home in homes}
+    spots = [(node, storage) for node in homes for storage in _one_of_each_kind(site, node, usable[node], disks)]
+    if not spots:
+        where = ", ".join(homes)
+        if any(one != states for one in peers.values()):
+            where += " and on another node of that release"
+        raise refusal(NO_STORAGE, f"no shared or replicated storage for new disks is active on {where}")
+    members = site.cluster.membership().online.keys()
+    guests = []
+    numbers = numbers_for(site, [storage.name for _, storage in spots])
+    for number, (node, storage) in zip(numbers, spots, strict=True):
+        having = usable[node][storage]
+        guest = OwnGuest(str(GuestId.vm(number)), f"{TAG}-{number}", node, storage.name)
+        if members - set(having):
+            guest = replace(guest, only_on=having)
+        if not storage.shared:
+            guest = replace(guest, replicas=tuple(name for name in having if name != node), schedule=EVERY_MINUTE)
+        if template and template.node not in having:
+            raise refusal(BAD_TEMPLATE, f"template {template.sid} is on {template.node}, which lacks {storage.name}")
+        guests.append(template.clone(guest) if template else _attached_alike(guest, disks))
+    facts = MoveFacts(site)
+    guests = [_portable(guest, facts, guest.only_on or site.nodes.names) for guest in guests]
+    require_memory(site, guests)
+    require_space(guests, states)
+    return _connected(site, block, guests if template else _buildable(site, guests))
+
+
+def storage_states(site: Site) -> States:
+    return site.nodes.each(lambda node: site.storages.found(node.name, site.clock.deadline(LISTING)))
+
+
+def _usable(site: Site, states: States, template: Template | None) -> dict[Defined, tuple[str, ...]]:
+    """Return the storages on which a new guest can fail over, each with the nodes where it is active."""
+    content = "rootdir" if template and GuestId.of(template.sid).is_container else "images"
+    usable = {}
+    for name, storage in site.storages.defined().items():
+        having = tuple(node for node, state in states.items() if name in state and state[name].active)
+        fails_over = storage.shared or (storage.replicable and site.replica_age is not None)
+        if fails_over and storage.allocates and content in storage.content and len(having) > 1:
+            usable[storage] = having
+    return usable
+
+
+def _disks(site: Site) -> list[_Disk]:
+    rows = {sid: row for sid, row in site.cluster.guests().items() if not row.template}
+    managed = site.cluster.wanted()
+    disks = []
+    for sid, config in in_parallel(rows, lambda sid: site.copies.settings(sid, rows[sid].node) or {}).items():
+        for drive in (drive for drive in hardware(config).drives if not drive.medium):
+            bus, cache = _BUS.fullmatch(drive.key), _CACHE.search(config[drive.key])
+            attachment = (bus[1], config.get("scsihw", "lsi"), cache[1] if cache else "") if bus else None
+            disks.append(_Disk(drive.storage, sid in managed, attachment))
+    return disks
+
+
+def _one_of_each_kind(
+    site: Site, node: str, usable: Mapping[Defined, tuple[str, ...]], disks: Sequence[_Disk]
+) -> list[Defined]:
+    """Return the node's most used storage of each type, and each one whose server the inventory has tested."""
+    of_ha, of_all = Counter(disk.storage for disk in disks if disk.ha), Counter(disk.storage for disk in disks)
+    ranked = sorted(usable, key=lambda one: (-of_ha[one.name], not one.shared, -of_all[one.name], one.name))
+    here = [storage for storage in ranked if node in usable[storage]]
+    best = {(storage.type, storage.external): storage for storage in reversed(here)}
+    return [storage for storage in here if storage in best.values() or storage.name in site.served]
+
+
+def numbers_for(site: Site, storages: Sequence[str], least: int = 0) -> list[int]:
+    """Return a free number for a guest on each of these storages, or for the first ``least`` of them or more.
+
+    Raises PreflightRefused if there are too few.
+    """
+    assert site.test_guests is not None
+    first, last = site.test_guests.ids
+    free = free_numbers(site, range(first, last + 1), set(storages))
+    numbers = list(islice(free, len(storages)))
+    if len(numbers) < (needed := least or len(storages)):
+        has = f"{len(numbers)}{next_id.policy(site.cluster).hint}"
+        raise refusal(NO_IDS, f"the test guests need {needed} free VMIDs, and {first} to {last} has {has}")
+    return numbers
+
+
+def _attached_alike(guest: OwnGuest, disks: Sequence[_Disk]) -> OwnGuest:
+    """Attach its disk as most HA VMs on its storage do; else as other VMs there, or elsewhere."""
+    counts = Counter((disk.storage == guest.storage, disk.ha, disk.attachment) for disk in disks if disk.attachment)
+    if not counts:
+        return guest
+    bus, controller, cache = max(sorted(counts), key=lambda kind: (kind[:2], counts[kind]))[2]
+    return replace(guest, bus=bus, controller=_BOOTABLE.get(controller, controller), cache=cache)
+
+
+def _portable(guest: OwnGuest, facts: MoveFacts, nodes: Collection[str]) -> OwnGuest:
+    """Give a VM a machine type and a CPU type that all these nodes have. HA may boot it on any, and it must return."""
+    if not guest.is_vm:
+        return guest
+    given, settings = hardware(guest.inherited), {}
+    machines = set(filter(None, in_parallel(nodes, facts.machines).values()))
+    if machines:
+        common = frozenset.intersection(*machines)
+        newest = machine_types.newest(common, q35="q35" in guest.inherited.get("machine", ""))
+        if newest and given.machine not in common:
+            settings["machine"] = newest
+    processors = {facts.features(node) & given.inherited for node in nodes if given.inherited}
+    if len(processors) > 1:
+        common = frozenset.intersection(*processors)
+        settings["cpu"] = next((level for level in reversed(LEVELS) if LEVELS[level] <= common), "kvm64")
+    return replace(guest, portable=settings)
+
+
+def require_memory(site: Site, guests: Sequence[OwnGuest]) -> None:
+    memory = site.memory()
+    for node in dict.fromkeys(guest.node for guest in guests):
+        if node not in memory:
+            raise SiteError(f"{node} doesn't say how much memory is free")
+        total, used = memory[node]
+        if (needed := SPARE + sum(guest.memory for guest in guests if guest.node == node)) > total - used:
+            raise refusal(NO_MEMORY, _too_little(f"the memory of {node}", needed, total - used))
+
+
+def require_space(guests: Sequence[OwnGuest], states: States) -> None:
+    """Each node needs room for all guests of a storage: it shares them, or has their replicas."""
+    for guest in guests:
+        needed = SPARE + sum(other.size for other in guests if other.storage == guest.storage)
+        for node in (guest.node, *guest.replicas):
+            state = states[node][guest.storage]
+            if state.total and needed > (free := state.total - state.used):
+                raise refusal(NO_SPACE, _too_little(f"storage {guest.storage} on {node}", needed, free))
+
+
+def _too_little(what: str, needed: int, free: int) -> str:
+    return f"{what} has {max(0, free) // MIB} MiB free, and the test guests need {needed // MIB} MiB with a reserve"
+
+
+def _buildable(site: Site, guests: Sequence[OwnGuest]) -> list[OwnGuest]:
+    """Return the guests as every node can run them. Raises PreflightRefused if a node can't build their disks."""
+    means = site.nodes.each(disk_image.means)
+    require_means(guests, means)
+    return [replace(guest, kvm=all(means[node].kvm for node in guest.only_on or means)) for guest in guests]
+
+
+def require_means(guests: Sequence[OwnGuest], means: Mapping[str, disk_image.Means]) -> None:
+    for guest in guests:
+        if other := means[guest.node].other_architecture:
+            raise refusal(NOT_AMD64, f"test guests need amd64, but {guest.node} is {other}")
+        if lacks := means[guest.node].lacks:
+            raise refusal(NO_TOOL, f"{guest.node} can't build a test guest's disk, because it lacks {', '.join(lacks)}")
+
+
+def _connected(site: Site, block: OwnGuests, guests: Sequence[OwnGuest]) -> tuple[OwnGuest, ...]:
+    """Give each guest its NIC and address. A simulated one gets no address, because its probe would be real."""
+    if block.bridge is None:
+        return tuple(guests)
+    if len(block.addresses) < len(guests):
+        why = f"the test guests need {len(guests)} addresses, and test_guests.addresses has {len(block.addresses)}"
+        raise refusal(INVENTORY_INCOMPLETE, why)
+    linked = [replace(guest, bridge=block.bridge, vlan=block.vlan or 0) for guest in guests]
+    return tuple(
+        guest if site.simulated else replace(guest, address=address, gateway=block.gateway or "")
+        for guest, address in zip(linked, block.addresses, strict=False)
+    )

@@ -1,0 +1,29 @@
+"""Which results of earlier trials a node must show again, although production has changed since."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from pytest_pveha.handles.guests.guest_devices import hardware
+from pytest_pveha.handles.site import Site
+from pytest_pveha.passes import one_pass
+from pytest_pveha.record.kinds import Trial
+from pytest_pveha.staging.trials.originals import kinds_in_use
+from pytest_pveha.staging.trials.survey import Survey
+
+
+def still_required(site: Site, results: Iterable[Trial]) -> list[Trial]:
+    """Return the results that passed, without those whose hardware or network no guest has any more.
+
+    A stopped guest counts, because an update may be what has stopped it. Only reads, and may raise SiteError.
+    """
+    survey = Survey(site)
+    with one_pass(site.clock):
+        networks = {str(link) for config in survey.configured.values() for link in hardware(config).links}
+        in_use = networks | kinds_in_use(survey).keys()
+    return [one for one in results if one.outcome == Trial.PASSED and one.subject in in_use]
+
+
+def passed_on(results: Iterable[Trial], what: str, node: str) -> set[str]:
+    """Return the subjects with which that trial has passed on the node."""
+    return {one.subject for one in results if (one.what, one.node, one.outcome) == (what, node, Trial.PASSED)}

@@ -1,0 +1,131 @@
+"""What a trial does with its guests. They are never under HA, and last no longer than the trial."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from typing import Final
+
+from pytest_pveha.errors import CantTell, NotMet, PreflightRefused, SiteError
+from pytest_pveha.observe.condition import wait_until
+from pytest_pveha.observe.progress import STALLED
+from pytest_pveha.passes import one_pass
+from pytest_pveha.record.kinds import Note, Trial
+from pytest_pveha.staging.moves.changes import Created
+from pytest_pveha.staging.moves.open_changes import OpenChanges
+from pytest_pveha.staging.provision import creation, layout
+from pytest_pveha.staging.provision.batches import Batch, Command, State, run_all
+from pytest_pveha.staging.provision.own_guest import OwnGuest
+from pytest_pveha.staging.provision.removal import remove
+from pytest_pveha.staging.trials.survey import Survey
+
+BOOT: Final = 120.0
+"""Seconds for the boot of our disk with KVM, which usually takes less than ten."""
+TROUBLES: Final = (NotMet, CantTell, PreflightRefused, SiteError)
+"""What keeps a trial from telling anything."""
+
+
+def told(error: Exception) -> str:
+    """Return what was seen when that trouble came up."""
+    return error.last_seen if isinstance(error, NotMet | CantTell) else str(error)
+
+
+def boot_limit(guest: OwnGuest) -> float:
+    return BOOT if guest.kvm else STALLED
+
+
+class Bench:
+    """The guests of one run of one trial.
+
+    Args:
+        may_go: raises if the run is to end. A trial calls it between its steps.
+        earlier: the results of the run's trials so far.
+    """
+
+    def __init__(
+        self,
+        changes: OpenChanges,
+        never_touch: Collection[str],
+        may_go: Callable[[], None],
+        earlier: Sequence[Trial] = (),
+    ) -> None:
+        self._changes, self.may_go, self.earlier = changes, may_go, earlier
+        self.observer, self.site, self.run_id = changes.observer, changes.observer.site, changes.dead_men.run
+        self.survey = Survey(self.site, never_touch, earlier)
+        self._guests: dict[str, OwnGuest] = {}
+
+    @property
+    def our_disk_boots(self) -> bool:
+        """Whether the run's other test guests have shown that. Clones of a template don't."""
+        return any(not one.guest.template for one in self._changes.of(Created) if one.sid not in self._guests)
+
+    def reserve(self, guests: Sequence[OwnGuest]) -> None:
+        """Record guests that are about to be made. Their volumes aren't recorded, because a migration renames them."""
+        self._guests |= {guest.sid: guest for guest in guests}
+        self._changes.open(*map(Created, guests))
+        creation.announce(self.observer, guests)
+
+    def create(self, guests: Sequence[OwnGuest]) -> dict[str, str]:
+        """Create the guests without starting them. Return the id and the reason for each one that failed."""
+        self.may_go()
+        absent = self.without_room(guests)
+        for guest in guests:
+            try:
+                layout.require_means([guest], self.survey.means)
+            except PreflightRefused as error:
+                absent[guest.sid] = str(error)
+        if fitting := [guest for guest in guests if guest.sid not in absent]:
+            self.reserve(fitting)
+            batches = [Batch(guest, guest.node, self.run_id) for guest in fitting]
+            states = self.run(
+                "the test guests are created", {one: creation.building(self.site, one) for one in batches}
+            )
+            absent |= {batch.guest.sid: str(state) for batch, state in states.items() if not state.done}
+        return absent
+
+    def launch(self, guests: Sequence[OwnGuest]) -> dict[str, str]:
+        """Create and start the guests side by side. Return the id of each that doesn't respond, with the reason."""
+        absent = self.create(guests)
+        made = [guest for guest in guests if guest.sid not in absent]
+        starts = {Batch(guest, guest.node, self.run_id): [(guest.tool, "start", guest.number)] for guest in made}
+        for batch, state in self.run("the test guests are started", starts).items():
+            if why := self.silence(batch.guest, batch.node) if state.done else str(state):
+                absent[batch.guest.sid] = why
+        return absent
+
+    def run(self, goal: str, work: Mapping[Batch, Sequence[Command]]) -> dict[Batch, State]:
+        """Run the batches that have commands, and return their states. One that is still running has stalled."""
+        if not any(work.values()):
+            return {}
+        self.may_go()
+        return run_all(self.observer, goal, work, may_fail=True, may_stall=True)
+
+    def silence(self, guest: OwnGuest, node: str) -> str:
+        """Wait until the guest responds on that node. Return what was seen if it doesn't. Raises CantTell."""
+        try:
+            wait_until(creation.responds(guest, node), boot_limit(guest), self.observer)
+        except NotMet as error:
+            return error.last_seen
+        return ""
+
+    def without_room(self, guests: Sequence[OwnGuest]) -> dict[str, str]:
+        """Return the id of each guest that doesn't fit beside those before it, with the reason."""
+        fitting, others = list[OwnGuest](), {}
+        with one_pass(self.site.clock):
+            for guest in guests:
+                try:
+                    layout.require_memory(self.site, [*fitting, guest])
+                    layout.require_space([*fitting, guest], self.survey.states)
+                    fitting.append(guest)
+                except PreflightRefused as error:
+                    others[guest.sid] = str(error)
+        return others
+
+    def clear(self) -> None:
+        """Remove the guests. Raises HealFailed; the run's end then tries again."""
+        guests = list(self._guests.values())
+        with self._changes.undoing():
+            for left in remove(self.observer, guests, self.run_id):
+                Note(left).write_to(self.observer.write)
+                self.observer.tell("", left)
+            self._changes.close(*map(Created, guests))
+        self._guests.clear()

@@ -1,0 +1,202 @@
+"""The network trial: a test guest on each node exchanges raw frames with the others, by ``programs/frames.pl``."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from ipaddress import ip_address
+from typing import Final, Self
+
+from pytest_pveha.errors import ProtocolError, SiteError, Unreachable
+from pytest_pveha.handles import programs
+from pytest_pveha.observe.answer import Answer, no, yes
+from pytest_pveha.observe.condition import Condition, wait_until
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.record.kinds import Trial
+from pytest_pveha.staging.provision.batches import ASKING
+from pytest_pveha.staging.provision.own_guest import OwnGuest
+from pytest_pveha.staging.trials.bench import Bench
+from pytest_pveha.staging.trials.hearing import Hearing, judge
+from pytest_pveha.staging.trials.networks import Network, networks_of, untried
+from pytest_pveha.staging.trials.survey import Survey
+from pytest_pveha.staging.trials.trial import PlannedTrial
+from pytest_pveha.terms.finding import some
+from pytest_pveha.terms.production import NETWORK_TRIALS
+
+NICS: Final = 16
+"""Of one guest. Further networks get further guests, one after another."""
+SILENCE: Final = 60
+"""Rounds of a second without a frame that count as silence. Spanning tree may block a new port for 50 s."""
+_LONGEST: Final = 900
+"""Rounds after which a guest stops sending, whatever has become of the run."""
+_USUAL: Final = 60.0
+"""Seconds to create, boot, hear and remove a guest on each node."""
+_REPORT: Final = "/tmp/pveha-frames"
+_ROUNDS: Final = re.compile(r"rounds (\d+)\n")
+_HEARD: Final = re.compile(r"^heard (\S+) (\S+) (\d+)$", re.MULTILINE)
+_ANSWERED: Final = re.compile(r"^answered (\S+) (\S+)$", re.MULTILINE)
+
+
+@dataclass(frozen=True)
+class NetworkTrial(PlannedTrial):
+    name = "network"
+    title = "Every bridge and VLAN of production carries frames between the nodes at its full MTU."
+    consent = NETWORK_TRIALS
+    rank = 1
+    guards_moves = True
+
+    announced: Sequence[Network]
+    remains: Sequence[Trial] = ()
+    public: Sequence[str] = ()
+    """The bridges among them on which a node has a public IPv4 address, as a rented server does."""
+
+    @classmethod
+    def plan(cls, survey: Survey) -> Self | None:
+        networks = networks_of(survey)
+        shared, remains = _shared(networks), tuple(untried(survey, networks))
+        bridges = sorted({network.link.bridge for network in shared})
+        public = [bridge for bridge in bridges if _is_public(survey, bridge)]
+        return cls(shared, remains, public) if shared or remains else None
+
+    @property
+    def risks(self) -> list[str]:
+        risks = []
+        if joined := [str(network.link) for network in self.announced]:
+            risks.append(f"Port security must allow the test guests' new MAC addresses in {some(joined)}.")
+        if self.public:
+            risks.append(
+                f"The nodes have public addresses on {', '.join(self.public)}. If your provider forbids new MAC "
+                "addresses there, set test_guests.avoid_bridges."
+            )
+        if self.remains:
+            risks.append(f"No trial covers {some([one.subject for one in self.remains], 6)}.")
+        return risks
+
+    @property
+    def announcement(self) -> list[str]:
+        lines = ["a test guest on each node sends raw frames from new MAC addresses, which port security must allow"]
+        if not self.announced:
+            lines = []
+        for network in self.announced:
+            macs = ", ".join(f"{port.mac} on {node}" for node, port in network.ports.items())
+            lines.append(f"{network.link}, MTU {network.mtu}: {macs}")
+        if any(network.meant_to_span for network in self.announced):
+            lines.append("in a VLAN that stays silent, it asks for the guests' gateway by ARP")
+        return [*lines, *(f"no trial covers {one.subject}: {one.detail}" for one in self.remains)]
+
+    @property
+    def vmids(self) -> int:
+        turns = _in_turns(self.announced)
+        return max((len({node for network in turn for node in network.ports}) for turn in turns), default=0)
+
+    def seconds(self, node: str | None = None) -> float:
+        return _USUAL * len(_in_turns(self.announced))
+
+    def run(self, bench: Bench, node: str | None) -> Iterator[Trial]:
+        """The site is read anew, because a reboot may have changed a node's bridges."""
+        macs = {port.mac for network in self.announced for port in network.ports.values()}
+        networks = [network.limited_to(macs) for network in networks_of(bench.survey)]
+        if node is None:
+            yield from self.remains
+        named = {one.subject for one in self.remains}
+        networks = [network for network in networks if str(network.link) not in named]
+        hearing = Hearing()
+        for turn, joined in enumerate(_in_turns(_shared(networks))):
+            if turn:
+                bench.clear()
+            _Exchange(bench, joined, hearing).run()
+        yield from (result for result in judge(networks, hearing, bench.earlier) if node in (None, result.node))
+
+
+def _shared(networks: Sequence[Network]) -> list[Network]:
+    return [network for network in networks if network.is_shared]
+
+
+def _is_public(survey: Survey, bridge: str) -> bool:
+    addresses = [ip_address(text) for wiring in survey.wiring.values() for text in wiring.addresses_on(bridge)]
+    return any(address.version == 4 and address.is_global for address in addresses)
+
+
+def _in_turns(networks: Sequence[Network]) -> list[Sequence[Network]]:
+    return [networks[first : first + NICS] for first in range(0, len(networks), NICS)]
+
+
+def _argument(network: Network, node: str) -> str:
+    """Return the node's NIC in that network as ``frames.pl`` takes it."""
+    port = network.ports[node]
+    return "/".join([port.mac, str(port.mtu), *network.gateways])
+
+
+class _Exchange:
+    """One guest on each node with a NIC in each of these networks. What they report is added to ``hearing``."""
+
+    def __init__(self, bench: Bench, networks: Sequence[Network], hearing: Hearing) -> None:
+        self._bench, self._networks, self._hearing = bench, networks, hearing
+        self._guests: list[OwnGuest] = []
+        self._first_round: dict[str, int] = {}
+        """Node → its guest's count of rounds when all were sending."""
+
+    def run(self) -> None:
+        self._launch()
+        for guest in self._present():
+            nics = [_argument(network, guest.node) for network in self._networks_on(guest.node)]
+            try:
+                self._program(guest, "send", _REPORT, str(_LONGEST), *nics)
+            except Unreachable:  # that says nothing about the guest, so the trial breaks off and is repeated
+                raise
+            except SiteError as error:
+                self._hearing.absent[guest.node] = str(error)
+        heard = Condition("the test guests have listened to each other", self._listen)
+        wait_until(heard, 3 * SILENCE, self._bench.observer, every=3.0)
+
+    def _launch(self) -> None:
+        survey, absent = self._bench.survey, self._hearing.absent
+        nodes = [node for node in survey.nodes if self._networks_on(node)]
+        absent |= {node: f"no storage for new disks is active on {node}" for node in nodes if not survey.storages(node)}
+        plain = survey.plain_guests([node for node in nodes if node not in absent])
+        self._guests = [replace(guest, extra=self._nics(guest.node)) for guest in plain]
+        silent = self._bench.launch(self._guests)
+        absent |= {guest.node: silent[guest.sid] for guest in self._guests if guest.sid in silent}
+
+    def _nics(self, node: str) -> dict[str, str]:
+        nics = {}
+        for index, network in enumerate(self._networks_on(node)):
+            (bridge, vlan), port = network.link, network.ports[node]
+            tag = f",tag={vlan}" if vlan else ""
+            nics[f"net{index}"] = f"virtio={port.mac},bridge={bridge},mtu={port.mtu}{tag}"
+        return nics
+
+    def _listen(self, _: Observer) -> Answer:
+        """Silence is counted in the guests' own rounds, so one that hangs is never taken for a broken network."""
+        self._bench.may_go()
+        rounds = {guest.sid: self._read_report(guest) for guest in self._present()}
+        if all(map(self._hearing.is_complete, self._networks)):
+            return yes("they hear each other")
+        if waiting := [sid for sid, count in rounds.items() if count < SILENCE]:
+            return no(f"{', '.join(waiting)} sent fewer than {SILENCE} rounds of frames")
+        return yes("some don't hear each other")
+
+    def _read_report(self, guest: OwnGuest) -> int:
+        """Add what the guest has heard, and return for how many rounds it has had company."""
+        report = self._program(guest, "report", _REPORT)
+        if (counted := _ROUNDS.match(report)) is None:
+            raise ProtocolError(f"{guest.sid} reported {report[:80]!r}")
+        self._hearing.sizes |= {(own, other): int(size) for own, other, size in _HEARD.findall(report)}
+        self._hearing.answers.update(_ANSWERED.findall(report))
+        rounds = int(counted[1])
+        return rounds - self._first_round.setdefault(guest.node, rounds)
+
+    def _program(self, guest: OwnGuest, verb: str, *words: str) -> str:
+        site, text = self._bench.site, programs.text("frames.pl")
+        inside, deadline = site.inside(guest.sid, guest.node), site.clock.deadline(ASKING)
+        ran = inside.run(deadline, "perl", "-", verb, *words, input=text, reads=verb == "report")
+        if ran.status:
+            raise ProtocolError(f"{guest.sid} can't exchange frames: {ran.err.strip()[:200]}")
+        return ran.out
+
+    def _networks_on(self, node: str) -> list[Network]:
+        return [network for network in self._networks if node in network.ports]
+
+    def _present(self) -> list[OwnGuest]:
+        return [guest for guest in self._guests if guest.node not in self._hearing.absent]

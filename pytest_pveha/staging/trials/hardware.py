@@ -1,0 +1,282 @@
+"""Test guests with production's kinds of hardware boot on one node after another, and migrate between them."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from math import ceil
+from typing import Final, Self
+
+from pytest_pveha.handles.guests.guest_devices import hardware
+from pytest_pveha.observe.failover.mobility import unequal_processors
+from pytest_pveha.record.kinds import Trial
+from pytest_pveha.staging.provision.layout import SPARE
+from pytest_pveha.staging.provision.own_guest import OwnGuest
+from pytest_pveha.staging.trials import twins
+from pytest_pveha.staging.trials.baseline import passed_on
+from pytest_pveha.staging.trials.bench import Bench
+from pytest_pveha.staging.trials.hardware_kinds import VM_MEMORY, Kind, VmKind, fewest, never_copied, other_storages
+from pytest_pveha.staging.trials.originals import Original, has_storages, kinds_in_use, originals, with_replication
+from pytest_pveha.staging.trials.survey import Survey
+from pytest_pveha.staging.trials.trial import PlannedTrial
+from pytest_pveha.staging.trials.twins import Result, Twin
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.production import GUEST_TRIALS
+
+SIDE_BY_SIDE: Final = 8
+"""The most test guests at a time. Further ones take another turn."""
+AROUND, PER_NODE = 20.0, 30.0
+"""Seconds in which the guests are made and removed, and in which they migrate to a node and boot there."""
+SELDOM: Final = "*/30"
+"""The schedule of a test guest's replication. A migration replicates by itself, and a running job holds its lock."""
+
+
+@dataclass(frozen=True, slots=True)
+class Model:
+    """One planned test guest."""
+
+    kind: Kind
+    guests: Mapping[str, Sequence[str]]
+    """Each of its nodes → the production guests that it stands for there, alone or with others."""
+    alike: frozenset[str]
+    """The guests that have exactly its hardware."""
+    migrates: bool
+    """False if none of those can leave its node. Its live migration would then show nothing that they need."""
+    bridge: str
+    """For its disconnected NIC; empty if it needs none, or its nodes have none in common."""
+
+    @classmethod
+    def of(
+        cls, survey: Survey, kind: Kind, guests: Mapping[str, Sequence[str]], alike: Iterable[str], *, migrates: bool
+    ) -> Model:
+        return cls(kind, guests, frozenset(alike), migrates, survey.common_bridge(guests) if kind.needs_bridge else "")
+
+    def lines(self, what: str, node: str, result: Result, peer: str = "") -> Iterator[Trial]:
+        """Yield the result. A failure says nothing about guests that share only some of the features."""
+        line = Trial(what, str(self.kind), node, result.outcome, self.guests[node], result.detail, peer)
+        if result.outcome != Trial.FAILED:
+            yield line
+            return
+        yield replace(line, guests=sorted(self.alike))
+        if others := [sid for sid in line.guests if sid not in self.alike]:
+            why = f"{', '.join(others)} share only some features with the test guest that failed"
+            yield replace(line, outcome=Trial.UNKNOWN, guests=others, detail=why)
+
+
+@dataclass(frozen=True)
+class HardwareTrial(PlannedTrial):
+    name = "hardware"
+    title = "Test guests with production's kinds of hardware boot and migrate on the nodes that may run them."
+    consent = GUEST_TRIALS
+    rank = 2
+
+    models: tuple[Model, ...]
+    remains: tuple[Trial, ...]
+    """What no test guest shows."""
+    at_once: int = SIDE_BY_SIDE
+    """For how many test guests the site had VMIDs and memory when it was planned."""
+
+    @classmethod
+    def plan(cls, survey: Survey) -> Self | None:
+        """Guests without HA count too, because we move or restart them, and they boot on new software one day."""
+        if not survey.production:
+            return None
+        found, unlike = originals(survey, survey.production)
+        found = [with_replication(survey, one) for one in found]
+        models = _models(survey, found)
+        gaps = [(sid, "the hardware", why) for sid, why in unlike.items()]
+        return cls(models, _remains([*gaps, *_gaps(survey, found, models)]), _at_once(survey))
+
+    @property
+    def announcement(self) -> list[str]:
+        tried = [f"trial on {', '.join(model.guests)}: {model.kind}" for model in self.models]
+        return [*tried, *(f"no trial covers {one.subject}: {one.detail}" for one in self.remains)]
+
+    @property
+    def risks(self) -> list[str]:
+        sids = sorted({sid for one in self.remains for sid in one.guests})
+        return [f"No test guest has all the hardware of {', '.join(sids)}."] if sids else []
+
+    @property
+    def vmids(self) -> int:
+        return 1 if self.models else 0
+
+    def seconds(self, node: str | None = None) -> float:
+        if node is not None:
+            count = len([model for model in self.models if node in model.guests])
+            return ceil(count / self.at_once) * (AROUND + 2 * PER_NODE)
+        lengths = [len(model.guests) for model in self.models]
+        turns = [lengths[first : first + self.at_once] for first in range(0, len(lengths), self.at_once)]
+        return sum(AROUND + PER_NODE * max(turn) for turn in turns) or AROUND
+
+    def run(self, bench: Bench, node: str | None) -> Iterator[Trial]:
+        if node is None:
+            yield from self.remains
+        models = [model for model in self.models if node in (None, *model.guests)]
+        if node is not None:
+            models += _passed_before(bench, node, models)
+        tours = [_Tour.of(bench.survey, model, node) for model in models]
+        while tours:
+            group = _next_group(bench, tours[:SIDE_BY_SIDE])
+            tours = tours[len(group) :]
+            yield from (line for line in _travel(bench, group, ring=node is None) if node in (None, line.node))
+            bench.clear()
+
+
+def _choose(found: Sequence[Original]) -> dict[Kind, set[Hashable]]:
+    """Return the kinds that get a test guest, each with the needs that it meets."""
+    offers: dict[Kind, set[Hashable]] = {}
+    for one in found:
+        offers.setdefault(one.kind, set()).update(one.needs())
+    return {kind: offers[kind] for kind in fewest(offers, set[Hashable]().union(*offers.values()))}
+
+
+def _models(survey: Survey, found: Sequence[Original]) -> tuple[Model, ...]:
+    offers = _choose(found)
+    guests: dict[Kind, dict[str, list[str]]] = {kind: {} for kind in offers}
+    for one in found:
+        for node in sorted(one.nodes):
+            for kind in [one.kind] if one.kind in offers else fewest(offers, one.needs([node])):
+                guests[kind].setdefault(node, []).append(one.sid)
+    models = []
+    for kind in offers:
+        alike = [one for one in found if one.kind == kind]
+        migrates = any(one.moves for one in alike)
+        models.append(Model.of(survey, kind, guests[kind], [one.sid for one in alike], migrates=migrates))
+    return tuple(models)
+
+
+def _passed_before(bench: Bench, node: str, planned: Sequence[Model]) -> list[Model]:
+    """Return the further test guests that have passed on the node, in an earlier run with another choice of kinds."""
+    survey, models = bench.survey, []
+    migrated = {one.subject for one in bench.earlier if one.what == "migration"}
+    repeated = {str(model.kind) for model in planned if model.migrates or str(model.kind) not in migrated}
+    for subject in sorted(passed_on(bench.earlier, "hardware", node) - repeated):
+        kind = kinds_in_use(survey).get(subject)
+        if kind is None or not has_storages(survey, kind, node):
+            continue
+        results = [one for one in bench.earlier if one.subject == subject and one.what != "backup"]
+        visited = {name: one.guests for one in results for name in (one.peer, one.node)}
+        guests = {name: sids for name, sids in visited.items() if has_storages(survey, kind, name)}
+        models.append(Model.of(survey, kind, guests, guests[node], migrates=subject in migrated))
+    return models
+
+
+def _gaps(survey: Survey, found: Sequence[Original], models: Sequence[Model]) -> Iterator[tuple[str, str, str]]:
+    """Yield each guest with a part of it that no test guest has, and the reason."""
+    tried = {storage for model in models for storage in model.kind.storages}
+    unbridged = [model for model in models if model.kind.needs_bridge and not model.bridge]
+    for one in found:
+        config = survey.production[one.sid]
+        for part in never_copied(config, one.kind):
+            yield one.sid, part, "no test guest can have that"
+        for storage in sorted(other_storages(config, one.kind) - tried):
+            yield one.sid, f"the disks on {storage}", "test guests copy only the boot disk"
+        if one.kind.needs_bridge and any(one.sid in sids for model in unbridged for sids in model.guests.values()):
+            yield one.sid, "the bridged NIC", "the nodes have no bridge in common with the same MTU"
+
+
+def _at_once(survey: Survey) -> int:
+    """Estimate how many test guests fit side by side, if the run's other test guests take one VMID on each node."""
+    assert survey.site.test_guests is not None
+    (first, last), state = survey.site.test_guests.ids, survey.facts.state
+    taken = [sid for sid in state.guests if first <= int(GuestId.of(sid).number) <= last]
+    numbers = last - first + 1 - len(taken) - len(survey.nodes)
+    unused = [total - used for node, (total, used) in state.memory.items() if node in survey.nodes]
+    return max(1, min(SIDE_BY_SIDE, numbers, *((size - SPARE) // VM_MEMORY for size in unused)))
+
+
+def _remains(gaps: Sequence[tuple[str, str, str]]) -> tuple[Trial, ...]:
+    guests: dict[tuple[str, str], list[str]] = {}
+    for sid, part, why in gaps:
+        guests.setdefault((part, why), []).append(sid)
+    return tuple(
+        Trial("hardware", f"{part} of {', '.join(sids)}", "", Trial.UNKNOWN, sids, why)
+        for (part, why), sids in guests.items()
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class _Tour:
+    model: Model
+    nodes: Sequence[str]
+    """Where it boots, from the oldest software to the newest."""
+
+    @classmethod
+    def of(cls, survey: Survey, model: Model, only: str | None) -> _Tour:
+        """For one node, a VM begins on another one from which it can migrate there."""
+        nodes = sorted(model.guests, key=survey.versions.__getitem__)
+        if only is None:
+            return cls(model, nodes)
+        sources = [node for node in nodes if _migrates(survey, model, node, only, any_kernel=True)]
+        return cls(model, [*sources[:1], only])
+
+    def guest(self, plain: OwnGuest) -> OwnGuest:
+        """Return that test guest as it makes this tour."""
+        kind = self.model.kind
+        if isinstance(kind, VmKind) and kind.replicated_disks:
+            plain = replace(plain, replicas=tuple(self.nodes[1:]), schedule=SELDOM)
+        return kind.twin(plain, self.model.bridge)
+
+
+def _migrates(survey: Survey, model: Model, source: str, target: str, *, any_kernel: bool) -> bool:
+    """Whether Proxmox supports that live migration: not to older software, nor between CPUs that the VM tells apart.
+
+    Args:
+        any_kernel: whether the target may run an older kernel. Production returns to an updated node that does.
+    """
+    kind = model.kind
+    if source == target or not (isinstance(kind, VmKind) and model.migrates):
+        return False
+    pairs = zip(survey.versions[source], survey.versions[target], strict=True)
+    *older_packages, older_kernel = (there < here for here, there in pairs)
+    if any(older_packages) or (older_kernel and not any_kernel):
+        return False
+    cpu = hardware({"cpu": kind.cpu})
+    if not cpu.inherited:
+        return True
+    return not any(unequal_processors(cpu, {node: survey.facts.features(node) for node in (source, target)}))
+
+
+def _next_group(bench: Bench, tours: Sequence[_Tour]) -> dict[Twin, _Tour]:
+    """Return the guests of the first tours: as many as have VMIDs and fit on their nodes, and at least one."""
+    homes, storages = [tour.nodes[0] for tour in tours], [tour.model.kind.storage for tour in tours]
+    group: dict[Twin, _Tour] = {}
+    visits = []
+    for tour, plain in zip(tours, bench.survey.plain_guests(homes, storages, least=1), strict=False):
+        guest = tour.guest(plain)
+        visits += [replace(guest, node=node) for node in tour.nodes]
+        if group and bench.without_room(visits):
+            break
+        group[Twin(guest, guest.node)] = tour
+    return group
+
+
+def _travel(bench: Bench, group: Mapping[Twin, _Tour], *, ring: bool) -> Iterator[Trial]:
+    """Take the guests along their nodes. In a ring, they finally migrate to their first node."""
+    absent = bench.create([twin.guest for twin in group])
+    for twin, tour in group.items():
+        if why := absent.get(twin.guest.sid):
+            for node in tour.nodes:
+                yield from tour.model.lines("hardware", node, Result(Trial.UNKNOWN, why))
+    tours = {twin: tour for twin, tour in group.items() if twin.guest.sid not in absent}
+    for turn in range(max((len(tour.nodes) for tour in tours.values()), default=0)):
+        targets = {twin: tour.nodes[turn] for twin, tour in tours.items() if turn < len(tour.nodes)}
+        yield from _migrations(bench, tours, targets, any_kernel=not ring)
+        for twin, result in twins.boot(bench, targets).items():
+            yield from tours[twin].model.lines("hardware", targets[twin], result)
+    if ring:
+        yield from _migrations(bench, tours, {twin: tour.nodes[0] for twin, tour in tours.items()})
+
+
+def _migrations(
+    bench: Bench, tours: Mapping[Twin, _Tour], targets: Mapping[Twin, str], *, any_kernel: bool = False
+) -> Iterator[Trial]:
+    can_migrate = partial(_migrates, bench.survey, any_kernel=any_kernel)
+    able = [twin for twin in targets if can_migrate(tours[twin].model, twin.node, targets[twin])]
+    sources = {twin: twin.node for twin in able}
+    results = {twin: Result(Trial.UNKNOWN, f"it had not booted on {twin.node}, so it didn't migrate") for twin in able}
+    results |= twins.migrate(bench, {twin: targets[twin] for twin in able if twin.works})
+    for twin, result in results.items():
+        yield from tours[twin].model.lines("migration", targets[twin], result, sources[twin])

@@ -1,0 +1,298 @@
+"""The kinds of virtual hardware that production uses, and the few test guests that have all of their features.
+
+A test guest copies the combination of one real guest. A mixture might fail for a reason that production doesn't have.
+Sources: qm.conf(5), pct.conf(5).
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Hashable, Iterator, Mapping, Set
+from dataclasses import dataclass, replace
+from typing import TypeVar
+
+from pytest_pveha.handles.guests.guest_devices import Drive, effective_cpu, hardware, nics, option
+from pytest_pveha.staging.provision.own_guest import DISK, MIB, OwnGuest
+from pytest_pveha.terms.guest_id import GuestId
+
+Choice = TypeVar("Choice")
+
+VM_MEMORY = 512 * MIB
+
+_DRIVERS = {
+    "virtio": "virtio_blk", "sata": "ahci", "ide": "ata_piix", "lsi": "sym53c8xx", "megasas": "megaraid_sas",
+    "pvscsi": "vmw_pvscsi", "virtio-scsi-pci": "virtio_scsi", "virtio-scsi-single": "virtio_scsi",
+}  # fmt: skip
+"""The controllers from which our disk boots, each with its driver in Linux."""
+_NOT_IN_OVMF = ("lsi", "megasas")
+"""OVMF may be built without their drivers, so a test guest with UEFI gets VirtIO instead. Proxmox's builds have the
+one for PVSCSI (pve-edk2-firmware 4.2025.05, debian/rules)."""
+_EFI_DISK, _TPM, _CLOUD_INIT = "EFI disk", "TPM state", "cloud-init drive"
+_CPUS_OF_32_BITS = re.compile(r"486|pentium\d?|athlon|coreduo|kvm32|qemu32")
+_DISK = re.compile(r"(?:scsi|virtio|sata|ide)\d+|rootfs")
+_ON = ("1", "on", "yes", "true")
+
+
+@dataclass(frozen=True, slots=True)
+class VmKind:
+    """What decides whether a VM boots and migrates, apart from its own system."""
+
+    storage: str
+    """Of its boot disk."""
+    efi: str = ""
+    """The ``efitype``, which selects OVMF's files; empty for SeaBIOS."""
+    machine: str = "pc"
+    cpu: str = ""
+    ostype: str = "l26"
+    controller: str = "virtio-scsi-single"
+    """The boot disk's SCSI controller, or its bus."""
+    iothread: bool = False
+    tpm: str = ""
+    cloud_init: bool = False
+    replicated_disks: bool = False
+    """Whether it has several. A live migration mirrors them side by side, each from its dirty bitmap."""
+    nics: tuple[str, ...] = ()
+    """The models of its NICs, each once."""
+    multiqueue: bool = False
+    elsewhere: tuple[tuple[str, str], ...] = ()
+    """Each of its small drives that isn't beside the boot disk, with its storage."""
+
+    def __str__(self) -> str:
+        cpu = self.cpu and f"CPU {self.cpu}"
+        parts = [self._firmware, self.machine, cpu, self.ostype, self.controller, *self._devices, *self._nics]
+        others = "".join(f", {drive} on {storage}" for drive, storage in self.elsewhere)
+        return f"VM with {', '.join(filter(None, parts))} on {self.storage}{others}"
+
+    @property
+    def storages(self) -> set[str]:
+        return {self.storage, *(storage for _, storage in self.elsewhere)}
+
+    @property
+    def features(self) -> set[Hashable]:
+        """What it shows. Proxmox sets the firmware up by machine and OS type, and the firmware reads the disk."""
+        with_firmware = {(self.efi, one) for one in (self.machine, self.ostype, self.controller)}
+        on_storage = {(device, self.storage) for device in ("boot disk", *self._devices)}
+        with_machine = {(nic, self.machine) for nic in self._nics}
+        return {*with_firmware, ("cpu", self.cpu), *on_storage, *self.elsewhere, *with_machine}
+
+    @property
+    def backup_features(self) -> set[Hashable]:
+        """What QEMU's backup treats in a way of its own."""
+        return {"VM", *self.for_backup._devices}
+
+    @property
+    def for_backup(self) -> VmKind:
+        """It without what no backup holds. A restore puts all drives on one storage, which must hold a TPM's state."""
+        storage = self._storage_of(_TPM)
+        return replace(self, storage=storage, cloud_init=False, nics=(), multiqueue=False, elsewhere=())
+
+    @property
+    def needs_bridge(self) -> bool:
+        """Whether its NIC is like production's only on a bridge. VirtIO takes its offloads and MTU from there."""
+        return "virtio" in self.nics
+
+    def beyond_our_disk(self, without: Set[str]) -> str:
+        """Return why our disk can't boot with it, if the nodes build it without these parts; empty if it can."""
+        driver = _DRIVERS.get(self.controller)
+        if driver is None:
+            return f"our disk doesn't boot from {self.controller}"
+        if driver in without:
+            return f"a node's kernel, which our disk uses, lacks the driver {driver}"
+        if self.efi and "uefi" in without:
+            return "our disk needs the package grub-efi-amd64-bin on all nodes to boot with UEFI"
+        if _CPUS_OF_32_BITS.fullmatch(hardware({"cpu": self.cpu}).processor):
+            return "our disk needs a CPU of 64 bits"
+        if self.cpu and "kvm" in without:
+            return "a node has no KVM, which its CPU type may need"
+        return ""
+
+    def twin(self, plain: OwnGuest, bridge: str = "") -> OwnGuest:
+        """Return that test guest with this hardware. Its NICs are disconnected."""
+        settings, drives = {"machine": self.machine, "ostype": self.ostype}, {}
+        settings |= {f"net{index}": self._nic(model, bridge) for index, model in enumerate(self.nics)}
+        if self.cpu:
+            settings["cpu"] = self.cpu
+        if self.efi:
+            settings["bios"] = "ovmf"
+            drives["efidisk0"] = f"{self._storage_of(_EFI_DISK)}:1,efitype={self.efi}"
+        if self.tpm:
+            drives["tpmstate0"] = f"{self._storage_of(_TPM)}:1,version={self.tpm}"
+        if self.cloud_init:
+            drives["ide2"] = f"{self._storage_of(_CLOUD_INIT)}:cloudinit"
+        if self.replicated_disks:  # on this bus, Linux never gives it the boot disk's name
+            drives["virtio1"] = f"{self.storage}:{DISK / 2**30:g},backup=0"
+        twin = replace(plain, memory=VM_MEMORY, iothread=self.iothread, extra=settings, extra_drives=drives)
+        if self.controller in ("virtio", "sata", "ide"):
+            return replace(twin, bus=self.controller)
+        return replace(twin, controller=self.controller)
+
+    def _nic(self, model: str, bridge: str) -> str:
+        """Only VirtIO gets the bridge, because QEMU announces a migrated VM on each NIC whose link is up.
+
+        Proxmox doesn't disconnect the NIC again on the target (qemu-server 9.2.6, vm_start_nolock). VirtIO brings that
+        state along (QEMU, virtio_net_post_load_device), but we don't know that of every model.
+        """
+        if model != "virtio" or not bridge:
+            return f"{model},link_down=1"
+        queues = ",queues=2" if self.multiqueue else ""
+        return f"virtio,bridge={bridge},link_down=1{queues}"
+
+    def _storage_of(self, drive: str) -> str:
+        return dict(self.elsewhere).get(drive, self.storage)
+
+    @property
+    def _nics(self) -> list[str]:
+        names = [f"{model} NIC" for model in self.nics]
+        return [*names, "multiqueue"] if self.multiqueue else names
+
+    @property
+    def _firmware(self) -> str:
+        return f"OVMF {self.efi}" if self.efi else "SeaBIOS"
+
+    @property
+    def _devices(self) -> list[str]:
+        present = {"iothread": self.iothread, f"TPM {self.tpm}": self.tpm, "cloud-init": self.cloud_init}
+        present["several replicated disks"] = self.replicated_disks
+        return list(filter(present.get, present))
+
+
+@dataclass(frozen=True, slots=True)
+class ContainerKind:
+    """The same of a container."""
+
+    storage: str
+    unprivileged: bool
+    options: str
+    """Its setting ``features``."""
+    in_folder: bool
+    """Whether its root has the size 0, and so is no image."""
+    has_nic: bool = False
+
+    def __str__(self) -> str:
+        privilege = "unprivileged" if self.unprivileged else "privileged"
+        parts = " and ".join(filter(None, [self.options, "a NIC" if self.has_nic else ""]))
+        return f"{privilege} container{parts and f' with {parts}'} on {self.storage}"
+
+    @property
+    def storages(self) -> set[str]:
+        return {self.storage}
+
+    @property
+    def features(self) -> set[Hashable]:
+        options = filter(None, [*self.options.split(","), "NIC" if self.has_nic else ""])
+        return {("root", self.storage, self.in_folder), *((self.unprivileged, one) for one in ("container", *options))}
+
+    @property
+    def backup_features(self) -> set[Hashable]:
+        return {"container"}
+
+    @property
+    def for_backup(self) -> ContainerKind:
+        return replace(self, has_nic=False)
+
+    @property
+    def needs_bridge(self) -> bool:
+        return self.has_nic
+
+    def twin(self, plain: OwnGuest, bridge: str = "") -> OwnGuest:
+        """Proxmox never plugs a disconnected NIC into its bridge (pve-container 6.1.10, LXC.pm, net_tap_plug)."""
+        settings = {"unprivileged": str(int(self.unprivileged))}
+        if self.has_nic and bridge:
+            settings["net0"] = f"name=eth0,bridge={bridge},link_down=1"
+        if self.options:
+            settings["features"] = self.options
+        size = 0 if self.in_folder else DISK
+        return replace(plain, sid=str(GuestId("ct", plain.number)), memory=64 * MIB, size=size, extra=settings)
+
+
+Kind = VmKind | ContainerKind
+
+
+def kind_of(config: Mapping[str, str]) -> Kind | None:
+    """Return a guest's kind; None if it has no disk, or is a VM of another architecture."""
+    if (disk := _boot_disk(config)) is None:
+        return None
+    if disk.key == "rootfs":
+        in_folder = option(config, "rootfs", "size").rstrip("KMGT") == "0"
+        unprivileged, options = config.get("unprivileged") in _ON, config.get("features", "")
+        return ContainerKind(disk.storage, unprivileged, options, in_folder, has_nic=bool(nics(config)))
+    if config.get("arch", "x86_64") != "x86_64":
+        return None
+    drives = {drive.key: drive for drive in hardware(config).drives}
+    controller = _controller(config, disk)
+    if config.get("bios") == "ovmf" and controller in _NOT_IN_OVMF:
+        controller = "virtio-scsi-single"
+    has_iothread = any(option(config, key, "iothread") in _ON for key in drives)
+    small, own_nics = _small_drives(config), nics(config).values()
+    return VmKind(
+        disk.storage,
+        efi=option(config, "efidisk0", "efitype", "2m") if config.get("bios") == "ovmf" else "",
+        machine=config.get("machine", "pc"),
+        cpu=effective_cpu(config),
+        ostype=config.get("ostype", "other"),
+        controller=controller,
+        iothread=has_iothread and controller in ("virtio", "virtio-scsi-single"),
+        tpm=option(config, "tpmstate0", "version", "v1.2") if "tpmstate0" in drives else "",
+        cloud_init=_CLOUD_INIT in small,
+        nics=tuple(sorted({nic.model for nic in own_nics if nic.model})),
+        multiqueue=any(nic.has_multiqueue for nic in own_nics),
+        elsewhere=tuple(sorted((name, storage) for name, storage in small.items() if storage != disk.storage)),
+    )
+
+
+def as_replicated(config: Mapping[str, str], kind: Kind) -> Kind:
+    """Return the kind of a guest that has a replication job."""
+    if not isinstance(kind, VmKind):
+        return kind
+    disks = [disk for disk in _disks(config).values() if disk.replicated and disk.storage == kind.storage]
+    return replace(kind, replicated_disks=len(disks) > 1)
+
+
+def never_copied(config: Mapping[str, str], kind: Kind) -> Iterator[str]:
+    """Yield what a guest of that kind has, and its test guest doesn't get."""
+    found = hardware(config)
+    if config.get("bios") == "ovmf" and option(config, "efidisk0", "pre-enrolled-keys") in _ON:
+        yield "Secure Boot"
+    if isinstance(kind, VmKind) and (disk := _boot_disk(config)) and _controller(config, disk) != kind.controller:
+        yield f"the controller {_controller(config, disk)} with UEFI"
+    if found.devices or found.mapped:
+        yield "devices of the node"
+    yield from (f"the setting {key}" for key in ("args", "hugepages", *found.not_live) if key in config)
+
+
+def other_storages(config: Mapping[str, str], kind: Kind) -> set[str]:
+    """Return the storages of the guest's further disks, on which its test guest has nothing."""
+    drives = hardware(config).drives
+    return {drive.storage for drive in drives if drive.storage and not drive.medium} - kind.storages
+
+
+def fewest(offers: Mapping[Choice, Set[Hashable]], wanted: Set[Hashable]) -> list[Choice]:
+    """Return few choices that together offer as much of what is wanted as all do, the most useful first."""
+    chosen, left = [], set(wanted)
+    while gains := {choice: len(left & offer) for choice, offer in offers.items() if left & offer}:
+        chosen.append(max(gains, key=gains.__getitem__))
+        left -= offers[chosen[-1]]
+    return chosen
+
+
+def _small_drives(config: Mapping[str, str]) -> dict[str, str]:
+    """Return the storage of each drive that Proxmox fills itself."""
+    names = {"tpmstate0": _TPM, "efidisk0": _EFI_DISK} if config.get("bios") == "ovmf" else {"tpmstate0": _TPM}
+    drives = [drive for drive in hardware(config).drives if drive.storage]
+    names |= {drive.key: _CLOUD_INIT for drive in drives if drive.made_anew}
+    return {names[drive.key]: drive.storage for drive in drives if drive.key in names}
+
+
+def _disks(config: Mapping[str, str]) -> dict[str, Drive]:
+    return {one.key: one for one in hardware(config).drives if _DISK.fullmatch(one.key) and not one.medium}
+
+
+def _boot_disk(config: Mapping[str, str]) -> Drive | None:
+    disks = _disks(config)
+    order = [*option(config, "boot", "order").split(";"), config.get("bootdisk", ""), *disks]
+    return next((disks[key] for key in order if key in disks), None)
+
+
+def _controller(config: Mapping[str, str], disk: Drive) -> str:
+    bus = disk.key.rstrip("0123456789")
+    return config.get("scsihw", "lsi") if bus == "scsi" else bus

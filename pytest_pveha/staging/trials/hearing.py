@@ -1,0 +1,157 @@
+"""What the frames that test guests have heard say about each network on each node. Pure.
+
+Silence is normal in a routed network, so it fails a node only if something shows that frames should pass.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import combinations
+from typing import NamedTuple
+
+from pytest_pveha.record.kinds import Trial
+from pytest_pveha.staging.trials.networks import Network
+
+
+@dataclass(slots=True)
+class Hearing:
+    """What the test guests have reported."""
+
+    sizes: dict[tuple[str, str], int] = field(default_factory=dict)
+    """The MAC addresses of receiver and sender → the bytes of the largest payload."""
+    absent: dict[str, str] = field(default_factory=dict)
+    """Node → why no test guest took part there to the end."""
+    answers: set[tuple[str, str]] = field(default_factory=set)
+    """The MAC address of a test guest, and an IP address that has answered its ARP probe."""
+
+    def gateways(self, network: Network, node: str) -> list[str]:
+        """Return the network's likely gateways that respond on that node."""
+        return [address for address in network.gateways if (network.ports[node].mac, address) in self.answers]
+
+    def nodes(self, network: Network) -> list[str]:
+        """Return the nodes that took part."""
+        return [node for node in network.ports if node not in self.absent]
+
+    def passes(self, network: Network, one: str, other: str, size: int = 1) -> bool:
+        """Return whether frames of at least that size passed between two nodes in both directions."""
+        if not {one, other} <= network.ports.keys():
+            return False
+        here, there = network.ports[one].mac, network.ports[other].mac
+        return min(self.sizes.get((here, there), 0), self.sizes.get((there, here), 0)) >= size
+
+    def is_complete(self, network: Network) -> bool:
+        """Return whether listening for longer could add nothing."""
+        for pair in combinations(self.nodes(network), 2):
+            all_full = all(network.ports[node].mtu == network.mtu for node in pair)
+            if not self.passes(network, *pair, size=network.mtu if all_full else 1):
+                return False
+        return True
+
+
+class _Result(NamedTuple):
+    outcome: str
+    detail: str
+    peer: str = ""
+    """A node whose frames should arrive, and don't."""
+
+
+class _Standing(NamedTuple):
+    """Of two nodes that don't hear each other, the one with the lower standing is blamed."""
+
+    peers: int
+    runs_production: bool
+
+
+def judge(networks: Sequence[Network], hearing: Hearing, earlier: Collection[Trial] = ()) -> Iterator[Trial]:
+    """Yield a line for each network and node. ``earlier`` are the lines that this run already has."""
+    passed = [result for result in earlier if result.what == "network" and result.outcome == Trial.PASSED]
+    for network in networks:
+        name = str(network.link)
+        case = _Case(network, networks, hearing, {result.node for result in passed if result.subject == name})
+        for node in sorted({*network.ports, *network.unplugged, *network.left_out}):
+            outcome, detail, peer = case.result(node)
+            yield Trial("network", name, node, outcome, tuple(network.guests), detail, peer)
+
+
+def lost_by_move(results: Iterable[Trial], sid: str, home: str, target: str) -> list[str]:
+    """Return the guest's networks that these results show to end between the two nodes."""
+    latest = {(one.subject, one.node): one for one in results if one.what == "network" and sid in one.guests}
+    cut_off = {place for place, result in latest.items() if result.peer}
+    return sorted({name for name, _ in cut_off if ((name, home) in cut_off) != ((name, target) in cut_off)})
+
+
+@dataclass(frozen=True, slots=True)
+class _Case:
+    network: Network
+    all_networks: Sequence[Network]
+    hearing: Hearing
+    passed_before: set[str]
+
+    def result(self, node: str) -> _Result:
+        network = self.network
+        if node in network.unplugged:
+            why = f"{node} has no bridge {network.link.bridge} with a link to the outside"
+            return _Result(Trial.FAILED if node in self.passed_before else Trial.UNKNOWN, why)
+        if reason := network.left_out.get(node) or self.hearing.absent.get(node):
+            return _Result(Trial.UNKNOWN, reason)
+        peers = self._peers(self.hearing.nodes(network), 1)
+        if missed := self._missed(node, peers):
+            return self._silent(node, missed, anywhere=any(peers.values()))
+        if not peers[node]:
+            return _Result(Trial.UNKNOWN, f"no test guest on another node exchanged frames with the one on {node}")
+        if (mtu := network.ports[node].mtu) < network.mtu:
+            return _Result(Trial.UNKNOWN, f"the bridge has an MTU of {mtu} on {node}, and guests have {network.mtu}")
+        return self._at_full_size(node, [one for one in peers[node] if network.ports[one].mtu == network.mtu])
+
+    def _silent(self, node: str, missed: Sequence[str], *, anywhere: bool) -> _Result:
+        seen = f"frames don't pass between {node} and {', '.join(missed)}"
+        excuse = "the network may be routed, or filter new MAC addresses"
+        if anywhere:
+            return self._blame(node, missed, missed, seen, excuse)
+        home = next((peer for peer in missed if self._lacks_only_this_vlan(node, peer)), None)
+        if home is None or self.hearing.gateways(self.network, node):
+            return self._blame(node, missed, [], seen, excuse)
+        if lost := self.hearing.gateways(self.network, home):
+            return self._blame(node, missed, [home], f"{seen}, and {lost[0]} responds only on {home}", excuse)
+        doubt = self._blame(node, missed, [], seen, "no gateway shows whether the VLAN is routed, local or missing")
+        return doubt._replace(peer=home)
+
+    def _at_full_size(self, node: str, others: Sequence[str]) -> _Result:
+        mtu = self.network.mtu
+        peers = self._peers([node, *others], mtu)
+        if missed := self._missed(node, peers):
+            seen = f"small frames pass between {node} and {', '.join(missed)}, but none at the MTU of {mtu}"
+            expected = missed if self.network.mtu_is_set or any(peers.values()) else []
+            return self._blame(node, missed, expected, seen, "the guests' systems may use a smaller MTU")
+        if not peers[node]:
+            return _Result(Trial.UNKNOWN, f"no other node exchanged frames with {node} at the MTU of {mtu}")
+        return _Result(Trial.PASSED, f"frames pass between {node} and {', '.join(peers[node])} at the MTU of {mtu}")
+
+    def _blame(self, node: str, missed: Sequence[str], expected: Sequence[str], seen: str, excuse: str) -> _Result:
+        for peer in missed:
+            if {node, peer} <= self.passed_before:
+                return _Result(Trial.FAILED, f"{seen}; earlier in this run they did", peer)
+        for peer in expected:
+            if any({node, peer} <= places for places in self.network.places):
+                return _Result(Trial.FAILED, seen, peer)
+        if expected:
+            return _Result(Trial.UNKNOWN, f"{seen}; HA recovers none of its guests from one to the other", expected[0])
+        return _Result(Trial.UNKNOWN, f"{seen}; {excuse}")
+
+    def _peers(self, nodes: Sequence[str], size: int) -> dict[str, list[str]]:
+        return {
+            node: [other for other in nodes if other != node and self.hearing.passes(self.network, node, other, size)]
+            for node in nodes
+        }
+
+    def _missed(self, node: str, peers: Mapping[str, Sequence[str]]) -> list[str]:
+        """Return the nodes that this one doesn't reach, without those that are more likely the cause."""
+        standing = {one: _Standing(len(peers[one]), one in self.network.guests.values()) for one in peers}
+        return [one for one in peers if one not in (node, *peers[node]) and standing[one] >= standing[node]]
+
+    def _lacks_only_this_vlan(self, node: str, peer: str) -> bool:
+        """Return whether production has the VLAN only on the peer, with which the node shares another network."""
+        if not self.network.meant_to_span or set(self.network.guests.values()) != {peer}:
+            return False
+        return any(self.hearing.passes(other, node, peer) for other in self.all_networks)

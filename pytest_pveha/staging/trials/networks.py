@@ -1,0 +1,187 @@
+"""Which networks production uses, and on which nodes a test guest may join each. Only reads."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from typing import NamedTuple
+
+from pytest_pveha.handles.cluster.cluster import Rules
+from pytest_pveha.handles.guests import guest_process
+from pytest_pveha.handles.guests.guest_devices import WIDEST_TRUNK, Link, hardware
+from pytest_pveha.observe.failover.placement import after_one_failure
+from pytest_pveha.passes import one_pass
+from pytest_pveha.record.kinds import Trial
+from pytest_pveha.staging.trials.gateways import likely_gateways
+from pytest_pveha.staging.trials.survey import Survey
+
+
+class Port(NamedTuple):
+    """The NIC of a test guest in a network."""
+
+    mac: str
+    mtu: int
+
+
+@dataclass(frozen=True, slots=True)
+class Network:
+    """A bridge or VLAN that running guests use or that has passed before, and that leads out of its guests' nodes."""
+
+    link: Link
+    mtu: int
+    """The largest that one of them has."""
+    guests: Mapping[str, str]
+    """Each of them → its node."""
+    ports: Mapping[str, Port]
+    """By node."""
+    places: Collection[frozenset[str]] = ()
+    """For each of its HA guests: its node, and those on which HA may recover it."""
+    unplugged: Collection[str] = ()
+    """The nodes that lack the bridge, or a link behind it."""
+    left_out: Mapping[str, str] = field(default_factory=dict)
+    """Node → why no test guest may join it there."""
+    mtu_is_set: bool = False
+    """Whether a guest's configuration names ``mtu``. Otherwise their systems may use less."""
+    meant_to_span: bool = False
+    """Whether it is a VLAN whose guests all run on one node, though HA may part them."""
+    gateways: Collection[str] = ()
+    """For such a VLAN: the addresses that tell a routed network from one that the other nodes lack."""
+
+    @property
+    def is_shared(self) -> bool:
+        """Whether test guests on two nodes may join it."""
+        return len(self.ports) > 1
+
+    def limited_to(self, macs: Collection[str]) -> Network:
+        """Return it without the ports that have other addresses."""
+        ports = {node: port for node, port in self.ports.items() if port.mac in macs}
+        new = {node: f"the plan announced no MAC address for it on {node}" for node in self.ports if node not in ports}
+        return replace(self, ports=ports, left_out={**self.left_out, **new})
+
+
+def networks_of(survey: Survey) -> list[Network]:
+    """Return production's networks on the nodes that may run test guests."""
+    with one_pass(survey.site.clock):
+        reading = _Reading(survey)
+    links = {link for devices in reading.hardware.values() for link in devices.links}
+    return [network for link in sorted(links) if (network := reading.network(link))]
+
+
+def untried(survey: Survey, networks: Collection[Network]) -> Iterator[Trial]:
+    """Yield the networks that we keep test guests out of, and the trunks that are too wide to try."""
+    for network in networks:
+        if network.left_out and not network.is_shared:
+            why = next(iter(network.left_out.values()))
+            yield Trial("network", str(network.link), "", Trial.UNKNOWN, tuple(network.guests), why)
+    for sid, config in survey.production.items():
+        for nic in hardware(config).nics:
+            for trunk in (trunk for trunk in nic.trunks if len(trunk) > WIDEST_TRUNK):
+                name = f"{nic.link.bridge} VLANs {trunk[0]}-{trunk[-1]}"
+                why = f"the trunk of {sid} is too wide to try; name the VLANs that it uses in trunks="
+                yield Trial("network", name, "", Trial.UNKNOWN, (sid,), why)
+
+
+def _remembered(survey: Survey) -> set[str]:
+    """Return the guests that count even if they are down, because a network of theirs has passed before.
+
+    A guest that can't leave its node is shut down for that node's update, and will need its networks again.
+    """
+    passed = [one for one in survey.earlier if one.what == "network" and one.outcome == Trial.PASSED]
+    if not passed:
+        return set()
+    uses = {sid: {*map(str, hardware(config).links)} for sid, config in survey.configured.items()}
+    named = {sid for one in passed for sid in one.guests if sid in uses}
+    covered = {name for sid in (*named, *survey.production) for name in uses[sid]}
+    without_guest = {one.subject for one in passed} - covered
+    return named | {sid for sid in uses if uses[sid] & without_guest}
+
+
+class _Reading:
+    def __init__(self, survey: Survey) -> None:
+        site, state = survey.site, survey.facts.state
+        self._survey = survey
+        self.hardware = {sid: hardware(config) for sid, config in survey.production.items()}
+        self._homes = {sid: node for sid, node in state.running.items() if sid in self.hardware}
+        down = state.guests.keys() - self._homes.keys()
+        for sid in sorted(_remembered(survey) & down):
+            self.hardware[sid], self._homes[sid] = hardware(survey.configured[sid]), state.guests[sid].node
+        self._cluster, self._allowed, self._rules = site.cluster.membership().cluster, survey.nodes, state.ha.rules
+        self._wiring = survey.wiring
+        self._unconnected = site.nodes.each(guest_process.unconnected)
+        places, untold = after_one_failure(self._rules, state.ha.services, site.nodes.names), self._rules.untold()
+        self._places = {sid: nodes for sid, nodes in places.items() if sid not in untold}
+
+    def network(self, link: Link) -> Network | None:
+        """Return None if it is local to its guests' nodes."""
+        bridged = self._bridged(link.bridge)
+        users = {sid: node for sid, node in self._homes.items() if link in self.hardware[sid].links}
+        if not (guests := {sid: node for sid, node in users.items() if node in bridged}):
+            return None
+        mtu = max(min(self.hardware[sid].links[link] or bridged[node], bridged[node]) for sid, node in guests.items())
+        ports, left_out = {}, {}
+        for node in (node for node in self._allowed if node in bridged):
+            if why := self._against_joining(node, link):
+                left_out[node] = why
+            else:
+                ports[node] = Port(self._mac(node, link), min(mtu, bridged[node]))
+        is_vlan = bool(link.vlan) or any(self._wiring[node].is_on_a_vlan(link.bridge) for node in guests.values())
+        on_one_node = len(set(guests.values())) == 1
+        meant_to_span = is_vlan and on_one_node and self._is_named(link) and not _kept_together(self._rules, guests)
+        return Network(
+            link,
+            mtu,
+            guests,
+            ports,
+            places={self._places[sid] for sid in guests if sid in self._places},
+            unplugged=[node for node in self._allowed if node not in bridged],
+            left_out=left_out,
+            mtu_is_set=any((link.bridge, mtu) in self.hardware[sid].mtus for sid in guests),
+            meant_to_span=meant_to_span,
+            gateways=likely_gateways(self._survey, link, guests) if meant_to_span else (),
+        )
+
+    def _against_joining(self, node: str, link: Link) -> str:
+        """Return why no test guest may join the network on that node; empty if one may."""
+        wiring, avoided = self._wiring[node], self._survey.avoided_bridges
+        if link.bridge in avoided:
+            return f"test_guests.avoid_bridges names {link.bridge}"
+        if unknown := [name for name in avoided if not any(name in one.links for one in self._wiring.values())]:
+            return f"test_guests.avoid_bridges names {unknown[0]}, which no node has; correct that name"
+        if own := wiring.cut_off_by(*link):
+            return f"a guest in this VLAN would cut off the interface {own} of {node}"
+        # the bridge for the tag stays until the node reboots, so it would also harm a guest that comes later
+        if wiring.would_divert(*link) and (sid := next(self._trunking(link), "")):
+            return f"{link.bridge} isn't VLAN aware, so a test guest would take this VLAN away from {sid}"
+        return ""
+
+    def _trunking(self, link: Link) -> Iterator[str]:
+        """Yield the guests that tag that VLAN themselves."""
+        for sid, devices in self.hardware.items():
+            trunks = [trunk for nic in devices.nics if nic.link.bridge == link.bridge for trunk in nic.trunks]
+            if any(link.vlan in trunk for trunk in trunks):
+                yield sid
+
+    def _is_named(self, link: Link) -> bool:
+        """Return whether a NIC names exactly that network. One within a range of VLANs may not exist at all."""
+        nics = [nic for devices in self.hardware.values() for nic in devices.nics if nic.link.bridge == link.bridge]
+        return any(nic.link == link or range(link.vlan, link.vlan + 1) in nic.trunks for nic in nics)
+
+    def _bridged(self, bridge: str) -> dict[str, int]:
+        """Return the nodes on which the bridge leads to the outside, each with its MTU there."""
+        connected = (node for node, names in self._unconnected.items() if bridge not in names)
+        return {node: mtu for node in connected if (mtu := self._wiring[node].mtu(bridge))}
+
+    def _mac(self, node: str, link: Link) -> str:
+        """Return a locally administered address that is the same in every run, so that a switch can allow it."""
+        digest = hashlib.sha256(f"{self._cluster} {node} {link.bridge} {link.vlan}".encode()).digest()
+        return f"02:{digest[:5].hex(':').upper()}"
+
+
+def _kept_together(rules: Rules, sids: Collection[str]) -> bool:
+    bundles = [
+        set(rule.get("resources", "").split(","))
+        for rule in rules.followed.values()
+        if rule["type"] == "resource-affinity" and rule.get("affinity") == "positive"
+    ]
+    return len(sids) > 1 and any(bundle.issuperset(sids) for bundle in bundles)

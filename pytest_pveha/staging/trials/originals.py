@@ -1,0 +1,104 @@
+"""The production guests that a test guest can resemble, and the nodes on which they may have to boot."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterable
+from dataclasses import dataclass, replace
+
+from pytest_pveha.handles.guests.guest_devices import hardware
+from pytest_pveha.observe.failover.obstacles import obstacles
+from pytest_pveha.staging.trials.hardware_kinds import Kind, VmKind, as_replicated, kind_of
+from pytest_pveha.staging.trials.survey import Survey
+
+
+@dataclass(frozen=True, slots=True)
+class Original:
+    """A production guest."""
+
+    sid: str
+    kind: Kind
+    nodes: frozenset[str]
+
+    def needs(self, nodes: Iterable[str] | None = None) -> set[Hashable]:
+        """Return each of its features with each of its nodes, or of these. One that moves needs them after a move."""
+        boots: set[Hashable] = {(feature, node) for node in nodes or self.nodes for feature in self.kind.features}
+        return boots | {(need, "moves") for need in boots if self.moves}
+
+    @property
+    def moves(self) -> bool:
+        return len(self.nodes) > 1
+
+
+def originals(survey: Survey, sids: Iterable[str]) -> tuple[list[Original], dict[str, str]]:
+    """Return those of the guests that a test guest can resemble, and why it can't for each of the others."""
+    allowed = survey.facts.state.ha.rules.candidates()
+    if foreign := {means.other_architecture for means in survey.means.values()} - {""}:
+        return [], dict.fromkeys(sids, f"test guests need amd64, but the cluster has {min(foreign)} nodes")
+    found, others = [], {}
+    for sid in sids:
+        kind = kind_of(survey.production[sid])
+        emulated = survey.production[sid].get("kvm") == "0"
+        without = survey.without - {"kvm"} if emulated else survey.without
+        if kind is None:
+            others[sid] = "it has no disk, or another architecture"
+        elif isinstance(kind, VmKind) and (why := kind.beyond_our_disk(without)):
+            others[sid] = why
+        elif _lacks_cpu_features(survey, sid):
+            others[sid] = "its args name a CPU type that Proxmox VE wouldn't start on its node"
+        elif nodes := _hosts(survey, sid, kind, allowed.get(sid, survey.nodes)):
+            found.append(Original(sid, kind, frozenset(nodes)))
+        else:
+            others[sid] = "none of its nodes can have a test guest on its storage"
+    return found, others
+
+
+def with_replication(survey: Survey, original: Original) -> Original:
+    """Return the guest with what its replication adds to its kind. Only migrations depend on that."""
+    state = survey.facts.state
+    if not state.replicas(original.sid) or survey.site.storages.defined()[original.kind.storage].shared:
+        return original
+    return replace(original, kind=as_replicated(survey.production[original.sid], original.kind))
+
+
+def kinds_in_use(survey: Survey) -> dict[str, Kind]:
+    """Return each kind that a trial could take from some guest, running or not, by its subject in the results."""
+    kinds: list[Kind] = [VmKind(name) for name in survey.site.storages.defined()]
+    for config in survey.configured.values():
+        if kind := kind_of(config):
+            kinds += [kind, as_replicated(config, kind), kind.for_backup]
+    return {str(kind): kind for kind in kinds}
+
+
+def has_storages(survey: Survey, kind: Kind, node: str) -> bool:
+    """Return whether a test guest of that kind can have its drives on the node."""
+    if node not in survey.nodes:
+        return False
+    content = "images" if isinstance(kind, VmKind) else "rootdir"
+    return kind.storages <= {storage.name for storage in survey.storages(node, content)}
+
+
+def _lacks_cpu_features(survey: Survey, sid: str) -> bool:
+    """Return whether the VM runs only because its ``args`` replace Proxmox's ``-cpu``, which has ``enforce``."""
+    config, row = survey.production[sid], survey.facts.state.guests.get(sid)
+    needed = hardware({"args": config.get("args", "")}).features
+    return bool(needed and row and needed - survey.facts.features(row.node))
+
+
+def _hosts(survey: Survey, sid: str, kind: Kind, allowed: Iterable[str]) -> list[str]:
+    """Return the guest's node, and all to which HA or we may move it."""
+    if (row := survey.facts.state.guests.get(sid)) is None:
+        return []
+    return [node for node in sorted({row.node, *allowed}) if _can_host(survey, sid, kind, node)]
+
+
+def _can_host(survey: Survey, sid: str, kind: Kind, node: str) -> bool:
+    """Whether nothing is known against the guest there. What is known, the readiness checks report."""
+    facts, state, needs = survey.facts, survey.facts.state, hardware(survey.production[sid])
+    if not has_storages(survey, kind, node):
+        return False
+    home = state.guests[sid].node
+    if needs.features and needs.features & facts.features(home) - facts.features(node):
+        return False
+    if needs.machine and needs.machine in facts.machines(home) - facts.machines(node):
+        return False
+    return not any(obstacles(needs, home, node, state.storages(), lambda: state.replicas(sid)))

@@ -1,0 +1,124 @@
+"""One reading of the site for trials: production's guests, and the room for ours. Only reads."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Sequence
+from functools import cached_property
+
+from pytest_pveha.handles.guests.guest_devices import hardware
+from pytest_pveha.handles.network import ring_cards
+from pytest_pveha.handles.nodes import software
+from pytest_pveha.handles.site import Site
+from pytest_pveha.handles.storage.storages import Defined
+from pytest_pveha.observe.site_facts.move_facts import MoveFacts
+from pytest_pveha.passes import in_parallel, one_pass
+from pytest_pveha.record.kinds import Trial
+from pytest_pveha.staging.provision import disk_image, layout
+from pytest_pveha.staging.provision.own_guest import MARK, TAG, OwnGuest
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.refusals import NO_STORAGE, refusal
+
+
+class Survey:
+    """Asks each question once, at its first use. All may raise SiteError."""
+
+    def __init__(self, site: Site, never_touch: Collection[str] = (), earlier: Sequence[Trial] = ()) -> None:
+        self.site, self.facts = site, MoveFacts(site)
+        self.nodes = tuple(name for name in site.nodes.names if name not in never_touch)
+        """The nodes on which test guests may run."""
+        self.earlier = earlier
+        """The results of the trials so far, with those of an update's baseline."""
+
+    @cached_property
+    def production(self) -> dict[str, dict[str, str]]:
+        """The configuration of each running guest that is no test guest."""
+        return self._configs(running=True)
+
+    @cached_property
+    def configured(self) -> dict[str, dict[str, str]]:
+        """The same, with the guests that don't run."""
+        return self.production | self._configs(running=False)
+
+    def _configs(self, *, running: bool) -> dict[str, dict[str, str]]:
+        listed = sorted(self.site.cluster.guests().items())
+        rows = {sid: row for sid, row in listed if (row.status == "running") == running}
+        configs = in_parallel(rows, lambda sid: self.site.copies.settings(sid, rows[sid].node))
+        return {sid: config for sid, config in configs.items() if config and MARK not in config.get("description", "")}
+
+    @cached_property
+    def wiring(self) -> dict[str, ring_cards.Wiring]:
+        return self.site.nodes.each(ring_cards.wiring)
+
+    @property
+    def avoided_bridges(self) -> tuple[str, ...]:
+        return self.site.test_guests.avoid_bridges if self.site.test_guests else ()
+
+    def common_bridge(self, nodes: Collection[str]) -> str:
+        """Return production's most used bridge that these nodes have with one MTU; empty if there is none.
+
+        A VNet without a port doesn't count, because SDN may give a guest there an address and a name in DNS.
+        """
+
+        def fits(bridge: str) -> bool:
+            mtus = {self.wiring[node].mtu(bridge) for node in nodes}
+            is_plain = bridge.startswith("vmbr") or all(self.wiring[node].cards(bridge) for node in nodes)
+            return is_plain and len(mtus) == 1 and None not in mtus and bridge not in self.avoided_bridges
+
+        used = Counter(bridge for config in self.production.values() for bridge in sorted(hardware(config).bridges))
+        return next(filter(fits, [*(bridge for bridge, _ in used.most_common()), "vmbr0"]), "")
+
+    @cached_property
+    def means(self) -> dict[str, disk_image.Means]:
+        """What each node has for building and running test guests."""
+        return self.site.nodes.named(self.nodes).each(disk_image.means)
+
+    @cached_property
+    def states(self) -> layout.States:
+        return layout.storage_states(self.site)
+
+    @property
+    def without(self) -> set[str]:
+        """What our disk must do without on some node: drivers, ``uefi`` and ``kvm``."""
+        parts = {part for means in self.means.values() for part in means.without}
+        return parts if all(means.kvm for means in self.means.values()) else parts | {"kvm"}
+
+    @cached_property
+    def versions(self) -> dict[str, list[tuple[int, ...]]]:
+        """The versions of each node that a live migration depends on."""
+        return self.site.nodes.named(self.nodes).each(software.for_migrations)
+
+    def active(self, node: str) -> set[str]:
+        """Return the names of the node's active storages."""
+        return {name for name, state in self.states[node].items() if state.active}
+
+    def storages(self, node: str, content: str = "images") -> list[Defined]:
+        """Return the node's active storages that take new volumes of that content, shared ones first."""
+        active = self.active(node)
+        defined = self.site.storages.defined().values()
+        usable = [one for one in defined if one.name in active and one.allocates and content in one.content]
+        return sorted(usable, key=lambda one: (not one.shared, one.name))
+
+    def plain_guests(self, nodes: Sequence[str], storages: Sequence[str] = (), least: int = 0) -> list[OwnGuest]:
+        """Return a plain VM for each of these nodes, with a number that is free now.
+
+        Args:
+            storages: the storage of each; by default its node's first.
+            least: if numbers are short, the first so many guests will do.
+
+        Raises:
+            PreflightRefused: there are too few numbers, or a node has no storage.
+        """
+        with one_pass(self.site.clock):
+            storages = storages or [self.first_storage(node) for node in nodes]
+            numbers = layout.numbers_for(self.site, storages, least)
+            kvm = "kvm" not in self.without
+        return [
+            OwnGuest(str(GuestId.vm(number)), f"{TAG}-{number}", node, storage, kvm=kvm)
+            for number, node, storage in zip(numbers, nodes, storages, strict=False)
+        ]
+
+    def first_storage(self, node: str) -> str:
+        if not (usable := self.storages(node)):
+            raise refusal(NO_STORAGE, f"no storage for new disks is active on {node}")
+        return usable[0].name

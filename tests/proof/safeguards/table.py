@@ -1,0 +1,35 @@
+"""The table of removals in ``removals.toml``."""
+
+from __future__ import annotations
+
+import tomllib
+from dataclasses import dataclass
+from pathlib import Path
+
+ROOT = Path(__file__).parents[3]
+
+
+@dataclass(frozen=True)
+class Removal:
+    """A change that takes one safeguard out of the product."""
+
+    name: str
+    prevents: str
+    """What can happen without the safeguard."""
+    file: str
+    old: str
+    new: str
+    test: str
+    """The quick test that must notice the change, as ``FILE::FUNCTION``. One of its cases must fail."""
+
+    def applied_to(self, text: str) -> str:
+        """Return the file's text without the safeguard. Raises ValueError unless ``old`` occurs exactly once."""
+        if (count := text.count(self.old)) != 1:
+            raise ValueError(f"{self.file} has the old text of {self.name} {count} times; correct removals.toml")
+        return text.replace(self.old, self.new)
+
+
+def removals() -> list[Removal]:
+    """Return the table's entries in their order."""
+    table = tomllib.loads(Path(__file__).with_name("removals.toml").read_text(encoding="utf-8"))
+    return [Removal(name, **entry) for name, entry in table.items()]

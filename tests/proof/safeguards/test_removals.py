@@ -1,0 +1,85 @@
+"""The table of removals fits today's code and tests, and only a failed quick test counts as noticing one."""
+
+from __future__ import annotations
+
+import ast
+import shutil
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from tests.proof.safeguards import outcomes
+from tests.proof.safeguards.table import ROOT, Removal, removals
+from tests.proof.safeguards.tree import Tree
+from tests.proof.safeguards.trying import try_removals
+
+each_removal = pytest.mark.parametrize("removal", removals(), ids=lambda removal: removal.name)
+
+
+@each_removal
+def test_the_old_text_occurs_once_and_its_replacement_changes_the_code(removal: Removal) -> None:
+    text = (ROOT / removal.file).read_text(encoding="utf-8")
+    assert ast.dump(ast.parse(removal.applied_to(text))) != ast.dump(ast.parse(text))
+
+
+@each_removal
+def test_the_named_test_exists(removal: Removal) -> None:
+    file, _, function = removal.test.partition("::")
+    assert f"\ndef {function}(" in (ROOT / file).read_text(encoding="utf-8")
+
+
+PRODUCT = """\
+def may_break(consent):
+    return consent == "given"
+"""
+TESTS = """\
+import pytest
+from product import may_break
+
+def test_refuses():
+    assert not may_break("")
+
+def test_allows():
+    assert may_break("given")
+
+def test_fails():
+    assert may_break("")
+
+@pytest.mark.slow
+def test_refuses_slowly():
+    assert not may_break("")
+"""
+REMOVAL = Removal("consent", "It breaks.", "product.py", 'consent == "given"', "True", "test_it.py::test_refuses")
+
+
+@pytest.fixture
+def tree(tmp_path: Path, cold: None) -> Tree:
+    """A product with one safeguard, and its tests."""
+    root = tmp_path / "tree"
+    (root / "tests" / "proof" / "safeguards").mkdir(parents=True)
+    shutil.copy(outcomes.__file__, root / "tests" / "proof" / "safeguards")
+    (root / "pytest.ini").write_text("[pytest]\nmarkers = slow\naddopts = -p no:pytest11.testinfra\n")
+    (root / "product.py").write_text(PRODUCT)
+    (root / "test_it.py").write_text(TESTS)
+    return Tree(root)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("changed", "said"),
+    [
+        ({}, "noticed"),
+        ({"test": "test_it.py::test_allows"}, "UNNOTICED"),
+        ({"new": "unknown_name"}, "BROKEN"),
+        ({"new": "True\nimport unknown_module"}, "BROKEN"),
+        ({"test": "test_it.py::test_fails"}, "These tests don't pass"),
+        ({"test": "test_it.py::test_refuses_slowly"}, "These tests don't pass"),
+    ],
+)
+def test_only_a_quick_test_that_passed_and_now_fails_counts(
+    tree: Tree, capsys: pytest.CaptureFixture[str], changed: dict[str, str], said: str
+) -> None:
+    assert try_removals(tree, [replace(REMOVAL, **changed)]) == (said == "noticed")
+    assert any(line.startswith(said) for line in capsys.readouterr().out.splitlines())
+    assert (tree.root / "product.py").read_text() == PRODUCT

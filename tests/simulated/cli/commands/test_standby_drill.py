@@ -1,0 +1,84 @@
+"""A standby's way from ``pveha init`` to its record, its runbook and the next quarter."""
+
+from __future__ import annotations
+
+import json
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from pytest_pveha.acceptance.repetition import why_due
+from pytest_pveha.acceptance.standby import drill
+from pytest_pveha.inventory import load
+from pytest_pveha.run.present import Present
+from tests.simulated.cli.commands.test_init import described, undescribed
+from tests.support import whole_run
+from tests.support.standby_site import BLOCKS, PLAYED
+
+pytestmark = pytest.mark.slow
+
+SITE = "site.yml"
+UNDESCRIBED = """\
+site: {name: munich}
+cluster: {name: munich}
+nodes: {pve1: {}}
+objectives: {tiers: {gold: {rto: 6 min}}}
+backup: {storage: offsite}
+simulator:
+  first_site: [{id: "vm:101", name: shop-db}, {id: "ct:102", name: dns}]
+"""
+
+
+def record_of(here):
+    return json.loads(max(here.reports.rglob("acceptance.json"), key=lambda path: path.stat().st_mtime).read_text())
+
+
+def test_init_describes_a_single_node_as_a_standby_that_can_be_planned(tmp_path):
+    with undescribed(tmp_path, UNDESCRIBED) as somebody:
+        done, path = described(somebody, "standby.yml")
+        assert "(1 node, the standby for 2 guests)" in done.out
+        assert load(path).model.names == {"vm:101": "shop-db", "ct:102": "dns"}
+        checked = somebody.shell.pveha("check", path.name)
+        assert checked.code == 0, checked.out + checked.err
+        planned = somebody.shell.pveha("plan", path.name, "--consent")
+    consent = planned.out.partition("\nconsent:\n")[2]
+    assert "faults: [restore]" in consent, planned.out + planned.err
+    assert all(sid in consent for sid in ("vm:101", "ct:102"))
+
+
+@pytest.mark.usefixtures("in_process")
+def test_a_drill_with_an_operator_is_recorded_and_repeated_when_it_is_due():
+    with whole_run.place() as here:
+        blocks = BLOCKS | {"standby": BLOCKS["standby"] | {"by_operator": True}}
+        played = PLAYED | {"operator": {"reaction_seconds": 100, "answer_seconds": 20}}
+        inventory = load(here.inventory(blocks, **played))
+        here.type("run", SITE, "--if-due", healthy=True)
+        assert [line["archive"].split("/")[2] for line in here.truth if "archive" in line] == ["102", "101", "103"]
+
+        printed = " ".join(here.type("acceptance", SITE, healthy=True).output.split())
+        assert "The standby has taken over 3 of 3 guests of Berlin in time." in printed
+        assert "No drill proves DNS, routing, VLANs or the way back" in printed
+        record = record_of(here)
+        assert record["completeness"]["complete"]
+        times = {row["guest"]: row["rto"]["high"] for row in record["standby"]["guests"]}
+        assert 3 * 120 < times["ct:102"] < times["vm:101"] < times["vm:103"]
+        assert all(6 * 3600 < row["rpo"]["high"] < 7 * 3600 for row in record["standby"]["guests"])
+
+        here.type("runbook", SITE, "--output", "runbook.md", healthy=True)
+        runbook = (here.folder / "runbook.md").read_text()
+        assert runbook.index("that Berlin is off") < runbook.index("pct restore 102") < runbook.index("qm start 101")
+
+        def reasons(days):
+            now = datetime.now(UTC) + timedelta(days)
+            return why_due(here.reports, inventory, Present(), now, [drill("gold")], []).reasons
+
+        assert reasons(30) == []
+        assert "tests are repeated within" in reasons(92)[0]
+        assert "nothing is due" in here.type("run", SITE, "--if-due", healthy=True).output
+
+        blocks["standby"]["guests"] = BLOCKS["standby"]["guests"] | {"vm:104": {"tier": "gold"}}
+        here.inventory(blocks, **played, defects=["standby-sync-stopped"])
+        again = here.type("run", SITE, "--if-due")
+        assert "due: vm:104 is not proven" in again.output
+        assert again.returncode == here.type("acceptance", SITE).returncode == 1
+        assert "is not accepted as the standby for Berlin" in record_of(here)["completeness"]["attestation"]

@@ -1,0 +1,142 @@
+"""Backups count on whichever storage they are."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, cast
+
+import pytest
+
+from pytest_pveha.cli.describe.access import Access
+from pytest_pveha.cli.describe.draft import Draft
+from pytest_pveha.cli.describe.source import Source
+from pytest_pveha.cli.describe.storage_blocks import backup
+from pytest_pveha.errors import Unreachable
+from pytest_pveha.handles.cluster.cluster import BackupJob
+from pytest_pveha.handles.wire.pve_api import Reply
+from pytest_pveha.observe.condition import ask
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.backups import SEARCHED, newest_backups
+from pytest_pveha.readiness.backups import covered
+from pytest_pveha.readiness.check import REGISTERED
+from pytest_pveha.sim.world.world import World
+from tests.support.api_kit import FIRST, THIRD, PlayedApi, observer_of
+from tests.support.fake_site import state
+from tests.support.servers_kit import small_site
+
+RECENT = REGISTERED["backups"]["backups-recent"]
+WEEK = 7 * 86400
+
+
+def split(**others: list[int]) -> World:
+    return small_site(backup={"storage": "pbs1", "others": others})
+
+
+def found(check: Any, observer: Observer) -> list[tuple[str, str, str]]:
+    answer = ask(check.ask, observer)
+    assert answer.findings or answer.verdict == "yes", answer
+    return [(one.code, one.subject, one.verdict) for one in answer.findings]
+
+
+@pytest.mark.parametrize("name", ["backups-recent", "backups-verified", "restore-key", "ha-guests-backed-up"])
+def test_a_backup_on_another_storage_counts(name: str) -> None:
+    assert found(REGISTERED["backups"][name], observer_of(split(other=[103]), FIRST, THIRD)) == []
+
+
+def test_a_container_on_a_nas_has_a_backup_while_vms_go_to_the_backup_server() -> None:
+    guests = [{"vmid": 101, "name": "web", "node": "pve1"}, {"vmid": 102, "name": "dns", "node": "pve2", "kind": "ct"}]
+    world = small_site(guests=guests, backup={"storage": "pbs1", "others": {"vault": [102]}, "nas": "vault"})
+    observer = observer_of(world, FIRST)
+    assert found(REGISTERED["backups"]["ha-guests-backed-up"], observer) == []
+    newest = newest_backups(observer.site, ["vm:101", "ct:102"]).newest
+    assert (newest["vm:101"].is_file, newest["ct:102"].is_file) == (False, True)
+
+
+@pytest.mark.parametrize(("target", "without"), [("pbs1", ["vm:103"]), ("disabled-nas", [])])
+def test_a_job_whose_storage_is_out_of_sight_may_have_made_the_backup(target: str, without: list[str]) -> None:
+    world = split()
+    world.pbs.snapshots = [one for one in world.pbs.snapshots if one.vmid != 103]
+    site = observer_of(world, THIRD).site
+    state(site.cluster, backup_jobs=(BackupJob("nightly", 0.0, target),))
+    assert newest_backups(site, ["vm:103"]).missing(["vm:103"])[0] == without
+
+
+def test_an_old_backup_on_another_storage_is_old() -> None:
+    world = split(other=[103])
+    for snapshot in world.pbs.on("other"):
+        snapshot.time -= WEEK
+    assert found(RECENT, observer_of(world, FIRST, THIRD)) == [("backups-recent", "vm:103", "rejected")]
+
+
+def test_a_storage_that_gives_no_list_may_have_the_backup() -> None:
+    """It doesn't matter to guests with a recent backup."""
+    world = split(other=[103])
+    world.points.replace("storage_active", lambda active, storage, node: storage.name != "local")
+    assert found(RECENT, observer_of(world, FIRST, THIRD)) == []
+    world.pbs.snapshots = world.pbs.on("pbs1")
+    assert ask(RECENT.ask, observer_of(world, FIRST, THIRD)).verdict == "cant_tell"
+    for snapshot in world.pbs.snapshots:
+        snapshot.time -= WEEK
+    assert found(RECENT, observer_of(world, FIRST)) == [("backups-recent", "vm:101", "inconclusive")]
+
+
+def test_ha_guests_of_a_site_without_any_backup_are_named() -> None:
+    observer = observer_of(small_site(), FIRST)
+    observer = Observer(replace(observer.site, backups=None), lambda kind, data: None)
+    assert [one[:2] for one in found(covered, observer)] == [(covered.name, sid) for sid in ("vm:101", "vm:103")]
+
+
+@pytest.mark.parametrize(
+    ("others", "stale", "chosen"),
+    [
+        ({"aa": []}, "", "pbs1"),
+        ({"zz": [101, 103]}, "", "zz"),
+        ({"aa": [101]}, "aa", "pbs1"),
+        ({"zz": [101]}, "pbs1", "zz"),
+    ],
+)
+def test_init_names_the_storage_with_the_most_recent_backups(others: Any, stale: str, chosen: str) -> None:
+    world, draft = split(**others), Draft()
+    for snapshot in world.pbs.on(stale):
+        snapshot.time -= WEEK
+    clock = observer_of(world).site.clock
+    backup(Source(Access((), "", "", Path()), cast("Any", PlayedApi(world)), clock, nodes={}), draft)
+    assert draft.get("backup", "storage") == chosen
+
+
+STRANGER = {"smbios1": "uuid=other", "meta": "ctime=1", "net0": "virtio=BC:24:11:99:99:99,bridge=vmbr0"}
+
+
+@pytest.mark.parametrize(("foreign", "code"), [(2, "backups-recent"), (3, "no-backup")])
+def test_backups_of_another_guest_with_the_same_number_do_not_count(foreign: int, code: str) -> None:
+    world = split()
+    for snapshot in world.pbs.snapshots[:foreign]:
+        snapshot.config = snapshot.config | STRANGER
+    assert [one[0] for one in found(RECENT, observer_of(world, FIRST, THIRD))] == [code, "backup-of-another-guest"]
+
+
+@pytest.mark.parametrize("kept", ["smbios1", "meta"])
+def test_one_common_mark_makes_a_backup_the_guests_own(kept: str) -> None:
+    world = split()
+    for snapshot in world.pbs.snapshots:
+        snapshot.config = snapshot.config | STRANGER | {kept: snapshot.config[kept]}
+    assert found(RECENT, observer_of(world, FIRST)) == []
+
+
+def test_a_guest_may_have_a_backup_behind_those_that_were_searched() -> None:
+    world = split()
+    own = world.pbs.snapshots[0]
+    world.pbs.snapshots += [replace(own, time=own.time + 1 + late, config=STRANGER) for late in range(SEARCHED)]
+    assert ask(covered.ask, observer_of(world, FIRST)).verdict == "cant_tell"
+
+
+def test_a_datastore_that_is_too_large_for_one_list_is_read_by_guest() -> None:
+    class Large(PlayedApi):
+        def _ask(self, method: str, path: str, params: dict[str, Any]) -> Reply:
+            if path.endswith("/pbs1/content") and "vmid" not in params:
+                raise Unreachable("596 Connection timed out")
+            return super()._ask(method, path, params)
+
+    world = split()
+    assert found(RECENT, observer_of(world, FIRST, THIRD, api=Large(world))) == []

@@ -1,0 +1,362 @@
+"""A standby as administrators set one up: what its checks find, which backup it restores, and what it drafts."""
+
+from __future__ import annotations
+
+import subprocess
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from pytest_pveha.cli.describe.access import Access
+from pytest_pveha.cli.describe.draft import Draft
+from pytest_pveha.cli.describe.people import Person
+from pytest_pveha.cli.describe.source import Source
+from pytest_pveha.cli.describe.standby import propose_standby
+from pytest_pveha.cli.runbook import standby as runbook
+from pytest_pveha.cli.runbook.standby import restores
+from pytest_pveha.clock import SECOND
+from pytest_pveha.errors import InventoryError, NotMet, Unreachable
+from pytest_pveha.faults.backup_restore import chosen
+from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.observe.copies import BOOTS, Original, RestoredCopy, comes_up
+from pytest_pveha.scenario.standby import standby_tier
+from pytest_pveha.sim.world.pbs import DAY
+from tests.support.fake_site import fake
+from tests.support.standby_kit import Standby, inventory_of
+from tests.support.standby_site import BLOCKS, PLAYED
+
+GUESTS = BLOCKS["standby"]["guests"]
+RESTORE = BLOCKS["backup"]["restore"]
+TWO_TIERS = {
+    "standby": {"guests": GUESTS | {"vm:103": {"tier": "silver"}}},
+    "objectives": {"tiers": {"silver": {"rto": "8 h", "rpo": "48 h"}, "gold": {"rto": "1 h", "rpo": "48 h"}}},
+}
+
+
+def older(standby, sid, days):
+    for backup in standby.backups(sid):
+        backup.time -= round(days * DAY)
+
+
+def saved_with(sid, **settings):
+    standby = Standby()
+    for backup in standby.backups(sid):
+        backup.config = backup.config | settings
+    return standby
+
+
+def choice(standby, sid):
+    tier = standby_tier(standby.site, standby.inventory.model, "gold")
+    return chosen(standby.observer, next(guest for guest in tier.guests if guest.sid == sid))
+
+
+# --- the backups
+
+
+@pytest.mark.parametrize("played", [{}, {"encrypted": True}, {"files": True}])
+def test_a_healthy_standby_has_no_finding(played):
+    assert Standby(backup=played).found() == set()
+
+
+def test_a_backup_that_nobody_has_verified_counts():
+    standby = Standby()
+    standby.backups("vm:101")[0].verification = None
+    assert standby.found() == set()
+    assert choice(standby, "vm:101").backup.taken == standby.backups("vm:101")[0].time
+
+
+@pytest.mark.parametrize(
+    ("flaw", "found"),
+    [({"finished": False}, set()), ({"verification": "failed"}, {("standby-backup-damaged", "vm:101", "warning")})],
+)
+def test_the_backup_before_an_unusable_one_counts(flaw, found):
+    standby = Standby()
+    newest, before, _ = standby.backups("vm:101")
+    standby.world.pbs.snapshots.remove(newest)
+    standby.world.pbs.snapshots.append(replace(newest, **flaw))
+    assert standby.found() == found
+    assert choice(standby, "vm:101").backup.taken == before.time
+    older(standby, "vm:101", 1)
+    assert ("standby-backup-old", "vm:101", "rejected") in standby.found()
+
+
+def test_a_backup_from_the_future_hides_no_old_one():
+    standby = Standby()
+    older(standby, "vm:101", 3)
+    standby.backups("vm:101")[0].time += 30 * DAY
+    assert standby.found() == {("standby-backup-old", "vm:101", "rejected")}
+
+
+def test_the_standbys_own_guest_with_that_number_hides_no_stopped_sync():
+    standby = Standby()
+    own = [one for one in standby.backups("vm:103") if one.config["name"] == "jump-host"]
+    assert choice(standby, "vm:103").contents.settings["name"] == "shop-web"
+    for backup in standby.world.pbs.snapshots:
+        backup.time -= 0 if backup in own else 5 * DAY
+    assert standby.found() == {("standby-sync-stopped", "offsite", "rejected")}
+
+
+def test_the_standbys_own_container_may_have_the_same_number_and_name():
+    standby = Standby(guests=[{"id": "ct:102", "name": "dns", "ha": False}])
+    own = standby.backups("ct:102")[0].config
+    every = standby.world.pbs.snapshots
+    standby.world.pbs.snapshots = [one for one in every if one.config != own]
+    assert standby.found() == set()
+    standby.world.pbs.snapshots = [one for one in every if one.vmid != 102 or one.config == own]
+    assert {effect for _, _, effect in standby.found()} == {"inconclusive"}
+
+
+def test_a_datastore_that_is_too_large_to_list_is_judged_guest_by_guest(monkeypatch):
+    standby = Standby()
+    get = standby.api.get
+
+    def impatient(path, **params):
+        if path.endswith("offsite/content") and "vmid" not in params:
+            raise Unreachable("596 Connection timed out")
+        return get(path, **params)
+
+    monkeypatch.setattr(standby.api, "get", impatient)
+    assert standby.found() == set()
+    older(standby, "vm:101", 5)
+    assert standby.found() == {("standby-backup-old", "vm:101", "rejected")}
+
+
+def test_a_guest_whose_backups_have_vanished_is_rejected_and_gets_no_new_one():
+    standby = Standby()
+    standby.world.pbs.snapshots = [one for one in standby.world.pbs.snapshots if one.vmid != 101]
+    assert standby.found() == {("standby-no-backup", "vm:101", "rejected")}
+    with pytest.raises(NotMet, match="storage offsite has no usable backup of vm:101"):
+        choice(standby, "vm:101")
+
+
+def test_only_the_named_namespace_counts():
+    played = {"others": {"branch": ["ct:102"]}}
+    assert Standby(backup=played).found() == {("standby-no-backup", "ct:102", "rejected")}
+    standby = Standby(
+        {"standby": {"guests": GUESTS | {"ct:102": {"tier": "gold", "storage": "branch"}}}}, backup=played
+    )
+    assert standby.found() == set()
+    assert choice(standby, "ct:102").backup.storage == "branch"
+
+
+def test_a_silent_backup_server_is_neither_good_nor_bad():
+    standby = Standby()
+    standby.world.pbs.go()
+    assert {effect for _, _, effect in standby.found()} == {"inconclusive"}
+
+
+def test_a_gap_and_backups_that_have_stopped_only_warn():
+    standby = Standby({"objectives": {"tiers": {"gold": {"rto": "1 h", "rpo": "72 h"}}}})
+    standby.backups("vm:101")[-1].time -= 3 * DAY
+    older(standby, "ct:102", 2)
+    assert standby.found() == {
+        ("standby-backup-gap", "vm:101", "warning"),
+        ("standby-backups-stopped", "ct:102", "warning"),
+    }
+
+
+def test_a_new_guest_warns_and_a_retired_or_unwanted_one_does_not():
+    others = [{"id": sid} for sid in ("vm:130", "vm:131", "vm:132")]
+    standby = Standby({"standby": {"guests": GUESTS, "left_out": ["vm:131"]}}, first_site=others)
+    older(standby, "vm:132", 30)
+    assert [one.headline for one in standby.findings()] == [
+        "backups of vm:130 arrive on the standby, and no drill takes them over"
+    ]
+
+
+@pytest.mark.parametrize(
+    ("key", "value", "code"),
+    [("fingerprint", "aa:bb:cc:dd:00:11:22:33", "standby-no-key"), ("owner", "root@pam", "standby-may-not-read")],
+)
+def test_a_backup_that_the_standby_cant_open_is_rejected(key, value, code):
+    standby = Standby(backup={"encrypted": True})
+    setattr(standby.backups("vm:101")[0], key, value)
+    assert standby.found() == {(code, "vm:101", "rejected")}
+
+
+# --- what the guests need
+
+
+@pytest.mark.parametrize(
+    ("settings", "lacks"),
+    [
+        ({"net1": "virtio=BC:24:11:00:00:07,bridge=vmbr7"}, "bridge vmbr7 on pve1"),
+        ({"cores": "512"}, "512 processors on pve1"),
+        ({"cpu": "x86-64-v4"}, "the features of CPU type x86-64-v4"),
+        ({"machine": "pc-q35-99.1+pve1"}, "machine type pc-q35-99.1+pve1"),
+        ({"ide2": "isos:iso/debian.iso,media=cdrom"}, "ISO image isos:iso/debian.iso"),
+        ({"hookscript": "local:snippets/hook.sh"}, "hook script local:snippets/hook.sh"),
+    ],
+)
+def test_what_a_guest_lacks_is_named(settings, lacks):
+    (finding,) = Standby(first_site=[{"id": "vm:101", "settings": settings}]).findings()
+    assert (finding.code, finding.subject, finding.counts) == ("standby-lacks", "vm:101", True)
+    assert lacks in finding.headline
+
+
+def test_a_vm_without_an_agent_only_warns():
+    standby = Standby(first_site=[{"id": "vm:103", "agent": False}])
+    assert standby.found() == {("standby-boot-unseen", "vm:103", "warning")}
+
+
+@pytest.mark.parametrize(
+    ("sid", "settings", "codes"),
+    [
+        ("vm:101", {"machine": "pc-i440fx-7.2+pve0", "ide2": "none,media=cdrom", "usb0": "spice"}, []),
+        ("vm:101", {"scsi1": "ceph:vm-101-disk-1,backup=0,size=500G"}, ["standby-disk-left-out"]),
+        ("ct:102", {"mp0": "ceph:vm-102-disk-1,mp=/srv,size=8G"}, ["standby-disk-left-out"]),
+        ("vm:101", {"hostpci0": "mapping=gpu"}, ["standby-guest-tied"]),
+    ],
+)
+def test_what_a_drill_cant_show_of_a_guest_warns(sid, settings, codes):
+    assert saved_with(sid, **settings).found() == {(code, sid, "warning") for code in codes}
+
+
+@pytest.mark.parametrize(
+    ("has_booted", "age", "verdict"), [(True, BOOTS, "cant_tell"), (False, BOOTS, "no"), (True, 30, "no")]
+)
+def test_a_vm_that_works_without_its_promised_agent_isnt_called_dead(has_booted, age, verdict):
+    standby = Standby()
+    process = standby.world.guests[103].processes["pve1"]
+    process.agent_up, process.answering = False, has_booted
+    process.started_at = process.booted_at = standby.world.timeline.now - round(age * SECOND)
+    copy = RestoredCopy("vm:103", "pve1", Guest("vm:101", "gold", None, ()), "", 0, Original.saved_as({"agent": "1"}))
+    assert comes_up(copy).ask(standby.observer).verdict == verdict
+
+
+def test_a_tier_needs_memory_beside_those_that_are_due_before_it():
+    standby = Standby(TWO_TIERS, first_site=[{"id": sid, "memory": "40 GiB"} for sid in ("vm:101", "vm:103")])
+    assert standby.found("gold") == set()
+    assert standby.found("silver") == {("standby-too-little-memory", "silver", "rejected")}
+
+
+@pytest.mark.parametrize(
+    "large", [{"id": "ct:102"}, {"id": "vm:101", "settings": {"balloon": "2048"}}], ids=["limit", "balloon"]
+)
+def test_memory_that_a_guest_may_not_need_only_warns(large):
+    standby = Standby(first_site=[large | {"memory": "60 GiB"}])
+    assert standby.found() == {("standby-memory-tight", "gold", "warning")}
+
+
+def test_a_tier_may_be_spread_over_the_nodes():
+    large = [{"id": sid, "memory": "40 GiB"} for sid in ("vm:101", "vm:103")]
+    standby = Standby({"nodes": {"pve1": {}, "pve2": {}}}, first_site=large)
+    assert standby.found() == set()
+    assert {one.node for one in restores(standby.site, standby.inventory.model)["gold"][:2]} == {"pve1", "pve2"}
+
+
+def test_disks_that_fit_only_if_they_are_thin_cant_be_judged():
+    assert Standby(backup={"space": "20 GiB"}).found() == {("standby-too-little-space", "gold", "inconclusive")}
+
+
+# --- the inventory
+
+
+@pytest.mark.parametrize(
+    ("blocks", "error"),
+    [
+        ({"guests": [{"id": "vm:103", "tier": "gold"}]}, "guests: can't be combined with standby"),
+        ({"backup": {"storage": "offsite"}}, "standby: needs backup.storage and backup.restore"),
+        ({"backup": {"storage": "offsite", "restore": RESTORE | {"live": True}}}, "live: doesn't apply to a standby"),
+        ({"standby": {"guests": {"vm:101": {"tier": "tin"}}}}, "standby.guests.*tier: "),
+        ({"standby": {"guests": {"vm:104": {"tier": "gold"}}}}, "backup.restore.guests.*vm:101"),
+        ({"objectives": {"tiers": {"gold": {"rto": "1 h"}}}}, "gold: has no rpo"),
+    ],
+)
+def test_a_wrong_inventory_is_refused(blocks, error):
+    with pytest.raises(InventoryError, match=error):
+        inventory_of(blocks)
+
+
+# --- init
+
+
+def proposed(standby, person=None):
+    draft = Draft({"site": {"name": "munich"}, "nodes": {name: {} for name in standby.world.nodes}})
+    source = Source(Access((), "", "", Path()), standby.api, standby.site.clock, nodes={})
+    return propose_standby(source, draft, person), draft
+
+
+def test_init_proposes_the_guests_that_live_elsewhere():
+    standby = Standby(first_site=[{"id": "vm:130"}], backup={"others": {"branch": ["ct:102"]}})
+    older(standby, "vm:130", 30)
+    for backup in standby.backups("vm:103"):
+        backup.time -= DAY * (backup.config["name"] == "jump-host")
+    is_standby, draft = proposed(standby)
+    assert is_standby
+    assert draft.get("backup", "storage") == "offsite"
+    assert draft.get("standby") == {
+        "guests": {
+            "vm:101": {"name": "shop-db", "tier": "gold"},
+            "ct:102": {"name": "dns", "tier": "gold", "storage": "branch"},
+            "vm:103": {"name": "shop-web", "tier": "gold"},
+        },
+        "left_out": ["vm:130"],
+    }
+
+
+def test_a_template_is_left_out_and_fails_no_standby():
+    standby = saved_with("vm:101", template="1")
+    assert proposed(standby)[1].get("standby", "left_out") == ["vm:101"]
+    assert {effect for _, _, effect in standby.found()} == {"inconclusive"}
+
+
+def test_init_doesnt_take_the_first_sites_server_for_the_copy(monkeypatch):
+    standby = Standby(backup={"others": {"berlin": []}})
+    pbs = standby.world.pbs
+    stored = {"offsite": pbs.snapshots, "berlin": [replace(one, time=one.time + 3600) for one in pbs.snapshots]}
+    pbs.snapshots = [*stored["offsite"], *stored["berlin"]]
+    monkeypatch.setattr(pbs, "on", stored.get)
+    _, draft = proposed(standby)
+    assert draft.get("backup", "storage") == "offsite"
+    assert "berlin" in draft.guesses["backup", "storage"]
+    assert not any("storage" in guest for guest in draft.get("standby", "guests").values())
+    assert proposed(standby, fake(Person, confirm=True, ask="berlin"))[1].get("backup", "storage") == "berlin"
+
+
+def test_a_cluster_becomes_a_standby_only_if_somebody_says_so():
+    standby = Standby({"nodes": {"pve1": {}, "pve2": {}, "pve3": {}}})
+    for person in (None, fake(Person, confirm=False)):
+        is_standby, draft = proposed(standby, person)
+        assert (is_standby, draft.get("standby")) == (False, None)
+    _, draft = proposed(standby, fake(Person, confirm=True, ask="Berlin"))
+    assert draft.get("standby", "first_site") == "Berlin"
+
+
+def test_init_doesnt_ask_about_the_backups_of_own_guests():
+    standby = Standby()
+    standby.world.pbs.snapshots = [one for one in standby.backups("vm:103") if one.config["name"] == "jump-host"]
+    assert proposed(standby, fake(Person))[0] is False
+
+
+# --- the runbook
+
+
+def test_the_runbook_has_the_commands_in_order_and_overwrites_no_guest():
+    standby = Standby(TWO_TIERS, first_site=PLAYED["first_site"])
+    tiers = restores(standby.site, standby.inventory.model)
+    assert [(tier, one.command) for tier, guests in tiers.items() for one in guests] == [
+        ("gold", 'pct restore 102 "$(newest offsite 102 ct)" --storage local-lvm && pct start 102'),
+        ("gold", 'qmrestore "$(newest offsite 101 vm)" 101 --storage local-lvm && qm start 101'),
+        ("silver", 'qmrestore "$(newest offsite 103 vm)" 9010 --storage local-lvm && qm start 9010'),
+    ]
+
+
+def test_the_runbook_starts_no_guest_with_a_device_of_the_first_site():
+    standby = saved_with("vm:101", hostpci0="0000:3b:00.0")
+    tied = restores(standby.site, standby.inventory.model)["gold"][1]
+    assert (tied.command, tied.tied) == ('qmrestore "$(newest offsite 101 vm)" 101 --storage local-lvm', ("hostpci0",))
+
+
+def test_the_runbook_finds_the_newest_complete_backup_of_the_right_kind():
+    listed = """Volid Format Type Size VMID
+offsite:backup/ct/102/2026-12-30T02:00:00Z pbs-ct backup 900 102
+offsite:backup/ct/102/2026-12-31T02:00:00Z pbs-ct backup 900 102
+offsite:backup/ct/102/2027-01-01T02:00:00Z pbs-ct backup 1 102
+offsite:backup/vm/102/2026-03-01T02:00:00Z pbs-vm backup 900 102"""
+    template = Path(runbook.__file__).with_name("standby.md.j2").read_text()
+    (function,) = (line for line in template.splitlines() if "newest()" in line)
+    script = f"pvesm() {{ echo '{listed}'; }}\n{function}\nnewest offsite 102 ct; newest offsite 102 vm"
+    found = subprocess.run(["sh", "-c", script], capture_output=True, text=True, check=True).stdout.split()
+    assert found == ["offsite:backup/ct/102/2026-12-31T02:00:00Z", "offsite:backup/vm/102/2026-03-01T02:00:00Z"]

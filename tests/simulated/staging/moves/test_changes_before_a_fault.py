@@ -1,0 +1,150 @@
+"""What a colleague has done to a guest stays, also if a later fault of ours hits that guest."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from pytest_pveha.faults.catalogue import Faults
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.state.at_the_end import compare
+from pytest_pveha.observe.state.before_a_fault import remember_peoples_changes
+from pytest_pveha.observe.state.snapshot import Snapshot, take_with_retries
+from pytest_pveha.observe.state.started_at_boot import started_by_people
+from pytest_pveha.record.kinds import FaultPlan, Note, SnapshotLine
+from pytest_pveha.staging.healing.since_the_run import recall
+from pytest_pveha.staging.healing.site_as_found import heal_site
+from tests.proof.safeguards.scenario_kit import scenario_of
+from tests.simulated.plugin.test_production import CONSENT
+from tests.simulated.staging.moves.night_kit import HOME, Night, guest
+
+ANNA = "anna@pve"
+HEALERS = [pytest.param("the run", marks=pytest.mark.slow), "pveha heal"]
+
+
+def night_with(*guests: dict) -> tuple[Night, Snapshot]:
+    consent = CONSENT | {"cluster": "orcl", "faults": ["maintenance", "test-guests"], "bystanders": "all"}
+    night = Night(*guests, blocks={"production": "all", "consent": consent})
+    night.site.clock.sleep(30)
+    found = take_with_retries(night.observer)
+    SnapshotLine("found", found.to_json()).write_to(night.observer.write)
+    return night, found
+
+
+def migrate(night: Night, *targets: str) -> None:
+    for target in targets:
+        night.world.requests.migrate(101, target, ANNA)
+        night.site.clock.sleep(90)
+        assert night.where(101) == target
+
+
+def in_a_test(night: Night, line: FaultPlan | Note) -> None:
+    line.write_to(night.observer.write)
+    night.lines[-1].test = "a test"
+
+
+def lose_power(night: Night, found: Snapshot, name: str) -> None:
+    remember_peoples_changes(night.observer, found, night.site.cluster.guests())
+    in_a_test(night, FaultPlan("power-cut-1"))
+    node = night.world.nodes[name]
+    night.sim.power_off(node)
+    night.site.clock.sleep(240)
+    night.sim.power_on(node)
+    night.site.clock.sleep(300)
+
+
+def healer(night: Night, by: str) -> Observer:
+    if by == "the run":
+        return night.observer
+    observer = Observer(night.site, lambda kind, data: None)
+    recall(observer, night.lines)
+    return observer
+
+
+@pytest.mark.parametrize("by", HEALERS)
+@pytest.mark.parametrize("targets", [["pve3"], pytest.param(["pve3", "pve1"], marks=pytest.mark.slow)], ids="-".join)
+def test_a_guest_returns_to_the_node_that_a_colleague_chose(targets: list[str], by: str) -> None:
+    night, found = night_with()
+    migrate(night, *targets)
+    lose_power(night, found, targets[-1])
+    assert night.where(101) not in (None, targets[-1])
+    observer = healer(night, by)
+    heal_site(observer, found, 600)
+    assert night.where(101) == targets[-1]
+    assert compare(observer, found, take_with_retries(observer)).differences == []
+
+
+@pytest.mark.parametrize("by", HEALERS)
+@pytest.mark.slow
+def test_a_colleagues_later_migration_stays_too(by: str) -> None:
+    night, found = night_with()
+    migrate(night, "pve3")
+    remember_peoples_changes(night.observer, found, night.site.cluster.guests())
+    migrate(night, HOME)
+    heal_site(healer(night, by), found, 600)
+    assert night.where(101) == HOME
+
+
+@pytest.mark.parametrize("by", HEALERS)
+def test_a_guest_that_a_colleague_stopped_is_shut_down_after_its_nodes_boot(by: str) -> None:
+    night, found = night_with(guest(110), guest(111))
+    night.world.requests.shut_down(110, ANNA)
+    night.site.clock.sleep(60)
+    lose_power(night, found, HOME)
+    assert night.where(110) == HOME
+    observer = healer(night, by)
+    heal_site(observer, found, 600)
+    assert (night.where(110), night.where(111)) == (None, HOME)
+    left = compare(observer, found, take_with_retries(observer))
+    assert (left.differences, left.by_others) == ([], [f"guest vm:110: running@{HOME} → stopped@{HOME}"])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("onboot", [True, False])
+def test_a_guest_that_a_colleague_started_again_runs_after_its_nodes_boot(onboot: bool) -> None:
+    night, found = night_with(guest(110, onboot=onboot))
+    night.world.requests.shut_down(110, ANNA)
+    night.site.clock.sleep(60)
+    remember_peoples_changes(night.observer, found, night.site.cluster.guests())
+    night.world.requests.start(110, ANNA)
+    night.site.clock.sleep(60)
+    lose_power(night, found, HOME)
+    heal_site(night.observer, found, 600)
+    assert night.where(110) == HOME
+
+
+@pytest.mark.parametrize("by", HEALERS)
+def test_a_guest_that_was_off_and_that_a_colleague_started_runs_after_its_nodes_boot(by: str) -> None:
+    night, found = night_with(guest(110, state="stopped", onboot=False))
+    night.world.requests.start(110, ANNA)
+    night.site.clock.sleep(60)
+    lose_power(night, found, HOME)
+    assert night.where(110) is None
+    # as if the run had failed to start it
+    SnapshotLine("left", take_with_retries(night.observer).to_json()).write_to(night.observer.write)
+    night.lines[:] = [line for line in night.lines if line.kind != FaultPlan.KIND]
+    observer = healer(night, by)
+    heal_site(observer, found, 600)
+    assert night.where(110) == HOME
+    left = compare(observer, found, take_with_retries(observer))
+    assert (left.differences, left.by_others) == ([], [f"guest vm:110: stopped@{HOME} → running@{HOME}"])
+
+
+def test_a_stopped_vm_that_counts_as_running_during_its_backup_was_started_by_nobody() -> None:
+    night, found = night_with(guest(110, state="stopped", onboot=False))
+    night.world.open_task(night.world.nodes[HOME], "vzdump", "110", "root@pam")
+    now = replace(found, guests=found.guests | {"vm:110": f"running@{HOME}"})
+    assert started_by_people(night.observer, found, now) == []
+
+
+def test_a_fault_first_records_what_a_colleague_has_done_within_its_test() -> None:
+    night, _ = night_with(guest(110))
+    scenario = scenario_of(night, "maintenance")
+    night.world.requests.shut_down(110, ANNA)
+    migrate(night, "pve3")
+    with Faults(scenario).maintenance(night.site.nodes[HOME]):
+        pass
+    told = [line.data.get("placed") for line in night.lines if "placed" in line.data or line.kind == "fault.plan"]
+    assert told == [{"vm:101": "running@pve3", "vm:110": f"stopped@{HOME}"}, None]
+    assert scenario._without_ha._guests["vm:110"].state == "stopped"

@@ -1,0 +1,25 @@
+"""An event happens once for all tests that judge it."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.support import whole_run
+
+SUITES = whole_run.ROOT / "suites" / "nodes"
+
+
+@pytest.mark.slow
+def test_two_tests_judge_one_power_loss() -> None:
+    """The power is cut once, and both tests have claims and verdicts of their own."""
+    with whole_run.place() as here:
+        chosen = "(test_power_loss or test_failback) and other"
+        outcome = whole_run.run(here.inventory(boot_seconds=40), here, "-k", chosen, suites=SUITES)
+    tests = {test["id"].rpartition("::")[2]: test for test in outcome.verdict["tests"] if test["claims"]}
+    assert {name: test["verdict"] for name, test in tests.items()} == {
+        "test_power_loss_of_one_node[other-1]": "accepted",
+        "test_failback[other-1]": "accepted",
+    }, outcome.output
+    assert [line.data["type"] for line in outcome.journal if line.kind == "fault.plan"] == ["PowerCut"]
+    measures = {name: {claim["measure"] for claim in test["claims"]} for name, test in tests.items()}
+    assert "misplaced" in measures["test_failback[other-1]"] - measures["test_power_loss_of_one_node[other-1]"]

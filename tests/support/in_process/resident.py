@@ -1,0 +1,87 @@
+"""Keep a site that outlives its command, and run the next command beside it.
+
+The command's process really ends. Before that it forks, and the fork waits with the site at ``warm_start.resident``.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import socket
+import sys
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any, NoReturn
+
+from _pytest.assertion.rewrite import AssertionRewritingHook
+
+from tests.support import warm_start
+from tests.support.in_process import commands, descriptors
+from tests.support.in_process.host import HOST
+
+FORSAKEN = 900
+"""Real seconds after which a site stops waiting. Its test ends it long before, unless that test was killed."""
+
+
+def serve(order: Mapping[str, Any]) -> NoReturn:
+    """Carry out the order, and those that follow it while a site runs. The caller has set up the first one."""
+    commands.install()
+    caller = None
+    while True:
+        imported = set(sys.modules)
+        code = commands.run(order["module"], order["words"])
+        commands.supervise()
+        sys.stdout.flush()
+        sys.stderr.flush()
+        listener = _fork_successor() if HOST.sites else None
+        if listener is None:
+            if caller is not None:
+                caller.send(b"%d" % code)
+            os._exit(code)
+        if caller is not None:
+            caller.close()
+        _forget_tests(imported)
+        caller, order = _next_order(listener)
+
+
+def _fork_successor() -> socket.socket | None:
+    """Return the socket for the next order in the successor, and None in this process."""
+    listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    listener.bind(str(warm_start.resident(os.environ)))
+    listener.listen()
+    ready, announced = os.pipe()
+    if os.fork() != 0:
+        os.close(announced)
+        os.read(ready, 1)
+        return None
+    os.setsid()
+    for site in HOST.sites.values():
+        site.announce()
+    descriptors.let_go(kept=HOST.sites)  # this closes the pipe, too
+    return listener
+
+
+def _forget_tests(imported: set[str]) -> None:
+    """Let the next pytest import its tests and plugins anew."""
+    for name in set(sys.modules) - imported:
+        by_pytest = isinstance(getattr(sys.modules[name], "__loader__", None), AssertionRewritingHook)
+        if by_pytest and not name.startswith("pytest_pveha."):
+            del sys.modules[name]
+
+
+def _next_order(listener: socket.socket) -> tuple[socket.socket, dict[str, Any]]:
+    listener.settimeout(FORSAKEN)
+    try:
+        caller, _ = listener.accept()
+    except TimeoutError:
+        os._exit(1)
+    Path(listener.getsockname()).unlink()
+    listener.close()
+    text, streams, _, _ = socket.recv_fds(caller, 1 << 20, 3)
+    for number, stream in enumerate(streams):
+        os.dup2(stream, number)
+        os.close(stream)
+    order = json.loads(text)
+    warm_start.settle_in(order)
+    caller.send(b"%d" % os.getpid())
+    return caller, order

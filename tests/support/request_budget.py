@@ -1,0 +1,32 @@
+"""What the quick run of the demo's site sends to its nodes, and how much that may be."""
+
+from __future__ import annotations
+
+import json
+
+from tests.support import whole_run
+from tests.support.warm_start import IN_PROCESS, run_pytest
+
+MOST = {
+    "API requests": 7600,
+    "SSH commands": 3450,
+    "storage listings": 85,
+    "listings of the backup server": 14,
+    "ceph commands": 610,
+    "questions for HA groups": 6,
+    "reads repeated at the same instant": 1580,
+}
+"""Limits for the counts of ``benchmarks/counted.py``. Each is a few percent above what the run needs."""
+
+
+def of_the_quick_run() -> dict[str, int]:
+    """Play the run, and return each count that has a limit."""
+    with whole_run.place() as here:
+        inventory, counts = here.folder / "sim-demo.yml", here.folder / "counted.json"
+        inventory.write_text((whole_run.ROOT / "inventories" / inventory.name).read_text())
+        words = whole_run.typed(inventory, here, "--pveha-preset=quick", "-p", "benchmarks.counted")
+        environment = {**here.environment, **IN_PROCESS, "PVEHA_COUNTED": str(counts)}
+        done = run_pytest(words, env=environment, cwd=whole_run.ROOT)
+        assert done.returncode == 0, done.output
+        counted = json.loads(counts.read_text())
+    return {kind: counted.get(kind, 0) for kind in MOST}

@@ -1,0 +1,139 @@
+"""``--minutes N`` plays the most important cases first, ends in time, and says what it played and what it left out.
+
+PYTEST_DONT_REWRITE, because other modules import this plugin first.
+"""
+
+from __future__ import annotations
+
+import os
+import secrets
+import time
+from collections import Counter, defaultdict
+from itertools import chain, zip_longest
+from random import Random
+
+import pytest
+
+LEFT_OUT = "the time is over"
+EQUAL = "its history equals that of"
+"""Begins the reason for skipping a case that needn't be played."""
+
+PARTS = {
+    "kept seeds": ("tests/proof/generated/test_cases.py::test_case", "tests/proof/variants/test_defects_table.py"),
+    "planted defects": ("tests/proof/mutants/test_planted_defects.py", "tests/proof/mutants/test_spared.py"),
+    "kill cases": ("tests/proof/crash/", "tests/simulated/run/update/test_killed_updates.py"),
+    "new seeds": ("tests/proof/generated/test_cases.py::test_new_case",),
+    "other scenarios": ("",),
+}
+"""Part → the beginnings of its test ids. The first three come in this order, and the last two share the rest."""
+_REST = 0.1
+"""The least part of the time that is left for the last two. On a slow machine the kill cases would take it all."""
+
+_SEEDS_PER_MINUTE = 15
+"""More than two cores can play."""
+_LAST_CASE = 80
+"""Seconds that are kept for the cases which are still running; in a short proof, half of its time."""
+_SUMMARY = 20
+"""The last seconds of these. The cases that are left get skipped in them, and the tables are printed."""
+_HANGS = 600
+"""Seconds after which a process has hung, even if only the end of the proof has stopped it."""
+_ENDS, _KILLS_END, _CUT, _SEED = "PROOF_ENDS", "PROOF_KILLS_END", "PROOF_CUT", "PROOF_SEED"
+"""The environment gives these to xdist's workers, and to the runs that fork."""
+
+
+def kills_are_over() -> bool:
+    """Return whether it is too late to begin another kill case."""
+    return _has_passed(_ENDS) or _has_passed(_KILLS_END)
+
+
+def _has_passed(variable: str) -> bool:
+    return time.time() > float(os.environ.get(variable, "inf"))
+
+
+def seconds_left() -> float:
+    """Return for how long a case that has begun may still run."""
+    return max(0, float(os.environ.get(_CUT, "inf")) - time.time())
+
+
+def leave_out_if_cut_short(seconds: float) -> None:
+    """Skip the case if the end of the proof has stopped its process after so many seconds."""
+    if seconds_left() == 0 and seconds < _HANGS:
+        pytest.skip(LEFT_OUT)
+
+
+def part_of(test_id: str) -> str:
+    return next(part for part, beginnings in PARTS.items() if test_id.startswith(beginnings))
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--minutes", type=float, help="end within that time, and fill what is left of it with new seeds")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    if (minutes := config.getoption("minutes")) and not hasattr(config, "workerinput"):
+        os.environ[_ENDS] = str(time.time() + _seconds_to_begin(minutes))
+        os.environ[_CUT] = str(time.time() + 60 * minutes - _SUMMARY)
+        os.environ.setdefault(_SEED, str(secrets.randbelow(10**6) * 1000))
+
+
+def _seconds_to_begin(minutes: float) -> float:
+    return max(60 * minutes - _LAST_CASE, 30 * minutes)
+
+
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    if "new_seed" in metafunc.fixturenames:
+        first, minutes = int(os.environ.get(_SEED, 0)), metafunc.config.getoption("minutes") or 0
+        metafunc.parametrize("new_seed", range(first, first + round(minutes * _SEEDS_PER_MINUTE)))
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Shuffle each part, so that a short proof leaves out other cases each time."""
+    if not (minutes := config.getoption("minutes")):
+        items[:] = [item for item in items if part_of(item.nodeid) != "new seeds"]
+        return
+    parts = {part: defaultdict(list) for part in PARTS}
+    for item in items:
+        group = item.get_closest_marker("xdist_group")
+        parts[part_of(item.nodeid)][group.args if group else item.nodeid].append(item)
+    if parts["new seeds"]:
+        os.environ[_KILLS_END] = str(float(os.environ[_ENDS]) - _REST * _seconds_to_begin(minutes))
+    chance = Random(os.environ[_SEED])
+    *first, seeds, others = (chance.sample(list(groups.values()), len(groups)) for groups in parts.values())
+    ordered = chain(*first, *zip_longest(seeds, others, fillvalue=[]))
+    items[:] = [item for group in ordered for item in group]
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """The cases of a group are played together, and ask ``kills_are_over`` themselves."""
+    if not item.config.getoption("minutes") or item.get_closest_marker("xdist_group"):
+        return
+    if _has_passed(_ENDS) or (part_of(item.nodeid) == "kill cases" and kills_are_over()):
+        pytest.skip(LEFT_OUT)
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    if not config.getoption("minutes"):
+        return
+    counts = {part: Counter[str]() for part in PARTS}
+    for outcome in ("passed", "xfailed", "failed", "error", "skipped"):
+        for report in terminalreporter.stats.get(outcome, ()):
+            counts[part_of(report.nodeid)][_column(outcome, report)] += 1
+    del counts["new seeds"]["left out"]  # there are always more of them
+    columns = ("passed", "failed as expected", "failed", "equal to another", "skipped", "left out")
+    terminalreporter.section("what the proof played")
+    terminalreporter.line(f"{'':16}" + "".join(f"  {column}" for column in columns))
+    for part, count in counts.items():
+        terminalreporter.line(f"{part:16}" + "".join(f"  {count[column]:{len(column)}}" for column in columns))
+    terminalreporter.line("`make test-all` plays what was left out, and the tests that are marked `night`.")
+    terminalreporter.line(f"To repeat this order and these new seeds, set {_SEED}={os.environ[_SEED]}.")
+
+
+def _column(outcome: str, report: pytest.TestReport) -> str:
+    if outcome != "skipped":
+        return {"xfailed": "failed as expected", "error": "failed"}.get(outcome, outcome)
+    _, _, reason = report.longrepr
+    if LEFT_OUT in reason:
+        return "left out"
+    return "equal to another" if EQUAL in reason else "skipped"

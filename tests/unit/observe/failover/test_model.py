@@ -1,0 +1,105 @@
+"""Each guest's nodes, fate and certainty. The rules are those of pve-ha-manager 5.2."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from pytest_pveha.handles.cluster.cluster import GuestRow, Rules, Service
+from pytest_pveha.handles.guests.guest_devices import hardware
+from pytest_pveha.handles.storage.storages import Defined
+from pytest_pveha.observe.failover.model import Loss, State, failover, suitable
+from pytest_pveha.observe.failover.placement import HaState, after_one_failure
+from pytest_pveha.observe.failover.scheduler import Load, Size
+
+GIB = 2**30
+NODES = ("n1", "n2", "n3")
+N1 = Loss(frozenset({"n1"}))
+ONE_ON_EACH = {"vm:101": "n1", "vm:102": "n2", "vm:103": "n3"}
+APART = {"type": "resource-affinity", "affinity": "negative", "resources": ",".join(ONE_ON_EACH)}
+RING = {"type": "node-affinity", "resources": "vm:101", "nodes": "n1:2,n2:1"}
+ON_ZFS: dict[str, Any] = {
+    "hardware": lambda sid: hardware({"scsi0": "zfs:disk"}),
+    "storages": lambda: {"zfs": Defined("zfs", "zfspool", False, frozenset())},
+    "replicas": lambda sid: ["n2"],
+}
+
+
+def cluster(homes: dict[str, str], *rules: dict[str, str], gib: int = 4, used: int = 0, **more: Any) -> State:
+    """Three nodes with 64 GiB and no swap."""
+    services = {sid: Service("started", node, True) for sid, node in homes.items()}
+    configured = Rules({f"r{number}": rule for number, rule in enumerate(rules)}, None, {sid: {} for sid in homes})
+    guests = {sid: GuestRow(sid, "", node, "running", None, gib * GIB, used=used * GIB) for sid, node in homes.items()}
+    ha, memory = HaState(dict.fromkeys(NODES, Load(Size())), services, configured), (64 * GIB, 0)
+    state = State(ha, guests, dict.fromkeys(NODES, memory), lambda sid: hardware({}), reserve=lambda node: (0, 0))
+    return replace(state, **more)
+
+
+def fates(state: State, loss: Loss = N1) -> dict[str, tuple[str, bool, tuple[str, ...]]]:
+    return {sid: (one.fate, one.certain, one.nodes) for sid, one in failover(state, loss).items()}
+
+
+def test_a_guest_with_a_rival_on_each_node_waits_for_its_own_unless_people_move_it() -> None:
+    state = cluster(ONE_ON_EACH, APART)
+    assert fates(state) == {"vm:101": ("no-node", True, ())}
+    assert fates(state, replace(N1, by_operator=True)) == {"vm:101": ("restarts", True, ("n2", "n3"))}
+    assert suitable(state, "vm:101") == set()
+
+
+def test_a_rival_on_the_preferred_node_leaves_none_although_the_rule_is_not_strict() -> None:
+    """HA narrows to the highest priority first, and removes the rivals' nodes then (select_service_node)."""
+    state = cluster(ONE_ON_EACH, RING, APART | {"resources": "vm:101,vm:102"})
+    assert fates(state) == {"vm:101": ("no-node", True, ())}
+
+
+def test_a_replica_on_the_preferred_node_serves_for_one_failure() -> None:
+    state = cluster({"vm:101": "n1"}, RING, **ON_ZFS)
+    assert fates(state) == {"vm:101": ("restarts", True, ("n2",))}
+    assert fates(state, Loss(frozenset({"n1", "n2"}))) == {"vm:101": ("cannot-start", True, ("n3",))}
+    assert after_one_failure(state.ha.rules, state.ha.services, NODES) == {"vm:101": {"n1", "n2"}}
+    assert suitable(state, "vm:101") == {"n2"}
+
+
+def test_without_a_rule_the_scheduler_may_choose_the_node_without_a_replica() -> None:
+    assert fates(cluster({"vm:101": "n1"}, **ON_ZFS)) == {"vm:101": ("cannot-start", False, ("n2",))}
+    assert fates(cluster({"vm:101": "n1", "vm:102": "n2"}, **ON_ZFS)) == {"vm:101": ("cannot-start", True, ("n3",))}
+
+
+def test_ha_tries_another_node_after_a_start_without_a_device() -> None:
+    state = cluster({"vm:101": "n1"}, lacks=lambda sid, node: "no GPU" if node == "n2" else None)
+    assert fates(state) == {"vm:101": ("cannot-start", False, ("n2",))}
+
+
+def test_a_migration_takes_local_disks_along() -> None:
+    emptied = Loss(frozenset(), emptied=frozenset({"n1"}))
+    state = cluster({"vm:101": "n1", "vm:102": "n2"}, **ON_ZFS)
+    assert fates(state, emptied) == {"vm:101": ("restarts", True, ("n3",))}
+
+
+@pytest.mark.parametrize(
+    ("kind", "gib", "used", "fate", "overcommits"),
+    [
+        ("ct", 24, 20, "restarts", False),
+        ("ct", 48, 12, "restarts", True),
+        ("ct", 128, 12, "restarts", True),
+        ("ct", 48, 40, "no-memory", False),
+        ("vm", 48, 12, "restarts", True),
+        ("vm", 48, 40, "no-memory", False),
+        ("vm", 128, 12, "no-memory", False),
+    ],
+)
+def test_only_a_certain_lack_of_memory_keeps_a_guest_down(
+    kind: str, gib: int, used: int, fate: str, overcommits: bool
+) -> None:
+    homes = {sid.replace("vm", kind): node for sid, node in ONE_ON_EACH.items()}
+    (outcome,) = failover(cluster(homes, gib=gib, used=used), N1).values()
+    assert (outcome.fate, bool(outcome.overcommits)) == (fate, overcommits)
+
+
+@pytest.mark.parametrize("unknown", ["hardware", "reserve"])
+def test_a_lack_of_memory_is_not_certain_without_balloons_or_swap(unknown: str) -> None:
+    missing: dict[str, Any] = {unknown: lambda name: None}
+    (outcome,) = failover(cluster(ONE_ON_EACH, gib=48, **missing), N1).values()
+    assert (outcome.fate, bool(outcome.overcommits)) == ("restarts", True)

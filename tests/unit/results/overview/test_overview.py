@@ -1,0 +1,176 @@
+"""What is due, and how it is told: in a calendar, on the page of all sites, and to Prometheus."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import UTC, date, datetime, timedelta
+from pathlib import Path
+
+import pytest
+from icalendar import Calendar
+from prometheus_client.parser import text_string_to_metric_families
+
+from pytest_pveha.cli.commands.due import lines
+from pytest_pveha.results.overview.calendar import calendar
+from pytest_pveha.results.overview.due import Due, Proven, State, due
+from pytest_pveha.results.overview.index import INDEX, known_sites, page, write_index
+from pytest_pveha.results.overview.metrics import write_metrics
+from pytest_pveha.results.overview.site import DeclaredSite, RunSummary, SiteStatus
+
+NOW = datetime(2026, 6, 1, 12, tzinfo=UTC)
+DAY = 86400.0
+STATE = State(
+    {"Proxmox VE": "9.1.9", "kernel": "6.17.2"},
+    {
+        "files": {},
+        "corosync.conf": {"": "aaaa"},
+        "vm:101": {"memory": "bbbb"},
+        "node pve1": {"cron.service": "enabled"},
+    },
+    {"HA resource vm:101": "state=started type=vm", "HA armed": "yes"},
+)
+
+
+def proven(fault: str, days_ago: int, state: State = STATE) -> Proven:
+    return Proven(fault, f"r{days_ago}", NOW - timedelta(days=days_ago), state)
+
+
+def standing(name: str = "berlin", **more: object) -> SiteStatus:
+    """A site that was accepted 80 days ago, and is due in ten."""
+    run = RunSummary("r80", "20260313T120000Z-r80", "2026-03-13T12:00:00+00:00", "accepted", {"Recovery": 157.4})
+    later = Due(("power-cut as other",), "2026-06-11T12:00:00+00:00", "the interval is 90 days")
+    base = SiteStatus(DeclaredSite(name, "c", False, 90 * DAY), run, (run,), run.at, 7, 12, (later,))
+    return replace(base, **more)  # type: ignore[arg-type]
+
+
+def test_a_proof_is_due_when_the_promised_interval_ends() -> None:
+    """The most urgent comes first, and faults with the same proof are due together."""
+    found = due([proven("a", 10), proven("b", 100), proven("c", 10)], {}, STATE, NOW, 90 * DAY)
+    assert [(each.faults, (each.moment - NOW).days) for each in found] == [(("b",), -10), (("a", "c"), 80)]
+
+
+def test_without_a_promised_interval_only_changes_count() -> None:
+    """Nobody promised a date, so there is none."""
+    assert due([proven("a", 1000)], {}, STATE, NOW, None) == []
+    updated = replace(STATE, software={"Proxmox VE": "9.2.1"})
+    assert [each.faults for each in due([proven("a", 1000)], {}, updated, NOW, None)] == [("a",)]
+
+
+@pytest.mark.parametrize(
+    ("now", "why"),
+    [
+        (replace(STATE, software={"Proxmox VE": "9.2.1"}), "Proxmox VE: 9.1.9 → 9.2.1"),
+        (replace(STATE, software={"Proxmox VE": "9.1.9", "kernel": "6.17.4"}), "kernel: 6.17.2 → 6.17.4"),
+        (replace(STATE, configuration={**STATE.configuration, "corosync.conf": {"": "cccc"}}), "corosync.conf"),
+        (replace(STATE, settings={"HA resource vm:102": "state=started"}), "HA resource vm:101 is gone"),
+    ],
+)
+def test_a_change_since_the_proof_is_due_at_once(now: State, why: str) -> None:
+    """An update, another configuration of the cluster, and other HA resources."""
+    (found,) = due([proven("a", 3)], {}, now, NOW, 90 * DAY)
+    assert found.moment == NOW
+    assert why in found.why
+    assert "since run r3" in found.why
+
+
+@pytest.mark.parametrize(
+    "now",
+    [
+        replace(STATE, configuration={**STATE.configuration, "vm:101": {"memory": "cccc"}}),
+        replace(STATE, software={"Proxmox VE": "9.1.9 on pve1; unknown on pve2"}),
+        State(),
+    ],
+)
+def test_what_says_nothing_about_ha_or_was_not_read_is_no_change(now: State) -> None:
+    """More memory for a guest, or a node that didn't answer."""
+    (found,) = due([proven("a", 3)], {}, now, NOW, 90 * DAY)
+    assert found.moment == NOW + timedelta(days=87)
+
+
+def test_a_fault_whose_last_test_was_not_accepted_is_due() -> None:
+    """An older proof doesn't outweigh it."""
+    found = due([proven("a", 3), proven("b", 3)], {"a": "rejected in run r1"}, STATE, NOW, 90 * DAY)
+    assert (found[0].faults, found[0].why) == (("a",), "rejected in run r1")
+    assert [each.faults for each in found] == [("a",), ("b",)]
+
+
+def test_a_site_without_any_proof_is_due() -> None:
+    """Also if it has no run at all."""
+    new = SiteStatus(DeclaredSite("new", "c", False, None))
+    assert new.overdue(NOW)
+    assert lines(new, NOW) == ["DUE         new: no run that counts has proven anything yet"]
+    assert not standing().overdue(NOW)
+    assert standing().overdue(NOW + timedelta(days=11))
+    assert lines(standing(), NOW)[0] == "OK          berlin: next test due on 2026-06-11"
+
+
+def test_the_calendar_can_be_read_by_others() -> None:
+    """Each site has one event on its day; what is overdue is on today's; no character of a reason is lost."""
+    why = "corosync.conf, ceph.conf; a \\ and a very long word: " + "ä€😀" * 40
+    late = standing("höchst; wichtig", due=(Due(("a", "b"), "2026-05-01T00:00:00+00:00", why),))
+    content = calendar([standing(), late, SiteStatus(DeclaredSite("new", "c", False, None))], NOW)
+    assert max(map(len, content.split(b"\r\n"))) <= 75
+    assert b"\n" not in content.replace(b"\r\n", b"")
+    read = Calendar.from_ical(content)
+    assert read.errors == []
+    events = read.walk("VEVENT")
+    assert [event.errors for event in events] == [[], [], []]
+    assert [event["DTSTART"].dt for event in events] == [date(2026, 6, 11), date(2026, 6, 1), date(2026, 6, 1)]
+    assert str(events[1]["DESCRIPTION"]) == f"a, b: {why}"
+    assert str(events[1]["SUMMARY"]) == "Test the high availability of höchst; wichtig"
+    assert len({str(event["UID"]) for event in events}) == 3
+
+
+def test_the_metrics_say_when_and_what(tmp_path: Path) -> None:
+    """Moments in epoch seconds, one verdict that is 1, and no metric for what is unknown."""
+    path = tmp_path / "pveha.prom"
+    write_metrics(path, [standing(), SiteStatus(DeclaredSite("new", "c", True, None))], NOW)
+    assert [file.name for file in tmp_path.iterdir()] == ["pveha.prom"]
+    families = text_string_to_metric_families(path.read_text())
+    samples = {
+        (
+            each.name,
+            *(each.labels[name] for name in ("site", "simulated", "verdict", "figure") if name in each.labels),
+        ): (each.value)
+        for family in families
+        for each in family.samples
+    }
+    berlin, new = ("berlin", "false"), ("new", "true")
+    assert samples["pveha_last_proof_timestamp_seconds", *berlin] == datetime(2026, 3, 13, 12, tzinfo=UTC).timestamp()
+    assert ("pveha_last_proof_timestamp_seconds", *new) not in samples
+    assert samples["pveha_recovery_seconds", *berlin, "Recovery"] == 157.4
+    assert (samples["pveha_coverage_proven", *berlin], samples["pveha_coverage_total", *berlin]) == (7, 12)
+    verdicts = {key[-1]: value for key, value in samples.items() if key[:3] == ("pveha_verdict", *berlin)}
+    assert [name for name, value in verdicts.items() if value] == ["accepted"]
+    assert {value for key, value in samples.items() if key[:3] == ("pveha_verdict", *new)} == {0}
+    assert samples["pveha_due_timestamp_seconds", *new] == NOW.timestamp()
+
+
+def test_a_regression_is_on_the_page_and_in_the_metrics(tmp_path: Path) -> None:
+    """The site comes before other accepted ones. Only its last destructive run counts."""
+    good = standing().tested[0]
+    worse = replace(good, regression="Worse than run r1: guest start 26 s instead of 20 s.")
+    sites = [standing("berlin", tested=(worse, good)), standing("zurich", tested=(good, worse))]
+    text = page(sites, NOW)
+    assert "2 sites, none overdue, 1 worse than before" in text
+    assert text.index("zurich") < text.index(worse.regression) < text.index("berlin")
+    write_metrics(tmp_path / "pveha.prom", sites, NOW)
+    families = text_string_to_metric_families((tmp_path / "pveha.prom").read_text())
+    (family,) = (family for family in families if family.name == "pveha_regression")
+    assert {sample.labels["site"]: sample.value for sample in family.samples} == {"berlin": 0, "zurich": 1}
+
+
+def test_the_page_keeps_all_sites(tmp_path: Path) -> None:
+    """A run writes its own site's row, and the page has the others' too. A damaged row is left out."""
+    rejected = replace(standing().tested[0], verdict="rejected")
+    write_index(tmp_path, [standing("zurich", tested=(rejected,)), standing("berlin")], NOW)
+    write_index(tmp_path, [standing("<b>oslo")], NOW)
+    (tmp_path / "berlin" / ".overview.json").write_text("{")
+    assert [each.declared.site for each in known_sites(tmp_path)] == ["<b>oslo", "zurich"]
+    assert known_sites(tmp_path)[0] == standing("<b>oslo")
+    text = (tmp_path / INDEX).read_text()
+    assert text.index("zurich") < text.index("&lt;b&gt;oslo") < text.index("berlin"), "the rejected one comes first"
+    assert "<b>oslo" not in text
+    assert "<style" not in text
+    assert "style=" not in text
+    assert "No run has written" in page([], NOW)

@@ -1,0 +1,36 @@
+"""Warnings with one code are summed up, and the remedy fits the text that is shown."""
+
+from pytest_pveha.readiness.unseen import UNDECLARED
+from pytest_pveha.results.report.warnings import warnings
+from pytest_pveha.terms.finding import Code
+
+
+def summed_up(*findings):
+    tests = [{"id": f"test_{number}", "findings": [one.to_json()]} for number, one in enumerate(findings)]
+    (warned,) = warnings({"tests": tests}, {})
+    return warned
+
+
+def test_different_warnings_without_a_subject_are_all_kept():
+    warned = summed_up(UNDECLARED(what="the BMCs' switch", keys="bmc"), UNDECLARED(what="the links", keys="links"))
+    assert "the BMCs' switch" in warned.texts[0]
+    assert "the links" in warned.texts[1]
+    assert warned.remedy == "Add bmc to the inventory"
+
+
+def test_the_latest_warning_about_a_subject_is_shown_with_its_own_remedy():
+    code = Code("slow", "{subject} is slow on {node}", "Look at {node}", "warning")
+    warned = summed_up(code("vm:101", node="pve1"), code("vm:101", node="pve2"))
+    assert (warned.texts, warned.remedy) == (("vm:101 is slow on pve2",), "Look at pve2")
+    assert warned.tests == ("test_0", "test_1")
+
+
+def test_what_the_inventory_does_not_say_comes_last():
+    code = Code("slow", "it is slow", "Look", "warning")
+    found = [
+        UNDECLARED(what="the links", keys="links"),
+        code.unknown("we can't tell"),
+        Code("old", "", "", "warning")(),
+    ]
+    tests = [{"id": "test", "findings": [one.to_json() for one in found]}]
+    assert [warned.code for warned in warnings({"tests": tests}, {})] == ["old", "slow", "not-in-inventory"]

@@ -1,0 +1,171 @@
+"""Reports lead with what a run showed, are green only for what happened, and tell one cause once."""
+
+from __future__ import annotations
+
+import lzma
+from dataclasses import replace
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pytest_pveha.clock import SECOND
+from pytest_pveha.hooks.html_page import seconds_of
+from pytest_pveha.judge import caveats
+from pytest_pveha.judge.verdict import judge
+from pytest_pveha.record.journal import Line, read
+from pytest_pveha.results.report import junit, markdown, results
+from pytest_pveha.results.report.badges import of_test
+from pytest_pveha.results.report.findings import findings
+from pytest_pveha.results.report.html import render
+from pytest_pveha.results.report.statements import statement, statements
+from pytest_pveha.results.report.summary import summarise
+from pytest_pveha.results.report.terminal import detail_lines, summary_lines
+from tests.corpus.journals import journal
+
+QUICK = "released/db7284c-aa6f5da1"
+
+
+@cache
+def stored(name: str) -> dict[str, Any]:
+    return judge(journal(name)).to_json()
+
+
+@pytest.fixture(scope="module")
+def slow_boot(tmp_path_factory: pytest.TempPathFactory) -> list[Line]:
+    """Four tests of one power loss on sim-hyperconverged, where vm:101 has ``boot_seconds: 200``."""
+    path = tmp_path_factory.mktemp("slow") / "journal.jsonl"
+    path.write_bytes(lzma.decompress(Path(__file__).with_name("slow-boot.jsonl.xz").read_bytes()))
+    return read(path)
+
+
+def rejected(rows: list[dict[str, Any]]) -> list[str]:
+    return [row["id"] for row in rows if row["verdict"] == "rejected"]
+
+
+def slow_phases(verdict: dict[str, Any]) -> set[str]:
+    return {one["fields"].get("slow_phase") for test in verdict["tests"] for one in test["findings"]} - {None}
+
+
+def test_a_quick_run_leads_with_the_classic_tests_and_counts_no_combinations() -> None:
+    verdict = stored(QUICK)
+    short = summarise(verdict, {})
+    assert short.left_out == "Not applicable to this site: Ceph OSD failure; Restore from backup."
+    first_screen = render(verdict, [], {}).partition("</header>")[0]
+    for text in (first_screen, markdown.page(short), "\n".join(summary_lines(verdict))):
+        assert "Failover and failback" in text
+        assert f"of {verdict['coverage']['of']}" not in text
+        assert "Ceph is large enough" not in text
+
+
+def test_a_partly_tested_statement_says_what_passed() -> None:
+    rows = {row.text: (row.word, row.note) for row in statements(stored(QUICK))}
+    assert rows["The cluster survives the sudden loss of a node"] == (results.OPEN, "Passed: power loss of one node.")
+    assert rows["Guests survive reboots, maintenance and rolling updates"] == (results.OPEN, "Passed: clean reboot.")
+
+
+def test_guests_that_did_not_move_have_one_result_in_every_place() -> None:
+    verdict = stored(QUICK)
+    (test,) = (test for test in verdict["tests"] if "test_guests_move_before" in test["id"])
+    (line,) = (line for line in detail_lines(verdict) if test["title"] in line)
+    in_junit = dict(junit.properties(test, simulated=True))
+    summary = summarise(verdict, {})
+    said = {of_test(test).text, in_junit[junit.RESULT], line[:16].strip().lower(), summary.results[0].word}
+    assert (test["verdict"], in_junit[junit.PROPERTY], said) == ("accepted", "accepted", {results.OPEN})
+    assert summary.sentence == "Nothing failed, and one of the four applicable classic tests is proven on pve2."
+
+
+def test_a_reboot_shows_how_long_its_guests_were_down() -> None:
+    """The objective is about the time after the node's return, so the whole outage isn't drawn against it."""
+    reboot = summarise(stored(QUICK), {}).results[0]
+    assert (reboot.measured, reboot.objective, reboot.claim) == ("down for 4 min 24 s", "", None)
+    assert "after their node was back (objective: at most" in reboot.note
+
+
+def test_the_reports_row_of_a_reboot_has_that_time_too() -> None:
+    assert "Guests were down for 4 min 24 s." in render(stored(QUICK), [], {}).partition('class="scenarios"')[2]
+
+
+def test_a_statement_is_not_proven_if_its_warning_says_that_guests_did_not_move() -> None:
+    (test,) = (test for test in stored(QUICK)["tests"] if "test_guests_move_before" in test["id"])
+    row = {"question": "Guests move", "reason": "", "verdict": "warning", "tests": [test]}
+    assert statement(row, {test["id"]: test}).word == results.OPEN
+    assert statement(row, {test["id"]: test | {"claims": []}}).word == results.PROVEN
+
+
+def test_the_end_of_an_update_is_no_cause_beside_its_reason() -> None:
+    first, *others = summarise(stored("real/06d1df67"), {}).causes
+    assert first.sentence.startswith("A test guest with the hardware of dns ")
+    assert [cause.sentence for cause in others if "hardware" in cause.sentence] == []
+
+
+def test_a_restore_without_a_look_at_the_content_is_not_proven_yet() -> None:
+    verdict = stored("real/057dd527")
+    (statement,) = (row for row in statements(verdict) if row.text.startswith("Backups restore"))
+    (classic,) = (row for row in summarise(verdict, {}).results if row.name == "Restore from backup")
+    assert (statement.word, classic.word, classic.note) == (results.OPEN, results.OPEN, caveats.NO_CONTENT)
+    assert caveats.NO_CONTENT in statement.note
+
+
+def test_a_slow_boot_is_one_finding_and_rejects_one_statement(slow_boot: list[Line]) -> None:
+    verdict = judge(slow_boot).to_json()
+    (finding,) = (one for one in findings(verdict, {}) if one.severity == "high")
+    assert (len(finding.tests), len(summarise(verdict, {}).causes)) == (4, 1)
+    assert "guest's boot: vm:101 took 3 min" in finding.remedy
+    assert (verdict["verdict"], rejected(verdict["requirements"])) == ("rejected", ["hard-failure"])
+    assert ". guest&#39;s boot</th>" in render(verdict, [], {})
+
+
+def test_a_late_guest_rejects_ceph_if_no_other_statement_tells_of_it(slow_boot: list[Line]) -> None:
+    alone = [line for line in slow_boot if "::" not in (line.test or "") or "test_ceph_survives" in (line.test or "")]
+    assert rejected(judge(alone).to_json()["requirements"]) == ["ceph"]
+
+
+def test_a_late_guest_hides_no_failure_of_ceph(slow_boot: list[Line]) -> None:
+    assert "ceph" in rejected(with_objective(slow_boot, "unserved", -1)["requirements"])
+
+
+def with_objective(lines: list[Line], measure: str, seconds: float) -> dict[str, Any]:
+    """Return the verdict if that measure had this objective."""
+    changed = [
+        replace(line, data={**line.data, "objective": seconds}) if line.data.get("measure") == measure else line
+        for line in lines
+    ]
+    return judge(changed).to_json()
+
+
+@pytest.mark.parametrize(
+    ("defect", "phases"),
+    [
+        ("fences-late", {"fencing"}),
+        ("database-recovers-slowly", {"boot"}),
+        ("guest-relapses", set()),
+        ("guest-does-not-restart", set()),
+    ],
+)
+def test_a_phase_is_named_only_if_it_explains_the_delay(defect: str, phases: set[str]) -> None:
+    assert slow_phases(stored(f"defects/{defect}")) == phases
+
+
+def test_the_boot_is_not_blamed_if_the_guest_responded_only_after_another_move(slow_boot: list[Line]) -> None:
+    placed = next(
+        one for one in slow_boot if (one.data.get("what"), one.data.get("old")) == ("service/vm:101", "fence@pve1")
+    )
+    later = placed.mono + 100 * SECOND
+    moved = replace(
+        placed, data={**placed.data, "old": "started@pve2", "new": "started@pve3", "low": later, "high": later}
+    )
+    at = slow_boot.index(placed) + 1
+    assert slow_phases(judge([*slow_boot[:at], moved, *slow_boot[at:]]).to_json()) == set()
+
+
+def test_fencing_of_the_usual_length_is_not_blamed() -> None:
+    assert slow_phases(with_objective(journal(QUICK), "recovery_time", 60)) == {"none"}
+
+
+def test_each_test_of_an_event_has_its_duration(slow_boot: list[Line]) -> None:
+    tests = [test for test in judge(slow_boot).to_json()["tests"] if test["phases"]]
+    (seconds,) = {seconds_of(test["id"], slow_boot) for test in tests}
+    assert seconds > max(phase["high"] for phase in tests[0]["phases"])
+    assert seconds_of("no test of the site", slow_boot) == 0

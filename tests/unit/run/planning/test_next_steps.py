@@ -1,0 +1,68 @@
+"""A plan names the next step with its command, and never advises a run that is known to be refused."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from pytest_pveha.inventory import load
+from pytest_pveha.inventory.consent import window_refusal
+from pytest_pveha.run.planning.next_steps import NextSteps
+from pytest_pveha.run.selection.rest import TYPED
+from tests.support.whole_run import ROOT
+
+AGAIN = "Correct what stands in the way, and plan again: "
+
+
+class Options(SimpleNamespace):
+    def __getattr__(self, name: str) -> None:
+        return None
+
+
+def steps(place: Path, purpose: str = "night", **given: object) -> tuple[NextSteps, Any]:
+    """Return the steps for a session with these options, and its consent, which needs a second signature."""
+    text = (ROOT / "inventories" / "example-prod.yml").read_text()
+    text = text.replace("  # approval:", "  approval: {file: plan.json.approval, allowed_signers: approvers} #")
+    inventory, option = load(place / "site.yml", text.encode()), Options(**given)
+    config: Any = SimpleNamespace(
+        option=option,
+        getoption=lambda name: getattr(option, name[2:].replace("-", "_")),
+        invocation_params=SimpleNamespace(dir=place, args=()),
+        rootpath=place,
+        ArgsSource=pytest.Config.ArgsSource,
+        args_source=pytest.Config.ArgsSource.TESTPATHS,
+    )
+    return NextSteps(config, inventory, purpose), inventory.model.consent
+
+
+@pytest.mark.parametrize(
+    ("purpose", "given", "command"),
+    [
+        ("quick", {"pveha_preset": "quick", "pveha_plan_shutdowns": True}, "plan site.yml --preset quick"),
+        ("night", {"pveha_reports": "runs", "deselect": ["a"]}, "plan site.yml -- --deselect=a --pveha-reports=runs"),
+        ("night", {"pveha_continue": "reports/latest"}, "plan site.yml -- --pveha-continue=reports/latest"),
+        ("update", {}, "update site.yml --plan"),
+    ],
+)
+def test_an_obstacle_is_followed_by_the_command_for_the_same_plan(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, purpose: str, given: dict[str, object], command: str
+) -> None:
+    monkeypatch.delenv(TYPED, raising=False)
+    advice, _ = steps(tmp_path, purpose, **given)
+    assert advice.after_grant(unsigned=False, hindered=True) == f"{AGAIN}pveha {command}"
+    assert advice.after_proposal(standing=False, hindered=True).endswith(f"{AGAIN}pveha {command}")
+
+
+def test_obstacles_and_the_second_signature_come_before_the_window(tmp_path: Path) -> None:
+    advice, consent = steps(tmp_path)
+    now = consent.not_before - timedelta(days=2)
+    closed = [str(window_refusal(consent, now))]
+    signing = "`pveha plan site.yml --json plan.json`, and have it signed: pveha approve plan.json"
+    assert advice.after_refusal(closed, now, unsigned=True, hindered=True).startswith(AGAIN)
+    assert signing in advice.after_refusal(closed, now, unsigned=True, hindered=False)
+    assert signing in advice.after_proposal(standing=False, hindered=False)
+    assert advice.after_refusal(closed, now, unsigned=False, hindered=False).startswith("When the window is open")
