@@ -187,7 +187,7 @@ class BadSignature(EvidenceError):
 
 
 class TimedOut(PvehaError):
-    """A guarded call reached its deadline and was aborted. ``wire/`` turns this into Unreachable."""
+    """A guarded call reached its deadline and was aborted. ``handles/wire/`` turns this into Unreachable."""
 
 
 class NotMet(AssertionError):

@@ -1,7 +1,7 @@
 """The command ``pveha``, for sites, runs and evidence. A run itself is ``pytest --inventory FILE``.
 
-Each command has a module that adds its parser and runs it. Heavy imports stay inside the commands that need them, so
-that ``pveha --help`` is fast.
+Each command has a module in ``commands``, and the larger ones do their work in a subpackage. This package may import
+all others. Heavy imports stay inside the commands that need them, so that ``pveha --help`` is fast.
 """
 
 from __future__ import annotations

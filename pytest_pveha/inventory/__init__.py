@@ -1,6 +1,7 @@
 """The inventory: a YAML file that describes a site.
 
-Importing this package loads pydantic and ruamel.yaml (about 0.2 s), so plug-in code imports it inside functions.
+Importing this package loads pydantic and ruamel.yaml (about 0.2 s), so plug-in code imports it inside functions. Its
+keys, their meanings, and the consent belong here. It imports no other layer.
 """
 
 from pytest_pveha.inventory.consent import consent_refusal, consent_refusals, grants, node_digest, production_refusal

@@ -1,4 +1,7 @@
-"""Judges runs by their journals alone. Suites import the measures that they claim from here."""
+"""Judges runs by their journals alone. Suites import the measures that they claim from here.
+
+Whatever decides a verdict belongs here. It may import only ``record``, so anybody can repeat a verdict.
+"""
 
 from pytest_pveha.judge.measures import *  # noqa: F403  its __all__ has the measures alone
 from pytest_pveha.judge.registry import Measure as Measure

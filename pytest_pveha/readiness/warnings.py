@@ -102,7 +102,7 @@ def warnings(observer: Observer) -> Answer:
     needs_every_node=True,
 )
 def early_warnings(observer: Observer) -> Answer:
-    """Search the last week at most for the lines in ``observe.news``."""
+    """Search the last week at most for the lines in ``observe.logs.news``."""
     site = observer.site
     if not site.cluster.proxmox:
         return not_there()

@@ -1,4 +1,7 @@
-"""The journal of a run, its reader, and the faults that it leaves open."""
+"""What a run writes down: its journal, its lease, and the faults that it leaves open.
+
+This isn't the acceptance record that people sign; that is in ``acceptance``. It imports no other layer.
+"""
 
 from __future__ import annotations
 

@@ -71,7 +71,7 @@ WHILE_WAITING = 60.0
 
 
 class Stage:
-    """When a run makes its changes and undoes them. How it does so is in ``moves/``.
+    """When a run makes its changes and undoes them. How it does so is in ``staging/moves/``.
 
     It keeps ``site.guests`` up to date: with test guests, and without those that it has shut down.
     """

@@ -1,4 +1,4 @@
-"""The log lines that tell of an outage: the bad news of ``observe.news``, and the ordinary lines around it.
+"""The log lines that tell of an outage: the bad news of ``observe.logs.news``, and the ordinary lines around it.
 
 Sources: pve-ha-manager 4.0 to 5.2 (watchdog-mux.c, LRM.pm, Manager.pm, NodeStatus.pm), pve-manager (VZDump.pm; 9.2,
 API2/Nodes.pm), qemu-server 9 (QemuServer.pm), pve-container 6.1 (LXC.pm), pve-cluster 9.1 (pmxcfs.c), chrony
@@ -201,7 +201,7 @@ _SIGNS = (
     ),
     Headline("vm-silent", "a VM's process didn't respond", ("pvestatd",), r"^VM \d+ qmp command failed .*timeout"),
 )
-"""Bad news that only this command reads. A line of these kinds doesn't count as one of ``observe.news``."""
+"""Bad news that only this command reads. A line of these kinds doesn't count as one of ``observe.logs.news``."""
 
 _KINDS = (
     *OF_GUESTS,

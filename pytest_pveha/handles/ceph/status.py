@@ -69,7 +69,7 @@ class CephStatus:
     def clean(self) -> bool:
         """Return whether every placement group is active+clean; False if there are none, or some are missing.
 
-        The states may be older than the OSD map. ``observe.ceph_map.whole`` checks that.
+        The states may be older than the OSD map. ``observe.ceph_facts.ceph_map.whole`` checks that.
         """
         return self.told_all and all(whole(state) for state in self.pgs)
 

@@ -1,6 +1,7 @@
 """The measures: each file has a family of functions that suites call, next to those that judge them.
 
-A new file needs a line here. A measure needs none: its ``Definition`` registers it, and that exports it.
+A new file needs a line here. A measure needs none: its ``Definition`` registers it, and that exports it. They may
+import what ``judge`` may.
 """
 # ruff: noqa: F403
 

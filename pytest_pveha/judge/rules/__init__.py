@@ -1,6 +1,6 @@
 """The rules that every destructive test must meet, whatever it claims itself. Their results are reported like claims.
 
-A rule is one file here with one function that has the decorator ``rule``.
+A rule is one file here with one function that has the decorator ``rule``. They may import what ``judge`` may.
 
 Method: docs/explanation/method.md, "Rules for every test".
 """

@@ -1,7 +1,7 @@
 """Invariants that must hold after every test, whatever it broke.
 
 An audit is a function with the decorator ``invariant`` in any file here. Those that need more than a ``Scene`` are in
-``scenario/audits.py``.
+``scenario/audits.py``. They may import what ``observe`` may.
 """
 
 from __future__ import annotations

@@ -1,1 +1,4 @@
-"""The state of the site before and after a test, and who changed it."""
+"""The state of the site before and after a test, and who changed it.
+
+It may import what ``observe`` may.
+"""

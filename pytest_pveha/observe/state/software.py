@@ -16,7 +16,7 @@ READING = 20.0
 
 
 def read(observer: Observer) -> dict[str, dict[str, Any]]:
-    """Return node → what it runs (``handles.software``). A node that doesn't answer is left out."""
+    """Return node → what it runs (``handles.nodes.software``). A node that doesn't answer is left out."""
     by_node: dict[str, dict[str, Any]] = {}
     clock = observer.site.clock
 

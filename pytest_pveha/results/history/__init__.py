@@ -1,4 +1,7 @@
-"""What earlier runs of a site proved and measured. A store keeps it, so that only new run folders are read."""
+"""What earlier runs of a site proved and measured. A store keeps it, so that only new run folders are read.
+
+It may import ``record`` and ``judge``.
+"""
 
 from pytest_pveha.results.history.entry import Entry, Past, plain
 from pytest_pveha.results.history.history import History, history

@@ -2,6 +2,7 @@
 
 Each is one function with ``@defect`` in a module of this package, and is found there. It says which test must catch it,
 with which verdict and for which cause: that is how the tool proves that it can fail. Users write their own in a file.
+They may import only ``sim``.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""The pure discrete-event world of a simulated site: no sockets, no threads, no wall time."""
+"""The pure discrete-event world of a simulated site: no sockets, no threads, no wall time.
+
+The behaviour of Proxmox VE belongs here, with its source. It may import only ``sim``.
+"""
 
 from pytest_pveha.sim.world.model import (
     Facts,

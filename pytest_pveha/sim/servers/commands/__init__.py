@@ -1,6 +1,6 @@
 """The commands of a simulated node: those that this product, testinfra and curious people use.
 
-A command is a function with the decorator ``command`` in any file here.
+A command is a function with the decorator ``command`` in any file here. They may import only ``sim``.
 """
 
 from importlib import import_module

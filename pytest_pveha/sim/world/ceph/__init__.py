@@ -1,4 +1,7 @@
-"""The simulated Ceph: mons, managers, OSDs, placement groups and their effect on clients."""
+"""The simulated Ceph: mons, managers, OSDs, placement groups and their effect on clients.
+
+It may import only ``sim``.
+"""
 
 from pytest_pveha.sim.world.ceph.cluster import Ceph
 from pytest_pveha.sim.world.ceph.model import FLAGS, Group, Mon, Osd, Pool
