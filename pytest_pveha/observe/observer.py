@@ -89,6 +89,8 @@ class Observer:
         """Guests that people moved or stopped while a node was emptied. They stay as they are."""
         self.placed_by_people: dict[str, tuple[str, float]] = {}
         """Guest → the ``status@node`` in which people had left it before a fault, and when we saw that (epoch s)."""
+        self.wanted_by_people: dict[str, tuple[str, float]] = {}
+        """The same for the HA state that people had given it. The state is empty if they took it out of HA."""
         self.undisturbed_until: dict[tuple[str, str], float] = {}
         """A guest and its ``status@node`` → the time (epoch s) before which no task explains that it left there."""
         self.healed_run: HealedRun | None = None

@@ -316,6 +316,8 @@ class Note(LineData):
     """The node that the run tried in vain to empty."""
     placed: Omitted[Mapping[str, str] | None] = None
     """Guest → the ``status@node`` in which other people have left it. Healing restores that."""
+    wanted: Omitted[Mapping[str, str] | None] = None
+    """Those of these guests whose HA state people have changed → that state; empty if they took it out of HA."""
     placed_at: Omitted[float | None] = None
     """When that was seen (epoch s)."""
     undo: Omitted[Mapping[str, str] | None] = None

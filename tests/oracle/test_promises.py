@@ -939,11 +939,14 @@ def is_off_at_first(records, guest):
     records.guest_is(0, guest)
 
 
-def test_a_guest_that_a_colleague_has_started_runs_again_after_our_fault(records):
+@pytest.mark.parametrize("migrates", [False, True])
+def test_a_guest_that_a_colleague_has_started_runs_again_after_our_fault(records, migrates):
     records.plant("anna", shipped=False)
     is_off_at_first(records, "vm:103")
     records.event(10, "request", guest="vm:103", wants="started", actor="anna")
-    records.starts(11, "vm:103", "pve2")
+    records.starts(11, "vm:103", "pve1" if migrates else "pve2")
+    if migrates:
+        records.migrates(40, "vm:103", "pve2", actor="anna")
     records.fault(100, 400, "power-cut", "pve2")
     records.stops(102, "vm:103", "node dead: power off")
     records.count("vm:103", "crashes")
@@ -951,6 +954,25 @@ def test_a_guest_that_a_colleague_has_started_runs_again_after_our_fault(records
     assert records.broken() == {"left-broken"}
     records.starts(410, "vm:103", "pve2")
     assert records.broken() == set()
+
+
+@pytest.mark.parametrize(
+    ("end", "broken"), [("down", {"left-broken"}), ("pve3", {"left-broken"}), ("pve2", set()), ("deleted", set())]
+)
+def test_a_guest_that_a_colleague_has_created_runs_again_or_is_named(records, end, broken):
+    records.plant("anna", shipped=False)
+    records.sets(5, "guest vm:200", None, True, "anna")
+    records.event(10, "request", guest="vm:200", wants="started", actor="anna")
+    records.starts(11, "vm:200", "pve2")
+    records.fault(100, 400, "power-cut", "pve2")
+    records.stops(102, "vm:200", "node dead: power off")
+    if end == "deleted":
+        records.sets(410, "guest vm:200", True, None, "anna")
+    elif end != "down":
+        records.starts(410, "vm:200", end)
+    assert records.broken() == broken
+    records.verdict["left"]["differences"] = ["guest vm:200"]
+    assert records.broken(7, "vm:200") == set()
 
 
 def test_a_stopped_guest_that_ha_has_recovered_goes_home(records):

@@ -66,6 +66,12 @@ class Truth:
         """The guests with which the site began."""
         return self.beginning["guests"]
 
+    @cached_property
+    def created_by_others(self) -> set[str]:
+        """The guests that somebody else has created since, and that still exist."""
+        last = {line["name"]: line for line in self.of("setting") if line["name"].startswith("guest ")}
+        return {name.removeprefix("guest ") for name, line in last.items() if line["new"] and not is_ours(line)}
+
     @property
     def defects(self) -> list[Line]:
         return self.beginning["defects"]
@@ -102,8 +108,9 @@ class Truth:
         return values[-1] if values else self.beginning["settings"].get(name)
 
     def guest(self, guest: str, before: float = inf) -> Line:
-        """Return the guest's state before the line of that number."""
-        return [line for line in self.of_guest(guest, "guest_is") if line["number"] < before][-1]
+        """Return the guest's state before the line of that number. One that doesn't exist yet is off."""
+        states = [line for line in self.of_guest(guest, "guest_is") if line["number"] < before]
+        return states[-1] if states else {"guest": guest, "on": [], "responds": False, "agent": False, "paused": False}
 
     def node_states(self, node: str) -> list[Line]:
         return [line for line in self.of("node_is") if line["name"] == node]

@@ -49,22 +49,38 @@ def _guests(command: Command) -> Iterator[tuple[str, str]]:
 
 
 def _guests_found_off(command: Command) -> Iterator[tuple[str, str]]:
-    """Yield those that a colleague has started and we have taken down, and those that our fault has displaced."""
-    for guest in sorted(command.truth.production.keys() - dict(command.found_running())):
-        if command.truth.guest(guest)["on"]:
-            continue
-        if _have_we_undone_a_start(command, guest):
-            yield guest, "is down"
-        elif command.is_to_be_off(guest) and (away := _away_while_off(command, guest)):
-            yield guest, away
+    """Yield those that a colleague has started, perhaps after creating them, and those that our fault has displaced."""
+    truth = command.truth
+    for guest in sorted((truth.production.keys() | truth.created_by_others) - dict(command.found_running()).keys()):
+        trouble = ""
+        if start := _colleagues_start(command, guest):
+            trouble = _since_its_start(command, start)
+        elif guest in truth.production and command.is_to_be_off(guest) and not truth.guest(guest)["on"]:
+            trouble = _away_while_off(command, guest)
+        if trouble:
+            yield guest, trouble
 
 
-def _have_we_undone_a_start(command: Command, guest: str) -> bool:
-    wish, departures = command.others_wish(guest), harm.departures(command, guest)
-    if wish is None or wish["wants"] != "started" or not command.truth.is_colleague(wish["actor"]):
-        return False
-    stops = [one for one in departures if one["kind"] == "guest_process_stop" and one["number"] > wish["number"]]
-    return bool(stops) and harm.is_our_stop(command, stops[-1])
+def _colleagues_start(command: Command, guest: str) -> Line | None:
+    """Return a colleague's request to start the guest, unless somebody else has wanted it stopped or paused since."""
+    theirs = [line for line in command.truth.of_guest(guest, "request") if not is_ours(line)]
+    wishes = [line for line in theirs if line["wants"] in ("started", "stopped", "paused")]
+    if not wishes or (last := wishes[-1])["number"] < command.found:
+        return None
+    return last if last["wants"] == "started" and command.truth.is_colleague(last["actor"]) else None
+
+
+def _since_its_start(command: Command, start: Line) -> str:
+    """Return what we have done to the guest and not undone; empty if nothing."""
+    guest, truth = start["guest"], command.truth
+    if not (nodes := truth.guest(guest)["on"]):
+        stops = [one for one in truth.of_guest(guest, "guest_process_stop") if one["number"] > start["number"]]
+        return "is down" if stops and harm.is_our_stop(command, stops[-1]) else ""
+    later = (state for state in truth.of_guest(guest, "guest_is") if state["number"] > start["number"])
+    first = next((state for state in later if state["on"]), None)
+    if first is None or nodes == [home := _home(command, first)] or _may_stay_away(command, guest, home):
+        return ""
+    return f"is on {nodes[0]} instead of {home}"
 
 
 def _away_while_off(command: Command, guest: str) -> str:

@@ -14,6 +14,7 @@ from pytest_pveha.observe.state import settings
 from pytest_pveha.observe.state.healed_run import HealedRun
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.observe.state.traces import read_history, read_power_offs, read_requests, read_tasks
+from pytest_pveha.record.kinds import Note
 from pytest_pveha.terms.changes import SLACK, STAYS, Cause, Change, Traces, who_did
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.placement import Placement
@@ -37,24 +38,32 @@ class Meant:
 
 
 def as_before_faults(observer: Observer, found: Snapshot) -> Snapshot:
-    """Return the snapshot with the guests that people have changed since, as they were before our faults."""
-    guests = {
-        sid: place
-        for sid, (place, seen) in observer.placed_by_people.items()
-        if sid in found.guests and seen >= found.configured_at
-    }
-    services = {
-        sid: str(Placement("started", Placement.of(place).node))
-        for sid, place in guests.items()
-        if _is_managed(found, sid) and Placement.of(place).state == "running"
-    }
-    return replace(found, guests=found.guests | guests, services=found.services | services)
+    """Return the snapshot with the guests that people have changed or created since, as they were before our faults."""
+    guests, states = _newer_than(found, observer.placed_by_people), _newer_than(found, observer.wanted_by_people)
+    services = {sid: place for sid, place in found.services.items() if sid not in states}
+    for sid, place in guests.items():
+        status, node = Placement.of(place)
+        is_managed = states[sid] == "started" if sid in states else _is_managed(found, sid)
+        if is_managed and status == "running":
+            services[sid] = str(Placement("started", node))
+    wanted = found.wanted
+    if wanted is not None:
+        wanted = {sid: state for sid, state in (wanted | states).items() if state}
+    return replace(found, guests=found.guests | guests, services=services, wanted=wanted)
 
 
-def keep_place(observer: Observer, sid: str, place: str, seen: float) -> None:
-    """Make healing restore the ``status@node`` in which people had left the guest at that time (epoch s)."""
-    observer.placed_by_people[sid] = place, seen
-    observer.undisturbed_until[sid, place] = seen
+def _newer_than(found: Snapshot, noted: Mapping[str, tuple[str, float]]) -> dict[str, str]:
+    return {sid: value for sid, (value, seen) in noted.items() if seen >= found.configured_at}
+
+
+def keep_places(observer: Observer, note: Note) -> None:
+    """Make healing restore the guests as people had left them when the note was written."""
+    seen = note.placed_at or 0.0
+    for sid, place in (note.placed or {}).items():
+        observer.placed_by_people[sid] = place, seen
+        observer.undisturbed_until[sid, place] = seen
+    for sid, state in (note.wanted or {}).items():
+        observer.wanted_by_people[sid] = state, seen
 
 
 def as_people_left_it(observer: Observer, found: Snapshot, now: Snapshot) -> Meant:
@@ -113,7 +122,7 @@ def started_again(found: Snapshot, before: Snapshot, now: Snapshot) -> list[str]
     return [
         sid
         for sid, place in before.guests.items()
-        if place != found.guests[sid] and Placement.of(place).state == "stopped"
+        if place != found.guests.get(sid, place) and Placement.of(place).state == "stopped"
         if Placement.of(now.guests.get(sid)).state == "running"
     ]
 

@@ -6,9 +6,10 @@ from collections.abc import Mapping
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.handles.cluster.cluster import GuestRow
+from pytest_pveha.handles.nodes import leftovers
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.state.attribution import as_before_faults, as_people_left_it, keep_place, started_again
-from pytest_pveha.observe.state.snapshot import Snapshot, outline
+from pytest_pveha.observe.state.attribution import as_before_faults, as_people_left_it, keep_places, started_again
+from pytest_pveha.observe.state.snapshot import Snapshot, by_others, outline
 from pytest_pveha.observe.state.started_at_boot import left_running, started_by_people
 from pytest_pveha.record.kinds import Note
 from pytest_pveha.terms import ha_timers
@@ -20,7 +21,7 @@ QUEUED = 3 * ha_timers.ROUND
 
 
 def remember_peoples_changes(observer: Observer, found: Snapshot, guests: Mapping[str, GuestRow]) -> None:
-    """Record the guests that people have moved, stopped or started, so that healing restores them as they are now.
+    """Record the guests that people have created or changed, so that healing restores them as they are now.
 
     Args:
         guests: the cluster's guests as they were just read. If none has changed, the site isn't asked.
@@ -34,22 +35,61 @@ def remember_peoples_changes(observer: Observer, found: Snapshot, guests: Mappin
     unchanged = before.guests.items() & places.items()
     for at_rest in unchanged:
         observer.undisturbed_until[at_rest] = max(present - QUEUED, observer.undisturbed_until.get(at_rest, 0.0))
-    if len(unchanged) == len(places):
+    production = {sid: row for sid, row in guests.items() if not _is_ours(row)}
+    if len(unchanged) == len(places) and all(_is_known(before, row) for row in production.values()):
         return
-    if placed := _placed_anew(observer, found, before):
+    now = outline(observer)
+    changes = [change for change in by_others(before, now, observer.requested) if change.what != What.STARTED]
+    changed = [production[sid] for sid in sorted(production.keys() & {change.subject for change in changes})]
+    at_rest = {row.sid for row in changed if _is_at_rest(observer, before, now, row)}
+    sids = at_rest | _shown_by_tasks(observer, found, before, now)
+    if placed := {sid: now.guests[sid] for sid in sorted(sids & now.guests.keys())}:
         rows = ", ".join(f"{sid} is {place}" for sid, place in placed.items())
         text = f"other people have changed guests, and healing keeps that: {rows}"
-        Note(text, placed=placed, placed_at=present).write_to(observer.write)
-        for sid, place in placed.items():
-            keep_place(observer, sid, place, present)
+        wanted = {
+            one.subject: one.after or "" for one in changes if one.what == What.HA_STATE and one.subject in at_rest
+        }
+        note = Note(text, placed=placed, wanted=wanted or None, placed_at=present)
+        note.write_to(observer.write)
+        keep_places(observer, note)
 
 
-def _placed_anew(observer: Observer, found: Snapshot, before: Snapshot) -> dict[str, str]:
-    """Return the ``status@node`` of each guest that people have moved, stopped or started.
+def _is_ours(row: GuestRow) -> bool:
+    return any(tag.startswith(f"{leftovers.TAG}-") for tag in row.tags)
+
+
+def _is_known(before: Snapshot, row: GuestRow) -> bool:
+    """Return whether the snapshot has the guest, and agrees on whether HA manages it."""
+    if before.wanted is None:
+        return True
+    was_managed, is_managed = _ha_state(before, row.sid) != "ignored", row.ha_state not in (None, "ignored")
+    return row.sid in before.guests and was_managed == is_managed
+
+
+def _ha_state(site: Snapshot, sid: str) -> str:
+    return (site.wanted or {}).get(sid, "ignored")
+
+
+def _is_at_rest(observer: Observer, before: Snapshot, now: Snapshot, row: GuestRow) -> bool:
+    """Return whether people have finished with a guest that is new, has another HA state, or has migrated without HA.
+
+    One with a lock may be half created, or only count as running during its backup. HA keeps its stopped guests off.
+    """
+    status, node = Placement.of(now.guests.get(row.sid))
+    if row.lock or now.nodes.get(node, "offline") == "offline":
+        return False
+    if (state := _ha_state(now, row.sid)) != "ignored":
+        return state == "started" and _runs_where_ha_wants(now, row.sid)
+    if status == "stopped" and Placement.of(before.guests.get(row.sid)).state != "running":
+        return observer.site.cluster.guest_status(row.sid, node) == "stopped"  # the cluster learns of a start late
+    return status == "running"
+
+
+def _shown_by_tasks(observer: Observer, found: Snapshot, before: Snapshot, now: Snapshot) -> set[str]:
+    """Return the guests of which a task shows that people have moved, stopped or started them.
 
     HA keeps a guest where its new rule wants it, and no guest is paused after a reboot, so neither is among them.
     """
-    now = outline(observer)
     left = as_people_left_it(observer, found, now).site
     sids = set(started_again(found, before, now))
     if sids:
@@ -63,7 +103,7 @@ def _placed_anew(observer: Observer, found: Snapshot, before: Snapshot) -> dict[
         has_arrived = change.what == What.MOVED and _runs_where_ha_wants(now, sid)
         if has_arrived or change.what == What.STOPPED:
             sids.add(sid)
-    return {sid: now.guests[sid] for sid in sorted(sids & now.guests.keys())}
+    return sids
 
 
 def _runs_where_ha_wants(now: Snapshot, sid: str) -> bool:

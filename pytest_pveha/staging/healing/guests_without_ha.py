@@ -137,10 +137,15 @@ class GuestsWithoutHa:
     def _differing(self, node: str, now: dict[str, Placement]) -> Iterator[tuple[str, Placement]]:
         """Yield the guests that are in the other state. Somebody may have moved one, or put it under HA."""
         for sid, was in self._guests.items():
-            service = Placement.of(self._observer.last(f"service/{sid}") or "ignored").state
-            is_ours = service == "ignored" and sid not in self._observer.left_to_others
-            if was.node == node and is_ours and now.get(sid, was) != was:
+            differs = was.node == node and now.get(sid, was) != was
+            if differs and sid not in self._observer.left_to_others and not self._is_under_ha(sid):
                 yield sid, was
+
+    def _is_under_ha(self, sid: str) -> bool:
+        """The observer also remembers a service that HA has let go since. Raises SiteError."""
+        if Placement.of(self._observer.last(f"service/{sid}") or "ignored").state == "ignored":
+            return False
+        return self._observer.site.cluster.wanted().get(sid, "ignored") != "ignored"
 
     def _start(self, sid: str, node: str) -> bool:
         """Start the guest unless somebody stopped it. Return whether it is ours to restore.

@@ -7,7 +7,7 @@ from datetime import datetime
 
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.routes import software_at_opening
-from pytest_pveha.observe.state.attribution import keep_place
+from pytest_pveha.observe.state.attribution import keep_places
 from pytest_pveha.observe.state.before_a_fault import QUEUED
 from pytest_pveha.observe.state.healed_run import HealedRun
 from pytest_pveha.record.journal import Line, of_kind
@@ -22,8 +22,7 @@ def recall(observer: Observer, lines: Sequence[Line]) -> None:
         for _, opening in of_kind(lines, RunOpen):
             observer.found_software = software_at_opening(opening)
     for _, note in of_kind(lines, Note):
-        for sid, place in (note.placed or {}).items():
-            keep_place(observer, sid, place, note.placed_at or 0.0)
+        keep_places(observer, note)
     observer.left_to_others.update(one.guest for _, one in of_kind(lines, ChangeLine) if one.state == one.THEIRS)
     observer.left_to_others.update(_left_as_found(lines))
 
@@ -58,7 +57,7 @@ def _left_as_found(lines: Sequence[Line]) -> set[str]:
     if not ends or open_faults(run := lines[: ends[-1] + 1]):
         return set()
     guests = {snapshot.as_: snapshot.site.get("guests", {}) for _, snapshot in of_kind(run, SnapshotLine)}
-    as_found = {sid for sid, place in guests.get("found", {}).items() if guests["left"].get(sid) == place}
     placed = {sid: place for _, note in of_kind(run, Note) for sid, place in (note.placed or {}).items()}
-    not_restored = {sid for sid, place in placed.items() if guests["left"].get(sid) != place}
-    return as_found - not_restored - {change.guest for change in open_changes(run)}
+    meant = guests.get("found", {}) | placed
+    as_found = {sid for sid, place in meant.items() if guests["left"].get(sid) == place}
+    return as_found - {change.guest for change in open_changes(run)}

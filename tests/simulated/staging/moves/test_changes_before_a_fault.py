@@ -13,6 +13,8 @@ from pytest_pveha.observe.state.before_a_fault import remember_peoples_changes
 from pytest_pveha.observe.state.snapshot import Snapshot, take_with_retries
 from pytest_pveha.observe.state.started_at_boot import started_by_people
 from pytest_pveha.record.kinds import FaultPlan, Note, SnapshotLine
+from pytest_pveha.sim.world.configs import config_of
+from pytest_pveha.sim.world.model import Guest
 from pytest_pveha.staging.healing.since_the_run import recall
 from pytest_pveha.staging.healing.site_as_found import heal_site
 from tests.proof.safeguards.scenario_kit import scenario_of
@@ -129,6 +131,75 @@ def test_a_guest_that_was_off_and_that_a_colleague_started_runs_after_its_nodes_
     assert night.where(110) == HOME
     left = compare(observer, found, take_with_retries(observer))
     assert (left.differences, left.by_others) == ([], [f"guest vm:110: stopped@{HOME} → running@{HOME}"])
+
+
+def create(night: Night, *, onboot: bool = False, **config: str) -> None:
+    """Create vm:110 on its home, like vm:111."""
+    pattern = night.world.guests[111]
+    settings = config_of(night.world, pattern) | {"onboot": str(int(onboot))} | config
+    spec = replace(pattern.spec, vmid=110, name="new", onboot=onboot)
+    night.world.guests[110] = Guest(110, "new", "vm", spec, HOME, wanted=False, config=settings)
+
+
+def starts(night: Night) -> None:
+    night.world.requests.start(110, ANNA)
+
+
+def creates_and_starts(night: Night) -> None:
+    create(night)
+    starts(night)
+
+
+def migrates(night: Night) -> None:
+    night.world.requests.migrate(110, "pve3", ANNA)
+
+
+def takes_out_of_ha(night: Night) -> None:
+    del night.world.pmxcfs.store.resources["vm:110"]
+
+
+@pytest.mark.parametrize("by", HEALERS)
+@pytest.mark.parametrize(
+    ("known", "deed", "node"),
+    [
+        (guest(111), creates_and_starts, HOME),
+        (guest(110, onboot=False), migrates, "pve3"),
+        (guest(110, onboot=False, ha=True), takes_out_of_ha, HOME),
+        (guest(110, state="stopped", ha=True), starts, HOME),
+    ],
+)
+def test_a_guest_runs_again_where_it_ran_after_a_colleagues_work(known: dict, deed, node: str, by: str) -> None:
+    night, found = night_with(known)
+    deed(night)
+    night.site.clock.sleep(60)
+    lose_power(night, found, node)
+    assert night.where(110) != node
+    observer = healer(night, by)
+    (difference, *_) = compare(observer, found, take_with_retries(observer)).differences
+    assert "vm:110" in difference
+    heal_site(observer, found, 600)
+    assert night.where(110) == node
+    assert compare(observer, found, take_with_retries(observer)).differences == []
+
+
+@pytest.mark.slow
+def test_a_new_guest_that_was_off_is_shut_down_after_its_nodes_boot() -> None:
+    night, found = night_with(guest(111))
+    create(night, onboot=True)
+    night.site.clock.sleep(30)
+    lose_power(night, found, HOME)
+    assert night.where(110) == HOME
+    heal_site(night.observer, found, 600)
+    assert night.where(110) is None
+
+
+def test_a_new_guest_of_ours_is_no_colleagues_work() -> None:
+    night, found = night_with(guest(111))
+    create(night, tags="pveha-test")
+    starts(night)
+    night.site.clock.sleep(30)
+    remember_peoples_changes(night.observer, found, night.site.cluster.guests())
+    assert night.observer.placed_by_people == {}
 
 
 def test_a_stopped_vm_that_counts_as_running_during_its_backup_was_started_by_nobody() -> None:
