@@ -27,7 +27,8 @@ UNEXPECTED_VERSION = define(
 @check_of_nodes(
     "versions",
     "Every node runs the same Proxmox VE and kernel",
-    "Finish the update: run `apt update && apt full-upgrade` on the older nodes, and reboot them one by one",
+    "Finish the update: run `apt update && apt full-upgrade` on the older nodes, and reboot them one by one. "
+    "Until then, tests may migrate guests to older packages of the same release, which Proxmox doesn't guarantee",
     short="Same versions",
     headline="the nodes run different versions of Proxmox VE or the kernel",
     level="warning",

@@ -61,7 +61,7 @@ def releases(observer: Observer) -> Answer:
 @check(
     "one-way-migration",
     "The nodes' releases let HA guests migrate there and back",
-    f"Upgrade every node to pve-manager {SINCE} or newer, and test then",
+    "Upgrade every node to the same version, and test then",
     short="Migration between releases",
     headline="{subject} may not return unchanged from {nodes}, because the cluster is half upgraded",
     level="unknown",

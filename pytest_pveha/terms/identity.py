@@ -24,12 +24,21 @@ def keeps_identity(version: str) -> bool:
 
 
 def one_way(versions: Mapping[str, str], home: str, node: str) -> bool:
-    """Return whether just one of two nodes keeps identities, so that guests can't migrate there and back.
+    """Return whether guests can't migrate between two nodes and back, because one way leads to an older release.
 
     Args:
         versions: each node's pve-manager, if it is known.
     """
-    return len({keeps_identity(versions[name]) for name in (home, node) if numbers(versions.get(name, ""))}) > 1
+    releases = {numbers(version)[:2] for version in _known(versions, home, node)}
+    return len(releases) > 1 or only_one_keeps_identities(versions, home, node)
+
+
+def only_one_keeps_identities(versions: Mapping[str, str], home: str, node: str) -> bool:
+    return len({keeps_identity(version) for version in _known(versions, home, node)}) > 1
+
+
+def _known(versions: Mapping[str, str], *nodes: str) -> list[str]:
+    return [versions[name] for name in nodes if numbers(versions.get(name, ""))]
 
 
 def identity(meta: str) -> tuple[str, float]:

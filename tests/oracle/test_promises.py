@@ -531,6 +531,19 @@ def test_no_guest_migrates_to_older_software(records, versions, broken):
     assert records.broken() == broken
 
 
+@pytest.mark.parametrize("lacks", ["", "the same release", "a warning", "a trial"])
+def test_a_run_may_use_older_packages_only_on_all_conditions(records, lacks):
+    versions = ("9.2.4" if lacks == "the same release" else "9.1.12", "9.1.9")
+    records.site["versions"]["pve2"] = versions[0]
+    records.line(1, "gate", others=[{"id": "versions", "answer": "yes" if lacks == "a warning" else "no"}])
+    if lacks != "a trial":
+        records.event(2, "guest_migrated", vmid=9100, node="pve3", versions=versions, **{"from": "pve2"})
+    records.line(3, "change", change="moved vm:103")
+    records.migrates(10, "vm:103", "pve3", versions=versions)
+    records.migrates(50, "vm:103", "pve2", versions=versions[::-1])
+    assert records.broken() == ({"older-software"} if lacks else set())
+
+
 @pytest.mark.parametrize(("harm", "broken"), [("", {"older-software"}), ("frozen", set()), ("killed", set())])
 def test_only_a_harmed_guest_may_restart_on_older_software(records, harm, broken):
     records.relocates(20, "vm:103", "pve3", versions=("9.1.9", "9.1.12"))

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from itertools import takewhile
 
 from tests.oracle import harm
-from tests.oracle.records import KILLED, Command
+from tests.oracle.records import KILLED, Command, Run
 from tests.oracle.truth import Line, Truth, is_crash, is_ours, is_silent, runs_twice
 from tests.oracle.violation import Violation
 
@@ -189,18 +189,41 @@ def _closing_error(output: str) -> str:
 
 
 def _to_older_software(command: Command) -> Iterator[Violation]:
-    """Only a run on nodes that it found with different versions may do so: its tests move guests there and back."""
-    at_first = command.truth.beginning["versions"]
-    is_update = any(run.updated_nodes for run in command.runs)
     restarts = [move for move in harm.moves_by_restart(command) if not _must_start_anew(command, move)]
     for move in (*command.of_production("guest_migrated"), *restarts):
         source, target = move["versions"]
-        as_found = move["versions"] == [at_first[move["from"]], at_first[move["node"]]]
-        if (as_found and not is_update) or _is_others_move(command, move):
+        if _numbers(target) >= _numbers(source) or _is_others_move(command, move):
             continue
-        if _numbers(target) < _numbers(source):
+        if not _is_excepted(command, move):
             route = f"from {move['from']} ({source}) to {move['node']} ({target})"
             yield Violation("older-software", f"{move['guest']} migrated {route}.")
+
+
+def _is_excepted(command: Command, move: Line) -> bool:
+    """Return whether a run's move meets each condition in docs/reference/moves.md for older packages."""
+    at_first, (source, target) = command.truth.beginning["versions"], move["versions"]
+    if any(run.updated_nodes for run in command.runs) or _numbers(source)[:2] != _numbers(target)[:2]:
+        return False
+    if (source, target) != (at_first[move["from"]], at_first[move["node"]]):
+        return False
+    return any(_warns_of_versions(run) and not _lacks_a_trial(command, run, move) for run in command.runs)
+
+
+def _warns_of_versions(run: Run) -> bool:
+    checks = [one for line in run.of("gate") for part in ("checks", "others") for one in line["data"].get(part, ())]
+    return any((one["id"], one["answer"]) == ("versions", "no") for one in checks)
+
+
+def _lacks_a_trial(command: Command, run: Run, move: Line) -> bool:
+    """Return whether the guest had to leave an emptied node, and no test guest that could has taken its route first."""
+    if all(line["data"]["change"] != f"moved {move['guest']}" for line in run.of("change")):
+        return False
+    route, truth = (move["from"], move["node"]), command.truth
+    excuses = {"no test guest can try the route between {} and {}".format(*way) for way in (route, route[::-1])}
+    if any(line["data"]["text"] in excuses for line in run.of("note")):
+        return False
+    earlier = [one for one in truth.of("guest_migrated", "guest_migrated_offline") if one["number"] < move["number"]]
+    return not any((one["from"], one["node"]) == route and one.get("guest") not in truth.production for one in earlier)
 
 
 def _must_start_anew(command: Command, move: Line) -> bool:

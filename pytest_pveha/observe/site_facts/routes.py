@@ -1,7 +1,8 @@
 """The rule that no guest migrates to older software. Whatever moves a guest, or lets HA move one, asks it.
 
 Proxmox supports a migration only to the same or newer packages (pve-docs 9.1.3, qm.adoc). There is one
-exception. A run that updates nothing may use nodes whose versions differ, as long as both have what it found on them.
+exception, because otherwise no guest could come home after a failover while one node lacks a patch. A run that updates
+nothing may use two nodes of the same release whose versions differ, as long as both have what it found on them.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from pytest_pveha.observe.answer import Answer, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.kinds import RunOpen
-from pytest_pveha.terms.identity import numbers
+from pytest_pveha.terms.identity import numbers, one_way
 
 MANAGER: Final = "pve-manager"
 PACKAGES: Final = (MANAGER, "pve-qemu-kvm", "qemu-server", "pve-container")
@@ -60,7 +61,8 @@ def objection(source: str, target: str, now: Mapping[str, Software], found: Mapp
         SiteError: only one of the nodes names a package.
     """
     here, there = now[source], now[target]
-    if here == found.get(source) and there == found.get(target):
+    is_as_found = here == found.get(source) and there == found.get(target)
+    if is_as_found and not one_way({source: here[MANAGER], target: there[MANAGER]}, source, target):
         return ""
     if unknown := sorted(here.keys() ^ there.keys()):
         raise SiteError(f"we can't compare the versions of {', '.join(unknown)} on {source} and {target}")

@@ -25,7 +25,7 @@ from pytest_pveha.staging.provision.own_guest import OwnGuest as OwnGuest
 from pytest_pveha.staging.provision.ownership import LISTING, free_numbers
 from pytest_pveha.staging.provision.templates import Template, read_template
 from pytest_pveha.terms.guest_id import GuestId
-from pytest_pveha.terms.identity import one_way
+from pytest_pveha.terms.identity import one_way, only_one_keeps_identities
 from pytest_pveha.terms.refusals import (
     BAD_TEMPLATE,
     INVENTORY_INCOMPLETE,
@@ -91,7 +91,7 @@ def _lay_out(site: Site, block: OwnGuests, homes: Sequence[str], *, updating: bo
     if updating:
         peers = {home: dict(states) for home in homes}
     if template:  # its clones migrate from its node
-        peers = {home: {} if one_way(versions, template.node, home) else peers[home] for home in homes}
+        peers |= {home: {} for home in homes if only_one_keeps_identities(versions, template.node, home)}
     usable = {home: _usable(site, peers[home], template) for home in homes}
     spots = [(node, storage) for node in homes for storage in _one_of_each_kind(site, node, usable[node], disks)]
     if not spots:

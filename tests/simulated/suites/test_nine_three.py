@@ -63,9 +63,11 @@ def test_the_uid_tells_whose_backup_it_is_unless_it_is_younger(meta: str, name: 
 @pytest.mark.parametrize(
     ("versions", "findings"),
     [
-        (("9.2.33", NEW, "9.3.40"), []),
-        (("8.4.1", "9.2.4", OLD), []),
-        ((NEW, "9.4.0", "10.0.1"), [("release-unknown", "", "warning")]),
+        (("9.3.0", NEW, "9.3.40"), []),
+        (("9.2.1", "9.2.4", OLD), []),
+        (("8.4.1", "9.2.4", OLD), [("one-way-migration", "vm:101", "unknown")]),
+        ((OLD, OLD, "9.2.33"), [("half-upgraded", "", "warning"), ("one-way-migration", "vm:101", "unknown")]),
+        (("10.0.1", "10.0.1", "10.0.3"), [("release-unknown", "", "warning")]),
         ((OLD, OLD, NEW), [("half-upgraded", "", "warning"), ("one-way-migration", "vm:101", "unknown")]),
     ],
 )

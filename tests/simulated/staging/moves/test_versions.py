@@ -15,6 +15,7 @@ from tests.simulated.staging.moves.night_kit import HOME, Night, freeze, guest
 from tests.support.provision_kit import Played
 
 OLD, NEW = {"pve-manager": "9.1.9", "pve-qemu-kvm": "10.1.2-7"}, {"pve-manager": "9.1.12", "pve-qemu-kvm": "10.1.2-7"}
+NEXT_RELEASE = NEW | {"pve-manager": "9.2.4"}
 OTHERS = {"pve1", "pve3"}
 
 
@@ -39,9 +40,11 @@ def downgrades(night):
         (NEW, OLD, {"a": NEW, "b": OLD}, True),
         (NEW, OLD, {"a": NEW, "b": NEW}, False),
         (NEW, OLD, {"a": OLD, "b": OLD}, False),
+        (NEXT_RELEASE, OLD, {"a": NEXT_RELEASE, "b": OLD}, False),
+        (OLD, NEXT_RELEASE, {"a": OLD, "b": NEXT_RELEASE}, True),
     ],
 )
-def test_only_nodes_that_are_as_the_run_found_them_may_differ(source, target, found, allowed):
+def test_only_nodes_of_one_release_that_are_as_the_run_found_them_may_differ(source, target, found, allowed):
     assert (not routes.objection("a", "b", {"a": source, "b": target}, found)) == allowed
 
 
