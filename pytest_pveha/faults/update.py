@@ -83,18 +83,22 @@ class NodeUpdated(CleanReboot):
         return no("the command neither runs nor has ended")
 
     def work(self, observer: Observer) -> str:
-        """Say what still updates the node; empty if nothing does. The command may have left dpkg running there."""
-        site = observer.site
+        """Say what still updates the node; empty if nothing does, or if the node doesn't respond."""
         if self.command.runs:
-            if site.simulated:
+            if observer.site.simulated:
                 LiveClock().sleep(PAUSE)
             return "the update's command runs"
-        node = site.nodes[self.node]
-        with suppress(SiteError):  # it may be rebooting
-            if node.ssh.run(quote("pgrep", _INSTALLERS), deadline=site.clock.deadline(READ)).stdout:
-                return f"apt or dpkg runs on {self.node}"
-            if (seconds := system.until_shutdown(node)) is not None and abs(seconds) <= SOON:
-                return f"{self.node} is about to reboot"
+        with suppress(SiteError):  # it may be rebooting, so ``succeeded`` asks again
+            return self._work_on_node(observer)
+        return ""
+
+    def _work_on_node(self, observer: Observer) -> str:
+        """Say what the command has left running on the node; empty if nothing. Raises SiteError."""
+        node = observer.site.nodes[self.node]
+        if node.ssh.run(quote("pgrep", _INSTALLERS), deadline=observer.site.clock.deadline(READ)).stdout:
+            return f"apt or dpkg runs on {self.node}"
+        if (seconds := system.until_shutdown(node)) is not None and abs(seconds) <= SOON:
+            return f"{self.node} is about to reboot"
         return ""
 
     def ended(self, observer: Observer) -> Answer:
@@ -112,9 +116,14 @@ class NodeUpdated(CleanReboot):
     def succeeded(self, observer: Observer) -> Answer:
         """Whether the ended command did its work. A pipe, a semicolon or ``ignore_errors`` hides apt's exit code."""
         ending = self._ended_well(observer)
-        if ending.verdict == "yes" and (packages := software.unfinished_packages(observer.site.nodes[self.node])):
-            saw = f"{ending.saw}, but dpkg hasn't finished {some(packages)}. The output is in {self.command.log}"
-            return no(saw) if self.work(observer) else never(saw)
+        if ending.verdict != "yes":
+            return ending
+        if work := self._work_on_node(observer):  # dpkg's records count only when the node says that apt has ended
+            return no(work)
+        if packages := software.unfinished_packages(observer.site.nodes[self.node]):
+            return never(
+                f"{ending.saw}, but dpkg hasn't finished {some(packages)}. The output is in {self.command.log}"
+            )
         return ending
 
     def _ended_well(self, observer: Observer) -> Answer:

@@ -103,6 +103,7 @@ class NodeSteps:
             code=COMMAND_FAILED,
             fields={"subject": name},
             limit=STALLED,
+            progress=fault.healing_marks,
         )
         with self._recorded(), in_force(self._faults, fault, [name], "45 min"):
             self._scenario.observer.tell("", f"the command writes to {fault.command.log}")

@@ -6,11 +6,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_pveha.errors import NotMet, PreflightRefused
+from pytest_pveha.errors import NotMet, PreflightRefused, Unreachable
 from pytest_pveha.faults.update import NodeUpdated
 from pytest_pveha.handles.nodes.boot import NETWORK
 from pytest_pveha.handles.nodes.system import SCHEDULED
 from pytest_pveha.hooks.update import UpdateSession
+from pytest_pveha.observe.progress import STALLED
 from pytest_pveha.observe.state.snapshot import take_with_retries
 from pytest_pveha.record.kinds import Trial
 from pytest_pveha.run.assignment import Staging
@@ -153,6 +154,33 @@ def test_a_node_with_a_half_installed_package_is_not_rebooted_whatever_the_exit_
     command_that(monkeypatch, lambda: update.night.sim.replace("unfinished_packages", lambda *_: ("qemu-server",)))
     node = update.night.site.nodes[HOME]
     before = node.boot_id()
+    with pytest.raises(NotMet, match="dpkg hasn't finished qemu-server"):
+        update.steps().install_and_reboot()
+    assert node.boot_id() == before
+
+
+def test_a_lost_call_does_not_show_that_apt_has_ended(update, monkeypatch):
+    """The command leaves apt running, which downloads for longer than any wait without progress, and then fails."""
+    node, downloads, looks = update.night.site.nodes[HOME], [], []
+    run, before = node.ssh.run, node.boot_id()
+
+    def apt_runs():
+        return bool(downloads) and not downloads[0].expired()
+
+    def start_apt():
+        downloads.append(update.night.site.clock.deadline(STALLED + 30))
+        update.night.sim.replace("unfinished_packages", lambda *_: () if apt_runs() else ("qemu-server",))
+
+    def ssh(line, **how):
+        if "aptitude" not in line or not apt_runs():
+            return run(line, **how)
+        looks.append(line)
+        if len(looks) == 3:
+            raise Unreachable("sshd restarts")
+        return run("echo 77", **how)
+
+    command_that(monkeypatch, start_apt)
+    monkeypatch.setattr(node.ssh, "run", ssh)
     with pytest.raises(NotMet, match="dpkg hasn't finished qemu-server"):
         update.steps().install_and_reboot()
     assert node.boot_id() == before
