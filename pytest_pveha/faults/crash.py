@@ -6,7 +6,6 @@ it; see ``resets``.
 
 from __future__ import annotations
 
-from contextlib import suppress
 from dataclasses import dataclass
 
 from pytest_pveha.clock import READ, SECOND, Deadline
@@ -382,19 +381,30 @@ def given_up(observer: Observer, name: str) -> bool:
     """Whether watchdog-mux ended while it had clients, and the node runs on although that should reset it.
 
     systemd doesn't start it again before a reboot, and the LRM calls itself active without it (seen on PVE 9.2, with a
-    watchdog that doesn't reset). False for a node that doesn't answer: it is probably restarting.
+    watchdog that doesn't reset). Raises SiteError if the node doesn't respond.
     """
     node = _ours(observer, name)
     if not observer.site.cluster.proxmox:
         return False
-    with suppress(SiteError):
-        return not node.units.active(MUX, _read(observer)) and node.watchdog_has_clients(_read(observer))
-    return False
+    return not node.units.active(MUX, _read(observer)) and node.watchdog_has_clients(_read(observer))
+
+
+def given_up_unless_restarting(observer: Observer, name: str) -> bool:
+    """Return ``given_up`` for a node that may be restarting. One that we have seen given up must respond."""
+    try:
+        return given_up(observer, name)
+    except SiteError:
+        if observer.last(f"given_up/{name}") is not None:
+            raise
+        return False
 
 
 def reset_given_up(observer: Observer, name: str, tag: str) -> None:
     """Reset a node that watchdog-mux gave up if its watchdog didn't, although it had time to."""
-    if not given_up(observer, name):
+    try:
+        if not given_up(observer, name):
+            return
+    except SiteError:  # it may be restarting, and a reset would interrupt that
         return
     now = observer.site.clock.now()
     observer.note(f"given_up/{name}", tag, now, now, "us")  # with the tag, the watchdog gets its time in each fault

@@ -11,7 +11,7 @@ from typing import Any
 from pytest_pveha.clock import READ
 from pytest_pveha.errors import ProtocolError, SiteError
 from pytest_pveha.faults import rules
-from pytest_pveha.faults.crash import given_up, on_guard, reset_given_up
+from pytest_pveha.faults.crash import given_up_unless_restarting, on_guard, reset_given_up
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Effect, Fault, QuorumLoss, Reach, Undo
 from pytest_pveha.faults.news import ISOLATED, LINK_LOST, News
 from pytest_pveha.faults.prerequisites import Prerequisites
@@ -173,7 +173,7 @@ class Partition(Fault):
         answer = none_left(observer, self.tag, self._lasting, self._may_reset)
         if answer.verdict != "yes":
             return answer
-        if left := [name for name in self._may_lose_quorum if given_up(observer, name)]:
+        if left := [name for name in self._may_lose_quorum if given_up_unless_restarting(observer, name)]:
             return no(f"{', '.join(left)} goes on, given up by its watchdog-mux: it must be reset")
         late = [name for name in self._may_lose_quorum if not on_guard(observer, name)]
         return no(f"{', '.join(late)} was reset, and its LRM does not guard its guests again") if late else answer

@@ -21,6 +21,7 @@ from pytest_pveha.handles.cluster.cluster import Lrm, Manager, Membership
 from pytest_pveha.handles.node import BmcIdentity, Node, uptime_of
 from pytest_pveha.handles.wire.bmc import NodeCommands, PowerReading, SelEntry
 from pytest_pveha.handles.wire.ssh import CommandResult
+from pytest_pveha.observe.condition import ask
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.boots import SLOWEST, BootTime
 from tests.support.fake_site import (
@@ -414,6 +415,24 @@ def test_a_node_that_its_multiplexer_gave_up_is_reset() -> None:
     assert "does not guard its guests again" in FROZEN.healed(seen).saw  # HA has its old word only
     site.stamp = site.clock.now().utc // SECOND + 1
     assert FROZEN.healed(seen).verdict == "yes"
+
+
+@pytest.mark.parametrize("fault", [FROZEN, Partition(FROZEN.tag, ("n1",), (), (("n1", ()),))], ids=["hang", "cut"])
+def test_a_lost_call_does_not_heal_a_node_without_a_watchdog(monkeypatch: pytest.MonkeyPatch, fault: Fault) -> None:
+    def lost(*_: object) -> bool:
+        raise Unreachable("no answer")
+
+    monkeypatch.setattr("pytest_pveha.faults.network.remove_rules", lambda *_: None)
+    monkeypatch.setattr("pytest_pveha.faults.network.rules.exist", lambda *_: False)
+    site = Field()
+    site.victim.active_units = frozenset({"pve-ha-lrm"})
+    seen = observer(site)
+    fault.heal(seen)
+    site.clock.sleep(20)
+    monkeypatch.setattr(Victim, "clients", property(lost))
+    fault.heal(seen)
+    assert ask(fault.healed, seen).verdict == "cant_tell"
+    assert site.victim.bmc.told == []
 
 
 def test_a_watchdog_gets_its_time_in_each_fault_of_a_run() -> None:
