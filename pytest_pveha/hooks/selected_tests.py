@@ -417,7 +417,7 @@ class SelectedTests:
             fitting = self._fitting(self._able_to_run(tests), within)
             requires_restore = self._inventory is not None and restore_required(self._inventory)
             if repeated := to_repeat(fitting, self._history, requires_restore=requires_restore):
-                self._progress.line(f"other tests rely on what {repeated[0].id} disproved, so it is repeated first")
+                self._progress.line(f"other tests rely on what {repeated[0].id} disproved, so this run repeats it")
             first, *later = nights(fitting, self._history.tried, self._longest, _time(within), repeated) or [[]]
             for number, night in enumerate(later, start=2):
                 self._left_out["not selected"] += [test.row(why.LATER(within=within, number=number)) for test in night]
