@@ -201,7 +201,8 @@ class Takeover:
         site = self.site
         if (row := self._once(site.cluster.guests).get(backup.sid)) is None:
             return False
-        if contents.is_of_another_site(self._once(site.copies.settings, backup.sid, row.node) or {}):
+        own = self._once(site.copies.settings, backup.sid, row.node)
+        if contents.is_of_another_site(own or {}):
             return False
         jobs = self._once(site.cluster.backup_jobs)
         return row.status != "stopped" or any(job.storage == backup.storage for job in jobs)

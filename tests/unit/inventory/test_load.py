@@ -71,7 +71,8 @@ def test_production_example_uses_every_block() -> None:
     """The production example is valid without network or secrets, and leaves out no block but the simulator."""
     site = load(PROD)
     assert not site.simulated
-    assert site.model.model_fields_set == set(Inventory.model_fields) - {"simulator"}
+    # a standby has an inventory of its own, without guests
+    assert site.model.model_fields_set == set(Inventory.model_fields) - {"simulator", "standby"}
     assert site.model.consent is not None
     assert site.model.consent.cluster == "prod1"
 
