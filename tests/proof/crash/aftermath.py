@@ -6,6 +6,7 @@ import signal
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
@@ -52,7 +53,7 @@ class Struck:
         """Its journal, as far as it goes, and its heals."""
         return read_with_heals(self.folder)
 
-    @property
+    @cached_property
     def found(self) -> Snapshot:
         """The site as the run found it."""
         return Snapshot.from_json(next(line.data["site"] for line in self.lines if line.kind == "snapshot"))

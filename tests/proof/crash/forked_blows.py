@@ -26,8 +26,14 @@ from tests.support.in_process.host import HOST
 from tests.support.in_process.journals import history
 from tests.support.whole_run import ROOT, Place
 
-_OPTIONS = ("--tb=no", "-p", "no:unraisableexception", "-p", "no:hypothesispytest", "-p", "tests.proof.crash.aftermath")
+_PLUGINS = (
+    "no:unraisableexception",
+    "no:hypothesispytest",
+    "tests.proof.crash.forked_blows",
+    "tests.proof.crash.aftermath",
+)
 """The first three save time in each branch. As a plugin, the last module shows the values of its failed asserts."""
+_OPTIONS = ("--tb=no", *(word for plugin in _PLUGINS for word in ("-p", plugin)))
 _HANGS = 120
 """Real seconds after which a branch hangs, or the run between its branches."""
 
@@ -62,6 +68,12 @@ def play(cells: Sequence[Cell]) -> dict[Cell, Result]:
         results = dict(pickle.loads(path.read_bytes()) for path in Path(outside).glob("result-*"))
     never = Result(f"The run was never struck there; {ending}") if ending else Result(left_out=True)
     return {cell: results.get(cell, never) for cell in cells}
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_keyboard_interrupt(excinfo: pytest.ExceptionInfo[BaseException]) -> None:
+    """Keep only the last frame. pytest would parse the source of each, although it prints no traceback."""
+    excinfo.traceback = excinfo.traceback[-1:]
 
 
 class Trunk:
