@@ -14,7 +14,7 @@ from pytest_pveha.faults.update_command import UpdateCommand, for_node
 from pytest_pveha.handles.nodes import software, system
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.observe.answer import Answer, never, no, yes
-from pytest_pveha.observe.condition import Condition, wait_until
+from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.logs.shutdowns import how_it_ended
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.finding import some
@@ -60,12 +60,17 @@ class NodeUpdated(CleanReboot):
         return UpdateCommand(Path(self.folder))
 
     def preflight(self, observer: Observer) -> None:
-        if self.work(observer):
+        if ask(self._is_idle, observer).verdict != "yes":
             try:
-                wait_until(Condition(f"nothing updates {self.node}", self.ended), REFRESHES, observer, every=5.0)
+                wait_until(Condition(f"nothing updates {self.node}", self._is_idle), REFRESHES, observer, every=5.0)
             except (NotMet, CantTell) as error:
                 raise refusal(SITE_CHANGING, f"{error.last_seen}; wait until that has ended") from error
         CleanReboot.preflight(self, observer)
+
+    def _is_idle(self, observer: Observer) -> Answer:
+        """Whether the node itself says that nothing updates it."""
+        work = self.work(observer) if self.command.runs else self._work_on_node(observer)
+        return no(work) if work else yes(f"nothing updates {self.node}")
 
     def inject(self, observer: Observer) -> None:
         try:

@@ -159,6 +159,25 @@ def test_a_node_with_a_half_installed_package_is_not_rebooted_whatever_the_exit_
     assert node.boot_id() == before
 
 
+def test_a_lost_call_does_not_start_the_command_while_a_colleagues_apt_runs(update, monkeypatch):
+    node, looks, started = update.night.site.nodes[HOME], [], []
+    run = node.ssh.run
+
+    def ssh(line, **how):
+        if "aptitude" not in line:
+            return run(line, **how)
+        looks.append(line)
+        if len(looks) == 1:
+            raise Unreachable("sshd restarts")
+        return run("echo 77", **how)
+
+    command_that(monkeypatch, lambda: started.append(HOME))
+    monkeypatch.setattr(node.ssh, "run", ssh)
+    with pytest.raises(PreflightRefused, match="apt or dpkg runs"):
+        update.steps().install_and_reboot()
+    assert started == []
+
+
 def test_a_lost_call_does_not_show_that_apt_has_ended(update, monkeypatch):
     """The command leaves apt running, which downloads for longer than any wait without progress, and then fails."""
     node, downloads, looks = update.night.site.nodes[HOME], [], []
