@@ -11,6 +11,7 @@ from pytest_pveha.acceptance.repetition import why_due
 from pytest_pveha.acceptance.standby import drill
 from pytest_pveha.inventory import load
 from pytest_pveha.run.present import Present
+from pytest_pveha.terms.completeness import PROVEN, UNPROVABLE
 from tests.simulated.cli.commands.test_init import described, undescribed
 from tests.support import whole_run
 from tests.support.standby_site import BLOCKS, PLAYED
@@ -82,3 +83,19 @@ def test_a_drill_with_an_operator_is_recorded_and_repeated_when_it_is_due():
         assert "due: vm:104 is not proven" in again.output
         assert again.returncode == here.type("acceptance", SITE).returncode == 1
         assert "is not accepted as the standby for Berlin" in record_of(here)["completeness"]["attestation"]
+
+
+@pytest.mark.usefixtures("in_process")
+def test_a_guest_of_which_a_drill_shows_only_a_part_isnt_proven():
+    first_site = [
+        {"id": "vm:101", "settings": {"scsi1": "ceph:vm-101-disk-1,backup=0,size=500G"}},
+        {"id": "vm:103", "settings": {"args": "-device virtio-rng-pci"}},
+    ]
+    with whole_run.place() as here:
+        here.inventory(BLOCKS, **PLAYED | {"first_site": first_site})
+        here.type("run", SITE, healthy=True)
+        here.type("acceptance", SITE)
+        states = {one["id"]: one["state"] for one in record_of(here)["completeness"]["requirements"]}
+        assert states == {"vm:101": UNPROVABLE, "ct:102": PROVEN, "vm:103": UNPROVABLE}
+        here.type("runbook", SITE, "--output", "runbook.md", healthy=True)
+        assert "changed or removed args" in (here.folder / "runbook.md").read_text()
