@@ -28,9 +28,9 @@ import measured as on_a_clock  # noqa: E402
 from measured import Outcome, Told  # noqa: E402
 
 from pytest_pveha.results.comparison.noise import compare  # noqa: E402
-from pytest_pveha.results.history import Entry, read_runs  # noqa: E402
+from pytest_pveha.results.history import HistoryEntry, read_runs  # noqa: E402
 from pytest_pveha.results.history.folder import read_folder, stamp  # noqa: E402
-from pytest_pveha.results.history.store import Store  # noqa: E402
+from pytest_pveha.results.history.store import HistoryStore  # noqa: E402
 from pytest_pveha.terms.site_size import MOST_GUESTS, MOST_NODES  # noqa: E402
 from tests import oracle  # noqa: E402
 from tests.oracle.claims import Claim, measured  # noqa: E402
@@ -121,7 +121,7 @@ def stretched() -> bool:
 def truth(seeds: int) -> bool:
     """How often the truth lies within the reported bounds, and how long recoveries take against the reference."""
     claims: list[Claim] = []
-    healthy: list[Entry] = []
+    healthy: list[HistoryEntry] = []
     times: dict[str, list[float]] = {role: [] for role in REFERENCE}
     good = True
     for seed in range(1, seeds + 1):
@@ -148,7 +148,7 @@ def truth(seeds: int) -> bool:
     return good and not missed and flagged(healthy)
 
 
-def flagged(runs: Sequence[Entry]) -> bool:
+def flagged(runs: Sequence[HistoryEntry]) -> bool:
     """How many of 100 comparisons between healthy runs call something worse, or to be watched."""
     pairs = list(permutations(runs, 2))
     chosen = random.Random(1).sample(pairs, min(100, len(pairs)))
@@ -174,7 +174,9 @@ def history() -> bool:
         names = [f"20260102T{number:06d}Z-{entry.past.run}" for number in range(EARLIER - 1)]
         for name in names:
             shutil.copytree(run, run.with_name(name), copy_function=os.link)
-        Store(run.parent).save({name: (stamp(run.with_name(name)), replace(entry, folder=name)) for name in names})
+        HistoryStore(run.parent).save(
+            {name: (stamp(run.with_name(name)), replace(entry, folder=name)) for name in names}
+        )
         timed(line, here)  # reads the run itself again, because its files got more names
         taken = [(timed(nowhere, here), timed(line, here)) for _ in range(5)]  # in turns: the load changes
         without, with_all = (min(column) for column in zip(*taken, strict=True))

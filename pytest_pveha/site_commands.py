@@ -33,7 +33,7 @@ when they have closed its output. ``leave``: those that have closed its output r
 
 
 @dataclass(frozen=True, slots=True)
-class Ended:
+class CommandEnd:
     """How a command ended."""
 
     status: int | None
@@ -56,7 +56,7 @@ def run_command(
     environment: Mapping[str, str] = MappingProxyType({}),
     children: Children = "wait",
     at_most: int | None = None,
-) -> Ended:
+) -> CommandEnd:
     """Run the command. Its whole process group is killed at the deadline, by any exception, and if we are killed.
 
     Args:
@@ -90,7 +90,7 @@ def run_command(
             if not (in_time and children == "leave"):
                 with suppress(ProcessLookupError, PermissionError):  # it isn't reaped yet, so the group is its own
                     os.killpg(process.pid, signal.SIGKILL)
-    return Ended(process.returncode if in_time else None, output, errors)
+    return CommandEnd(process.returncode if in_time else None, output, errors)
 
 
 @contextmanager

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from datetime import date, timedelta
 
-from pytest_pveha.acceptance.needs import Need
+from pytest_pveha.acceptance.needs import NeededProof
 from pytest_pveha.acceptance.next_runs import called, in_a_row
-from pytest_pveha.acceptance.situation import Situation
+from pytest_pveha.acceptance.situation import SiteRuns
 from pytest_pveha.results.history.software import PROXMOX
-from pytest_pveha.terms.completeness import EXCEPTED, FAILED, GUEST, NODE, PROVEN, TEST, Requirement
+from pytest_pveha.terms.completeness import EXCEPTED, FAILED, GUEST, NODE, PROVEN, TEST, AcceptanceCriterion
 
 
-def last_day(site: Situation, needs: Sequence[Need]) -> date | None:
+def last_day(site: SiteRuns, needs: Sequence[NeededProof]) -> date | None:
     """Return the last whole day before the oldest proof or a waiver expires; None if neither does."""
     model, today = site.inventory.model, site.now.astimezone().date()
     days = [waiver.expires for waiver in model.waivers if today <= waiver.expires]
@@ -22,7 +22,7 @@ def last_day(site: Situation, needs: Sequence[Need]) -> date | None:
     return min(days, default=None)
 
 
-def attestation(site: Situation, needs: Sequence[Need], until: date | None) -> str:
+def attestation(site: SiteRuns, needs: Sequence[NeededProof], until: date | None) -> str:
     requirements = [need.requirement for need in needs]
     cluster = f"the {'simulated ' * site.inventory.simulated}cluster {site.inventory.model.cluster.name}"
     if failed := [called(one) for one in requirements if one.state == FAILED and one.kind != NODE]:
@@ -37,7 +37,7 @@ def attestation(site: Situation, needs: Sequence[Need], until: date | None) -> s
     return f"I attest that {proven}{without_proof}; this holds {end}until a node is updated, added or removed."
 
 
-def _scope(requirements: Sequence[Requirement]) -> Iterator[str]:
+def _scope(requirements: Sequence[AcceptanceCriterion]) -> Iterator[str]:
     def share(kind: str, one: str, several: str) -> str:
         states = [requirement.state for requirement in requirements if requirement.kind == kind]
         if len(states) == 1:
@@ -53,7 +53,7 @@ def _scope(requirements: Sequence[Requirement]) -> Iterator[str]:
         yield f"would bring back {share(GUEST, 'HA guest', 'HA guests')} within the RTO"
 
 
-def _method(site: Situation, needs: Sequence[Need]) -> str:
+def _method(site: SiteRuns, needs: Sequence[NeededProof]) -> str:
     on_test_guests = any(result.on_test_guests for result in site.fresh)
     method = "as measured with test guests" if on_test_guests else "as measured with its own guests"
     if any(need.requirement.kind == GUEST and need.requirement.state == PROVEN for need in needs):
@@ -63,7 +63,7 @@ def _method(site: Situation, needs: Sequence[Need]) -> str:
     return method
 
 
-def _versions(site: Situation) -> str:
+def _versions(site: SiteRuns) -> str:
     software = site.staleness.software
     named = [f"{part} {software[part]}" for part in (PROXMOX, "kernel") if part in software]
     versions = f"with {' and '.join(named)}" if named else "with unknown versions"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
-from pytest_pveha.acceptance.sources import Source
+from pytest_pveha.acceptance.sources import SourceRun
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.caveats import IN_PART, NOT_SHOWN
 from pytest_pveha.judge.shown_on_nodes import FAILED, PASSED, UNSEEN
@@ -16,7 +16,7 @@ _IN_A_ROW: Final = 8
 """The most guests that share a row, which must fit on a page."""
 
 
-def newest(aged: Mapping[Source, str], inventory: InventoryFile) -> dict[str, Any] | None:
+def newest(aged: Mapping[SourceRun, str], inventory: InventoryFile) -> dict[str, Any] | None:
     """Return the answers of the newest run that has any. It knows the boots and failovers of the runs before it.
 
     Args:
@@ -44,7 +44,7 @@ def untried(uses: Iterable[str], answer: Mapping[str, Any]) -> list[str]:
     return [used for used in uses if "uses" in answer and used not in answer["uses"]]
 
 
-def _with_earlier(guest: Mapping[str, Any], run: Source, earlier: Sequence[Source]) -> Mapping[str, Any]:
+def _with_earlier(guest: Mapping[str, Any], run: SourceRun, earlier: Sequence[SourceRun]) -> Mapping[str, Any]:
     """Add what earlier runs, newest first, saw work on the same recovery nodes. ``since`` names the oldest of them."""
     if guest["result"] != IN_PART:
         return guest
@@ -78,20 +78,20 @@ def _stale(guest: Mapping[str, Any], why: str) -> Mapping[str, Any]:
     return {**guest, "result": NOT_SHOWN, "in_time": "unknown", "stale": why}
 
 
-def has_no_objection(run: Source) -> bool:
+def has_no_objection(run: SourceRun) -> bool:
     """Return whether the run's answers replace an earlier finding about them."""
     answers = run.verdict.get("come_back")
     return answers is not None and all(guest["in_time"] not in ("no", "maybe") for guest in answers["guests"])
 
 
-def rows(answers: Mapping[str, Any] | None, known: Mapping[str, str]) -> list[come_back.Row]:
+def rows(answers: Mapping[str, Any] | None, known: Mapping[str, str]) -> list[come_back.ComeBackRow]:
     """Return the table's rows. Guests with the same answer share one, and so do all that are fine.
 
     Args:
         known: guest → the word for its result on page one.
     """
-    fine = come_back.Row("", results.PROVEN, "", "all that they need", "within their RTO")
-    alike: dict[come_back.Row, list[str]] = {}
+    fine = come_back.ComeBackRow("", results.PROVEN, "", "all that they need", "within their RTO")
+    alike: dict[come_back.ComeBackRow, list[str]] = {}
     for row in come_back.rows(answers, known) if answers else ():
         alike.setdefault(fine if row.is_fine else row._replace(guest=""), []).append(row.guest)
     return [

@@ -12,10 +12,10 @@ from pytest_pveha.acceptance.attestation import attestation, last_day
 from pytest_pveha.acceptance.needed_guests import guests
 from pytest_pveha.acceptance.needed_nodes import nodes
 from pytest_pveha.acceptance.needed_tests import classic_tests, other_tests
-from pytest_pveha.acceptance.needs import Need
-from pytest_pveha.acceptance.next_runs import ACCEPT, Commands, steps
-from pytest_pveha.acceptance.situation import Situation
-from pytest_pveha.acceptance.sources import Source, read_sources
+from pytest_pveha.acceptance.needs import NeededProof
+from pytest_pveha.acceptance.next_runs import ACCEPT, NextCommands, steps
+from pytest_pveha.acceptance.situation import SiteRuns
+from pytest_pveha.acceptance.sources import SourceRun, read_sources
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import UsageError
 from pytest_pveha.inventory import InventoryFile
@@ -24,11 +24,11 @@ from pytest_pveha.results.history.entry import entry
 from pytest_pveha.results.overview.site import DeclaredSite
 from pytest_pveha.results.report import words
 from pytest_pveha.run import run_list
-from pytest_pveha.run.present import Present
-from pytest_pveha.terms.completeness import EXCEPTED, GUEST, UNPROVABLE, Completeness, Requirement
+from pytest_pveha.run.present import PresentSite
+from pytest_pveha.terms.completeness import EXCEPTED, GUEST, UNPROVABLE, AcceptanceCriterion, Completeness
 
 
-def needs_of(site: Situation) -> list[Need]:
+def needs_of(site: SiteRuns) -> list[NeededProof]:
     """Return all that a complete acceptance of the site needs, each with its state."""
     if site.inventory.model.standby is not None:
         return [*standby.guests(site), *other_tests(site)]
@@ -39,14 +39,14 @@ def needs_of(site: Situation) -> list[Need]:
     names |= {guest.id: guest.name for guest in site.inventory.model.guests if guest.name}
     names |= {need.requirement.id: need.requirement.name for need in needs if need.requirement.kind == GUEST}
 
-    def named(requirement: Requirement) -> Requirement:
+    def named(requirement: AcceptanceCriterion) -> AcceptanceCriterion:
         name, why = (words.named(text, names, with_ids=False) for text in (requirement.name, requirement.why))
         return replace(requirement, name=name, why=why)
 
     return [replace(need, requirement=named(need.requirement)) for need in needs]
 
 
-def completeness(site: Situation, commands: Commands, accepted: Collection[str] = ()) -> Completeness:
+def completeness(site: SiteRuns, commands: NextCommands, accepted: Collection[str] = ()) -> Completeness:
     """Return how far the site has come.
 
     Args:
@@ -68,13 +68,13 @@ def completeness(site: Situation, commands: Commands, accepted: Collection[str] 
     )
 
 
-def _excepted(need: Need) -> Need:
+def _excepted(need: NeededProof) -> NeededProof:
     if need.requirement.state != UNPROVABLE:
         return need
     return replace(need, requirement=replace(need.requirement, state=EXCEPTED))
 
 
-def by_name(name: str, requirements: Sequence[Requirement]) -> Requirement:
+def by_name(name: str, requirements: Sequence[AcceptanceCriterion]) -> AcceptanceCriterion:
     """Return the requirement with that id, or else with that name. Raises UsageError unless there is exactly one."""
     found = [one for one in requirements if one.id == name] or [one for one in requirements if one.name == name]
     if len(found) == 1:
@@ -88,10 +88,10 @@ def by_name(name: str, requirements: Sequence[Requirement]) -> Requirement:
 
 def after_run(folder: Path, inventory: InventoryFile) -> Completeness:
     """Return how far the site has come with the run in that folder, which needs a verdict, but no seal yet."""
-    reports, present = folder.parents[1], Present(runs=run_list.on_this_machine(inventory))
+    reports, present = folder.parents[1], PresentSite(runs=run_list.on_this_machine(inventory))
     verdict = json.loads((folder / "verdict.json").read_bytes())
-    own = Source.of(folder.parent, entry(folder.name, read(folder / "journal.jsonl"), verdict))
+    own = SourceRun.of(folder.parent, entry(folder.name, read(folder / "journal.jsonl"), verdict))
     runs, gaps = read_sources(reports, DeclaredSite.by(inventory), present.runs)
     runs = [*(run for run in runs if run.path.name != folder.name), own]
     gaps = [gap for gap in gaps if gap.name not in (folder.name, own.past.run)]
-    return completeness(Situation(inventory, runs, gaps, present, LiveClock().utc()), Commands(inventory, reports))
+    return completeness(SiteRuns(inventory, runs, gaps, present, LiveClock().utc()), NextCommands(inventory, reports))

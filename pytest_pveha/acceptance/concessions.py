@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Any, Final
 
-from pytest_pveha.acceptance.results import Result, function, same_id
-from pytest_pveha.acceptance.sources import Source
+from pytest_pveha.acceptance.results import ResultInRun, function, same_id
+from pytest_pveha.acceptance.sources import SourceRun
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.records import dicts, mapping
 from pytest_pveha.results.report import words
@@ -24,7 +24,7 @@ _NO_RUN: Final = {"run": None, "at": None}
 
 
 @dataclass(frozen=True, slots=True)
-class Change:
+class ObjectiveChange:
     """An objective with two values. None means that there is no limit."""
 
     name: str
@@ -42,7 +42,7 @@ class Change:
         return (self.new < self.old) == (self.key in _FLOORS)
 
 
-def relaxed(runs: Sequence[Source], inventory: InventoryFile) -> list[dict[str, Any]]:
+def relaxed(runs: Sequence[SourceRun], inventory: InventoryFile) -> list[dict[str, Any]]:
     """Return each relaxation with the first run that had it, oldest first."""
     states: list[tuple[Mapping[str, Any], Mapping[str, Any]]] = [(_objectives(run), run.stamp()) for run in runs]
     rows = [
@@ -55,7 +55,7 @@ def relaxed(runs: Sequence[Source], inventory: InventoryFile) -> list[dict[str, 
     return [*rows, *(row for row in _relaxed_claims(runs) if row["old"] not in olds or row["new"] not in news)]
 
 
-def tightened(result: Result, inventory: InventoryFile) -> list[str]:
+def tightened(result: ResultInRun, inventory: InventoryFile) -> list[str]:
     """Return the objectives that the result met, and wouldn't meet with the inventory's present value."""
     before, after = _objectives(result.run), as_json(inventory)
     return [
@@ -71,7 +71,7 @@ def tightened(result: Result, inventory: InventoryFile) -> list[str]:
     ]
 
 
-def _of_test_guests(result: Result, before: Mapping[str, Any], after: Mapping[str, Any]) -> list[Change]:
+def _of_test_guests(result: ResultInRun, before: Mapping[str, Any], after: Mapping[str, Any]) -> list[ObjectiveChange]:
     """Return how the objectives of test guests differ. They stand for the strictest tier, which may be another now."""
     guests, scenario = result.run.test_guests, function(result.id).rpartition("::test_")[2]
     if not guests:
@@ -80,7 +80,7 @@ def _of_test_guests(result: Result, before: Mapping[str, Any], after: Mapping[st
     for replicated in (False, True):  # the journal doesn't say which they were, but their claims have the old value
         was, is_ = (tier_of_test_guest(state["tiers"], replicated=replicated) for state in (before, after))
         for key, old, new in _differing(_limits(before, was, scenario), _limits(after, is_, scenario)):
-            changes.append(Change(f"the {key} of tier {is_}", key, old, new, guests))
+            changes.append(ObjectiveChange(f"the {key} of tier {is_}", key, old, new, guests))
     return list(dict.fromkeys(changes))
 
 
@@ -88,7 +88,7 @@ def _limits(objectives: Mapping[str, Any], tier: str, scenario: str) -> dict[str
     return {**objectives["tiers"][tier], **objectives["scenarios"].get(scenario, {}).get(tier, {})}
 
 
-def lowered(runs: Sequence[Source], inventory: InventoryFile) -> list[dict[str, Any]]:
+def lowered(runs: Sequence[SourceRun], inventory: InventoryFile) -> list[dict[str, Any]]:
     """Return the findings that were lowered to warnings, or are no longer raised, each with the first such run."""
     states: list[tuple[Any, Mapping[str, Any]]] = [(chosen_by_site(run.verdict), run.stamp()) for run in runs]
     rows: dict[str, dict[str, Any]] = {}
@@ -104,13 +104,13 @@ def lowered(runs: Sequence[Source], inventory: InventoryFile) -> list[dict[str, 
     return [{**row, "in_force": code in low} for code, row in sorted(rows.items())]
 
 
-def _objectives(run: Source) -> Mapping[str, Any]:
+def _objectives(run: SourceRun) -> Mapping[str, Any]:
     recorded = mapping(run.opened.get("objectives"))
     guests = {guest: tier for guest, tier in mapping(recorded.get("guests")).items() if guest not in run.test_guests}
     return {**recorded, "guests": guests} if "guests" in recorded else recorded
 
 
-def _changes(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterator[Change]:
+def _changes(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterator[ObjectiveChange]:
     """Yield what differs. Version 0.1.0 recorded only the tiers and ``settle``, and the rest isn't compared then."""
     if before == after:
         return
@@ -120,34 +120,34 @@ def _changes(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterator[Ch
     for tier in sorted(old.keys() & new.keys()):
         members = frozenset(guest for guest in guests if guests[guest] == tier)
         for key, was, now in _differing(old[tier], new[tier]):
-            yield Change(f"objectives.tiers.{tier}.{key}", key, was, now, members)
+            yield ObjectiveChange(f"objectives.tiers.{tier}.{key}", key, was, now, members)
         for name in scenarios:
             first, second = (state["scenarios"].get(name, {}).get(tier, {}) for state in (before, after))
             for key, was, now in _differing(old[tier] | first, new[tier] | second):
                 if key in first | second:
-                    yield Change(f"objectives.scenarios.{name}.{tier}.{key}", key, was, now, members, name)
+                    yield ObjectiveChange(f"objectives.scenarios.{name}.{tier}.{key}", key, was, now, members, name)
     for guest, tier in before["guests"].items() if "guests" in both else ():
         if "in_use" in after and guest not in after["in_use"]:  # it was retired or switched off
             continue
         if guest not in guests:
-            yield Change(f"rto of {guest}, which is no longer tested", "rto", old[tier]["rto"], None)
+            yield ObjectiveChange(f"rto of {guest}, which is no longer tested", "rto", old[tier]["rto"], None)
         elif guests[guest] != tier:
             for key, was, now in _differing(old[tier], new[guests[guest]]):
                 name = f"{key} of {guest}, moved from tier {tier} to {guests[guest]}"
-                yield Change(name, key, was, now, frozenset({guest}))
+                yield ObjectiveChange(name, key, was, now, frozenset({guest}))
     for key, was, now in _differing(before, after):
         if not isinstance(was, Mapping):
-            yield Change(f"objectives.{key}", key, was, now)
+            yield ObjectiveChange(f"objectives.{key}", key, was, now)
     if "others" in both:
         for key, was, now in _differing(before["others"], dict.fromkeys(before["others"]) | after["others"]):
-            yield Change(key, key, was, now)
+            yield ObjectiveChange(key, key, was, now)
 
 
 def _differing(old: Mapping[str, Any], new: Mapping[str, Any]) -> list[tuple[str, Any, Any]]:
     return [(key, old[key], new[key]) for key in sorted(old.keys() & new.keys()) if old[key] != new[key]]
 
 
-def _relaxed_claims(runs: Sequence[Source]) -> Iterator[dict[str, Any]]:
+def _relaxed_claims(runs: Sequence[SourceRun]) -> Iterator[dict[str, Any]]:
     """Yield the limits that grew where the old one was missed: also those in a test's code, or in released runs."""
     last: dict[tuple[str, str, str, str], Mapping[str, Any]] = {}
     for run in runs:

@@ -32,7 +32,7 @@ _MOST_NAMED: Final = 4
 
 
 @dataclass(frozen=True, slots=True)
-class Table:
+class RecordTable:
     """A list of the record. Further lines of a cell explain its first one."""
 
     title: str
@@ -44,7 +44,7 @@ class Table:
 
 
 @dataclass(frozen=True, slots=True)
-class Document:
+class AcceptanceDocument:
     """Page one, and the tables behind it."""
 
     summary: Summary
@@ -52,14 +52,14 @@ class Document:
     """The sentence above the signatures."""
     signers: Mapping[str, str]
     """Role → name, which may be empty."""
-    tables: Sequence[Table]
+    tables: Sequence[RecordTable]
 
 
-def document(record: Row, *, grouped: bool) -> Document:
+def document(record: Row, *, grouped: bool) -> AcceptanceDocument:
     """Return the record in words. With ``grouped``, the targets of a test share a row where they fared alike."""
     record = words.clean(record)
 
-    def named(table: Table) -> Table:
+    def named(table: RecordTable) -> RecordTable:
         return replace(table, rows=[[words.named(cell, record["guests"]) for cell in row] for row in table.rows])
 
     progress = Completeness.from_json(record["completeness"])
@@ -69,7 +69,7 @@ def document(record: Row, *, grouped: bool) -> Document:
         *_rest(record, grouped),
         *_untested(record, grouped),
     )
-    return Document(
+    return AcceptanceDocument(
         summary=page_one(record),
         attestation=progress.attestation,
         signers={"Tested by": record["operator"] or "", "For the site's owner": record["approver"] or ""},
@@ -77,16 +77,16 @@ def document(record: Row, *, grouped: bool) -> Document:
     )
 
 
-def _without_proof(progress: Completeness) -> Table:
+def _without_proof(progress: Completeness) -> RecordTable:
     """Return what a complete acceptance needs and lacks. Those with the same reason share a row."""
     alike: dict[str, list[str]] = {}
     for one in (one for one in progress.open if one.kind != OTHER):
         state = f"{one.state.capitalize()}." if one.state in (UNPROVABLE, EXCEPTED) else ""
         alike.setdefault(words.joined(state, one.why) or "No run has proven it yet.", []).append(one.name)
-    return Table(STILL_NEEDED, {"What": 27, "Why": 73}, [[_some(names, 12), why] for why, names in alike.items()])
+    return RecordTable(STILL_NEEDED, {"What": 27, "Why": 73}, [[_some(names, 12), why] for why, names in alike.items()])
 
 
-def _about(record: Row) -> Table:
+def _about(record: Row) -> RecordTable:
     software, every = record["software"], record["revalidate_every"]
     versions = ", ".join(f"{part.removeprefix(PACKAGE)} {software[part]}" for part in _SOFTWARE if part in software)
     facts = {
@@ -97,7 +97,7 @@ def _about(record: Row) -> Table:
         "Written": f"{words.moment(record['at'])}, by pytest-pveha {record['pveha']} ({record['build']})",
         "Key": record["key"] or "none",
     }
-    return Table("About this record", {"Fact": 19, "Value": 81}, [list(row) for row in facts.items()], True)
+    return RecordTable("About this record", {"Fact": 19, "Value": 81}, [list(row) for row in facts.items()], True)
 
 
 def _classic(row: Row) -> list[str]:
@@ -113,10 +113,10 @@ def _classic(row: Row) -> list[str]:
     return [row["name"], result, objective, measured, _when([row])]
 
 
-def _exceptions(record: Row, grouped: bool) -> Iterator[Table]:
+def _exceptions(record: Row, grouped: bool) -> Iterator[RecordTable]:
     """Yield the tables of what speaks against the site or its evidence."""
     open_ = [row for row in record["results"] if row["verdict"] != "accepted"]
-    yield Table(
+    yield RecordTable(
         "What went wrong",
         {"Test": 27, RESULT: 12, "Why": 42, "Date and run": 19},
         [
@@ -124,7 +124,7 @@ def _exceptions(record: Row, grouped: bool) -> Iterator[Table]:
             for rows in _groups(open_, grouped, lambda row: (row["verdict"], row["code"], row["remark"]))
         ],
     )
-    yield Table(
+    yield RecordTable(
         "Earlier rejections",
         {"Test": 27, "Why": 33, "Since then": 21, "Date and run": 19},
         [
@@ -132,17 +132,17 @@ def _exceptions(record: Row, grouped: bool) -> Iterator[Table]:
             for rows in _groups(record["earlier_rejections"], grouped, lambda row: (row["code"], row["since"]))
         ],
     )
-    yield Table(
+    yield RecordTable(
         "Relaxed objectives",
         {"Objective": 51, "Old value": 15, "New value": 15, "Since": 19},
         [[row["objective"], limit(row, "old"), limit(row, "new"), _since(row)] for row in record["relaxed"]],
     )
-    yield Table(
+    yield RecordTable(
         "Failures lowered to warnings",
         {"Finding": 27, "Reason": 54, "Since": 19},
         [[_lines(row["code"], _ended(row)), row["reason"], _since(row)] for row in record["lowered"]],
     )
-    yield Table(
+    yield RecordTable(
         "Waivers",
         {"Test": 27, "Reason": 36, "Owner": 18, "Until": 19},
         [
@@ -150,13 +150,13 @@ def _exceptions(record: Row, grouped: bool) -> Iterator[Table]:
             for row in record["waivers"]
         ],
     )
-    yield Table(
+    yield RecordTable(
         "Missing or unusable runs",
         {"Run": 27, "Why": 54, "Its verdict": 19},
         [[row["name"], row["why"], row["verdict"] or "unknown"] for row in record["unusable"]],
     )
     outages = sorted(record["incidents"], key=lambda row: bool(row["planned"] or row["during_run"]))
-    yield Table(
+    yield RecordTable(
         "Incidents",
         {"When (UTC)": 17, "What happened": 38, "RTO missed by": 20, "Analysis": 25},
         [
@@ -174,26 +174,28 @@ def _exceptions(record: Row, grouped: bool) -> Iterator[Table]:
     )
 
 
-def _rest(record: Row, grouped: bool) -> Iterator[Table]:
+def _rest(record: Row, grouped: bool) -> Iterator[RecordTable]:
     """Yield the tables of what was tested."""
     columns = {"Test": 19, RESULT: 25, "Objective": 13, "Measured": 24, "Date and run": 19}
-    yield Table("The six classic tests", columns, [_classic(row) for row in record["classic"]], True)
+    yield RecordTable("The six classic tests", columns, [_classic(row) for row in record["classic"]], True)
     guests = come_back.words_of(Completeness.from_json(record["completeness"]).requirements)
-    yield Table(QUESTION, come_back.COLUMNS, answers(record.get("come_back"), guests), True)
-    yield Table(standby.TITLE, standby.COLUMNS, list(standby.rows(record)))
+    yield RecordTable(QUESTION, come_back.COLUMNS, answers(record.get("come_back"), guests), True)
+    yield RecordTable(standby.TITLE, standby.COLUMNS, list(standby.rows(record)))
     passed = [row for row in record["results"] if row["verdict"] == "accepted"]
     for title, kind in (("Tests", "Test"), ("Steps around the tests", "Step")):
         rows = [row for row in passed if is_test(row["id"]) == (kind == "Test")]
         groups = sorted(_groups(rows, grouped or kind == "Step", _remark), key=lambda rows: not rows[0]["targets"])
         cells = [[_tests(record, rows), _lines(word(rows[0]), _remark(rows[0])), _when(rows)] for rows in groups]
-        yield Table(title, {kind: 59, RESULT: 22, "Date and run": 19}, cells, True)
+        yield RecordTable(title, {kind: 59, RESULT: 22, "Date and run": 19}, cells, True)
     longest_first = sorted(stalls.notable(record.get("stalls", ())), key=lambda row: -row["low"])
     columns = {"Test": 42, "Lasted": 17, "Guests": 22, "Date and run": 19}
-    yield Table("Stalled writes on Ceph", columns, [_stall(row) for row in longest_first], True)
-    yield Table("Warnings", {"Warning": 81, "Date and run": 19}, [_warning(row) for row in record["warnings"]], True)
+    yield RecordTable("Stalled writes on Ceph", columns, [_stall(row) for row in longest_first], True)
+    yield RecordTable(
+        "Warnings", {"Warning": 81, "Date and run": 19}, [_warning(row) for row in record["warnings"]], True
+    )
     changes = [[row["change"], _when([row])] for row in record["reconfigured"]]
-    yield Table("Changes since a test", {"Change": 81, "After": 19}, changes, True)
-    yield Table(
+    yield RecordTable("Changes since a test", {"Change": 81, "After": 19}, changes, True)
+    yield RecordTable(
         "Runs",
         {"Folder": 27, "Verdict": 25, "Signed": 12, "pytest-pveha": 36},
         [
@@ -209,7 +211,7 @@ def _rest(record: Row, grouped: bool) -> Iterator[Table]:
     )
 
 
-def _untested(record: Row, grouped: bool) -> Iterator[Table]:
+def _untested(record: Row, grouped: bool) -> Iterator[RecordTable]:
     """Yield the tables of what wasn't tested."""
     tested = {function(row["id"]) for row in record["results"]}
     checks = [row for row in record["never_tested"] if words.is_readiness_check(row["id"])]
@@ -220,12 +222,12 @@ def _untested(record: Row, grouped: bool) -> Iterator[Table]:
         else:
             name = _tests(record, rows, 2 if grouped else len(rows))
         never.append([name, rows[0]["reason"].partition("; ")[0]])
-    yield Table("Further tests that didn't run", {"Test": 72, "Why": 28}, never, True)
+    yield RecordTable("Further tests that didn't run", {"Test": 72, "Why": 28}, never, True)
     faults: dict[tuple[str, ...], list[str]] = {}
     for row in record["never_proven"]:
         faults.setdefault(tuple(row["targets"]), []).append(row["fault"])
     unproven = [[", ".join(names), _some(targets, 8 if grouped else len(targets))] for targets, names in faults.items()]
-    yield Table("Never proven for these targets", {"Faults": 60, "Nodes and guests": 40}, unproven, True)
+    yield RecordTable("Never proven for these targets", {"Faults": 60, "Nodes and guests": 40}, unproven, True)
 
 
 def _warning(row: Row) -> list[str]:

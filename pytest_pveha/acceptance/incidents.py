@@ -8,7 +8,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any, Final
 
-from pytest_pveha.acceptance.sources import Gap, Source
+from pytest_pveha.acceptance.sources import MissingRun, SourceRun
 from pytest_pveha.errors import EvidenceError
 from pytest_pveha.record.evidence.manifest import INCIDENT, INCIDENTS
 from pytest_pveha.record.evidence.verify import verify_run
@@ -18,7 +18,9 @@ _SAME: Final = 60.0
 """Seconds by which two analyses may differ about the beginning of one outage."""
 
 
-def read_incidents(reports: Path, site: DeclaredSite, runs: Sequence[Source]) -> tuple[list[dict[str, Any]], list[Gap]]:
+def read_incidents(
+    reports: Path, site: DeclaredSite, runs: Sequence[SourceRun]
+) -> tuple[list[dict[str, Any]], list[MissingRun]]:
     """Return the outages, newest first and each by its newest analysis, and the folders that can't be used."""
     outages: list[dict[str, Any]] = []
     gaps = []
@@ -26,13 +28,13 @@ def read_incidents(reports: Path, site: DeclaredSite, runs: Sequence[Source]) ->
         try:
             outages += [row for row in _outages(folder, site, runs) if not any(_same(row, one) for one in outages)]
         except EvidenceError as error:
-            gaps.append(Gap(f"{INCIDENTS}/{folder.name}", str(error)))
+            gaps.append(MissingRun(f"{INCIDENTS}/{folder.name}", str(error)))
         except (OSError, ValueError, LookupError, TypeError) as error:
-            gaps.append(Gap(f"{INCIDENTS}/{folder.name}", f"cannot be read ({error})"))
+            gaps.append(MissingRun(f"{INCIDENTS}/{folder.name}", f"cannot be read ({error})"))
     return sorted(outages, key=_moment, reverse=True), gaps
 
 
-def _outages(folder: Path, site: DeclaredSite, runs: Sequence[Source]) -> list[dict[str, Any]]:
+def _outages(folder: Path, site: DeclaredSite, runs: Sequence[SourceRun]) -> list[dict[str, Any]]:
     if findings := verify_run(folder, rejudge=None).findings:
         raise EvidenceError(f"changed since it was sealed: {findings[0]}")
     content = json.loads((folder / INCIDENT).read_bytes())
@@ -52,7 +54,7 @@ def _outages(folder: Path, site: DeclaredSite, runs: Sequence[Source]) -> list[d
     ]
 
 
-def _caused(run: Source, outage: Mapping[str, Any]) -> bool:
+def _caused(run: SourceRun, outage: Mapping[str, Any]) -> bool:
     """Return whether the outage began during a run that injected faults."""
     return bool(run.targets) and _moment(run.verdict, "started") <= _moment(outage) <= _moment(run.verdict, "finished")
 

@@ -7,15 +7,15 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Final
 
-from pytest_pveha.acceptance.needs import QUICK, Need, Way, explained, obstacle
+from pytest_pveha.acceptance.needs import QUICK, NeededProof, ProvingRun, explained, obstacle
 from pytest_pveha.acceptance.results import FAILED as FAILURES
-from pytest_pveha.acceptance.situation import Situation
-from pytest_pveha.acceptance.sources import Source
+from pytest_pveha.acceptance.situation import SiteRuns
+from pytest_pveha.acceptance.sources import SourceRun
 from pytest_pveha.judge import shown_on_nodes
 from pytest_pveha.judge.classic import RESTORE
 from pytest_pveha.results.report import words
 from pytest_pveha.run.present import HaGuest
-from pytest_pveha.terms.completeness import FAILED, GUEST, MISSING, PROVEN, UNPROVABLE, Requirement
+from pytest_pveha.terms.completeness import FAILED, GUEST, MISSING, PROVEN, UNPROVABLE, AcceptanceCriterion
 from pytest_pveha.terms.durations import length, limit
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.production import never_crashes
@@ -30,7 +30,7 @@ def restore_test(sid: str) -> str:
     return f"suites/{RESTORE}[{sid}]"
 
 
-def guests(site: Situation, nodes: Mapping[str, Need]) -> Iterator[Need]:
+def guests(site: SiteRuns, nodes: Mapping[str, NeededProof]) -> Iterator[NeededProof]:
     """Yield each guest that HA keeps running. ``nodes`` are the needs of the nodes, by their names."""
     if not site.inventory.model.cluster.proxmox:
         return
@@ -40,7 +40,7 @@ def guests(site: Situation, nodes: Mapping[str, Need]) -> Iterator[Need]:
         yield _Guest(site, nodes, sid, known[sid], answers.get(sid)).need()
 
 
-def _as_last_seen(site: Situation, answers: Mapping[str, Any]) -> dict[str, HaGuest]:
+def _as_last_seen(site: SiteRuns, answers: Mapping[str, Any]) -> dict[str, HaGuest]:
     """Return the HA guests that the last run found, and those that the inventory promises."""
     inventory = site.inventory
     names = {guest.id: guest.name or "" for guest in inventory.model.ha_guests if guest.id not in inventory.own_ids}
@@ -54,14 +54,14 @@ def _as_last_seen(site: Situation, answers: Mapping[str, Any]) -> dict[str, HaGu
 
 @dataclass(frozen=True)
 class _Guest:
-    site: Situation
-    nodes: Mapping[str, Need]
+    site: SiteRuns
+    nodes: Mapping[str, NeededProof]
     sid: str
     present: HaGuest
     newest: Mapping[str, Any] | None
     """The newest answer under its number, as in verdict.json."""
 
-    def need(self) -> Need:
+    def need(self) -> NeededProof:
         answer = self._answer
         if answer is None:
             return self._unanswered("No run has seen it under HA.")
@@ -86,8 +86,8 @@ class _Guest:
         if unseen := [need for need, outcome in answer["shown"].items() if outcome != shown_on_nodes.PASSED]:
             return self._unseen(answer, unseen)
         only_agent = ONLY_AGENT if answer["in_time"] == "agent" else ""
-        requirement = Requirement(GUEST, self.sid, self._name, PROVEN, only_agent)
-        return Need(requirement, since=self._run(answer["since"]), limit=only_agent)
+        requirement = AcceptanceCriterion(GUEST, self.sid, self._name, PROVEN, only_agent)
+        return NeededProof(requirement, since=self._run(answer["since"]), limit=only_agent)
 
     @property
     def _name(self) -> str:
@@ -106,18 +106,18 @@ class _Guest:
         then, now = run.identities.get(self.sid), self.present.identity
         return None if then and now and then != now else {"since": run.past.run, **self.newest, "run": run.past.run}
 
-    def _run(self, name: str) -> Source:
+    def _run(self, name: str) -> SourceRun:
         return next(run for run in reversed(self.site.runs) if run.past.run == name)
 
-    def _need(self, state: str, why: str, way: Way | None = None) -> Need:
-        return Need(Requirement(GUEST, self.sid, self._name, state, why), way)
+    def _need(self, state: str, why: str, way: ProvingRun | None = None) -> NeededProof:
+        return NeededProof(AcceptanceCriterion(GUEST, self.sid, self._name, state, why), way)
 
-    def _failed(self, answer: Mapping[str, Any]) -> Need:
+    def _failed(self, answer: Mapping[str, Any]) -> NeededProof:
         if any(result.verdict in FAILURES for result in self.site.fresh):
             return self._need(FAILED, _failure(answer), self._timing or QUICK)
         return self._doubted(answer, _failure(answer))  # the inventory has lowered that failure to a warning
 
-    def _doubted(self, answer: Mapping[str, Any], why: str) -> Need:
+    def _doubted(self, answer: Mapping[str, Any], why: str) -> NeededProof:
         """Return the need of a guest with a warning. Another run would repeat that, unless its cause is gone."""
         if answer["why"] and self.present.outlook is not None and not self.present.outlook.why:
             return self._unanswered("What could have kept it down in the last run is gone.")
@@ -127,28 +127,28 @@ class _Guest:
             return self._unanswered(f"Its last answer was for an RTO of {limit(answer['rto'])}.")
         return self._need(UNPROVABLE, why)
 
-    def _unanswered(self, why: str) -> Need:
+    def _unanswered(self, why: str) -> NeededProof:
         if self._last_seen is not None and self._last_seen["boot"] is not None:
             return self._need(MISSING, why, QUICK)
         return self._untimed(why)
 
-    def _changed(self, why: str) -> Need:
+    def _changed(self, why: str) -> NeededProof:
         """Return the need of a guest with a new network or storage. A restore tries those, and takes no node down."""
         if GuestId.of(self.sid).is_vm and not self._no_restore:
-            return self._need(MISSING, why, Way(restore=self.sid))
+            return self._need(MISSING, why, ProvingRun(restore=self.sid))
         return self._unanswered(why)
 
-    def _without_rto(self) -> Need:
+    def _without_rto(self) -> NeededProof:
         if self.sid in self.site.rtos:
             return self._unanswered("It had no RTO in the last run.")
         return self._need(UNPROVABLE, "The inventory gives it no RTO. List it under guests, or use find_guests.")
 
-    def _after_a_turn(self, why: str) -> Need:
+    def _after_a_turn(self, why: str) -> NeededProof:
         """Return a need that any node's turn may meet. It can't be met once all have had theirs."""
         is_open = any(need.way is not None for need in self.nodes.values())
         return self._need(MISSING, why, QUICK) if is_open else self._need(UNPROVABLE, why)
 
-    def _unseen(self, answer: Mapping[str, Any], needs: list[str]) -> Need:
+    def _unseen(self, answer: Mapping[str, Any], needs: list[str]) -> NeededProof:
         why = f"No run saw its {' and '.join(needs)} work on {' and '.join(answer['nodes'])}, where HA would start it."
         run = self._run(answer["run"])
         if not run.test_guests and not run.tested_nodes:  # it only restored
@@ -160,7 +160,7 @@ class _Guest:
 
     # --- its boot ----------------------------------------------------------------------------------------------
 
-    def _untimed(self, why: str) -> Need:
+    def _untimed(self, why: str) -> NeededProof:
         if self._timing is not None:
             return self._need(MISSING, why, self._timing)
         if GuestId.of(self.sid).is_vm:
@@ -172,11 +172,11 @@ class _Guest:
         return self._need(UNPROVABLE, why)
 
     @cached_property
-    def _timing(self) -> Way | None:
+    def _timing(self) -> ProvingRun | None:
         """The run that would time its boot; None if there is none."""
         is_vm = GuestId.of(self.sid).is_vm
         if is_vm and not self._no_restore:
-            return Way(restore=self.sid)
+            return ProvingRun(restore=self.sid)
         migrates_live = is_vm and never_crashes(self.site.inventory.model.production)
         home = self.nodes.get(self.present.node)
         if migrates_live or self._has_had_its_turn:
@@ -184,7 +184,7 @@ class _Guest:
         if home is None:
             return QUICK
         if home.requirement.state == PROVEN:
-            return Way(node=self.present.node)
+            return ProvingRun(node=self.present.node)
         return home.way
 
     @cached_property

@@ -7,11 +7,11 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from pytest_pveha.acceptance.results import same_id
-from pytest_pveha.acceptance.sources import Source
+from pytest_pveha.acceptance.sources import SourceRun
 from pytest_pveha.judge.records import dicts, mapping, text
 from pytest_pveha.results.report import words
 from pytest_pveha.terms import left_out, refusals
-from pytest_pveha.terms.completeness import Requirement
+from pytest_pveha.terms.completeness import AcceptanceCriterion
 from pytest_pveha.terms.finding import Finding
 
 _LASTING: Final = frozenset(
@@ -25,7 +25,7 @@ _LASTING: Final = frozenset(
 
 
 @dataclass(frozen=True, slots=True)
-class Way:
+class ProvingRun:
     """The run that would prove a requirement. By default that is the quick preset, on the node whose turn it is."""
 
     node: str = ""
@@ -39,18 +39,18 @@ class Way:
     """The run has the readiness checks, and needs no consent."""
 
 
-QUICK: Final = Way()
-READINESS: Final = Way(only_reads=True)
+QUICK: Final = ProvingRun()
+READINESS: Final = ProvingRun(only_reads=True)
 
 
 @dataclass(frozen=True, slots=True)
-class Need:
+class NeededProof:
     """A requirement with what leads to it."""
 
-    requirement: Requirement
-    way: Way | None = None
+    requirement: AcceptanceCriterion
+    way: ProvingRun | None = None
     """None if it is settled, or if no run can prove it."""
-    since: Source | None = None
+    since: SourceRun | None = None
     """The oldest run that its proof rests on."""
     limit: str = ""
     """A limit of its proof that the signer must see."""
@@ -58,7 +58,7 @@ class Need:
     """Whether it can't be proven only because the consent doesn't allow what that costs."""
 
 
-def obstacle(runs: Sequence[Source], is_meant: Callable[[str], bool]) -> Finding | None:
+def obstacle(runs: Sequence[SourceRun], is_meant: Callable[[str], bool]) -> Finding | None:
     """Return why the site rules out a test, if the newest of these runs that set out to do it says so."""
     for run in reversed(runs):
         tests = [test for test in dicts(run.verdict.get("tests")) if is_meant(same_id(test["id"]))]

@@ -8,13 +8,23 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from pytest_pveha.acceptance.needs import QUICK, READINESS, Need, Way
-from pytest_pveha.acceptance.situation import Situation
+from pytest_pveha.acceptance.needs import QUICK, READINESS, NeededProof, ProvingRun
+from pytest_pveha.acceptance.situation import SiteRuns
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.inventory.consent import consent_refusal, purpose_refusal
 from pytest_pveha.run.selection.preset import RESTORE_ALL
 from pytest_pveha.terms import purposes
-from pytest_pveha.terms.completeness import EXCEPTED, FAILED, GUEST, MISSING, NODE, TEST, UNPROVABLE, Requirement, Step
+from pytest_pveha.terms.completeness import (
+    EXCEPTED,
+    FAILED,
+    GUEST,
+    MISSING,
+    NODE,
+    TEST,
+    UNPROVABLE,
+    AcceptanceCriterion,
+    NextStep,
+)
 from pytest_pveha.terms.production import exceeds, never_crashes
 
 ACCEPT: Final = "--accept"
@@ -25,7 +35,7 @@ _MOST_NAMED: Final = 4
 
 
 @dataclass(frozen=True, slots=True)
-class Commands:
+class NextCommands:
     """Writes commands for the site and folder that the user has named."""
 
     inventory: InventoryFile
@@ -72,24 +82,24 @@ class _Run:
     purpose: str
     targets: Sequence[str]
     families: Sequence[str]
-    way: Way = QUICK
+    way: ProvingRun = QUICK
 
 
-def steps(site: Situation, needs: Sequence[Need], commands: Commands) -> Iterator[Step]:
+def steps(site: SiteRuns, needs: Sequence[NeededProof], commands: NextCommands) -> Iterator[NextStep]:
     """Yield what is left to do: repairs, runs, and at last the signer's decision."""
     if any(need.requirement.kind == NODE and _is_stuck(need) for need in needs):
-        yield Step("The inventory doesn't have the cluster's nodes. Bring it up to date:", (commands.init(),))
+        yield NextStep("The inventory doesn't have the cluster's nodes. Bring it up to date:", (commands.init(),))
         return
     if site.runs[-1].past.verdict == "dirty":
-        yield Step("The last run left something broken. Repair that first:", (commands.heal(),))
+        yield NextStep("The last run left something broken. Repair that first:", (commands.heal(),))
     if any(need.way == READINESS for need in needs):
         text = "Correct what the readiness checks found, and repeat them. They only read:"
-        yield Step(text, (commands.run("-m", "readiness"),))
+        yield NextStep(text, (commands.run("-m", "readiness"),))
     for run in _runs(site, [need for need in needs if need.way not in (None, READINESS)]):
         yield _with_consent(site, run, commands)
     stuck = [need.requirement for need in needs if _is_stuck(need)]
     if stuck:
-        yield Step(f"{stuck[0].why} This command says why:", (commands.plan("--preset", purposes.QUICK, "-v"),))
+        yield NextStep(f"{stuck[0].why} This command says why:", (commands.plan("--preset", purposes.QUICK, "-v"),))
     elif all(need.way is None for need in needs) and any(need.requirement.state == UNPROVABLE for need in needs):
         yield _decision([need.requirement for need in needs], commands)
         for need in needs:
@@ -97,12 +107,12 @@ def steps(site: Situation, needs: Sequence[Need], commands: Commands) -> Iterato
                 yield _with_wider_consent(need.requirement.id, commands)
 
 
-def _is_stuck(need: Need) -> bool:
+def _is_stuck(need: NeededProof) -> bool:
     return need.requirement.state == MISSING and need.way is None
 
 
-def _runs(site: Situation, needs: Sequence[Need]) -> Iterator[_Run]:
-    by_way: dict[Way, list[Requirement]] = {}
+def _runs(site: SiteRuns, needs: Sequence[NeededProof]) -> Iterator[_Run]:
+    by_way: dict[ProvingRun, list[AcceptanceCriterion]] = {}
     for need in sorted(needs, key=lambda need: need.requirement.state != FAILED):
         by_way.setdefault(need.way or QUICK, []).append(need.requirement)
     rotating = [one for one in by_way.get(QUICK, ()) if one.kind == NODE]
@@ -117,7 +127,7 @@ def _runs(site: Situation, needs: Sequence[Need]) -> Iterator[_Run]:
         yield _restores(list(restores.values()))
 
 
-def _run(site: Situation, way: Way, requirements: Sequence[Requirement], times: int) -> _Run:
+def _run(site: SiteRuns, way: ProvingRun, requirements: Sequence[AcceptanceCriterion], times: int) -> _Run:
     options = ["-k", way.test] if way.test else ["--preset", purposes.QUICK]
     values = {"--node": way.node, "--scope": way.scope, "--production": way.production}
     options += [word for name, value in values.items() if value for word in (name, value)]
@@ -141,7 +151,7 @@ def _run(site: Situation, way: Way, requirements: Sequence[Requirement], times: 
     return _Run(text, options, purposes.QUICK, nodes if way.node else [*nodes, *guests], families, way)
 
 
-def _restores(guests: Sequence[Requirement]) -> _Run:
+def _restores(guests: Sequence[AcceptanceCriterion]) -> _Run:
     selection = "test_restored_beside"
     if len(guests) <= _MOST_NAMED:
         selection += f" and ({' or '.join(f'[{guest.id}]' for guest in guests)})"
@@ -152,20 +162,20 @@ def _restores(guests: Sequence[Requirement]) -> _Run:
     return _Run(text, ["-k", selection, RESTORE_ALL], purpose, [guest.id for guest in guests], ["restore"])
 
 
-def _with_consent(site: Situation, run: _Run, commands: Commands) -> Step:
+def _with_consent(site: SiteRuns, run: _Run, commands: NextCommands) -> NextStep:
     typed, consent = commands.run(*run.options), site.inventory.model.consent
     if lack := _lack_of_consent(site, run):
         text = f"{run.text}. {lack}, so first get the consent that the first command prints:"
-        return Step(text, (commands.plan(*run.options, "--consent"), typed))
+        return NextStep(text, (commands.plan(*run.options, "--consent"), typed))
     if consent is not None and consent.approval is not None:
         text = f"{run.text}. Each run needs a signed plan, and the first command says how to get one:"
-        return Step(text, (commands.plan(*run.options), typed))
+        return NextStep(text, (commands.plan(*run.options), typed))
     if consent is not None and not site.inventory.simulated and consent.opening(site.now)[0] > site.now:
-        return Step(f"{run.text}. Wait for the consent's window:", (typed,))
-    return Step(f"{run.text}:", (typed,))
+        return NextStep(f"{run.text}. Wait for the consent's window:", (typed,))
+    return NextStep(f"{run.text}:", (typed,))
 
 
-def _lack_of_consent(site: Situation, run: _Run) -> str:
+def _lack_of_consent(site: SiteRuns, run: _Run) -> str:
     """Return why the inventory's consent wouldn't grant the run, even in its next window; empty if it would."""
     inventory, consent = site.inventory, site.inventory.model.consent
     if consent is None:
@@ -188,35 +198,35 @@ def _lack_of_consent(site: Situation, run: _Run) -> str:
     return "" if is_granted else "The present consent doesn't grant that"
 
 
-def _decision(requirements: Sequence[Requirement], commands: Commands) -> Step:
+def _decision(requirements: Sequence[AcceptanceCriterion], commands: NextCommands) -> NextStep:
     open_ = [one for one in requirements if one.state == UNPROVABLE]
     named = [one for one in requirements if one.state in (UNPROVABLE, EXCEPTED)]
     names = ",".join(_handle(one, requirements) for one in named)
     them = "it" if len(open_) == 1 else "them"
     text = f"As things are, no run can prove {_names(open_)}. Whoever signs can accept {them} without proof:"
-    return Step(text, (commands.acceptance(ACCEPT, names),))
+    return NextStep(text, (commands.acceptance(ACCEPT, names),))
 
 
-def _with_wider_consent(node: str, commands: Commands) -> Step:
+def _with_wider_consent(node: str, commands: NextCommands) -> NextStep:
     options = ("--preset", purposes.QUICK, "--node", node)
     text = f"Or prove {node} with a wider consent. The first command prints that, and what it costs the guests:"
-    return Step(text, (commands.plan(*options, "--consent", "--shutdowns"), commands.run(*options)))
+    return NextStep(text, (commands.plan(*options, "--consent", "--shutdowns"), commands.run(*options)))
 
 
-def _handle(requirement: Requirement, every: Sequence[Requirement]) -> str:
+def _handle(requirement: AcceptanceCriterion, every: Sequence[AcceptanceCriterion]) -> str:
     """Return how the signer names it: a guest by its name, unless that is ambiguous."""
     alike = [one for one in every if requirement.name in (one.id, one.name)]
     return requirement.name if requirement.kind == GUEST and len(alike) == 1 else requirement.id
 
 
-def _names(requirements: Sequence[Requirement]) -> str:
+def _names(requirements: Sequence[AcceptanceCriterion]) -> str:
     names = [called(one) for one in requirements]
     if len(names) > _MOST_NAMED:
         names[_MOST_NAMED - 1 :] = [f"{len(names) - _MOST_NAMED + 1} more"]
     return in_a_row(names)
 
 
-def _covered(requirements: Sequence[Requirement]) -> str:
+def _covered(requirements: Sequence[AcceptanceCriterion]) -> str:
     parts = []
     for kind, several in {TEST: "classic tests", NODE: "nodes", GUEST: "guests"}.items():
         alike = [called(one) for one in requirements if one.kind == kind]
@@ -225,7 +235,7 @@ def _covered(requirements: Sequence[Requirement]) -> str:
     return in_a_row(parts)
 
 
-def called(requirement: Requirement) -> str:
+def called(requirement: AcceptanceCriterion) -> str:
     """Return its name as part of a sentence."""
     return requirement.name if requirement.kind in (NODE, GUEST) else f"“{requirement.name}”"
 

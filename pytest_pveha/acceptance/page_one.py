@@ -8,10 +8,10 @@ from typing import Any
 from pytest_pveha.acceptance import standby
 from pytest_pveha.acceptance.results import FAILED
 from pytest_pveha.results.report import come_back, results, scope, summary, words
-from pytest_pveha.results.report.causes import Cause, Names, causes
+from pytest_pveha.results.report.causes import GuestNames, VerdictReason, causes
 from pytest_pveha.results.report.compared import day
 from pytest_pveha.terms import durations
-from pytest_pveha.terms.completeness import EXCEPTED, NODE, PROVEN, UNPROVABLE, Completeness, Step
+from pytest_pveha.terms.completeness import EXCEPTED, NODE, PROVEN, UNPROVABLE, Completeness, NextStep
 from pytest_pveha.terms.verdicts import QUALIFIERS, is_test
 
 Row = Mapping[str, Any]
@@ -19,7 +19,7 @@ Row = Mapping[str, Any]
 
 def page_one(record: Row) -> summary.Summary:
     """Return the summary of acceptance.json, whose texts must be printable."""
-    names = Names(come_back.names(record["come_back"]) | record["guests"], record["test_guest_ids"])
+    names = GuestNames(come_back.names(record["come_back"]) | record["guests"], record["test_guest_ids"])
     progress, rows = Completeness.from_json(record["completeness"]), record["classic"]
     is_accepted = words.word(record["verdict"]) == "accepted"
     found = [] if is_accepted else causes(record["results"], names)
@@ -71,7 +71,7 @@ def _verdict(record: Row) -> str:
     return f"accepted ({', '.join(one for one in QUALIFIERS if one in verdict or one == 'test guests')})"
 
 
-def _sentence(record: Row, progress: Completeness, found: Sequence[Cause]) -> str:
+def _sentence(record: Row, progress: Completeness, found: Sequence[VerdictReason]) -> str:
     if "standby" in record and not found:
         return words.joined(standby.headline(record, progress), _how_complete(progress))
     if words.word(record["verdict"]) == "accepted":
@@ -86,9 +86,9 @@ def _sentence(record: Row, progress: Completeness, found: Sequence[Cause]) -> st
     return f"Nothing failed, but {missing} of {words.count(len(needed), 'classic test')} must still be proven."
 
 
-def _sign(progress: Completeness) -> Step:
+def _sign(progress: Completeness) -> NextStep:
     latest = f", and by {progress.until} at the latest" if progress.until else ""
-    return Step(f"Sign this record. Repeat the tests when a node is updated, added or removed{latest}.", ())
+    return NextStep(f"Sign this record. Repeat the tests when a node is updated, added or removed{latest}.", ())
 
 
 def _how_complete(progress: Completeness) -> str:
@@ -99,7 +99,7 @@ def _how_complete(progress: Completeness) -> str:
     return "The acceptance is complete."
 
 
-def _notes(record: Row, progress: Completeness, names: Names) -> Iterator[str]:
+def _notes(record: Row, progress: Completeness, names: GuestNames) -> Iterator[str]:
     """Yield what a signer must know. The tables behind page one have each item."""
     yield from record["unchecked"]
     if "standby" in record:

@@ -15,11 +15,11 @@ from reportlab.lib.pagesizes import A4
 from reportlab.lib.styles import ParagraphStyle
 from reportlab.pdfbase import pdfmetrics, ttfonts
 
-from pytest_pveha.acceptance.document import BEFORE_YOU_SIGN, RESULT, SIMULATED, Document, Table
+from pytest_pveha.acceptance.document import BEFORE_YOU_SIGN, RESULT, SIMULATED, AcceptanceDocument, RecordTable
 from pytest_pveha.results.report import results, words
-from pytest_pveha.results.report.power_cut import Timeline
+from pytest_pveha.results.report.power_cut import LossTimeline
 from pytest_pveha.results.report.summary import COVERS, NEXT, Summary
-from pytest_pveha.terms.completeness import Step
+from pytest_pveha.terms.completeness import NextStep
 
 MOST_PAGES: Final = 4
 
@@ -38,7 +38,7 @@ _AROUND: Final = 53
 """The height of a table's title, head and last line."""
 
 
-def pdf(document: Document, footer: str) -> bytes:
+def pdf(document: AcceptanceDocument, footer: str) -> bytes:
     """Return page one, and as many rows of each table as fit on the other pages."""
     room = (MOST_PAGES - 1) * _HEIGHT - _AROUND * len(document.tables)
     while True:
@@ -48,7 +48,7 @@ def pdf(document: Document, footer: str) -> bytes:
         room -= _HEIGHT / 8  # page breaks waste some
 
 
-def _fitting(tables: Sequence[Table], room: float) -> list[int]:
+def _fitting(tables: Sequence[RecordTable], room: float) -> list[int]:
     """Return how many rows of each table fit into that height. Tables take turns, and background gets every fourth."""
     turns = sorted(
         (place * (4 if table.background and len(table.rows) > _SHORT else 1), number)
@@ -66,7 +66,7 @@ def _fitting(tables: Sequence[Table], room: float) -> list[int]:
     return counts
 
 
-def _laid_out(document: Document, footer: str, counts: Sequence[int]) -> tuple[bytes, int]:
+def _laid_out(document: AcceptanceDocument, footer: str, counts: Sequence[int]) -> tuple[bytes, int]:
     def foot(canvas: Any, layout: Any) -> None:
         line = _text(f"{'SIMULATED · ' * document.summary.simulated}Page {layout.page} · {footer}", 6.5, _SOFT)
         line.wrap(_WIDTH, _MARGIN)
@@ -87,7 +87,7 @@ def _laid_out(document: Document, footer: str, counts: Sequence[int]) -> tuple[b
     return file.getvalue(), layout.page
 
 
-def _first_page(document: Document) -> list[Any]:
+def _first_page(document: AcceptanceDocument) -> list[Any]:
     summary = document.summary
     scope = [
         [_text(fact.label, _BODY), [_text(fact.value, _BODY, bold=True), *_small(fact.note)]] for fact in summary.scope
@@ -118,7 +118,7 @@ def _first_page(document: Document) -> list[Any]:
 
 
 def _next(summary: Summary) -> Iterator[Any]:
-    steps = [*(Step(words.joined(*pair), ()) for pair in summary.remedies()), *summary.steps]
+    steps = [*(NextStep(words.joined(*pair), ()) for pair in summary.remedies()), *summary.steps]
     for number, step in enumerate(steps, start=1):
         bullet, indent = (f"{number}.", 14) if steps[1:] else (None, 0)
         yield _text(step.text, _BODY, bulletText=bullet, bulletFontSize=_BODY, leftIndent=indent, spaceBefore=2)
@@ -139,7 +139,7 @@ def _measured(summary: Summary) -> Iterator[Any]:
     yield from _small(summary.left_out)
 
 
-def _timeline(timeline: Timeline) -> Any:
+def _timeline(timeline: LossTimeline) -> Any:
     width, height, rows = _WIDTH * 0.54, 11.0, []
     for stage in timeline.stages:
         bar = shapes.Drawing(width, height)
@@ -160,13 +160,13 @@ def _heading(title: str) -> Any:
     return _text(title, 11, bold=True, spaceBefore=9, spaceAfter=3)
 
 
-def _table(table: Table, rows: Sequence[Sequence[str]], size: float, padding: float) -> Any:
+def _table(table: RecordTable, rows: Sequence[Sequence[str]], size: float, padding: float) -> Any:
     heads = [_text(column, size - 0.5, _SOFT, bold=True) for column in table.columns]
     body = [_cells(table, row, size) for row in rows]
     return _grid([heads, *body], list(table.columns.values()), padding, _RULED)
 
 
-def _cells(table: Table, row: Sequence[str], size: float) -> list[Any]:
+def _cells(table: RecordTable, row: Sequence[str], size: float) -> list[Any]:
     """Return a row's cells. Each is cut to a few lines, except for the lists that take most of the width."""
     cells = []
     for text, (column, percent) in zip(row, table.columns.items(), strict=True):

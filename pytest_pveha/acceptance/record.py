@@ -12,10 +12,10 @@ from pytest_pveha.acceptance import standby
 from pytest_pveha.acceptance.completeness import completeness
 from pytest_pveha.acceptance.concessions import lowered, relaxed
 from pytest_pveha.acceptance.incidents import read_incidents
-from pytest_pveha.acceptance.next_runs import Commands
-from pytest_pveha.acceptance.results import Result, Standing, function, same_id
-from pytest_pveha.acceptance.situation import ClassicResult, Situation
-from pytest_pveha.acceptance.sources import Source, read_sources
+from pytest_pveha.acceptance.next_runs import NextCommands
+from pytest_pveha.acceptance.results import ResultInRun, SiteResults, function, same_id
+from pytest_pveha.acceptance.situation import ClassicResult, SiteRuns
+from pytest_pveha.acceptance.sources import SourceRun, read_sources
 from pytest_pveha.acceptance.staleness import Staleness
 from pytest_pveha.build import build
 from pytest_pveha.errors import EvidenceError
@@ -23,12 +23,12 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.record.evidence import sshsig, timestamp
 from pytest_pveha.record.evidence.manifest import MANIFEST, SIGNATURE, digest
 from pytest_pveha.results.history.runs import Tell
-from pytest_pveha.results.overview.due import State, differences
+from pytest_pveha.results.overview.due import SiteState, differences
 from pytest_pveha.results.overview.site import DeclaredSite
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.files import environment_of
 from pytest_pveha.results.report.results import caveat, classic_row
-from pytest_pveha.run.present import Present
+from pytest_pveha.run.present import PresentSite
 from pytest_pveha.terms import verdicts
 from pytest_pveha.terms.completeness import Completeness
 
@@ -38,7 +38,7 @@ FORMAT: Final = 1
 def combine(
     reports: Path,
     inventory: InventoryFile,
-    present: Present,
+    present: PresentSite,
     now: datetime,
     tell: Tell = lambda done, of: None,
     *,
@@ -57,7 +57,7 @@ def combine(
     """
     site, model, today = DeclaredSite.by(inventory), inventory.model, now.astimezone().date()
     runs, gaps = read_sources(reports, site, present.runs, tell)
-    commands = Commands(inventory, reports, signing_key)
+    commands = NextCommands(inventory, reports, signing_key)
     if not runs:
         unusable = "".join(f"\n  {gap.name}: {gap.why}" for gap in gaps)
         preset = ("--preset", "quick")
@@ -67,7 +67,7 @@ def combine(
             f"the first run:\n  {commands.plan(*preset, '--consent')}\n  {commands.run(*preset)}"
         )
     incidents, unread = read_incidents(reports, site, runs)
-    situation = Situation(inventory, runs, gaps, present, now)
+    situation = SiteRuns(inventory, runs, gaps, present, now)
     tests, staleness, stale, fresh = situation.tests, situation.staleness, situation.stale, situation.fresh
     finish = completeness(situation, commands, accepted)
     return {
@@ -126,13 +126,13 @@ def _tested_nodes(staleness: Staleness) -> list[dict[str, Any]]:
     return [{"node": node, "stale": staleness.of_runs[newest[node]], **newest[node].stamp()} for node in sorted(newest)]
 
 
-def _titles(tests: Standing, runs: Sequence[Source]) -> dict[str, str]:
+def _titles(tests: SiteResults, runs: Sequence[SourceRun]) -> dict[str, str]:
     """Return what each test promises. A step such as ``return[pve1]`` names its node, so it keeps its whole id."""
     titles = {function(same_id(test)): title for run in runs for test, title in run.titles.items()}
     return titles | {one.id: one.test["title"] for one in (*tests.earlier, *tests.counted) if "::" not in one.id}
 
 
-def _tickets(tests: Standing, runs: Sequence[Source]) -> list[str]:
+def _tickets(tests: SiteResults, runs: Sequence[SourceRun]) -> list[str]:
     """Return the change tickets of the runs whose results count, the newest first."""
     used = {result.run for result in tests.counted}
     tickets = [environment_of(run.path, ()).get("ticket") for run in reversed(runs) if run in used]
@@ -153,7 +153,7 @@ def _classic(result: ClassicResult) -> dict[str, Any]:
     }
 
 
-def _verdict(site: Situation, finish: Completeness) -> str:
+def _verdict(site: SiteRuns, finish: Completeness) -> str:
     """What the signer accepts without proof counts like a waived test."""
     # these make no run partial either, such as tests whose faults others inject
     optional = {same_id(row["id"]) for run in site.runs for row in run.opened.get("not_asked", ())}
@@ -170,7 +170,7 @@ def _verdict(site: Situation, finish: Completeness) -> str:
     return f"accepted ({', '.join(suffixes)})" if worst == "accepted" and suffixes else worst
 
 
-def _row(result: Result) -> dict[str, Any]:
+def _row(result: ResultInRun) -> dict[str, Any]:
     cause = words.cause(result.test)
     return {
         "id": result.id,
@@ -185,7 +185,7 @@ def _row(result: Result) -> dict[str, Any]:
     }
 
 
-def _never_proven(runs: Sequence[Source]) -> list[dict[str, Any]]:
+def _never_proven(runs: Sequence[SourceRun]) -> list[dict[str, Any]]:
     """Return each fault of the coverage map with the nodes or guests for which no run has proven it."""
     cells = [cell for run in runs for _, cell in run.cells]
     proven = {(cell["fault"], cell["subject"]) for cell in cells if cell["here"] == "accepted"}
@@ -197,13 +197,13 @@ def _never_proven(runs: Sequence[Source]) -> list[dict[str, Any]]:
     return [{"fault": fault, "targets": targets} for fault, targets in faults.items()]
 
 
-def _of_runs(key: str, tests: Standing, runs: Sequence[Source]) -> list[dict[str, Any]]:
+def _of_runs(key: str, tests: SiteResults, runs: Sequence[SourceRun]) -> list[dict[str, Any]]:
     """Return that list of verdict.json for all runs whose results count."""
     used = {result.run for result in tests.counted}
     return [{**row, **run.stamp()} for run in runs if run in used for row in run.verdict.get(key, ())]
 
 
-def _warnings(fresh: Sequence[Result]) -> list[dict[str, str]]:
+def _warnings(fresh: Sequence[ResultInRun]) -> list[dict[str, str]]:
     """Return the newest warning of each code. What tests observed comes before what the gate says about the design."""
     newest = {
         finding["code"]: {"code": finding["code"], "headline": finding["headline"], **result.run.stamp()}
@@ -215,19 +215,21 @@ def _warnings(fresh: Sequence[Result]) -> list[dict[str, str]]:
     return [newest[code] for code in (*sorted(newest.keys() - of_gate), *sorted(newest.keys() & of_gate))]
 
 
-def _reconfigured(fresh: Sequence[Result], runs: Sequence[Source]) -> list[dict[str, str]]:
+def _reconfigured(fresh: Sequence[ResultInRun], runs: Sequence[SourceRun]) -> list[dict[str, str]]:
     """Return how the configuration changed after results that count. A fix does that, so it makes nothing stale."""
     used, now = {result.run for result in fresh}, _configured(runs[-1])
     changes = {change: run for run in runs if run in used for change in differences(_configured(run), now)}
     return [{"change": change, **run.stamp()} for change, run in changes.items()]
 
 
-def _configured(run: Source) -> State:
+def _configured(run: SourceRun) -> SiteState:
     ours = {f"HA resource {guest}" for guest in run.test_guests}
-    return State({}, run.state.configuration, {key: one for key, one in run.state.settings.items() if key not in ours})
+    return SiteState(
+        {}, run.state.configuration, {key: one for key, one in run.state.settings.items() if key not in ours}
+    )
 
 
-def _run(run: Source) -> dict[str, Any]:
+def _run(run: SourceRun) -> dict[str, Any]:
     signature = run.path / SIGNATURE
     return {
         **run.stamp(),

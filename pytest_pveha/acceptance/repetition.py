@@ -12,15 +12,15 @@ from typing import Final, NamedTuple
 from pytest_pveha.acceptance import standby
 from pytest_pveha.acceptance.completeness import needs_of
 from pytest_pveha.acceptance.needed_guests import restore_test
-from pytest_pveha.acceptance.needs import QUICK, Need, obstacle
-from pytest_pveha.acceptance.results import Result, function, results_of, same_id
-from pytest_pveha.acceptance.situation import Situation
-from pytest_pveha.acceptance.sources import Source, read_sources
+from pytest_pveha.acceptance.needs import QUICK, NeededProof, obstacle
+from pytest_pveha.acceptance.results import ResultInRun, function, results_of, same_id
+from pytest_pveha.acceptance.situation import SiteRuns
+from pytest_pveha.acceptance.sources import SourceRun, read_sources
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.inventory.people import QUARTER
 from pytest_pveha.results.overview.site import DeclaredSite
 from pytest_pveha.results.report.words import role, scenario, word
-from pytest_pveha.run.present import Present
+from pytest_pveha.run.present import PresentSite
 from pytest_pveha.terms.completeness import GUEST, MISSING, NODE, PROVEN, UNPROVABLE
 from pytest_pveha.terms.verdicts import UNCOUNTED
 
@@ -31,7 +31,7 @@ TRIES: Final = 2
 
 
 @dataclass(frozen=True, slots=True)
-class Due:
+class DueRun:
     """What a job finds. Without ``reasons``, it starts no run."""
 
     reasons: list[str] = field(default_factory=list)
@@ -46,11 +46,11 @@ class Due:
 def why_due(
     reports: Path,
     inventory: InventoryFile,
-    present: Present,
+    present: PresentSite,
     now: datetime,
     tests: Collection[str],
     emptied: Collection[str],
-) -> Due:
+) -> DueRun:
     """Return the reasons to run these tests now.
 
     Only what this run can remedy is a reason. Anything else would let the job break the site in every window.
@@ -61,8 +61,8 @@ def why_due(
     """
     runs, gaps = read_sources(reports, DeclaredSite.by(inventory), present.runs)
     if not runs:
-        return Due(["The site has no run yet."])
-    job = _Job(Situation(inventory, runs, gaps, present, now), {same_id(test): test for test in tests}, emptied)
+        return DueRun(["The site has no run yet."])
+    job = _Job(SiteRuns(inventory, runs, gaps, present, now), {same_id(test): test for test in tests}, emptied)
     found = [*job.tests(), *job.steps(), *job.nodes()]
     # a run for a new guest would repeat all that the job has given up, unless it only restores
     is_stuck = any(reason.is_given_up and not reason.restore for reason in found)
@@ -71,7 +71,7 @@ def why_due(
         found = [_Reason(f"The last {len(job.killed)} runs were killed before their end.", is_given_up=True)]
     reasons = [reason for reason in found if not reason.is_given_up]
     restores = {reason.restore for reason in reasons}
-    return Due(
+    return DueRun(
         reasons=list(dict.fromkeys(reason.text for reason in reasons)),
         only=[] if "" in restores else sorted(job.selected[name] for name in restores),
         given_up=list(dict.fromkeys(reason.text for reason in found if reason.is_given_up)),
@@ -88,13 +88,13 @@ class _Reason(NamedTuple):
 
 @dataclass(frozen=True)
 class _Job:
-    site: Situation
+    site: SiteRuns
     selected: dict[str, str]
     """The selected tests: their ids in the record, and in this session."""
     emptied: Collection[str]
 
     @cached_property
-    def needs(self) -> list[Need]:
+    def needs(self) -> list[NeededProof]:
         return needs_of(self.site)
 
     @cached_property
@@ -102,9 +102,9 @@ class _Job:
         return sorted(set(map(function, self.selected)))
 
     @cached_property
-    def _results(self) -> dict[str, list[list[Result]]]:
+    def _results(self) -> dict[str, list[list[ResultInRun]]]:
         """Each selected test's results, run by run. Its targets take turns, so any of them counts."""
-        found: dict[str, dict[Source, list[Result]]] = {name: {} for name in self._functions}
+        found: dict[str, dict[SourceRun, list[ResultInRun]]] = {name: {} for name in self._functions}
         for run in self.site.runs:
             for result in results_of(run):
                 if result.test["id"] in run.selected and function(result.id) in found:
@@ -115,22 +115,22 @@ class _Job:
     def _every(self) -> float:
         return DeclaredSite.by(self.site.inventory).every or QUARTER
 
-    def _is_old(self, run: Source) -> bool:
+    def _is_old(self, run: SourceRun) -> bool:
         return self.site.now - run.began >= timedelta(seconds=self._every * EARLY)
 
     @cached_property
-    def _tries(self) -> list[Source]:
+    def _tries(self) -> list[SourceRun]:
         """The runs that disturbed the site, and that another run would only repeat."""
         return [run for run in self.site.runs if run.has_disturbed and self._would_repeat(run)]
 
     @cached_property
-    def killed(self) -> list[Source]:
+    def killed(self) -> list[SourceRun]:
         """The same of the runs that were killed since one came to its end. Their last fault isn't known."""
         ended = max((run.path.name for run in self.site.runs if run.has_disturbed), default="")
         runs = [gap.killed for gap in self.site.gaps if gap.killed is not None and gap.name > ended]
         return [run for run in runs if (run.has_disturbed or run.is_preset) and self._would_repeat(run)]
 
-    def _would_repeat(self, run: Source) -> bool:
+    def _would_repeat(self, run: SourceRun) -> bool:
         is_same_inventory = run.opened.get("inventory_sha256") == self.site.inventory.sha256
         return is_same_inventory and not self._is_old(run) and not self.site.staleness.has_changed_since(run)
 
@@ -155,7 +155,7 @@ class _Job:
         selected = [test for test in self.selected if function(test) == name]
         return selected[0] if name == function(restore_test("")) and len(selected) == 1 else ""
 
-    def _why_repeat(self, results: Sequence[Result]) -> str:
+    def _why_repeat(self, results: Sequence[ResultInRun]) -> str:
         """Return why one run's results of a test don't suffice; empty if they do."""
         run = results[0].run
         if word(run.past.verdict) not in ("accepted", "not proven"):
@@ -170,7 +170,7 @@ class _Job:
             return f"Run {run.past.run} is {age} days old, and tests are repeated within {every:g} days."
         return ""
 
-    def _is_ruled_out(self, result: Result) -> bool:
+    def _is_ruled_out(self, result: ResultInRun) -> bool:
         is_same_inventory = result.run.opened.get("inventory_sha256") == self.site.inventory.sha256
         return is_same_inventory and obstacle([result.run], lambda name: name == result.id) is not None
 
@@ -191,7 +191,7 @@ class _Job:
     # --- the rest of the acceptance ----------------------------------------------------------------------------
 
     @cached_property
-    def _last_losses(self) -> set[Source]:
+    def _last_losses(self) -> set[SourceRun]:
         """The newest runs of these tests, if they took a node down."""
         return {by_run[-1][0].run for by_run in self._results.values() if by_run[-1][0].run.tested_nodes}
 
@@ -219,7 +219,7 @@ class _Job:
         else:
             yield _Reason(text)
 
-    def _reaches(self, need: Need) -> bool:
+    def _reaches(self, need: NeededProof) -> bool:
         """Return whether this run would take that node down."""
         node = need.requirement.id
         if self.emptied:
@@ -273,7 +273,7 @@ class _Job:
         alike = [run for run in self._tries if (run.has_tried(node) if node else run.tested_nodes)]
         return not any(self._has_seen(run, sid) for run in alike)
 
-    def _has_seen(self, run: Source, sid: str) -> bool:
+    def _has_seen(self, run: SourceRun, sid: str) -> bool:
         """Return whether the run found that guest as it is now. A tag can change its RTO without an edit."""
         if sid not in run.production or self.site.was_different(sid, run):
             return False

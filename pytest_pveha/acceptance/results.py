@@ -9,7 +9,7 @@ from functools import cached_property
 from typing import Any, Final
 
 from pytest_pveha.acceptance.come_back import has_no_objection
-from pytest_pveha.acceptance.sources import LISTS, Source
+from pytest_pveha.acceptance.sources import LISTS, SourceRun
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.outages import TIMES_AWAY
 from pytest_pveha.judge.records import dicts, mapping, text
@@ -25,10 +25,10 @@ FAILED: Final = ("dirty", "rejected")
 
 
 @dataclass(frozen=True, eq=False)
-class Result:
+class ResultInRun:
     """A test in one run."""
 
-    run: Source
+    run: SourceRun
     test: Mapping[str, Any]
     """Its object in verdict.json."""
 
@@ -71,18 +71,18 @@ class Result:
 
 
 @dataclass(slots=True)
-class Standing:
+class SiteResults:
     """All tests of a site."""
 
-    counted: dict[Result, str] = field(default_factory=dict)
+    counted: dict[ResultInRun, str] = field(default_factory=dict)
     """Each with a remark if it counts although there is a newer one."""
-    earlier: dict[Result, str] = field(default_factory=dict)
+    earlier: dict[ResultInRun, str] = field(default_factory=dict)
     """Rejections that no longer count, each with the reason."""
     left_out: dict[str, Mapping[str, Any]] = field(default_factory=dict)
     """Tests that are waived or don't apply, as in verdict.json."""
     never: dict[str, str] = field(default_factory=dict)
     """Test without any result → why it didn't run."""
-    removed: list[Result] = field(default_factory=list)
+    removed: list[ResultInRun] = field(default_factory=list)
     """Unclear results of own tests that no longer exist."""
     selected: set[str] = field(default_factory=set)
     """The tests that a run has set out to do."""
@@ -103,18 +103,18 @@ def function(test: str) -> str:
     return test.partition("[")[0]
 
 
-def results_of(run: Source) -> list[Result]:
-    return [Result(run, {"findings": [], **test}) for test in dicts(run.verdict.get("tests"))]
+def results_of(run: SourceRun) -> list[ResultInRun]:
+    return [ResultInRun(run, {"findings": [], **test}) for test in dicts(run.verdict.get("tests"))]
 
 
-def standing(runs: Sequence[Source], inventory: InventoryFile, today: date) -> Standing:
+def standing(runs: Sequence[SourceRun], inventory: InventoryFile, today: date) -> SiteResults:
     """Sort the results of these runs, which are given oldest first."""
     runs = [run for run in runs if not run.watched]
     results, excused, absent = _gather(runs)
     outdated = outdated_reasons(inventory)
     for name in [name for name, why in excused.items() if why in outdated]:
         absent[name] = f"at the last run, {excused.pop(name)}"
-    families: dict[str, list[Result]] = {}
+    families: dict[str, list[ResultInRun]] = {}
     for name, own in results.items():
         families.setdefault(function(name), []).extend(own)
     promised = {guest.id for guest in inventory.model.ha_guests}
@@ -124,7 +124,7 @@ def standing(runs: Sequence[Source], inventory: InventoryFile, today: date) -> S
         gone |= {role(name) for name in {*results, *absent} if "/test_standby" in name or "::test_standby" in name}
         gone -= {*standby.tiers}
     waivers = [waiver for waiver in inventory.model.waivers if today <= waiver.expires]
-    found = Standing(selected={same_id(test["id"]) for run in runs for test in dicts(run.verdict.get("tests"))})
+    found = SiteResults(selected={same_id(test["id"]) for run in runs for test in dicts(run.verdict.get("tests"))})
     for name in sorted({*results, *excused, *absent}):
         own, why = results.get(name, []), ""
         if waiver := next((one for one in waivers if waives(one, name)), None):
@@ -146,7 +146,7 @@ def standing(runs: Sequence[Source], inventory: InventoryFile, today: date) -> S
     return found
 
 
-def _later_trial(result: Result, results: Mapping[str, Sequence[Result]]) -> Result | None:
+def _later_trial(result: ResultInRun, results: Mapping[str, Sequence[ResultInRun]]) -> ResultInRun | None:
     """Return the later trial of all nodes that replaces this one of a single node. It must have left no doubt."""
     trial = function(result.id)
     if "::" in trial:
@@ -157,7 +157,7 @@ def _later_trial(result: Result, results: Mapping[str, Sequence[Result]]) -> Res
     return None
 
 
-def _is_removed(results: Sequence[Result], newest: Source) -> bool:
+def _is_removed(results: Sequence[ResultInRun], newest: SourceRun) -> bool:
     """Return whether an own test ended without a clear result, and was renamed or deleted. A rejection always stays."""
     last = results[-1]
     file, is_test, _ = last.id.partition("::")
@@ -169,9 +169,9 @@ def _is_removed(results: Sequence[Result], newest: Source) -> bool:
     return existing.isdisjoint({function(last.id), file})  # a file is listed if it couldn't be collected
 
 
-def _gather(runs: Sequence[Source]) -> tuple[dict[str, list[Result]], dict[str, str], dict[str, str]]:
+def _gather(runs: Sequence[SourceRun]) -> tuple[dict[str, list[ResultInRun]], dict[str, str], dict[str, str]]:
     """Return each test's results, why it doesn't apply, and why it last didn't run."""
-    results: dict[str, list[Result]] = {}
+    results: dict[str, list[ResultInRun]] = {}
     excused: dict[str, str] = {}
     absent: dict[str, str] = {}
     ruled_out: dict[str, str] = {}  # by the live site, which only a run that selects the test asks
@@ -190,7 +190,7 @@ def _gather(runs: Sequence[Source]) -> tuple[dict[str, list[Result]], dict[str, 
         outside |= {name: whole[function(name)] for name in (*results, *absent) if function(name) in whole}
         excused = {name: why for name, why in excused.items() if function(name) not in functions}
         excused |= {name: why for name, why in outside.items() if not (run.spared and name in results)}
-        for result in (Result(run, test) for test in _tests(run, results)):
+        for result in (ResultInRun(run, test) for test in _tests(run, results)):
             name, codes = result.id, {finding["code"] for finding in result.test["findings"]}
             ruled_out.pop(name, None)
             if result.verdict not in ("not proven", *UNCOUNTED) or UNPROVABLE.name in codes:
@@ -203,14 +203,14 @@ def _gather(runs: Sequence[Source]) -> tuple[dict[str, list[Result]], dict[str, 
     return results, ruled_out | excused, absent
 
 
-def _not_continued(run: Source) -> Iterator[str]:
+def _not_continued(run: SourceRun) -> Iterator[str]:
     """Yield the tests that the run left out because it only continued another one, or added to it."""
     for row in dicts(run.opened.get("not_selected")):
         if mapping(row.get("finding")).get("code") in (NOT_CONTINUED.name, NOT_DUE.name):
             yield same_id(text(row.get("id")))
 
 
-def _tests(run: Source, known: Mapping[str, object]) -> Iterator[Mapping[str, Any]]:
+def _tests(run: SourceRun, known: Mapping[str, object]) -> Iterator[Mapping[str, Any]]:
     """Yield the run's tests, and its checks of the whole run, which verdict.json lists only if they found something."""
     tests = [result.test for result in results_of(run)]
     yield from tests
@@ -231,7 +231,7 @@ def _test(name: str, verdict: str, reason: str) -> dict[str, Any]:
 
 
 def _sort(
-    own: Sequence[Result], family: Sequence[Result], promised: set[str], present: set[str], into: Standing
+    own: Sequence[ResultInRun], family: Sequence[ResultInRun], promised: set[str], present: set[str], into: SiteResults
 ) -> None:
     """Sort one test's results. ``family`` has those of all its targets."""
     newest = own[-1]
@@ -248,7 +248,7 @@ def _sort(
             into.earlier[failure] = f"{newest.verdict} in run {newest.run.past.run}"
 
 
-def _unanswered(failure: Result, later: Sequence[Result], promised: set[str], present: set[str]) -> str:
+def _unanswered(failure: ResultInRun, later: Sequence[ResultInRun], promised: set[str], present: set[str]) -> str:
     """Return why the later results don't replace this rejection; empty if they do.
 
     An id such as ``[other-1]`` names a role, so a repetition may hit another node and other guests.
@@ -270,7 +270,7 @@ def _unanswered(failure: Result, later: Sequence[Result], promised: set[str], pr
     return ""
 
 
-def _late_unremarked(result: Result) -> set[str]:
+def _late_unremarked(result: ResultInRun) -> set[str]:
     """Return the guests that would still miss their RTO, but have no finding because that run didn't time them."""
     answers = dicts(mapping(result.run.verdict.get("come_back")).get("guests"))
     remarked = {finding["subject"] for finding in result.test["findings"]}

@@ -9,13 +9,13 @@ from functools import cached_property
 from typing import Any, Final
 
 from pytest_pveha.acceptance import come_back
-from pytest_pveha.acceptance.results import Result, Standing, function, results_of, standing
-from pytest_pveha.acceptance.sources import Gap, Source
+from pytest_pveha.acceptance.results import ResultInRun, SiteResults, function, results_of, standing
+from pytest_pveha.acceptance.sources import MissingRun, SourceRun
 from pytest_pveha.acceptance.staleness import Staleness
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge import classic
 from pytest_pveha.judge.caveats import NO_POWER_CUT, caveat
-from pytest_pveha.run.present import Present
+from pytest_pveha.run.present import PresentSite
 
 STALE: Final = "stale"
 
@@ -24,8 +24,8 @@ STALE: Final = "stale"
 class ClassicResult:
     """A classic test over all runs. One without a fresh result has its stale one."""
 
-    taken: classic.Result
-    sources: Sequence[Result]
+    taken: classic.ClassicOutcome
+    sources: Sequence[ResultInRun]
     """The results that it rests on, the worst first."""
     verdict: str
     shown: str
@@ -33,17 +33,17 @@ class ClassicResult:
 
 
 @dataclass(frozen=True)
-class Situation:
+class SiteRuns:
     """A site with its runs, which are given oldest first."""
 
     inventory: InventoryFile
-    runs: Sequence[Source]
-    gaps: Sequence[Gap]
-    present: Present
+    runs: Sequence[SourceRun]
+    gaps: Sequence[MissingRun]
+    present: PresentSite
     now: datetime
 
     @cached_property
-    def tests(self) -> Standing:
+    def tests(self) -> SiteResults:
         return standing(self.runs, self.inventory, self.now.astimezone().date())
 
     @cached_property
@@ -51,18 +51,18 @@ class Situation:
         return Staleness(self.inventory, self.runs, self.gaps, self.present, self.now)
 
     @cached_property
-    def stale(self) -> dict[Result, str]:
+    def stale(self) -> dict[ResultInRun, str]:
         """The accepted results that no longer count, each with the reason."""
         accepted = (result for result in self.tests.counted if result.verdict == "accepted")
         return {result: why for result in accepted if (why := self.staleness.of(result))}
 
     @cached_property
-    def fresh(self) -> list[Result]:
+    def fresh(self) -> list[ResultInRun]:
         """The results that count."""
         return [result for result in self.tests.counted if result not in self.stale]
 
     @cached_property
-    def fresh_runs(self) -> list[Source]:
+    def fresh_runs(self) -> list[SourceRun]:
         """The runs that still describe the site, oldest first."""
         return [run for run in self.runs if not run.watched and not self.staleness.of_runs[run]]
 
@@ -76,7 +76,7 @@ class Situation:
         """Each HA guest's RTO for the loss of its node."""
         return come_back.present_rtos(self.inventory)
 
-    def was_different(self, sid: str, run: Source) -> bool:
+    def was_different(self, sid: str, run: SourceRun) -> bool:
         """Return whether that run found this HA guest without HA, or another guest under its number."""
         now, answer = (self.present.guests or {}).get(sid), run.answer(sid)
         if now is None:
@@ -100,7 +100,9 @@ class Situation:
         old = classic.results(result.test for result in self.stale)
         return [self._classic(*pair, origin) for pair in zip(new, old, strict=True)]
 
-    def _classic(self, new: classic.Result, old: classic.Result, origin: Mapping[int, Result]) -> ClassicResult:
+    def _classic(
+        self, new: classic.ClassicOutcome, old: classic.ClassicOutcome, origin: Mapping[int, ResultInRun]
+    ) -> ClassicResult:
         if old.tests and not new.tests:
             sources = [origin[id(test)] for test in old.tests]
             return ClassicResult(old, sources, STALE, STALE, self.stale[sources[0]])
@@ -111,7 +113,7 @@ class Situation:
             note = new.note or self.tests.why_never(new.classic.tests[0])
         return ClassicResult(new, sources, new.verdict, new.shown, note)
 
-    def _with_power_cut(self, result: Result) -> Result:
+    def _with_power_cut(self, result: ResultInRun) -> ResultInRun:
         """Prefer an earlier real power cut to a test that could only isolate its node."""
         if NO_POWER_CUT not in caveat(result.test):
             return result

@@ -15,9 +15,9 @@ from pytest_pveha.judge.tested_nodes import UNTESTED
 from pytest_pveha.record.evidence.manifest import MANIFEST, digest, extended_by_heal, is_plain_file
 from pytest_pveha.record.journal import read
 from pytest_pveha.results.history import history
-from pytest_pveha.results.history.entry import Entry
+from pytest_pveha.results.history.entry import HistoryEntry
 from pytest_pveha.results.history.runs import Tell
-from pytest_pveha.results.history.store import Store
+from pytest_pveha.results.history.store import HistoryStore
 from pytest_pveha.results.overview.site import DeclaredSite, IntactRun
 from pytest_pveha.results.report.words import word
 from pytest_pveha.run.run_list import ListedRun
@@ -30,7 +30,7 @@ LISTS: Final = ("selected", "not_selected", "not_asked", "waived", "unprovable",
 
 
 @dataclass(frozen=True, eq=False)
-class Source(IntactRun):
+class SourceRun(IntactRun):
     """A sealed and verified run, unless a gap has it."""
 
     targets: Mapping[str, Sequence[str]]
@@ -46,7 +46,7 @@ class Source(IntactRun):
     """Guest → what tells it from other guests that have had its number."""
 
     @classmethod
-    def of(cls, site: Path, run: Entry) -> Source:
+    def of(cls, site: Path, run: HistoryEntry) -> SourceRun:
         """Return the run in that site's folder."""
         about = (run.targets, run.nodes, run.appended, run.tried, run.not_emptied, run.identities)
         return cls(site / run.folder, run.past, *about)
@@ -133,7 +133,7 @@ class Source(IntactRun):
         return {"run": self.past.run, "at": self.began.isoformat()}
 
 
-class _Killed(Source):
+class _Killed(SourceRun):
     """A run that was killed before its seal. It has only its journal."""
 
     @cached_property
@@ -142,7 +142,7 @@ class _Killed(Source):
 
 
 @dataclass(frozen=True, slots=True)
-class Gap:
+class MissingRun:
     """A run that is missing or can't be used."""
 
     name: str
@@ -151,22 +151,22 @@ class Gap:
     """Its verdict, as far as it is remembered."""
     doubts: str = ""
     """It may have rejected the tests of the folders that sort before this name."""
-    killed: Source | None = None
+    killed: SourceRun | None = None
     """What its journal tells, if it was killed. That proves nothing, but it may have disturbed the site."""
 
 
 def read_sources(
     reports: Path, site: DeclaredSite, listed: Sequence[ListedRun], tell: Tell = lambda done, of: None
-) -> tuple[list[Source], list[Gap]]:
+) -> tuple[list[SourceRun], list[MissingRun]]:
     """Return the site's verified runs, oldest first, and the gaps between them. ``listed`` are the runs it has had."""
     folder = reports / site.site
     known = history(reports, site.site, site.cluster, simulated=site.simulated, tell=tell)
-    runs = [Source.of(folder, one) for one in known.entries]
+    runs = [SourceRun.of(folder, one) for one in known.entries]
     digests = {one.run: one.journal_sha256 for one in listed if one.journal_sha256}
     altered = [run for run in runs if run.past.run in digests and digests[run.past.run] != run.journal_sha256]
     runs = [run for run in runs if run not in altered]
     uncounted = [*known.uncounted, *((run.path.name, "the list of runs has another digest for it") for run in altered)]
-    stored = {name: entry for name, (_, entry) in Store(folder).load().items()}
+    stored = {name: entry for name, (_, entry) in HistoryStore(folder).load().items()}
     ours = (site.site, site.cluster, site.simulated)
     foreign = {name for name, entry in stored.items() if (entry.site, entry.cluster, entry.simulated) != ours}
     # run id → its folder or else the next one, and its verdict
@@ -180,9 +180,9 @@ def read_sources(
     for name, why in uncounted:
         _, verdict = remembered.get(_run_id(name), ("", ""))
         if name in foreign:
-            gaps.append(Gap(name, why))
+            gaps.append(MissingRun(name, why))
         elif not verdict and _has_no_result(folder / name):
-            gaps.append(Gap(name, "not sealed, and it has no result"))
+            gaps.append(MissingRun(name, "not sealed, and it has no result"))
         else:
             gaps.append(_gap(name, why, name, verdict))
     present = {run.past.run for run in runs} | {_run_id(gap.name) for gap in gaps}
@@ -190,11 +190,11 @@ def read_sources(
     return runs, sorted(gaps, key=lambda gap: (gap.doubts, gap.name), reverse=True)
 
 
-def _gap(name: str, why: str, place: str, verdict: str) -> Gap:
-    return Gap(name, why, verdict, "" if word(verdict) in ("accepted", "not proven") else place)
+def _gap(name: str, why: str, place: str, verdict: str) -> MissingRun:
+    return MissingRun(name, why, verdict, "" if word(verdict) in ("accepted", "not proven") else place)
 
 
-def _gap_of_killed(run: Source) -> Gap:
+def _gap_of_killed(run: SourceRun) -> MissingRun:
     return replace(_gap(run.path.name, "killed before its seal", run.path.name, run.past.verdict), killed=run)
 
 

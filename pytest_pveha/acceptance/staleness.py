@@ -9,13 +9,13 @@ from datetime import datetime
 from functools import cached_property
 
 from pytest_pveha.acceptance.concessions import tightened
-from pytest_pveha.acceptance.results import FAILED, Result
-from pytest_pveha.acceptance.sources import Gap, Source
+from pytest_pveha.acceptance.results import FAILED, ResultInRun
+from pytest_pveha.acceptance.sources import MissingRun, SourceRun
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.records import mapping
 from pytest_pveha.results.history.software import software_of
-from pytest_pveha.results.overview.due import State, differences
-from pytest_pveha.run.present import Present
+from pytest_pveha.results.overview.due import SiteState, differences
+from pytest_pveha.run.present import PresentSite
 
 
 @dataclass(frozen=True)
@@ -23,24 +23,24 @@ class Staleness:
     """What has happened since the runs, which are given oldest first."""
 
     inventory: InventoryFile
-    runs: Sequence[Source]
-    gaps: Sequence[Gap]
-    present: Present
+    runs: Sequence[SourceRun]
+    gaps: Sequence[MissingRun]
+    present: PresentSite
     now: datetime
 
-    def of(self, result: Result) -> str:
+    def of(self, result: ResultInRun) -> str:
         """Return why the result no longer counts; empty if it does."""
         if why := self.of_runs[result.run]:
             return why
         names = tightened(result, self.inventory)
         return f"It misses the present value of {', '.join(names)}." if names else ""
 
-    def has_changed_since(self, run: Source) -> bool:
+    def has_changed_since(self, run: SourceRun) -> bool:
         """Return whether the cluster has other nodes or other software than that run found."""
         return run.nodes != self.members or bool(self._updated(run))
 
     @cached_property
-    def of_runs(self) -> dict[Source, str]:
+    def of_runs(self) -> dict[SourceRun, str]:
         """Why nothing that a run accepted counts any longer; empty if it does."""
         return {
             run: self._other_nodes(run) or self._updated(run) or self._too_old(run) or self._overtaken(run)
@@ -72,20 +72,20 @@ class Staleness:
                 nodes |= {node: told[node] for node in self.nodes & told.keys() if told[node] != "unknown"}
         return known
 
-    def _other_nodes(self, run: Source) -> str:
+    def _other_nodes(self, run: SourceRun) -> str:
         if added := self.nodes - run.nodes:
             return f"The cluster was tested without {', '.join(sorted(added))}."
         if gone := run.nodes - self.members:
             return f"The cluster was tested before {', '.join(sorted(gone))} left it."
         return ""
 
-    def _updated(self, run: Source) -> str:
+    def _updated(self, run: SourceRun) -> str:
         same_nodes = {
             key: {node: value for node, value in nodes.items() if node in mapping(run.opened.get(key))}
             for key, nodes in self._by_node.items()
         }
         then, now = self._proven_software(run), software_of(same_nodes)
-        if updates := differences(State(then), State({part: now.get(part, then[part]) for part in then})):
+        if updates := differences(SiteState(then), SiteState({part: now.get(part, then[part]) for part in then})):
             return f"Updated since: {'; '.join(updates)}."
         declared = self.inventory.model.site.version
         if declared and not self.present.pve and any(_is_older(one, declared) for one in run.past.versions.values()):
@@ -95,7 +95,7 @@ class Staleness:
             return f"Run {newest.past.run} watched an update, and no run has read the versions since."
         return ""
 
-    def _proven_software(self, run: Source) -> dict[str, str]:
+    def _proven_software(self, run: SourceRun) -> dict[str, str]:
         """A stopped update and its continuations count as one, with each node as it was when its turn was done."""
         proven = {key: dict(mapping(run.opened.get(key))) for key in self._by_node}
         later = [other for other in self.runs if other.path.name > run.path.name]
@@ -106,13 +106,13 @@ class Staleness:
                     nodes[node] = mapping(finishing.opened.get(key)).get(node, nodes[node])
         return software_of(proven)
 
-    def _too_old(self, run: Source) -> str:
+    def _too_old(self, run: SourceRun) -> str:
         schedule = self.inventory.model.organisation
         if schedule is not None and (self.now - run.began).total_seconds() > schedule.revalidate_every:
             return f"It is older than the {schedule.revalidate_every / 86400:g} days that the schedule allows."
         return ""
 
-    def _overtaken(self, run: Source) -> str:
+    def _overtaken(self, run: SourceRun) -> str:
         later = [gap for gap in self.gaps if run.path.name < gap.doubts]
         if failed := [gap for gap in later if gap.verdict in FAILED]:
             return f"The later run {failed[0].name} was {failed[0].verdict}, and its evidence is missing or unusable."

@@ -7,11 +7,11 @@ from datetime import date
 from functools import partial
 from typing import Any, Final
 
-from pytest_pveha.acceptance.needs import QUICK, Need, explained, obstacle
+from pytest_pveha.acceptance.needs import QUICK, NeededProof, explained, obstacle
 from pytest_pveha.acceptance.next_runs import called, in_a_row
 from pytest_pveha.acceptance.results import FAILED as FAILURES
-from pytest_pveha.acceptance.results import Result
-from pytest_pveha.acceptance.situation import Situation
+from pytest_pveha.acceptance.results import ResultInRun
+from pytest_pveha.acceptance.situation import SiteRuns
 from pytest_pveha.inventory.standby import SCENARIO
 from pytest_pveha.results.report import results, words
 from pytest_pveha.terms import figures
@@ -22,8 +22,8 @@ from pytest_pveha.terms.completeness import (
     MISSING,
     PROVEN,
     UNPROVABLE,
+    AcceptanceCriterion,
     Completeness,
-    Requirement,
 )
 from pytest_pveha.terms.finding import Finding
 
@@ -43,44 +43,44 @@ def drill(tier: str) -> str:
     return f"suites/backup/test_standby.py::test_{SCENARIO}[{tier}]"
 
 
-def guests(site: Situation) -> Iterator[Need]:
+def guests(site: SiteRuns) -> Iterator[NeededProof]:
     """Yield each guest that the standby must take over."""
     standby = site.inventory.model.standby
     for sid, guest in standby.guests.items() if standby else ():
         yield _guest(site, sid, guest.name or sid, guest.tier)
 
 
-def _newest(site: Situation, tier: str) -> Result | None:
+def _newest(site: SiteRuns, tier: str) -> ResultInRun | None:
     """Return the newest result of the tier's drill that counts."""
     own = [result for result in site.tests.counted if result.id == drill(tier)]
     return max(own, key=lambda result: result.run.path.name, default=None)
 
 
-def _claim(result: Result | None, measure: str, sid: str) -> Mapping[str, Any] | None:
+def _claim(result: ResultInRun | None, measure: str, sid: str) -> Mapping[str, Any] | None:
     claims = result.test["claims"] if result else ()
     return next((claim for claim in claims if (claim["measure"], claim["subject"]) == (measure, sid)), None)
 
 
-def _guest(site: Situation, sid: str, name: str, tier: str) -> Need:
-    required, result = partial(Requirement, GUEST, sid, name), _newest(site, tier)
+def _guest(site: SiteRuns, sid: str, name: str, tier: str) -> NeededProof:
+    required, result = partial(AcceptanceCriterion, GUEST, sid, name), _newest(site, tier)
     if result is not None and result.verdict in FAILURES:
-        return Need(required(FAILED, f"The drill of tier {tier} failed."), QUICK)
+        return NeededProof(required(FAILED, f"The drill of tier {tier} failed."), QUICK)
     if why := obstacle(site.fresh_runs, lambda test: test == drill(tier)):
-        return Need(required(UNPROVABLE, explained(why)))
+        return NeededProof(required(UNPROVABLE, explained(why)))
     claims = [_claim(result, measure, sid) for measure in ("takeover_time", "backup_age")]
     if result is None or result.verdict != "accepted" or not all(claims):
-        return Need(required(MISSING, "No accepted drill has taken it over."), QUICK)
+        return NeededProof(required(MISSING, "No accepted drill has taken it over."), QUICK)
     if stale := site.stale.get(result):
-        return Need(required(MISSING, f"Its last drill no longer counts. {stale}"), QUICK)
+        return NeededProof(required(MISSING, f"Its last drill no longer counts. {stale}"), QUICK)
     if any(claim and claim["verdict"] != "accepted" for claim in claims):
-        return Need(required(UNPROVABLE, "It missed an objective, and the inventory makes that only a warning."))
+        return NeededProof(required(UNPROVABLE, "It missed an objective, and the inventory makes that only a warning."))
     for finding in map(Finding.from_json, result.test["findings"]):
         if finding.subject == sid and finding.code in _PARTLY_SHOWN:
-            return Need(required(UNPROVABLE, explained(finding)))
-    return Need(required(PROVEN), since=result.run)
+            return NeededProof(required(UNPROVABLE, explained(finding)))
+    return NeededProof(required(PROVEN), since=result.run)
 
 
-def attestation(site: Situation, needs: Sequence[Need], until: date | None) -> str:
+def attestation(site: SiteRuns, needs: Sequence[NeededProof], until: date | None) -> str:
     """Return the sentence above the signatures."""
     model, requirements = site.inventory.model, [need.requirement for need in needs]
     assert model.standby is not None
@@ -103,7 +103,7 @@ def attestation(site: Situation, needs: Sequence[Need], until: date | None) -> s
     )
 
 
-def as_json(site: Situation) -> dict[str, Any]:
+def as_json(site: SiteRuns) -> dict[str, Any]:
     """Return the object ``standby`` of acceptance.json."""
     standby = site.inventory.model.standby
     assert standby is not None

@@ -30,7 +30,7 @@ from pytest_pveha.inventory.storage import Restore
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.copies import Original, RestoredCopy, age, original, restore_failed
 from pytest_pveha.observe.failover.memory import free_memory
-from pytest_pveha.observe.failover.model import Loss
+from pytest_pveha.observe.failover.model import LostParts
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.backups import Listed, backups_with, find_own
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
@@ -552,7 +552,7 @@ def _recovery_node(site: Site, backup: Backup, storage: str) -> str | None:
     if sid not in state.running or sid not in state.guests:
         return None
     free = free_memory(site.memory())
-    for node in state.failover(Loss(frozenset({state.running[sid]})))[sid].nodes:
+    for node in state.failover(LostParts(frozenset({state.running[sid]})))[sid].nodes:
         if node not in site.nodes.names or free.get(node, 0) < state.guests[sid].memory:
             continue
         with suppress(SiteError):  # the node lacks one of the storages

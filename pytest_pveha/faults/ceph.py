@@ -272,7 +272,7 @@ class CephNetworkCut(Fault):
         others = tuple(address for name, addresses in self.addresses if name != self.node for address in addresses)
         mine = dict(self.addresses)[self.node]
         for name, _ in self.addresses:
-            traffic = rules.Traffic(others if name == self.node else mine)
+            traffic = rules.TrafficFilter(others if name == self.node else mine)
             rules.add(observer.site.nodes[name], self.tag, traffic, deadline=observer.site.clock.deadline(READ))
 
     def took_effect(self, observer: Observer) -> Answer:

@@ -99,8 +99,8 @@ class Isolation(Fault):
         return _dead_man(self.node, self.tag)
 
     def inject(self, observer: Observer) -> None:
-        traffic = [rules.Traffic(self.addresses), rules.Traffic(self.ring, KNET)]
-        traffic += [rules.Traffic((self.device,), tcp=self.port)] if self.device else []
+        traffic = [rules.TrafficFilter(self.addresses), rules.TrafficFilter(self.ring, KNET)]
+        traffic += [rules.TrafficFilter((self.device,), tcp=self.port)] if self.device else []
         _add_rules(observer, self.node, self.tag, *traffic)
 
     def took_effect(self, observer: Observer) -> Answer:
@@ -168,7 +168,7 @@ class QdeviceCut(Fault):
 
     def inject(self, observer: Observer) -> None:
         observer.site.cluster.shun(self.tag, frozenset({self.node}))  # the interlock needs the others' view of the vote
-        _add_rules(observer, self.node, self.tag, rules.Traffic((self.host,), tcp=self.port))
+        _add_rules(observer, self.node, self.tag, rules.TrafficFilter((self.host,), tcp=self.port))
 
     def took_effect(self, observer: Observer) -> Answer:
         if corosync.device_state(observer.site.nodes[self.node]) == "Connected":
@@ -206,7 +206,7 @@ def _dead_man(name: str, tag: str) -> DeadMan:
     return DeadMan.on_every(Undo(name, script, outlives_reboot=True))
 
 
-def _add_rules(observer: Observer, name: str, tag: str, *traffic: rules.Traffic) -> None:
+def _add_rules(observer: Observer, name: str, tag: str, *traffic: rules.TrafficFilter) -> None:
     """Make the node drop that traffic now, and after each boot while its dead-man is armed."""
     node, deadline, kept = observer.site.nodes[name], observer.site.clock.deadline, kept_of(tag)
     adding = rules.add_script(node, tag, f"{kept}.rules", *traffic, deadline=deadline(ACT))

@@ -119,16 +119,16 @@ class Partition(Fault):
     def inject(self, observer: Observer) -> None:
         for name in (*self.cut_off * (self.direction != "out"), *self.rest * (self.direction != "in")):
             traffic = [self._traffic(name)]
-            traffic += [rules.Traffic((self.device,), tcp=self.port)] if self.device else []
+            traffic += [rules.TrafficFilter((self.device,), tcp=self.port)] if self.device else []
             rules.add(observer.site.nodes[name], self.tag, *traffic, deadline=observer.site.clock.deadline(READ))
 
-    def _traffic(self, name: str) -> rules.Traffic:
+    def _traffic(self, name: str) -> rules.TrafficFilter:
         others = {*self.rest, *self.silent, *(self.cut_off if self.apart else ())}
         unheard = others if name in self.cut_off else set(self.cut_off)
         addresses = tuple(
             address for node, node_addresses in self.addresses if node in unheard - {name} for address in node_addresses
         )
-        return rules.Traffic(addresses, KNET)
+        return rules.TrafficFilter(addresses, KNET)
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether no node's corosync counts a node of another side; for a short cut or a pair, whether the links are
@@ -363,7 +363,7 @@ class LinkLoss(Fault):
     def inject(self, observer: Observer) -> None:
         for name in self.nodes:
             others = tuple(address for node, address in self.addresses if node != name)
-            traffic = rules.Traffic(others, (KNET[0] + self.link, KNET[0] + self.link))
+            traffic = rules.TrafficFilter(others, (KNET[0] + self.link, KNET[0] + self.link))
             rules.add(observer.site.nodes[name], self.tag, traffic, deadline=observer.site.clock.deadline(READ))
 
     def took_effect(self, observer: Observer) -> Answer:
@@ -436,7 +436,7 @@ class QdeviceLoss(Fault):
         return DeadMan.on_every(*(Undo(name, rules.undo_script(self.tag)) for name in self.nodes))
 
     def inject(self, observer: Observer) -> None:
-        traffic = rules.Traffic((self.host,), tcp=self.port)
+        traffic = rules.TrafficFilter((self.host,), tcp=self.port)
         for name in self.nodes:
             rules.add(observer.site.nodes[name], self.tag, traffic, deadline=observer.site.clock.deadline(READ))
 

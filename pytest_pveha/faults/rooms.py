@@ -419,10 +419,10 @@ class RoomCut(Fault):
         for name in (*self.cut_off, *self.rest):
             away = set(self.rest if name in self.cut_off else self.cut_off)
             others = tuple(address for node, addresses in self.addresses if node in away for address in addresses)
-            traffic = [rules.Traffic(others)]
+            traffic = [rules.TrafficFilter(others)]
             if name in self.cut_off:
-                traffic += [rules.Traffic((self.device,), tcp=self.port)] if self.device else []
-                traffic += [rules.Traffic(self.mons, tcp=port) for port in MON_PORTS] if self.mons else []
+                traffic += [rules.TrafficFilter((self.device,), tcp=self.port)] if self.device else []
+                traffic += [rules.TrafficFilter(self.mons, tcp=port) for port in MON_PORTS] if self.mons else []
             rules.add(observer.site.nodes[name], self.tag, *traffic, deadline=observer.site.clock.deadline(READ))
 
     def took_effect(self, observer: Observer) -> Answer:
@@ -547,18 +547,19 @@ class SwitchLoss(Fault):
             deadline = observer.site.clock.deadline(READ)
             rules.add(observer.site.nodes[name], self.tag, *self._traffic(name), deadline=deadline)
 
-    def _traffic(self, name: str) -> list[rules.Traffic]:
+    def _traffic(self, name: str) -> list[rules.TrafficFilter]:
         """Return the traffic that the node drops."""
         peers = [known for node, known in self.ring if node != name]
         traffic = [
-            rules.Traffic(tuple(ring[link] for ring in peers if link < len(ring)), _port(link)) for link in self.links
+            rules.TrafficFilter(tuple(ring[link] for ring in peers if link < len(ring)), _port(link))
+            for link in self.links
         ]
         if away := tuple(address for node, known in self.others if node != name for address in known):
-            traffic.append(rules.Traffic(away))
+            traffic.append(rules.TrafficFilter(away))
         if self.bmcs:
-            traffic.append(rules.Traffic(self.bmcs))
+            traffic.append(rules.TrafficFilter(self.bmcs))
         if self.device:
-            traffic.append(rules.Traffic((self.device,), tcp=self.port))
+            traffic.append(rules.TrafficFilter((self.device,), tcp=self.port))
         return traffic
 
     def took_effect(self, observer: Observer) -> Answer:

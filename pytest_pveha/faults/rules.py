@@ -33,7 +33,7 @@ Ports = tuple[str, str, str]
 
 
 @dataclass(frozen=True, slots=True)
-class Traffic:
+class TrafficFilter:
     """Traffic with these addresses: all of it, only these UDP ports, or only this TCP service."""
 
     addresses: tuple[str, ...]
@@ -55,7 +55,7 @@ class Traffic:
         return None if self.udp is None else ("udp", "dport", f"{self.udp[0]}-{self.udp[1]}")
 
 
-def add(node: Node, tag: str, *traffic: Traffic, deadline: Deadline) -> None:
+def add(node: Node, tag: str, *traffic: TrafficFilter, deadline: Deadline) -> None:
     """Make the node drop all that traffic. ProtocolError if it has neither nft nor iptables."""
     match _tool(node, deadline):
         case "nft":
@@ -67,7 +67,7 @@ def add(node: Node, tag: str, *traffic: Traffic, deadline: Deadline) -> None:
             raise ProtocolError(f"node {node.name} has neither nft nor iptables: its network cannot be cut by rules")
 
 
-def add_script(node: Node, tag: str, path: str, *traffic: Traffic, deadline: Deadline) -> tuple[ShellLine, ...]:
+def add_script(node: Node, tag: str, path: str, *traffic: TrafficFilter, deadline: Deadline) -> tuple[ShellLine, ...]:
     """Return shell lines that do what ``add`` does. Writes what they read to that path on the node."""
     if _tool(node, deadline) != "nft":
         return tuple(quote(*words) for words in _chains(tag, traffic))
@@ -121,7 +121,7 @@ def _families(addresses: Iterable[str]) -> dict[int, list[str]]:
     return by_version
 
 
-def _ruleset(tag: str, traffic: Sequence[Traffic]) -> str:
+def _ruleset(tag: str, traffic: Sequence[TrafficFilter]) -> str:
     chains = []
     for name, hook, which in (("from", "input", "saddr"), ("to", "output", "daddr")):
         rules = [rule for part in traffic for rule in _rules(part, which, leaving=hook == "output")]
@@ -133,7 +133,7 @@ def _ruleset(tag: str, traffic: Sequence[Traffic]) -> str:
     return "\n".join((name, f"delete {name}", f"{name} {{", *chains, "}", ""))
 
 
-def _rules(traffic: Traffic, which: str, *, leaving: bool) -> list[str]:
+def _rules(traffic: TrafficFilter, which: str, *, leaving: bool) -> list[str]:
     if not (traffic.leaves if leaving else traffic.incoming):
         return []
     return [
@@ -144,15 +144,15 @@ def _rules(traffic: Traffic, which: str, *, leaving: bool) -> list[str]:
     ]
 
 
-def _verdicts(traffic: Traffic, *, leaving: bool) -> list[tuple[Ports | None, bool]]:
+def _verdicts(traffic: TrafficFilter, *, leaving: bool) -> list[tuple[Ports | None, bool]]:
     """Return the ports of each rule in their order, and whether it drops them."""
     ports = traffic.ports(leaving=leaving)
     if leaving and ports is None:
-        return [(Traffic((), KNET).ports(leaving=True), False), (None, True)]
+        return [(TrafficFilter((), KNET).ports(leaving=True), False), (None, True)]
     return [(ports, True)]
 
 
-def _chains(tag: str, traffic: Sequence[Traffic]) -> list[tuple[str, ...]]:
+def _chains(tag: str, traffic: Sequence[TrafficFilter]) -> list[tuple[str, ...]]:
     commands: list[tuple[str, ...]] = []
     for version, tool in ((4, "iptables"), (6, "ip6tables")):
         parts = [part for part in traffic if version in _families(part.addresses)]

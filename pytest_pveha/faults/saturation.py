@@ -28,7 +28,7 @@ from pytest_pveha.handles.cluster import corosync, migration, ring_stats
 from pytest_pveha.handles.cluster.ring_stats import Timeouts
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.network import nic_load, services
-from pytest_pveha.handles.network.ring_cards import Wiring, link_to, source_to, wiring
+from pytest_pveha.handles.network.ring_cards import RingWiring, link_to, source_to, wiring
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import ShellLine, all_of, detached, each_of, quote, whatever_comes
 from pytest_pveha.handles.shell_reading import whatever_printed
@@ -281,7 +281,7 @@ def _migration(observer: Observer) -> dict[str, str]:
     return site.cluster.addresses()
 
 
-def _storages(observer: Observer, wired: Mapping[str, Wiring]) -> list[dict[str, str]]:
+def _storages(observer: Observer, wired: Mapping[str, RingWiring]) -> list[dict[str, str]]:
     """Return the nodes' addresses in each network of Ceph, and on the way to each server that has guests' disks."""
     site, networks = observer.site, []
     if site.has_ceph:
@@ -295,7 +295,7 @@ def _storages(observer: Observer, wired: Mapping[str, Wiring]) -> list[dict[str,
     return networks
 
 
-def streams_in(networks: list[dict[str, str]], nodes: Nodes, wired: Mapping[str, Wiring]) -> tuple[Stream, ...]:
+def streams_in(networks: list[dict[str, str]], nodes: Nodes, wired: Mapping[str, RingWiring]) -> tuple[Stream, ...]:
     """Return streams from the fastest nodes of each network to the slowest, whose port they can fill.
 
     A network on the same NICs as an earlier one gets none. Equally fast nodes take turns to receive, the last first.

@@ -73,9 +73,9 @@ class Undone:
     def causes(self) -> News:
         return News(paths=tuple(device for _, device in self.disks + self.shared))
 
-    def cut(self, observer: Observer, *more: rules.Traffic) -> None:
+    def cut(self, observer: Observer, *more: rules.TrafficFilter) -> None:
         """Drop the traffic to the servers' TCP ports, and fail the paths. Their other services stay reachable."""
-        site, traffic = observer.site, [rules.Traffic((address,), tcp=port) for address, port in self.servers]
+        site, traffic = observer.site, [rules.TrafficFilter((address,), tcp=port) for address, port in self.servers]
         for name in self.nodes if traffic else ():
             rules.add(site.nodes[name], self.tag, *traffic, *more, deadline=site.clock.deadline(READ))
         for name in dict(self.failed):
@@ -175,9 +175,9 @@ class StorageCut(Undone, Fault):
             )
 
     def inject(self, observer: Observer) -> None:
-        rpc = [rules.Traffic((address,), tcp=RPCBIND) for address, _ in self.servers]
+        rpc = [rules.TrafficFilter((address,), tcp=RPCBIND) for address, _ in self.servers]
         udp = [
-            rules.Traffic((address,), udp=(port, port), incoming=False)
+            rules.TrafficFilter((address,), udp=(port, port), incoming=False)
             for address, own in self.servers
             for port in (own, RPCBIND)
         ]

@@ -19,7 +19,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.storage import multipath, storages, timed_reads
 from pytest_pveha.handles.storage.multipath import Path
 from pytest_pveha.handles.storage.storage_failover import Failover
-from pytest_pveha.handles.storage.storage_server import Link, Served, served
+from pytest_pveha.handles.storage.storage_server import Served, StorageLink, served
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.inventory.people import Consent
 from pytest_pveha.observe.answer import Answer, no, yes
@@ -110,7 +110,7 @@ class StoragePathLoss(Undone, Fault):
 
 @verb
 def storage_path_loss(
-    faults: Faults, storage: Served, link: Link, node: Node | None = None, *, lasting: str = "30 s"
+    faults: Faults, storage: Served, link: StorageLink, node: Node | None = None, *, lasting: str = "30 s"
 ) -> Broken:
     """Keep these paths to the storage down on that node, or on all nodes, for that long.
 

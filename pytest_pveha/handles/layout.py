@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from pytest_pveha.inventory.rooms import third_room
 
 DEVICE = "quorum device"
-"""The name of the quorum device's machine in ``Ways``."""
+"""The name of the quorum device's machine in ``RoomConnections``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +55,7 @@ class Layout:
 
 
 @dataclass(frozen=True, slots=True)
-class Ways:
+class RoomConnections:
     """Connections between the rooms of a stretched site, each from a node to another machine."""
 
     between: tuple[tuple[str, str], ...]
@@ -64,15 +64,15 @@ class Ways:
     """From each node to the quorum device's machine; empty if there is none."""
 
     @property
-    def only_between(self) -> Ways:
-        return Ways(self.between, ())
+    def only_between(self) -> RoomConnections:
+        return RoomConnections(self.between, ())
 
     @property
-    def only_to_device(self) -> Ways:
-        return Ways((), self.to_device)
+    def only_to_device(self) -> RoomConnections:
+        return RoomConnections((), self.to_device)
 
     @classmethod
-    def of(cls, layout: Layout) -> Ways:
+    def of(cls, layout: Layout) -> RoomConnections:
         """Return all connections of that layout."""
         placed = [(node, room) for room, nodes in layout.rooms.items() for node in nodes]
         return cls(

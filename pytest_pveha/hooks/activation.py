@@ -31,7 +31,7 @@ from pytest_pveha.run.planning.codes import check_levels
 from pytest_pveha.run.planning.preview import only_plans
 from pytest_pveha.run.selection.suite_files import default_paths
 from pytest_pveha.run.selection.suite_test import INVENTORY
-from pytest_pveha.run.update.request import Request
+from pytest_pveha.run.update.request import UpdateRequest
 
 
 def use_defaults(config: pytest.Config) -> None:
@@ -70,7 +70,7 @@ def activate(config: pytest.Config, path: Path | None) -> None:
             extensions.load()
             check_levels(inventory)
             check_expected(inventory)
-            update = Request.of(config, inventory)
+            update = UpdateRequest.of(config, inventory)
         except PvehaError as error:
             raise pytest.UsageError(str(error)) from None
         if inventory.simulated and config.getoption("--pveha-real-only"):

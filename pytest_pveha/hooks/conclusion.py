@@ -27,7 +27,7 @@ from pytest_pveha.run.planning.preview import Estimate
 from pytest_pveha.run.run import Run
 from pytest_pveha.run.selection import rest
 from pytest_pveha.staging.moves import rebalancing
-from pytest_pveha.terms.completeness import Step
+from pytest_pveha.terms.completeness import NextStep
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.estimates import as_range
 from pytest_pveha.terms.expectations import REBOOT_ENDS
@@ -63,7 +63,7 @@ def outlook(progress: Progress, run: Run, verdict: Verdict, arguments: Sequence[
             completeness = after_run(run.folder, run.declared)
     steps = _how_to_continue(run, verdict, arguments, progress.path(run.folder))
     if _is_updating(run, verdict):  # its command isn't stored, because it may hold a secret
-        steps.append(Step("Continue the update: repeat its command with --continue.", ()))
+        steps.append(NextStep("Continue the update: repeat its command with --continue.", ()))
     elif words.word(verdict.verdict) == "accepted" and run.asked.destructive:
         steps += [*(completeness.steps[:1] if completeness else ()), _how_to_sign(run, arguments)]
     return {"completeness": completeness and completeness.to_json(), "next": [asdict(step) for step in steps]}
@@ -155,7 +155,7 @@ def _is_updating(run: Run, verdict: Verdict) -> bool:
     return any(row.state not in FINISHED for row in verdict.updated_nodes if row.node not in run.declared.never_touch)
 
 
-def _how_to_sign(run: Run, arguments: Sequence[str]) -> Step:
+def _how_to_sign(run: Run, arguments: Sequence[str]) -> NextStep:
     def short(path: Path) -> str:
         return shell_word(path.relative_to(Path.cwd()) if path.is_relative_to(Path.cwd()) else path)
 
@@ -164,10 +164,10 @@ def _how_to_sign(run: Run, arguments: Sequence[str]) -> Step:
     if reports != Path("reports").absolute():
         words += ["--reports", short(reports)]
     words += [shell_word(word) for word in arguments if word.startswith("--pveha-signing-key=")]
-    return Step("Write the acceptance record, to sign it:", (" ".join(words),))
+    return NextStep("Write the acceptance record, to sign it:", (" ".join(words),))
 
 
-def _how_to_continue(run: Run, verdict: Verdict, arguments: Sequence[str], folder: Path) -> list[Step]:
+def _how_to_continue(run: Run, verdict: Verdict, arguments: Sequence[str], folder: Path) -> list[NextStep]:
     """Return the command for the selected tests that aren't accepted, if there are any."""
     selected = {row["id"] for row in run.asked.selected}
     left = [word for test, word in rest.left(verdict.to_json()).items() if test in selected]
@@ -176,7 +176,7 @@ def _how_to_continue(run: Run, verdict: Verdict, arguments: Sequence[str], folde
     tests = f"the {len(left)} tests that" if len(left) > 1 else "the test that"
     begin = "After the fix, continue" if "rejected" in left else "Continue"
     text = f"{begin} with {tests} {'are' if len(left) > 1 else 'is'} left:"
-    return [Step(text, (rest.command(arguments, folder),))]
+    return [NextStep(text, (rest.command(arguments, folder),))]
 
 
 def _how_to_finish_update(run: Run, verdict: Verdict) -> list[str]:

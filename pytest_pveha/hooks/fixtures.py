@@ -14,7 +14,7 @@ from pytest_pveha.faults.catalogue import Faults
 from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes
-from pytest_pveha.handles.layout import Ways
+from pytest_pveha.handles.layout import RoomConnections
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage.storage_server import Served
@@ -94,9 +94,9 @@ def ring(site: Site, pytestconfig: pytest.Config) -> SiteRing:
 
 
 @pytest.fixture
-def ways(site: Site) -> Ways:
+def ways(site: Site) -> RoomConnections:
     """The network paths between the rooms (``between``), and to the quorum device's machine (``to_device``)."""
-    return Ways.of(site.layout)
+    return RoomConnections.of(site.layout)
 
 
 @pytest.fixture
@@ -150,7 +150,7 @@ def protected(guest: Guest, site: Site, objectives: Objectives, request: pytest.
 
 
 @pytest.fixture
-def whole_tier(site: Site, objectives: Objectives, request: pytest.FixtureRequest) -> restores.Tier:
+def whole_tier(site: Site, objectives: Objectives, request: pytest.FixtureRequest) -> restores.RestoredTier:
     """One tier of ``backup.restore.whole_tiers``, with its guests in start order."""
     assert site.backups is not None
     assert site.backups.block.restore is not None

@@ -17,7 +17,7 @@ from pytest_pveha.terms.durations import length
 
 
 @dataclass(slots=True)
-class Outage:
+class LiveOutage:
     """A guest's present outage, or else its longest one, between two moments (mono ns)."""
 
     guest: str
@@ -46,14 +46,14 @@ class Outages:
 
     def __init__(self) -> None:
         self._test: str | None = None
-        self._outages: dict[str, Outage] = {}
+        self._outages: dict[str, LiveOutage] = {}
         self._lines: list[Line] = []
         """What the present test has written about its probes."""
         self._last_good: dict[str, int] = {}
         self._looked = 0
         self._read = 0
 
-    def now(self, run: Run) -> list[Outage]:
+    def now(self, run: Run) -> list[LiveOutage]:
         """Return the outages of the test or event that is under way."""
         now, answers = run.clock.now().mono, run.observer.guest_answers
         if run.journal.test != self._test:
@@ -69,7 +69,7 @@ class Outages:
                 if silent:
                     rto = self._objectives(run).rto.of(guest) if guest.sid in run.site.guests.sids else None
                     since = self._last_good.get(guest.sid, self._looked)
-                    self._outages[guest.sid] = Outage(_label(run, guest.sid), rto, since, now)
+                    self._outages[guest.sid] = LiveOutage(_label(run, guest.sid), rto, since, now)
             elif silent:
                 outage.until, outage.state = now, "down for"
             elif (back := answers.good_since(guest)) is not None:
@@ -104,7 +104,7 @@ def _label(run: Run, sid: str) -> str:
     return next((f"{one.name} ({sid})" for one in run.declared.model.guests if one.id == sid and one.name), sid)
 
 
-def rows(outages: Sequence[Outage], room: int) -> list[tuple[str, str]]:
+def rows(outages: Sequence[LiveOutage], room: int) -> list[tuple[str, str]]:
     """Return at most ``room`` lines with their colours. Guests that are down and nearest to their RTO come first."""
     ordered = sorted(outages, key=lambda one: (one.is_over, -one.share, one.guest))
     shown = ordered if len(ordered) <= room else ordered[: max(0, room - 1)]

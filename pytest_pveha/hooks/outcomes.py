@@ -22,12 +22,12 @@ from pytest_pveha.run.current import OPEN_RUN
 from pytest_pveha.run.ending import Ending, class_name, finish
 from pytest_pveha.run.first_loss import is_first_loss, refused
 from pytest_pveha.run.plan import candidates
-from pytest_pveha.run.planning.decision import Decision, Knowledge
+from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.planning.pace import Pace
 from pytest_pveha.run.planning.preview import Estimate, before_a_test, foresee, seconds_of, subject_of
 from pytest_pveha.run.planning.reaches import ways
 from pytest_pveha.run.run import Run
-from pytest_pveha.run.selection.hazards import Result
+from pytest_pveha.run.selection.hazards import EarlierResult
 from pytest_pveha.run.selection.suite_test import SuiteTest, suite_test
 from pytest_pveha.scenario.ruled_out import skip_for
 from pytest_pveha.terms.finding import Finding, carrying, in_words, some
@@ -52,7 +52,7 @@ class Outcomes:
         self._interruptions = interruptions
         self.begun: set[str] = set()
         """The ids of the suite tests that ran, to their end or not."""
-        self._judged: list[Result] = []
+        self._judged: list[EarlierResult] = []
         """The tests of this run that were judged, with their verdicts."""
         self._cancelled: set[str] = set()
         """The ids of the later tests that their results stop."""
@@ -221,7 +221,7 @@ class Outcomes:
             first_way, *_ = ways(test, targets, known.scene, known.osds_on)
             run.guard.interlock(first_way[0], ())
 
-    def _knowledge(self, run: Run) -> Knowledge:
+    def _knowledge(self, run: Run) -> DecisionFacts:
         return replace(before_a_test(run), keep_going=self._keeps_going(run))
 
     def _tell_cancelled(self, run: Run, test: SuiteTest) -> None:
@@ -272,7 +272,7 @@ class Outcomes:
         verdict = run.verdict_of(test.id)
         self._end_campaign(run, test, verdict)
         if verdict is None:
-            self._judged.append(Result(test, "inconclusive"))
+            self._judged.append(EarlierResult(test, "inconclusive"))
             pytest.fail("inconclusive: the journal says nothing of this test", pytrace=False)
         self._progress.result(verdict)
         self._judged.append(_result(run, test, verdict))
@@ -340,12 +340,12 @@ class Outcomes:
             run.spoilt(report.nodeid, "", f"pytest calls it failed: {why}")
 
 
-def _result(run: Run, test: SuiteTest, verdict: Mapping[str, Any]) -> Result:
+def _result(run: Run, test: SuiteTest, verdict: Mapping[str, Any]) -> EarlierResult:
     findings = [*map(Finding.from_json, verdict["findings"])]
-    return Result(test, verdict["verdict"], findings, run.cast.of_test.get(test.id, ()))
+    return EarlierResult(test, verdict["verdict"], findings, run.cast.of_test.get(test.id, ()))
 
 
-def _word(run: Run, result: Result) -> str:
+def _word(run: Run, result: EarlierResult) -> str:
     verdict = run.verdict_of(result.test.id)
     return word(result.verdict) if verdict is None else of_test(verdict).word
 

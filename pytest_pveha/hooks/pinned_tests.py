@@ -16,7 +16,7 @@ from pytest_pveha.results.history import History
 from pytest_pveha.run.assignment import Staging
 from pytest_pveha.run.evacuations import NOT_GRANTED, Evacuations
 from pytest_pveha.run.planning.coming_guests import homes_on
-from pytest_pveha.run.planning.decision import Knowledge
+from pytest_pveha.run.planning.decision import DecisionFacts
 from pytest_pveha.run.planning.pace import read_pace
 from pytest_pveha.run.planning.pins import Pins, by_node, hits_production, with_test_guests, without_network
 from pytest_pveha.run.planning.preview import Preview, only_plans, studied
@@ -25,7 +25,7 @@ from pytest_pveha.run.selection import preset, rest
 from pytest_pveha.run.selection.granted import granted
 from pytest_pveha.run.selection.suite_test import NODE_OPTION, SuiteTest
 from pytest_pveha.run.update import due, turns
-from pytest_pveha.run.update.request import Request
+from pytest_pveha.run.update.request import UpdateRequest
 from pytest_pveha.staging.moves import held_settings
 from pytest_pveha.terms.finding import Finding, carried_by
 from pytest_pveha.terms.left_out import SPARES_PRODUCTION
@@ -43,7 +43,7 @@ def only_restores(tests: Sequence[SuiteTest], test_guests: Set[str]) -> bool:
 class PinnedTests:
     """Reads the site for that, if the inventory has test guests and the session may break something."""
 
-    def __init__(self, config: pytest.Config, inventory: InventoryFile, update: Request | None = None) -> None:
+    def __init__(self, config: pytest.Config, inventory: InventoryFile, update: UpdateRequest | None = None) -> None:
         """Raises pytest.UsageError if the option asks for what the inventory or its consent doesn't allow."""
         self._config = config
         self._new_consent = only_plans(config) and bool(config.getoption("--pveha-plan-consent"))
@@ -133,7 +133,7 @@ class PinnedTests:
         if self._new_consent or consent is None or consent.max_downtime is None:
             return pins
         preview, pace = Preview(self._config, self.inventory), read_pace(site, self.staging.guests)
-        known = Knowledge(self.inventory, pins.known.history, pins.known.scene)  # as a run has it for its price
+        known = DecisionFacts(self.inventory, pins.known.history, pins.known.scene)  # as a run has it for its price
 
         def downtimes(tried: Pins) -> dict[str, float]:
             kept = [test for test in tests if test not in tried.left_out]
@@ -142,7 +142,7 @@ class PinnedTests:
 
         return pins.within(consent.max_downtime, tests, downtimes)
 
-    def _arrange_update(self, tests: Sequence[SuiteTest], history: History, update: Request) -> list[SuiteTest]:
+    def _arrange_update(self, tests: Sequence[SuiteTest], history: History, update: UpdateRequest) -> list[SuiteTest]:
         if self._trouble is not None:
             return list(tests)
         try:
@@ -175,7 +175,7 @@ class PinnedTests:
             return False
         return any(why.code in NOT_GRANTED for why in test.pin.refused) or not granted(test, self.inventory)
 
-    def _pins(self, site: Site, known: Knowledge) -> Pins:
+    def _pins(self, site: Site, known: DecisionFacts) -> Pins:
         own = self.staging.guests
         shutdowns = only_plans(self._config) and bool(self._config.getoption("--pveha-plan-shutdowns"))
         evacuations = Evacuations(self.inventory, site, own, assume_shutdowns=shutdowns or not self._new_consent)

@@ -326,7 +326,7 @@ class Progress:
             self.clear()
             self._reporter.section(heading)
 
-    def _draw(self, lines: Sequence[tuple[str, str]], down: Sequence[outages.Outage] = ()) -> None:
+    def _draw(self, lines: Sequence[tuple[str, str]], down: Sequence[outages.LiveOutage] = ()) -> None:
         """Replace the lines that change by these, each with its style, and as many outages as the terminal holds."""
 
         def replace(reporter: Any) -> None:

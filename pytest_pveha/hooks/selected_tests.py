@@ -36,7 +36,7 @@ from pytest_pveha.run.selection import covering, one_node, preset, rest
 from pytest_pveha.run.selection.granted import granted, grants_more_tests, proposal_grants_more_tests
 from pytest_pveha.run.selection.hazards import restore_required, to_repeat
 from pytest_pveha.run.selection.order import in_order, nights
-from pytest_pveha.run.selection.random_tests import Draw, step_of
+from pytest_pveha.run.selection.random_tests import DrawRequest, step_of
 from pytest_pveha.run.selection.rotation import Suits, guests_in_turn, restores_in_turn, riskiest_first
 from pytest_pveha.run.selection.suite_files import every_test, installed_id, parametrised_again
 from pytest_pveha.run.selection.suite_test import NODE_OPTION, Pin, SuiteTest, needs_of, suite_test, uses_our
@@ -86,7 +86,7 @@ class SelectedTests:
         self._staged = staged
         self._inventory = staged.inventory if staged else None
         self._progress = progress
-        self.campaign = Draw.asked_for(config)
+        self.campaign = DrawRequest.asked_for(config)
         """How ``--pveha-campaign`` draws tests at random; None without this option."""
         self.steps: dict[str, int] = {}
         """Test of the campaign → its step."""
@@ -499,7 +499,7 @@ class SelectedTests:
         self._progress.clear()
         return earlier
 
-    def _draw(self, items: list[pytest.Item], campaign: Draw, inventory: InventoryFile) -> None:
+    def _draw(self, items: list[pytest.Item], campaign: DrawRequest, inventory: InventoryFile) -> None:
         """Replace the destructive tests by those that the campaign draws from them."""
         breaking = [test for test in suite_tests(items) if test.declared is not None]
         self._not_drawn = {test.id for test in breaking if not granted(test, inventory)}

@@ -12,7 +12,7 @@ from typing import Any, NoReturn
 
 import pytest
 
-from pytest_pveha.acceptance.repetition import Due, why_due
+from pytest_pveha.acceptance.repetition import DueRun, why_due
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import Interrupted, PvehaError, SiteError, Unrecorded
 from pytest_pveha.hooks import conclusion
@@ -39,7 +39,7 @@ from pytest_pveha.run.folder import RunFolder, signing_key
 from pytest_pveha.run.notify import notify_verdict
 from pytest_pveha.run.plan import found_scene
 from pytest_pveha.run.planning.coming_guests import scene_with
-from pytest_pveha.run.planning.decision import Knowledge
+from pytest_pveha.run.planning.decision import DecisionFacts
 from pytest_pveha.run.planning.documents import ask_signature, must_sign
 from pytest_pveha.run.planning.next_steps import NextSteps
 from pytest_pveha.run.planning.pace import read_pace
@@ -170,7 +170,7 @@ class RunSession:
         if notice := unnamed_purpose(inventory, asked.purpose):
             self._progress.prose(notice, "yellow")
 
-    def _due(self, asked: Plan, inventory: InventoryFile, reports: Path) -> Due:
+    def _due(self, asked: Plan, inventory: InventoryFile, reports: Path) -> DueRun:
         """Print why the selected tests are due, or that they aren't. End the session if that can't be told."""
         present, tests = look(inventory), [row["id"] for row in asked.selected]
         emptied = [evacuation.node for evacuation in asked.staging.emptied]
@@ -247,7 +247,7 @@ class RunSession:
         run_folder.plan = preview.document(asked, tests, scene)
         if asked.destructive:
             self._outcomes.pace = read_pace(run.site, asked.staging.guests, asked.staging.trial_seconds)
-            known = Knowledge(inventory, asked.history, scene)
+            known = DecisionFacts(inventory, asked.history, scene)
             run_folder.plan = preview.priced(run_folder.plan, tests, known, self._outcomes.pace, {}, asked.staging)
             run.announce(run_folder.plan.get("price", {}))
         expected = estimate(tests, asked.history.seconds, self._outcomes.pace, scene, run_folder.plan)

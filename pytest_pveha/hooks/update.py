@@ -18,7 +18,7 @@ from pytest_pveha.run.selection.suite_test import SuiteTest, suite_test
 from pytest_pveha.run.steering import Steering, without_scheduling
 from pytest_pveha.run.update import command_check
 from pytest_pveha.run.update.node_steps import NodeSteps
-from pytest_pveha.run.update.request import Request
+from pytest_pveha.run.update.request import UpdateRequest
 from pytest_pveha.run.update.rollout import Rollout
 from pytest_pveha.run.update.turns import Turns, is_update
 from pytest_pveha.scenario.scenario import Scenario
@@ -38,7 +38,9 @@ _LAST_LOOK = 120.0
 class UpdateSession(Steering):
     """Does what lies between an update's tests. ``turns`` is known once the tests are arranged."""
 
-    def __init__(self, config: pytest.Config, progress: Progress, request: Request, turns: Callable[[], Turns]) -> None:
+    def __init__(
+        self, config: pytest.Config, progress: Progress, request: UpdateRequest, turns: Callable[[], Turns]
+    ) -> None:
         self._config, self._progress, self._request, self._turns = config, progress, request, turns
         self._tests: list[SuiteTest] = []
         self._present: SuiteTest | None = None

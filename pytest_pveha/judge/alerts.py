@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from pytest_pveha.judge.records import SECOND, AlertFacts, Facts, FaultRecord
+from pytest_pveha.judge.records import SECOND, AlertFacts, FaultRecord, RunFacts
 from pytest_pveha.record.kinds import NEVER, AlertLine, AlertTarget
 from pytest_pveha.terms.alerts import ONE_STORAGE, TOPICS, UPKEEP, WHOLE
 from pytest_pveha.terms.durations import length
@@ -133,7 +133,7 @@ class Alerted:
         return {"source": self.source, "within": self.within, "faults": [one.to_json() for one in self.faults]}
 
 
-def alerted(facts: Facts, levels: Levels) -> Alerted | None:
+def alerted(facts: RunFacts, levels: Levels) -> Alerted | None:
     """Return a result for each fault that took effect; None if the run didn't listen for alerts."""
     heard = facts.alerts
     if heard.open is None:
@@ -153,7 +153,7 @@ class _Fault:
     """One fault among the alerts. Moments are mono ns."""
 
     def __init__(
-        self, facts: Facts, fault: FaultRecord, target: AlertTarget, bounds: tuple[int, int], within: float
+        self, facts: RunFacts, fault: FaultRecord, target: AlertTarget, bounds: tuple[int, int], within: float
     ) -> None:
         self._heard: AlertFacts = facts.alerts
         self._fault, self._target, self._bounds, self._within = fault, target, bounds, within
@@ -167,7 +167,7 @@ class _Fault:
         self._closed = min([healed + allowed, *(start for start in starts if start > max(healed, self._begin))])
         """From when on an alert belongs to something else."""
 
-    def _ends(self, facts: Facts) -> Iterator[int]:
+    def _ends(self, facts: RunFacts) -> Iterator[int]:
         """Yield moments after which the fault may have been over. A node that has reset itself is back unasked."""
         fault = self._fault
         yield self._begin if fault.heal_at is None else fault.heal_at

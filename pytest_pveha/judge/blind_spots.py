@@ -28,7 +28,7 @@ _NO_NETWORK: Final = "the test machine reached nothing"
 _NODE_CUT_OFF: Final = "we couldn't ask its node"
 
 
-class Fault(Protocol):
+class RecordedFault(Protocol):
     """What matters here of a ``FaultRecord``."""
 
     params: Mapping[str, Any]
@@ -42,7 +42,7 @@ class Fault(Protocol):
 class BlindSpots:
     """Looks for them in one test's records."""
 
-    faults: Sequence[Fault]
+    faults: Sequence[RecordedFault]
     watched: Mapping[str, WatchLine]
     runs: Mapping[str, Sequence[Samples]]
     """Each probe's streaks, as the journal has them."""
@@ -149,11 +149,11 @@ class BlindSpots:
         return [*self.runs.get(f"node:{node}", ()), *self.runs.get(f"processes:{node}", ())]
 
 
-def _in_force(fault: Fault) -> tuple[int, int]:
+def _in_force(fault: RecordedFault) -> tuple[int, int]:
     return NEVER if fault.before is None else fault.before, fault.healed_at or NEVER
 
 
-def _hides_agents(fault: Fault) -> bool:
+def _hides_agents(fault: RecordedFault) -> bool:
     """Return whether the fault cuts its node off from the others, or halts its API."""
     units = fault.params.get("units")
     halts_api = isinstance(units, list | tuple) and any(unit in units for unit in _API_DAEMONS)

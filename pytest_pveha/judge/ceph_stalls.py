@@ -15,7 +15,7 @@ from pytest_pveha.judge.guest_outages import broken_tests, utc_of
 from pytest_pveha.judge.intervals import Span, spells_of, touches
 from pytest_pveha.judge.measured import seconds_down, seconds_up
 from pytest_pveha.judge.measures.writes import STEP, lives_of, since_last_write
-from pytest_pveha.judge.records import SECOND, Facts, FaultRecord, TestFacts
+from pytest_pveha.judge.records import SECOND, FaultRecord, RunFacts, TestFacts
 from pytest_pveha.record.kinds import NEVER
 
 _CUT: Final = "ceph-network-cut"
@@ -25,7 +25,7 @@ _STATUS_LAG: Final = 8 * SECOND
 
 
 @dataclass(frozen=True, slots=True)
-class Stall:
+class WriteStall:
     """A time without an acknowledged write. It surely lasted ``low`` ns, and at most ``high``; None if unknown."""
 
     begin: int
@@ -41,7 +41,7 @@ class Stall:
         return self.begin, self.begin + self.low
 
 
-def ceph_stalls(facts: Facts) -> list[dict[str, Any]]:
+def ceph_stalls(facts: RunFacts) -> list[dict[str, Any]]:
     """Return the rows of verdict.json, in the order of time. They decide no verdict."""
     found = [
         (name, stall)
@@ -62,18 +62,18 @@ def ceph_stalls(facts: Facts) -> list[dict[str, Any]]:
     ]
 
 
-def _stalls_of(test: TestFacts, test_guests: frozenset[str]) -> list[Stall]:
+def _stalls_of(test: TestFacts, test_guests: frozenset[str]) -> list[WriteStall]:
     of_all_guests = [*_measured(test), *_unmeasured(test)]
     return [*of_all_guests, *_on_inactive_groups(test, of_all_guests), *_cut_off(test, test_guests)]
 
 
-def _measured(test: TestFacts) -> list[Stall]:
+def _measured(test: TestFacts) -> list[WriteStall]:
     """Return the canaries' stalls. Of those at the same time, the longest counts."""
-    stalls: list[Stall] = []
+    stalls: list[WriteStall] = []
     for sid in scene.canaries_on_ceph(test):
         own_trouble = _own_trouble(test, sid)
         stalls += [stall for stall in _gaps(test, sid) if not touches(stall.span, own_trouble)]
-    kept: list[Stall] = []
+    kept: list[WriteStall] = []
     for stall in sorted(stalls, key=lambda stall: -stall.low):
         middle = stall.begin + stall.low // 2
         if not touches((middle, middle), [longer.span for longer in kept]):
@@ -81,14 +81,14 @@ def _measured(test: TestFacts) -> list[Stall]:
     return kept
 
 
-def _gaps(test: TestFacts, sid: str) -> Iterator[Stall]:
+def _gaps(test: TestFacts, sid: str) -> Iterator[WriteStall]:
     """Yield the canary's gaps of a second or more, and one that wasn't over at its last reading."""
     for life in (life for life in lives_of(test, sid) if life.seen):
         for start, stop in (gap for reading in life.readings for gap in reading.long):
-            yield Stall(life.ours(start)[1], max(0, stop - start - STEP), stop - start + STEP)
+            yield WriteStall(life.ours(start)[1], max(0, stop - start - STEP), stop - start + STEP)
         last = life.readings[-1]
         if (waiting := since_last_write(last)) > SECOND:
-            yield Stall(last.answered - waiting, waiting, None)
+            yield WriteStall(last.answered - waiting, waiting, None)
 
 
 def _own_trouble(test: TestFacts, sid: str) -> list[Span]:
@@ -104,7 +104,7 @@ def _own_trouble(test: TestFacts, sid: str) -> list[Span]:
     return spans
 
 
-def _unmeasured(test: TestFacts) -> Iterator[Stall]:
+def _unmeasured(test: TestFacts) -> Iterator[WriteStall]:
     """Yield a stall for each fault that may have taken OSDs away while no canary wrote elsewhere."""
     for fault in _injected(test):
         takes_osds = fault.proves in _TAKE_OSDS or not set(fault.down).isdisjoint(test.scene.nodes)
@@ -119,10 +119,10 @@ def _wrote_during(test: TestFacts, sid: str, fault: FaultRecord) -> bool:
     return any(life.seen[0].asked <= begin and end <= life.seen[-1].asked for life in lives_of(test, sid) if life.seen)
 
 
-def _until_noticed(test: TestFacts, fault: FaultRecord) -> Stall:
+def _until_noticed(test: TestFacts, fault: FaultRecord) -> WriteStall:
     """Return how long writes surely waited: a write needs all of its OSDs until Ceph calls the lost ones down."""
     begin, end = _in_force(fault)
-    unknown = Stall(begin, 0, None, "nothing")
+    unknown = WriteStall(begin, 0, None, "nothing")
     silences_osds_at_once = fault.ends_feeding or fault.proves == _CUT
     if not silences_osds_at_once or fault.bounds is None:
         return unknown
@@ -133,7 +133,7 @@ def _until_noticed(test: TestFacts, fault: FaultRecord) -> Stall:
     return unknown
 
 
-def _on_inactive_groups(test: TestFacts, of_all_guests: list[Stall]) -> Iterator[Stall]:
+def _on_inactive_groups(test: TestFacts, of_all_guests: list[WriteStall]) -> Iterator[WriteStall]:
     """Yield how long writes may have waited for placement groups to which no canary writes.
 
     Ceph's status lags. If all guests stalled just before it changed, the wait counts from the start of that stall.
@@ -145,16 +145,16 @@ def _on_inactive_groups(test: TestFacts, of_all_guests: list[Stall]) -> Iterator
             continue
         leading = [stall.begin for stall in of_all_guests if touches(stall.span, [(begin - _STATUS_LAG, end)])]
         begin = max(first_fault, min([begin, *leading]))
-        yield Stall(begin, 0, None if end == NEVER else end - begin, "groups")
+        yield WriteStall(begin, 0, None if end == NEVER else end - begin, "groups")
 
 
-def _cut_off(test: TestFacts, test_guests: frozenset[str]) -> Iterator[Stall]:
+def _cut_off(test: TestFacts, test_guests: frozenset[str]) -> Iterator[WriteStall]:
     """Yield the time for which production guests had no way to Ceph."""
     for fault in _injected(test):
         guests = tuple(sid for sid in fault.down if sid not in test_guests)
         if fault.proves == _CUT and guests and fault.bounds is not None:
             lost = fault.bounds[1]
-            yield Stall(lost, max(0, (fault.heal_at or lost) - lost), None, "cut", guests)
+            yield WriteStall(lost, max(0, (fault.heal_at or lost) - lost), None, "cut", guests)
 
 
 def _injected(test: TestFacts) -> list[FaultRecord]:

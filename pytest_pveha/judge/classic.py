@@ -87,7 +87,7 @@ CLASSICS: Final = (
 
 
 @dataclass(frozen=True, slots=True)
-class Result:
+class ClassicOutcome:
     """The result of a classic test. Tests and claims are the caller's own objects of verdict.json."""
 
     classic: Classic
@@ -121,13 +121,13 @@ def longest_downtime(tests: Iterable[Mapping[str, Any]], main: Mapping[str, Any]
     return max(filter(None, map(figures.felt, claims)), key=lambda down: down["low"], default=None)
 
 
-def results(tests: Iterable[Mapping[str, Any]]) -> tuple[Result, ...]:
+def results(tests: Iterable[Mapping[str, Any]]) -> tuple[ClassicOutcome, ...]:
     """Return the six results by these tests of verdict.json, which may be of several runs and any version."""
     given = list(tests)
     return tuple(_result(classic, given) for classic in CLASSICS)
 
 
-def _result(classic: Classic, tests: Sequence[Mapping[str, Any]]) -> Result:
+def _result(classic: Classic, tests: Sequence[Mapping[str, Any]]) -> ClassicOutcome:
     own = _named(classic.tests, tests)
     related = [test for test in _named(classic.related, tests) if test not in own and _was_judged(test)]
     if classic.id == "power-cut":
@@ -141,15 +141,15 @@ def _result(classic: Classic, tests: Sequence[Mapping[str, Any]]) -> Result:
     counted.sort(key=lambda test: verdicts.WORST_FIRST.index(test["verdict"]))
     verdict = counted[0]["verdict"]
     note = _caveat(classic, counted, own) if verdict == "accepted" else counted[0]["reason"]
-    return Result(classic, verdict, tuple(counted), _main_claim(classic, main), note)
+    return ClassicOutcome(classic, verdict, tuple(counted), _main_claim(classic, main), note)
 
 
-def _left_out(classic: Classic, own: Sequence[Mapping[str, Any]]) -> Result:
+def _left_out(classic: Classic, own: Sequence[Mapping[str, Any]]) -> ClassicOutcome:
     if waived := [test for test in own if test["verdict"] == "waived"]:
-        return Result(classic, "waived", note=waived[0]["reason"])
+        return ClassicOutcome(classic, "waived", note=waived[0]["reason"])
     if all(_named([path], own) for path in classic.tests if path != _WITHOUT_DEVICE):
-        return Result(classic, NOT_APPLICABLE, note=own[0]["reason"])
-    return Result(classic, NOT_TESTED)
+        return ClassicOutcome(classic, NOT_APPLICABLE, note=own[0]["reason"])
+    return ClassicOutcome(classic, NOT_TESTED)
 
 
 def _caveat(classic: Classic, counted: Sequence[Mapping[str, Any]], own: Sequence[Mapping[str, Any]]) -> str:

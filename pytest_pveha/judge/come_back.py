@@ -13,7 +13,7 @@ from pytest_pveha.judge import recovery_times
 from pytest_pveha.judge.caveats import IN_PART, NOT_SHOWN
 from pytest_pveha.judge.measures.durations import recovery_time
 from pytest_pveha.judge.one_test import TestVerdict
-from pytest_pveha.judge.records import Facts, TestFacts
+from pytest_pveha.judge.records import RunFacts, TestFacts
 from pytest_pveha.judge.shown_on_nodes import FAILED, UNSEEN, ShownOnNodes
 from pytest_pveha.record.kinds import GuestOutlook, RecoveryTimes, Timed
 from pytest_pveha.terms import ha_timers
@@ -31,7 +31,7 @@ _ELECTION: Final = ha_timers.MASTER_FENCED[1] - ha_timers.FENCED[1]
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class GuestRecovery:
     """The answer for one guest. Times are seconds since the loss of its node."""
 
     sid: str
@@ -116,7 +116,7 @@ class Answer:
         }
 
 
-def _doubts(facts: Facts, tests: Sequence[TestVerdict], guests: Collection[str]) -> Iterator[tuple[str, str]]:
+def _doubts(facts: RunFacts, tests: Sequence[TestVerdict], guests: Collection[str]) -> Iterator[tuple[str, str]]:
     """Yield guests with the failures that concern them, causes last: their own, their copy's, or a failover's."""
     for row in facts.updated_nodes.values():
         if row.state == UNPROVEN:  # the forecast is from before that node was emptied
@@ -135,9 +135,9 @@ def _doubts(facts: Facts, tests: Sequence[TestVerdict], guests: Collection[str])
 class ComeBack:
     """The answers of one run. A journal without the line ``outlook`` has none."""
 
-    def __init__(self, facts: Facts, tests: Sequence[TestVerdict]) -> None:
+    def __init__(self, facts: RunFacts, tests: Sequence[TestVerdict]) -> None:
         self._tests = tuple(tests)
-        self._answers: list[Answer] = []
+        self._answers: list[GuestRecovery] = []
         if facts.outlook is None:
             return
         self._new = recovery_times.measured(facts)
@@ -146,7 +146,7 @@ class ComeBack:
         doubts = dict(_doubts(facts, tests, facts.outlook.guests))
         for sid, guest in facts.outlook.guests.items():
             boot, doubt = times.boots.get(sid), doubts.get(sid, "")
-            self._answers.append(Answer(sid, guest, times.failovers, boot, shown.of(sid, guest), doubt))
+            self._answers.append(GuestRecovery(sid, guest, times.failovers, boot, shown.of(sid, guest), doubt))
 
     def entries(self, levels: Levels) -> list[TestVerdict]:
         """Return the entry among the run's tests, if there is something to add to them."""

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final, Protocol
 
-from pytest_pveha.judge.records import Facts, FaultRecord, TestFacts, mapping
+from pytest_pveha.judge.records import FaultRecord, RunFacts, TestFacts, mapping
 from pytest_pveha.judge.watched_update import reboots
 from pytest_pveha.record.kinds import EarlierProof, HistoryLine
 from pytest_pveha.terms.updates import CLEAN
@@ -49,7 +49,7 @@ class Proof:
 
 
 @dataclass(frozen=True, slots=True)
-class Square:
+class CoverageCell:
     """A cell of the map, with the last proof of it."""
 
     cell: Cell
@@ -76,7 +76,7 @@ class Square:
 class Coverage:
     """The whole map."""
 
-    squares: tuple[Square, ...] = ()
+    squares: tuple[CoverageCell, ...] = ()
     uncounted: tuple[tuple[str, str], ...] = ()
     """Earlier runs that don't count, each with the reason."""
 
@@ -99,7 +99,7 @@ class CoveringTest(Protocol):
     def verdict(self) -> str: ...
 
 
-def coverage(tests: Sequence[CoveringTest], facts: Facts) -> Coverage:
+def coverage(tests: Sequence[CoveringTest], facts: RunFacts) -> Coverage:
     """Return the map as it is after this run."""
     history = facts.history or HistoryLine()
     wanted = _wanted(history, facts)
@@ -114,11 +114,11 @@ def coverage(tests: Sequence[CoveringTest], facts: Facts) -> Coverage:
         )
         here = [test.verdict for of, test in tried if _fits(of, cell) and test.verdict in WORST_FIRST]
         age = None if proof is None else _age(proof.at, at)
-        squares.append(Square(cell, proof, age, min(here, key=WORST_FIRST.index, default=None)))
+        squares.append(CoverageCell(cell, proof, age, min(here, key=WORST_FIRST.index, default=None)))
     return Coverage(tuple(squares), tuple((row.run, row.reason) for row in history.earlier.uncounted))
 
 
-def proofs(tests: Sequence[CoveringTest], facts: Facts) -> list[Proof]:
+def proofs(tests: Sequence[CoveringTest], facts: RunFacts) -> list[Proof]:
     """Return what the accepted tests of this run prove."""
     run = facts.opened.run
     at = facts.finished or ""
@@ -126,7 +126,7 @@ def proofs(tests: Sequence[CoveringTest], facts: Facts) -> list[Proof]:
     return [Proof(cell, at, run, test) for cell, test in sorted(cells)]
 
 
-def _tried(tests: Sequence[CoveringTest], facts: Facts) -> list[tuple[Cell, CoveringTest]]:
+def _tried(tests: Sequence[CoveringTest], facts: RunFacts) -> list[tuple[Cell, CoveringTest]]:
     """Return the cells of the injected faults, and of the clean reboots that were seen during an update."""
     rebooted = [
         (Cell("clean-reboot", reboot.role, reboot.node), test)
@@ -158,7 +158,7 @@ def plain_role(role: str) -> str:
     return "other" if role.startswith("other") else ""
 
 
-def _wanted(history: HistoryLine, facts: Facts) -> set[Cell]:
+def _wanted(history: HistoryLine, facts: RunFacts) -> set[Cell]:
     """Return the cells that can be proven: those that the run named, and those for everything else on the site."""
     site = facts.found or {}
     present = {"nodes": sorted(mapping(site.get("nodes"))), "guests": sorted(mapping(site.get("services")))}
@@ -180,7 +180,7 @@ def _is_listed(cell: Cell, wanted: Iterable[Cell]) -> bool:
     return any(_fits(cell, other) for other in wanted)
 
 
-def earlier_proofs(facts: Facts) -> list[Proof]:
+def earlier_proofs(facts: RunFacts) -> list[Proof]:
     """Return the proofs of earlier runs. One without its moment or its run doesn't count."""
     return [
         Proof(Cell(row.fault, row.role, row.subject), row.at, row.run, row.test or "")

@@ -6,16 +6,16 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from pytest_pveha.judge.intervals import Span, Spell, changes, spells_of
+from pytest_pveha.judge.intervals import Span, ValuePeriod, changes, spells_of
 from pytest_pveha.judge.intervals import touches as touches
 from pytest_pveha.judge.measured import seconds_down
 from pytest_pveha.judge.outages import LASTING, NOTICED, asked_by, outages, readdressed, seen_down, timing_probes
 from pytest_pveha.judge.records import SECOND, TestFacts
 from pytest_pveha.record.kinds import NEVER, Seen
-from pytest_pveha.terms.changes import OTHERS, Cause, Change, Traces, who_did
+from pytest_pveha.terms.changes import OTHERS, Change, ChangeAuthor, ChangeClues, who_did
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.placement import Placement, node_in, seen_name
-from pytest_pveha.terms.tasks import Task, What
+from pytest_pveha.terms.tasks import ChangeKind, PveTask
 
 MOVING: Final = ("migrate", "relocate")
 """States in which HA moves a service. Meanwhile a VM has a process on both nodes."""
@@ -111,7 +111,7 @@ def outsiders(test: TestFacts, sid: str) -> Iterator[tuple[str, set[str]]]:
         parties = {Placement.of(state).node for seen in changed for state in (seen.old, seen.new) if state}
         if (
             len(parties) != 2
-            or sum(touches(task, [(move[0] - SOON, move[1])]) for task in tasks(test, sid, What.MOVED)) > 1
+            or sum(touches(task, [(move[0] - SOON, move[1])]) for task in tasks(test, sid, ChangeKind.MOVED)) > 1
         ):
             continue
         signs = [*(seen for seen in test.told(seen_name("runs", sid)) if seen.old == "gone"), *unseen_ends(test, sid)]
@@ -127,17 +127,17 @@ def departures(test: TestFacts, sid: str) -> int:
     return sum(old != new and bool(test.told(seen_name("runs", sid, old))) for old, new in steps)
 
 
-def causes(test: TestFacts, sid: str, what: What) -> list[tuple[Cause, Task]]:
+def causes(test: TestFacts, sid: str, what: ChangeKind) -> list[tuple[ChangeAuthor, PveTask]]:
     """Return the test's tasks that may have done that to the guest, or to any if ``sid`` is empty, and whose they are.
 
     A guest that the scene doesn't know may be under HA.
     """
     change = Change(what, sid, managed=sid not in test.scene.guests or test.scene.guest(sid).ha)
-    traces = Traces([Task(task.type, task.id, task.node, task.begin, task.end) for task in test.tasks or ()])
+    traces = ChangeClues([PveTask(task.type, task.id, task.node, task.begin, task.end) for task in test.tasks or ()])
     return [(cause, cause.task) for cause in who_did(change, traces) if cause.task]
 
 
-def tasks(test: TestFacts, sid: str, what: What) -> list[Span]:
+def tasks(test: TestFacts, sid: str, what: ChangeKind) -> list[Span]:
     """Return when anybody's tasks did that to the guest, without those that only asked HA."""
     return _spans(test, sid, [task for cause, task in causes(test, sid, what) if not cause.asked_ha])
 
@@ -154,14 +154,16 @@ def others_at_work(test: TestFacts) -> bool:
 
 def requested_moves(test: TestFacts, sid: str) -> list[Span]:
     """Return when colleagues asked HA to move the guest."""
-    return _spans(test, sid, [task for cause, task in causes(test, sid, What.MOVED) if cause.asked_ha])
+    return _spans(test, sid, [task for cause, task in causes(test, sid, ChangeKind.MOVED) if cause.asked_ha])
 
 
-def _of_others(test: TestFacts, sid: str) -> list[Task]:
-    return [task for cause, task in causes(test, sid, What.INTERRUPTED) if cause.by in OTHERS and not cause.asked_ha]
+def _of_others(test: TestFacts, sid: str) -> list[PveTask]:
+    return [
+        task for cause, task in causes(test, sid, ChangeKind.INTERRUPTED) if cause.by in OTHERS and not cause.asked_ha
+    ]
 
 
-def _spans(test: TestFacts, sid: str, some: Sequence[Task]) -> list[Span]:
+def _spans(test: TestFacts, sid: str, some: Sequence[PveTask]) -> list[Span]:
     """Return the periods in which the tasks affected the guest.
 
     If a task stopped the guest, its period lasts until the guest starts again.
@@ -180,7 +182,7 @@ def _spans(test: TestFacts, sid: str, some: Sequence[Task]) -> list[Span]:
 
 def asked_for(test: TestFacts, sid: str) -> list[Span]:
     """Return when HA or a task stopped, started, moved or held up the guest on request."""
-    return [*moves(test, sid, ASKED_FOR), *tasks(test, sid, What.INTERRUPTED)]
+    return [*moves(test, sid, ASKED_FOR), *tasks(test, sid, ChangeKind.INTERRUPTED)]
 
 
 def live_migrations(test: TestFacts, sid: str) -> list[Span]:
@@ -201,26 +203,26 @@ def reboots(test: TestFacts, sid: str) -> int:
         return len(test.told(f"reboots/{sid}"))
     if test.tasks is None:
         return 0
-    started = tasks(test, sid, What.STARTED)
+    started = tasks(test, sid, ChangeKind.STARTED)
     return sum(not touches(start, started) for start in starts(test, sid))
 
 
-def silences(test: TestFacts, probe: str) -> list[Spell]:
+def silences(test: TestFacts, probe: str) -> list[ValuePeriod]:
     """Return the probe's outages. Good answers for less than ten seconds end none.
 
     The first bound is 0 if the first answer was bad already, and the last one is ``NEVER`` if no good answer came.
     """
-    spells: list[Spell] = []
+    spells: list[ValuePeriod] = []
     for outage in outages(test.sampled(probe), test.limit(probe)):
         begin = outage.start_low or 0, outage.start_high
         end = outage.end_low, outage.end_high or NEVER
         if spells and begin[1] - spells[-1].end[0] < LASTING:
             begin = spells.pop().begin
-        spells.append(Spell(begin, end))
+        spells.append(ValuePeriod(begin, end))
     return spells
 
 
-def surely_down(test: TestFacts, probe: str, silence: Spell) -> int:
+def surely_down(test: TestFacts, probe: str, silence: ValuePeriod) -> int:
     """Return how long (ns) one of the probe's silences lasted at least. Time in which we couldn't ask doesn't count."""
     return seen_down(test.sampled(probe), silence.surely)
 
@@ -235,7 +237,7 @@ def interruptions(test: TestFacts, sid: str) -> Iterator[list[Interruption]]:
     first = min((fault.before for fault in test.faults if fault.before is not None), default=NEVER)
     wanted, live = asked_for(test, sid), live_migrations(test, sid)
 
-    def explained(probe: str, spell: Spell) -> bool:
+    def explained(probe: str, spell: ValuePeriod) -> bool:
         is_long = surely_down(test, probe, spell) >= LASTING
         return touches(spell.begin, wanted) and not (is_long and touches(spell.begin, live))
 

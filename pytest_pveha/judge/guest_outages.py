@@ -12,10 +12,10 @@ from typing import Any
 
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge import production, scene
-from pytest_pveha.judge.intervals import Span, Spell, changes, spells_of, touches
+from pytest_pveha.judge.intervals import Span, ValuePeriod, changes, spells_of, touches
 from pytest_pveha.judge.measured import seconds_down, seconds_up
 from pytest_pveha.judge.outages import asked_by, downtime_probes, hidden, longest_gap, observed, outages, timing_probes
-from pytest_pveha.judge.records import Facts, TestFacts
+from pytest_pveha.judge.records import RunFacts, TestFacts
 from pytest_pveha.record.journal import Line
 from pytest_pveha.record.kinds import NEVER
 from pytest_pveha.terms.guest_id import GuestId
@@ -30,7 +30,7 @@ CAUSES = ("fault", "healing", "evacuation", "other")
 class Downtime:
     """One outage. It surely lasted ``low`` ns, and at most ``high``; None if that is unknown."""
 
-    spell: Spell
+    spell: ValuePeriod
     low: int
     high: int | None
     observed: str
@@ -38,7 +38,7 @@ class Downtime:
     and ``move`` if only the watch on its move saw it."""
 
 
-def guest_outages(facts: Facts) -> list[dict[str, Any]]:
+def guest_outages(facts: RunFacts) -> list[dict[str, Any]]:
     """Return the rows of verdict.json, in the order of time. An event's outages are listed once, under its id."""
     rows = [
         (
@@ -61,12 +61,12 @@ def guest_outages(facts: Facts) -> list[dict[str, Any]]:
     return [row for _, row in sorted(rows, key=lambda row: (row[0], row[1]["guest"]))]
 
 
-def broken_tests(facts: Facts) -> dict[str, TestFacts]:
+def broken_tests(facts: RunFacts) -> dict[str, TestFacts]:
     """Return the tests with faults or moves by their ids. Those that judge one event count once, under its id."""
     return {test.event or test.id: test for test in facts.tests.values() if test.faults or test.moves}
 
 
-def _until_started(facts: Facts, sid: str, outage: Downtime) -> Downtime:
+def _until_started(facts: RunFacts, sid: str, outage: Downtime) -> Downtime:
     """Return the whole outage of a guest that was shut down to empty its node. It lasts beyond that step."""
     begin, tests = outage.spell.begin, broken_tests(facts).values()
     starts = [stay.begin for test in tests for _, stay in stays_of(test, sid) if stay.begin[0] > begin[1]]
@@ -76,7 +76,7 @@ def _until_started(facts: Facts, sid: str, outage: Downtime) -> Downtime:
     if outage.spell.end[1] < NEVER or not starts:
         return outage
     end = min(starts)
-    return Downtime(Spell(begin, end), end[0] - begin[1], end[1] - begin[0], "process")
+    return Downtime(ValuePeriod(begin, end), end[0] - begin[1], end[1] - begin[0], "process")
 
 
 def _of_guest(test: TestFacts, sid: str) -> Iterator[Downtime]:
@@ -102,7 +102,7 @@ def _of_guest(test: TestFacts, sid: str) -> Iterator[Downtime]:
 def probed_outages(test: TestFacts, sid: str) -> list[Downtime]:
     """Return the outages of the probes that time the guest. Those of several probes at one time are one."""
     seen = [
-        (Spell((one.start_low or 0, one.start_high), (one.end_low, one.end_high or NEVER)), one.low)
+        (ValuePeriod((one.start_low or 0, one.start_high), (one.end_low, one.end_high or NEVER)), one.low)
         for away in downtime_probes(test, timing_probes(test, sid)).values()
         for one in away
     ]
@@ -112,7 +112,7 @@ def probed_outages(test: TestFacts, sid: str) -> list[Downtime]:
         if merged and part.begin[1] < merged[-1].spell.end[1]:
             last = merged.pop()
             begin = min(last.spell.begin[0], part.begin[0]), last.spell.begin[1]
-            spell = Spell(begin, (max(last.spell.end[0], part.end[0]), max(last.spell.end[1], part.end[1])))
+            spell = ValuePeriod(begin, (max(last.spell.end[0], part.end[0]), max(last.spell.end[1], part.end[1])))
             low = max(last.low, least)
         high = spell.end[1] - spell.begin[0] if spell.begin[0] and spell.end[1] < NEVER else None
         merged.append(Downtime(spell, low, high, observed(test, sid)))
@@ -133,16 +133,16 @@ def _seen_in_move(test: TestFacts, sid: str) -> list[Downtime]:
     return found
 
 
-def _without_process(test: TestFacts, sid: str) -> Iterator[Spell]:
+def _without_process(test: TestFacts, sid: str) -> Iterator[ValuePeriod]:
     """Yield the time between each of the guest's processes and the next one. In a live migration they overlap."""
     stays = [stay for _, stay in without_doubles(stays_of(test, sid))]
     last_look = max((run.last for run in test.runs), default=0) if stays and stays[-1].end[0] < NEVER else 0
     for stay, following in zip(stays, [*(stay.begin for stay in stays[1:]), (last_look, NEVER)], strict=False):
         if stay.end[0] < NEVER:
-            yield Spell((min(stay.end[0], following[0]), min(stay.end[1], following[1])), following)
+            yield ValuePeriod((min(stay.end[0], following[0]), min(stay.end[1], following[1])), following)
 
 
-def stays_of(test: TestFacts, sid: str) -> list[tuple[str, Spell]]:
+def stays_of(test: TestFacts, sid: str) -> list[tuple[str, ValuePeriod]]:
     """Return the node and the time of each of the guest's processes, in the order of their starts."""
     nodes = {history.node_of(seen) for seen in test.told(seen_name("runs", sid))}
     stays = [
@@ -153,13 +153,13 @@ def stays_of(test: TestFacts, sid: str) -> list[tuple[str, Spell]]:
     return sorted(stays, key=lambda stay: stay[1].begin[1])
 
 
-def without_doubles(stays: Sequence[tuple[str, Spell]]) -> list[tuple[str, Spell]]:
+def without_doubles(stays: Sequence[tuple[str, ValuePeriod]]) -> list[tuple[str, ValuePeriod]]:
     """Leave out each process that ended while an older one still ran. Its end is no end of the guest.
 
     Such a process is the target of a migration that failed, or the second one of a guest that runs twice.
     """
 
-    def is_double(place: int, stay: Spell) -> bool:
+    def is_double(place: int, stay: ValuePeriod) -> bool:
         older = (other for _, other in stays[:place] if other.begin[1] <= stay.begin[0])
         return stay.end[0] < NEVER and any(stay.end[1] <= other.end[0] for other in older)
 
@@ -202,7 +202,7 @@ def _longest_unseen(test: TestFacts, sid: str, span: Span) -> int | None:
     return max(gaps, default=0) or None
 
 
-def _cause(test: TestFacts, sid: str, home: str, outage: Spell) -> str:
+def _cause(test: TestFacts, sid: str, home: str, outage: ValuePeriod) -> str:
     if test.moves:
         return "evacuation"
     arrivals = [

@@ -12,15 +12,15 @@ from typing import Any, Final
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge import production, scene
 from pytest_pveha.judge.guest_outages import broken_tests, live_migrations, stays_of, without_doubles
-from pytest_pveha.judge.intervals import Span, Spell, changes, touches
-from pytest_pveha.judge.records import PROCESSES, Facts, FaultRecord, TestFacts
+from pytest_pveha.judge.intervals import Span, ValuePeriod, changes, touches
+from pytest_pveha.judge.records import PROCESSES, FaultRecord, RunFacts, TestFacts
 from pytest_pveha.record.kinds import NEVER
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.move_harm import CRASHED, NOT_BACK, SILENCED, UNSEEN
 from pytest_pveha.terms.placement import Placement
 from pytest_pveha.terms.price import STOPS
-from pytest_pveha.terms.tasks import HARD_STOPS, MIGRATIONS, POWER_OFF, What, task_type
+from pytest_pveha.terms.tasks import HARD_STOPS, MIGRATIONS, POWER_OFF, ChangeKind, task_type
 from pytest_pveha.terms.updates import RESET
 
 CRASH, RESTART, MIGRATION = STOPS
@@ -32,7 +32,7 @@ _WATCHDOG_EXPIRED: Final = "log-watchdog-expired"
 """The finding about that line of a node's journal."""
 
 
-def guest_stops(facts: Facts) -> list[dict[str, Any]]:
+def guest_stops(facts: RunFacts) -> list[dict[str, Any]]:
     """Return the rows of verdict.json: one for each production guest that ran, if the run tried to inject a fault.
 
     A row isn't ``complete`` if the guest may have stopped more often than it says.
@@ -65,7 +65,7 @@ def _row(sid: str, count: Counter[str], harm: Sequence[Finding]) -> dict[str, An
     return row | {"silences": codes[SILENCED.name] + codes[NOT_BACK.name], "unseen": UNSEEN.name in codes}
 
 
-def _running(facts: Facts, test: TestFacts) -> list[str]:
+def _running(facts: RunFacts, test: TestFacts) -> list[str]:
     """Return the guests that ran when the test began; without a scene, those that the run found running."""
     if test.scene.nodes:
         return list(scene.running(test))
@@ -86,7 +86,7 @@ def _stops(test: TestFacts, sid: str) -> Iterator[str]:
             yield _how(test, sid, node, stay, next((later.begin for _, later in stays[place + 1 :]), None))
 
 
-def _may_have_died_on_arrival(test: TestFacts, sid: str, stays: Sequence[tuple[str, Spell]]) -> bool:
+def _may_have_died_on_arrival(test: TestFacts, sid: str, stays: Sequence[tuple[str, ValuePeriod]]) -> bool:
     """Return whether HA sent the guest to a node that was lost before we saw the guest's process there."""
     for move in changes(test, f"service/{sid}"):
         node = Placement.of(move.new).node
@@ -108,7 +108,7 @@ def _watched_to_the_end(test: TestFacts, node: str) -> bool:
     return any(run.answer == "good" and run.last_end >= healed for run in test.sampled(PROCESSES + node))
 
 
-def _how(test: TestFacts, sid: str, node: str, stay: Spell, following: Span | None) -> str:
+def _how(test: TestFacts, sid: str, node: str, stay: ValuePeriod, following: Span | None) -> str:
     """Return how that process ended.
 
     A node lists only its last tasks, so HA's states and the faults tell what the tasks don't.
@@ -148,7 +148,7 @@ def _was_reset(test: TestFacts, node: str) -> bool:
     return (_WATCHDOG_EXPIRED, node) in found or any(seen.new == RESET for seen in test.told(f"shutdown/{node}"))
 
 
-def _migrated_from_elsewhere(test: TestFacts, guest: GuestId, node: str, stay: Spell) -> bool:
+def _migrated_from_elsewhere(test: TestFacts, guest: GuestId, node: str, stay: ValuePeriod) -> bool:
     """Return whether the migration of that time left another node. A third node may have run the guest meanwhile."""
     sources = {
         task.node
@@ -159,4 +159,4 @@ def _migrated_from_elsewhere(test: TestFacts, guest: GuestId, node: str, stay: S
 
 
 def _shuts_down(task: str) -> bool:
-    return task == POWER_OFF or (What.ASKED_OFF in task_type(task).does and MIGRATIONS.get(task) != "vm")
+    return task == POWER_OFF or (ChangeKind.ASKED_OFF in task_type(task).does and MIGRATIONS.get(task) != "vm")

@@ -13,7 +13,7 @@ Span = tuple[int, int]
 
 
 @dataclass(frozen=True, slots=True)
-class Spell:
+class ValuePeriod:
     """A time in which a value lasted. It began between two moments and ended between two moments (mono ns)."""
 
     begin: Span
@@ -35,12 +35,12 @@ def touches(span: Span, others: Sequence[Span]) -> bool:
     return any(begin <= span[1] and span[0] <= end for begin, end in others)
 
 
-def spells_of(test: TestFacts, what: str, value: str, until: int) -> list[Spell]:
+def spells_of(test: TestFacts, what: str, value: str, until: int) -> list[ValuePeriod]:
     """Return when ``what`` had that value. An end that was not seen is ``until``."""
     return spells_among(test, what, {value}, until)
 
 
-def spells_among(test: TestFacts, what: str, values: Collection[str], until: int) -> list[Spell]:
+def spells_among(test: TestFacts, what: str, values: Collection[str], until: int) -> list[ValuePeriod]:
     """Return when ``what`` had one of these values. An end that was not seen is ``until``."""
     spells = []
     begin: Span | None = None
@@ -49,10 +49,10 @@ def spells_among(test: TestFacts, what: str, values: Collection[str], until: int
             # it had the value at the first look already: nobody knows since when
             begin = (0, seen.high) if seen.old is None else (seen.low, seen.high)
         elif seen.new not in values and begin is not None:
-            spells.append(Spell(begin, (seen.low, seen.high)))
+            spells.append(ValuePeriod(begin, (seen.low, seen.high)))
             begin = None
     if begin is not None:
-        spells.append(Spell(begin, (until, until)))
+        spells.append(ValuePeriod(begin, (until, until)))
     return spells
 
 
@@ -61,7 +61,7 @@ def changes(test: TestFacts, what: str) -> list[Seen]:
     return sorted(test.told(what), key=lambda seen: (seen.high, seen.low))
 
 
-def shared(sides: Sequence[Sequence[Spell]], *, surely: bool) -> int:
+def shared(sides: Sequence[Sequence[ValuePeriod]], *, surely: bool) -> int:
     """Return for how long (ns) both sides had a spell at the same time."""
     spans = [_union([spell.surely if surely else spell.possibly for spell in side]) for side in sides]
     return sum(max(0, min(a[1], b[1]) - max(a[0], b[0])) for a in spans[0] for b in spans[1])

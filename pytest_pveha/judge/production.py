@@ -6,7 +6,7 @@ from datetime import datetime
 from typing import Any, Final
 
 from pytest_pveha.judge.endings import HEAL
-from pytest_pveha.judge.records import Facts
+from pytest_pveha.judge.records import RunFacts
 from pytest_pveha.record.open_runs import awaited_node
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.production import never_crashes
@@ -27,7 +27,7 @@ KEPT_AWAY: Final = define(
 )
 
 
-def findings(facts: Facts) -> list[Finding]:
+def findings(facts: RunFacts) -> list[Finding]:
     """Return what the run has changed and not undone, each with the command that ends it."""
     if facts.stage is not None and facts.stage.guests:
         return [STILL_STAGED()]
@@ -42,16 +42,16 @@ def findings(facts: Facts) -> list[Finding]:
     return [LEFT(one.guest, what=one.told(end)).advising(one.by_hand or HEAL) for one in facts.changes]
 
 
-def as_json(facts: Facts) -> dict[str, Any] | None:
+def as_json(facts: RunFacts) -> dict[str, Any] | None:
     """Return the object in verdict.json; None for a run without test guests."""
     return None if facts.production is None else facts.production.to_json()
 
 
-def on_test_guests(facts: Facts) -> bool:
+def on_test_guests(facts: RunFacts) -> bool:
     """Return whether the run's faults could hit nothing but test guests."""
     return facts.production is not None and never_crashes(facts.production.mode)
 
 
-def own(facts: Facts) -> frozenset[str]:
+def own(facts: RunFacts) -> frozenset[str]:
     """Return the run's test guests."""
     return frozenset(facts.production.test_guests if facts.production else ())

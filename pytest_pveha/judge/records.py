@@ -313,7 +313,7 @@ class AlertFacts:
 
 
 @dataclass(slots=True)
-class Facts:
+class RunFacts:
     """Everything that the journal says about the run."""
 
     open: RunOpen | None = None
@@ -378,9 +378,9 @@ _OF_THE_RUN = (
 )
 
 
-def gather(lines: Sequence[Line]) -> Facts:
+def gather(lines: Sequence[Line]) -> RunFacts:
     """Return the journal's lines as records. Never raises, whatever the lines contain."""
-    facts = Facts(first=lines[0] if lines else None, last=lines[-1] if lines else None)
+    facts = RunFacts(first=lines[0] if lines else None, last=lines[-1] if lines else None)
     facts.changes = open_changes(lines)
     by_name: dict[str, FaultRecord] = {}
     for line in lines:
@@ -401,7 +401,7 @@ def gather(lines: Sequence[Line]) -> Facts:
     return facts
 
 
-def _share_events(facts: Facts) -> None:
+def _share_events(facts: RunFacts) -> None:
     """Move the events from the tests to ``facts.events``, and give every test the records of its event."""
     facts.events = {name: test for name, test in facts.tests.items() if test.is_event}
     for name in facts.events:
@@ -440,13 +440,13 @@ def _with_event(test: TestFacts, event: TestFacts | None) -> TestFacts:
     )
 
 
-def _test(facts: Facts, name: str) -> TestFacts:
+def _test(facts: RunFacts, name: str) -> TestFacts:
     if name not in facts.tests:
         facts.tests[name] = TestFacts(name)
     return facts.tests[name]
 
 
-def _take_of_run(facts: Facts, line: Line, data: LineData) -> None:
+def _take_of_run(facts: RunFacts, line: Line, data: LineData) -> None:
     match data:
         case RunOpen():
             facts.open = facts.open or data
@@ -475,7 +475,7 @@ def _take_of_run(facts: Facts, line: Line, data: LineData) -> None:
             facts.other_checks += data.others
 
 
-def _take_of_fault(facts: Facts, by_name: dict[str, FaultRecord], line: Line, data: FaultLine) -> None:
+def _take_of_fault(facts: RunFacts, by_name: dict[str, FaultRecord], line: Line, data: FaultLine) -> None:
     if isinstance(data, FaultPlan) or data.fault not in by_name:
         # Lines of a fault that was never planned are kept too: they can only make the verdict worse.
         by_name[data.fault] = _planned(data if isinstance(data, FaultPlan) else FaultPlan(data.fault), line.test)
@@ -528,7 +528,7 @@ def _planned(plan: FaultPlan, test: str | None) -> FaultRecord:
     )
 
 
-def _take_of_test(facts: Facts, line: Line, model: type[LineData]) -> None:
+def _take_of_test(facts: RunFacts, line: Line, model: type[LineData]) -> None:
     """Add the line to its test's facts. Any damage is noted there, and makes the test inconclusive at best."""
     name = line.test
     if name is None and model is kinds.TestOpen:

@@ -11,11 +11,11 @@ from typing import Final
 
 from pytest_pveha.judge import guest_history, production
 from pytest_pveha.judge.guest_outages import live_migrations, stays_of
-from pytest_pveha.judge.intervals import Span, Spell, spells_of, touches
+from pytest_pveha.judge.intervals import Span, ValuePeriod, spells_of, touches
 from pytest_pveha.judge.measured import seconds_down, seconds_up
 from pytest_pveha.judge.outages import asked_by, readdressed, timing_probes
 from pytest_pveha.judge.phases import first_start, reassigned
-from pytest_pveha.judge.records import Facts, TestFacts, strings
+from pytest_pveha.judge.records import RunFacts, TestFacts, strings
 from pytest_pveha.record.kinds import NEVER, RecoveryTimes, Timed
 from pytest_pveha.terms.expectations import COPY_BOOTS, COPY_RUNS
 from pytest_pveha.terms.guest_id import GuestId
@@ -28,7 +28,7 @@ _RESTARTS: Final = SUDDEN_LOSSES | {"guest-killed", "guest-moved", "clean-reboot
 """Faults that leave a booting guest its storage and its network."""
 
 
-def measured(facts: Facts) -> RecoveryTimes:
+def measured(facts: RunFacts) -> RecoveryTimes:
     """Return what this run measured. Several measurements of one thing become one range."""
     failovers: dict[str, list[Timed]] = {}
     boots: dict[str, list[Timed]] = {}
@@ -52,7 +52,7 @@ def updated(old: RecoveryTimes, new: RecoveryTimes) -> RecoveryTimes:
     return RecoveryTimes({**old.failovers, **new.failovers}, {**old.boots, **boots})
 
 
-def undamaged(facts: Facts) -> list[TestFacts]:
+def undamaged(facts: RunFacts) -> list[TestFacts]:
     """Return the tests whose lines are intact. Those that judge one event count once."""
     return list({test.event or test.id: test for test in facts.tests.values() if not test.spoilt}.values())
 
@@ -102,13 +102,13 @@ def _boots(test: TestFacts) -> Iterator[tuple[str, Timed]]:
                 yield sid, replace(_between(stay.begin, responded), by=Timed.RESTART, nodes=[node])
 
 
-def _is_cold_start(test: TestFacts, sid: str, stay: Spell) -> bool:
+def _is_cold_start(test: TestFacts, sid: str, stay: ValuePeriod) -> bool:
     if not stay.begin[0]:  # it ran before the test
         return False
     return not touches(stay.begin, [*live_migrations(test, sid), *guest_history.live_migrations(test, sid)])
 
 
-def _first_response(test: TestFacts, sid: str, stay: Spell) -> Span | None:
+def _first_response(test: TestFacts, sid: str, stay: ValuePeriod) -> Span | None:
     """Return when all probes that need a booted guest got an answer from that process; None if that wasn't seen."""
     # a container's shell answers as soon as its process runs
     need_no_boot = ("process",) if GuestId.of(sid).is_vm else ("process", "agent")

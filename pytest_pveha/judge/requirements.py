@@ -17,7 +17,7 @@ from pytest_pveha.judge import recorded
 from pytest_pveha.judge.caveats import content_checked
 from pytest_pveha.judge.claims import LEFT_DOWN, ClaimVerdict
 from pytest_pveha.judge.coverage import earlier_proofs
-from pytest_pveha.judge.records import Facts, TestFacts, mapping, strings
+from pytest_pveha.judge.records import RunFacts, TestFacts, mapping, strings
 from pytest_pveha.judge.rules import SINCE
 from pytest_pveha.judge.slow_phase import BOOT, FENCING, FIELD, NONE, START, only_late
 from pytest_pveha.record.rules import UNNUMBERED
@@ -289,7 +289,9 @@ class Answered:
         }
 
 
-def answers(tests: Sequence[Judged], facts: Facts, table: Sequence[Requirement] = REQUIREMENTS) -> tuple[Answered, ...]:
+def answers(
+    tests: Sequence[Judged], facts: RunFacts, table: Sequence[Requirement] = REQUIREMENTS
+) -> tuple[Answered, ...]:
     """Return the verdict on every requirement of the table, by these tests alone."""
     left_out = {
         name: why
@@ -333,7 +335,7 @@ def _with_stand_in(requirement: Requirement, tests: Sequence[Judged]) -> Require
 def _answer(
     requirement: Requirement,
     tests: Sequence[Judged],
-    facts: Facts,
+    facts: RunFacts,
     left_out: Mapping[str, Finding],
 ) -> Answered:
     def belongs(name: str) -> bool:
@@ -436,7 +438,7 @@ def _missed(
 
 
 def _without_result(
-    requirement: Requirement, ran: Mapping[str, Judged], tests: Sequence[Judged], facts: Facts
+    requirement: Requirement, ran: Mapping[str, Judged], tests: Sequence[Judged], facts: RunFacts
 ) -> Iterator[str]:
     """Yield, for each test that needs them, the nodes or guests without a result in this run or an earlier one.
 
@@ -467,7 +469,7 @@ def _without_result(
             yield f"{path.rpartition('::')[2]}: no result for {', '.join(lacking)}, in this run or an earlier one"
 
 
-def _unmeasured(requirement: Requirement, ran: Mapping[str, Judged], facts: Facts) -> Iterator[str]:
+def _unmeasured(requirement: Requirement, ran: Mapping[str, Judged], facts: RunFacts) -> Iterator[str]:
     """Yield why accepted tests measured no speed. Journals under older rules are judged as before."""
     if not requirement.measured_by or (facts.opened.rules or UNNUMBERED) < MEASURED_SINCE:
         return
@@ -487,7 +489,7 @@ def _unrecovered(requirement: Requirement, ran: Mapping[str, Judged]) -> Iterato
         yield f"no guest failed over: {', '.join(sorted(set(waited)))} stayed down, as consent.stay_down allows"
 
 
-def _unread(ran: Mapping[str, Judged], facts: Facts) -> Iterator[str]:
+def _unread(ran: Mapping[str, Judged], facts: RunFacts) -> Iterator[str]:
     """Yield the accepted restores in which nothing read the copy's data."""
     for test in (facts.tests[name] for name in ran if name in facts.tests and ran[name].verdict == "accepted"):
         if any(claim.measure == "restore_time" for claim in test.claims) and not content_checked(test):

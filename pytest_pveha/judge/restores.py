@@ -9,12 +9,12 @@ from typing import Any
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.measures.restores import restore_time, tier_restore, tier_restore_time
 from pytest_pveha.judge.one_test import TestVerdict
-from pytest_pveha.judge.records import Facts, strings
+from pytest_pveha.judge.records import RunFacts, strings
 from pytest_pveha.record.kinds import LastRestore
 from pytest_pveha.terms.verdicts import WORST_FIRST
 
 
-def restores(tests: Sequence[TestVerdict], facts: Facts) -> dict[str, Any] | None:
+def restores(tests: Sequence[TestVerdict], facts: RunFacts) -> dict[str, Any] | None:
     """Return the object ``restores`` of verdict.json; None if the journal lists no guests for it."""
     if facts.history is None or facts.history.restores is None:
         return None
@@ -44,7 +44,7 @@ def restores(tests: Sequence[TestVerdict], facts: Facts) -> dict[str, Any] | Non
     return {"guests": guests, "tiers": list(_tiers(tests, facts))}
 
 
-def _tiers(tests: Sequence[TestVerdict], facts: Facts) -> Iterator[dict[str, Any]]:
+def _tiers(tests: Sequence[TestVerdict], facts: RunFacts) -> Iterator[dict[str, Any]]:
     for test in tests:
         for claim in facts.tests[test.id].claims if test.id in facts.tests else ():
             if claim.measure != tier_restore_time.__name__:

@@ -8,7 +8,7 @@ from typing import Final
 from pytest_pveha.judge import scene
 from pytest_pveha.judge.guest_outages import stays_of
 from pytest_pveha.judge.outages import asked_by
-from pytest_pveha.judge.records import Facts, TestFacts
+from pytest_pveha.judge.records import RunFacts, TestFacts
 from pytest_pveha.judge.recovery_times import undamaged
 from pytest_pveha.record.kinds import GuestOutlook, OutlookLine, Timed
 
@@ -27,7 +27,7 @@ class ShownOnNodes:
         boots: those that this run measured.
     """
 
-    def __init__(self, facts: Facts, outlook: OutlookLine, boots: Mapping[str, Timed]) -> None:
+    def __init__(self, facts: RunFacts, outlook: OutlookLine, boots: Mapping[str, Timed]) -> None:
         self._trials = facts.trials
         self._boots = boots
         self._storages: dict[str, list[str]] = {}

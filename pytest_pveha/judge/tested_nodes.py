@@ -7,7 +7,7 @@ from typing import Final
 
 from pytest_pveha.judge import scene
 from pytest_pveha.judge.coverage import CoveringTest
-from pytest_pveha.judge.records import Facts, TestFacts, mapping
+from pytest_pveha.judge.records import RunFacts, TestFacts, mapping
 from pytest_pveha.terms.verdicts import UNCOUNTED, worst
 
 UNTESTED: Final = "not proven"
@@ -18,7 +18,7 @@ NO_TURN: Final = "node passed over"
 _PLANNED: Final = ("clean-reboot", "clean-power-off", "update")
 
 
-def node_verdicts(tests: Sequence[CoveringTest], facts: Facts) -> dict[str, str]:
+def node_verdicts(tests: Sequence[CoveringTest], facts: RunFacts) -> dict[str, str]:
     """Return for each node of the site the worst verdict of the tests that were to take it down.
 
     An accepted test counts only if the node really went down, and not by a clean shutdown.

@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from pytest_pveha.judge.records import SECOND, Facts
+from pytest_pveha.judge.records import SECOND, RunFacts
 
 
 @dataclass(frozen=True, slots=True)
-class Spent:
+class TimeSpent:
     """Seconds of the site's clock, from the journal's first line to its last."""
 
     whole: float
@@ -40,11 +40,11 @@ class Spent:
         }
 
 
-def spent(facts: Facts) -> Spent | None:
+def spent(facts: RunFacts) -> TimeSpent | None:
     """Return how the run's time was spent; None if the journal doesn't say it or the run broke nothing."""
     if facts.first is None or facts.close is None or facts.closing is None or not facts.faults:
         return None
     waited, watched = facts.close.waited, facts.close.watched
     if waited is None or watched is None or min(waited, watched) < 0:
         return None
-    return Spent((facts.closing.mono - facts.first.mono) / SECOND, waited / SECOND, watched / SECOND)
+    return TimeSpent((facts.closing.mono - facts.first.mono) / SECOND, waited / SECOND, watched / SECOND)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from pytest_pveha.judge.records import Facts, mapping, text
+from pytest_pveha.judge.records import RunFacts, mapping, text
 from pytest_pveha.terms.finding import Finding, define, some
 from pytest_pveha.terms.updates import FINISHED
 
@@ -17,7 +17,7 @@ UNEQUAL: Final = define(
 )
 
 
-def findings(facts: Facts) -> list[Finding]:
+def findings(facts: RunFacts) -> list[Finding]:
     """Return a finding if the nodes differ, or if one doesn't tell its versions."""
     goal, end, rows = facts.update_baseline, facts.updated_software, facts.updated_nodes
     if goal is None or not all(node in rows and rows[node].state in FINISHED for node in goal.nodes):

@@ -20,11 +20,11 @@ from pytest_pveha.judge.guest_outages import guest_outages
 from pytest_pveha.judge.guest_stops import guest_stops
 from pytest_pveha.judge.one_test import ABSENT, TestVerdict, judged
 from pytest_pveha.judge.recorded import NOT_THERE
-from pytest_pveha.judge.records import Facts, gather
+from pytest_pveha.judge.records import RunFacts, gather
 from pytest_pveha.judge.requirements import Answered, answers
 from pytest_pveha.judge.restores import restores
 from pytest_pveha.judge.tested_nodes import NO_TURN, node_verdicts
-from pytest_pveha.judge.time_spent import Spent, spent
+from pytest_pveha.judge.time_spent import TimeSpent, spent
 from pytest_pveha.record.journal import Line
 from pytest_pveha.record.kinds import Draw, GateCheck, NodeUpdate, RecordedApproval, SnapshotLine, UpdatedSoftware
 from pytest_pveha.record.rules import UNNUMBERED
@@ -62,7 +62,7 @@ _AS_READY: Final = "The site is as ready as before when the run ends"
 
 
 @dataclass(frozen=True, slots=True)
-class Left:
+class SiteAtEnd:
     """The site at the end compared with the beginning. It decides nothing: the run waits for what must be restored."""
 
     compared: bool
@@ -98,8 +98,8 @@ class Verdict:
     unproven: tuple[tuple[str, Finding], ...]
     """What isn't proven: the run as a whole, a test or a measure, each with the reason."""
     tests: tuple[TestVerdict, ...]
-    left: Left
-    spent: Spent | None = None
+    left: SiteAtEnd
+    spent: TimeSpent | None = None
     campaign: dict[str, Any] | None = None
     """Seed and steps, if the tests were drawn at random."""
     approval: RecordedApproval | None = None
@@ -275,7 +275,7 @@ def _cause(test: TestVerdict) -> Finding:
     return next(finding for finding in test.findings if finding.counts and finding.verdict == test.verdict)
 
 
-def _not_there(facts: Facts) -> list[tuple[str, Finding]]:
+def _not_there(facts: RunFacts) -> list[tuple[str, Finding]]:
     """Return checks and expectations about parts that the site doesn't have, each once."""
     absent = [check for check in facts.gates if check.answer == NOT_THERE]
     checks = [(row.title, row.saw) for row in absent]
@@ -297,14 +297,14 @@ def _campaign(draw: Draw | None) -> dict[str, Any] | None:
     return replace(draw, steps=[row for row in draw.steps if row.step is not None]).to_json()
 
 
-def _left(left: SnapshotLine | None) -> Left:
+def _left(left: SnapshotLine | None) -> SiteAtEnd:
     if left is None or left.differences is None:
-        return Left(compared=False)
+        return SiteAtEnd(compared=False)
     by_others = old_lines.by_others(left) if left.by_others is None else left.by_others
-    return Left(True, tuple(left.differences), tuple(left.surroundings or ()), tuple(by_others))
+    return SiteAtEnd(True, tuple(left.differences), tuple(left.surroundings or ()), tuple(by_others))
 
 
-def _spelled(worst: str, *, partial: bool, facts: Facts) -> str:
+def _spelled(worst: str, *, partial: bool, facts: RunFacts) -> str:
     opened = facts.opened
     if worst != "accepted":
         return worst
@@ -319,7 +319,7 @@ def _spelled(worst: str, *, partial: bool, facts: Facts) -> str:
     return f"accepted ({', '.join(words)})" if words else "accepted"
 
 
-def _overall(facts: Facts, tests: Sequence[TestVerdict]) -> list[Finding]:
+def _overall(facts: RunFacts, tests: Sequence[TestVerdict]) -> list[Finding]:
     """Return the findings against the run as a whole."""
     findings = [NOT_OPENED()] if facts.open is None else []
     if facts.close is None:
@@ -336,11 +336,11 @@ def _overall(facts: Facts, tests: Sequence[TestVerdict]) -> list[Finding]:
     return findings + [one for fault in facts.faults if fault.test is None for one in fault_findings.of_heal(fault)]
 
 
-def _guests_then_and_now(facts: Facts) -> tuple[Found | None, Found | None]:
+def _guests_then_and_now(facts: RunFacts) -> tuple[Found | None, Found | None]:
     return found_from_json(facts.opened.guests_before), found_from_json(facts.opened.guests)
 
 
-def _gate(facts: Facts, levels: Levels) -> TestVerdict | None:
+def _gate(facts: RunFacts, levels: Levels) -> TestVerdict | None:
     """Judge the readiness checks before the first fault; None if the run needed none.
 
     If a check that refuses no fault can't tell, that leaves only the statement about the configuration open.
@@ -366,7 +366,7 @@ def _gate(facts: Facts, levels: Levels) -> TestVerdict | None:
     return replace(gate, reason=f"{start}: {in_words(causes, len(causes))}")
 
 
-def _tests(facts: Facts, gate: TestVerdict | None, levels: Levels) -> list[TestVerdict]:
+def _tests(facts: RunFacts, gate: TestVerdict | None, levels: Levels) -> list[TestVerdict]:
     """Return the verdicts on the gate, on tests that ran or didn't, and on those that are out of scope or waived."""
     opened = facts.opened
     version = opened.rules or UNNUMBERED
@@ -390,7 +390,7 @@ def _tests(facts: Facts, gate: TestVerdict | None, levels: Levels) -> list[TestV
     return result
 
 
-def _end(facts: Facts, levels: Levels) -> list[TestVerdict]:
+def _end(facts: RunFacts, levels: Levels) -> list[TestVerdict]:
     """Return the verdict on the readiness checks at the end of the run, unless they all passed."""
     ready = facts.left.ready if facts.left else None
     if ready is None or ready.answer == "yes":
@@ -400,7 +400,7 @@ def _end(facts: Facts, levels: Levels) -> list[TestVerdict]:
     return [TestVerdict.of(END, _AS_READY, findings, f"with a warning: {in_words(findings)}")]
 
 
-def _not_run(facts: Facts, gate: TestVerdict | None, levels: Levels) -> Finding:
+def _not_run(facts: RunFacts, gate: TestVerdict | None, levels: Levels) -> Finding:
     """Return why selected tests didn't run."""
     refuses = any(finding.counts for finding in recorded.of_checks(facts.gates, levels))
     if gate is not None and gate.verdict in ("rejected", "inconclusive") and refuses and not facts.faults:

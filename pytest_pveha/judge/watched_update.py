@@ -14,7 +14,7 @@ from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge.intervals import Span, changes, touches
 from pytest_pveha.judge.measured import Measured, between
 from pytest_pveha.judge.outages import outages
-from pytest_pveha.judge.records import SECOND, Facts, TestFacts
+from pytest_pveha.judge.records import SECOND, RunFacts, TestFacts
 from pytest_pveha.record.kinds import NEVER, Seen, TaskRecord
 from pytest_pveha.terms.changes import SLACK
 from pytest_pveha.terms.finding import Finding, define
@@ -56,7 +56,7 @@ class Reboot:
 
 
 @dataclass(frozen=True, slots=True)
-class Move:
+class GuestMove:
     """A guest left its node, or a migration of it failed."""
 
     guest: str
@@ -101,7 +101,7 @@ def _role(test: TestFacts, node: str, gone: int) -> str:
     return "crm-master" if known and known[-1].new == node else "other"
 
 
-def moves(test: TestFacts) -> list[Move]:
+def moves(test: TestFacts) -> list[GuestMove]:
     """Return the moves of all guests in their order, also of those that aren't in the inventory."""
     tasks: dict[str, list[TaskRecord]] = {sid: [] for sid in test.scene.guests}
     for task in sorted(test.tasks or (), key=lambda task: task.begin):
@@ -111,7 +111,7 @@ def moves(test: TestFacts) -> list[Move]:
     return sorted(found, key=lambda move: (move.at, move.guest))
 
 
-def _migrations(test: TestFacts, sid: str, tasks: list[TaskRecord]) -> Iterator[Move]:
+def _migrations(test: TestFacts, sid: str, tasks: list[TaskRecord]) -> Iterator[GuestMove]:
     sightings = [
         *((seen.high, Placement.of(seen.new).node) for seen in test.told(f"service/{sid}")),
         *((seen.high, history.node_of(seen)) for seen in _starts(test, sid)),
@@ -121,13 +121,13 @@ def _migrations(test: TestFacts, sid: str, tasks: list[TaskRecord]) -> Iterator[
         began = task.begin + SLACK
         seconds = max(0, (task.end - SLACK - began) // SECOND) if task.end < NEVER else None
         if task in test.failed_migrations:
-            yield Move(sid, began, task.node, "", "failed migration", seconds)
+            yield GuestMove(sid, began, task.node, "", "failed migration", seconds)
             continue
         later = sorted((at, node) for at, node in sightings if at > began and node not in ("", task.node))
-        yield Move(sid, began, task.node, later[0][1] if later else "", "migration", seconds)
+        yield GuestMove(sid, began, task.node, later[0][1] if later else "", "migration", seconds)
 
 
-def _jumps(test: TestFacts, sid: str, tasks: list[TaskRecord]) -> Iterator[Move]:
+def _jumps(test: TestFacts, sid: str, tasks: list[TaskRecord]) -> Iterator[GuestMove]:
     """Yield the guest's starts on another node that no migration explains."""
     here, since = Placement.of(test.scene.guest(sid).was).node, 0
     for start in _starts(test, sid):
@@ -136,7 +136,7 @@ def _jumps(test: TestFacts, sid: str, tasks: list[TaskRecord]) -> Iterator[Move]
             continue  # the process that waited for it
         migrated = [task for task in tasks if task not in test.failed_migrations and since < task.end]
         if here and node != here and not any(task.begin <= start.high for task in migrated):
-            yield Move(sid, start.high, here, node, "no task")
+            yield GuestMove(sid, start.high, here, node, "no task")
         here, since = node, max([start.high, *(task.end for task in migrated if task.begin <= start.high)])
 
 
@@ -157,7 +157,7 @@ def findings(test: TestFacts) -> list[Finding]:
     return [*([FAILED(program=program, exit_code=code)] if code else []), *aborted]
 
 
-def as_json(facts: Facts) -> dict[str, Any] | None:
+def as_json(facts: RunFacts) -> dict[str, Any] | None:
     """Return the update's object in verdict.json; None if the run watched none."""
     test = facts.tests.get(UPDATE)
     if test is None or test.update is None:
@@ -190,7 +190,7 @@ def as_json(facts: Facts) -> dict[str, Any] | None:
     }
 
 
-def _utc(facts: Facts, mono: int) -> str | None:
+def _utc(facts: RunFacts, mono: int) -> str | None:
     """Return the moment to the second; None if the journal's times are damaged."""
     if facts.first is None:
         return None

@@ -15,7 +15,7 @@ from pytest_pveha.errors import EvidenceError, PvehaError
 from pytest_pveha.handles.monitoring import Alert, Monitoring
 from pytest_pveha.record.journal import Write
 from pytest_pveha.record.kinds import NEVER, AlertEnd, AlertLine, AlertsOpen, AlertsRead
-from pytest_pveha.terms.alerts import Names, topics_in
+from pytest_pveha.terms.alerts import NameFinder, topics_in
 
 HELD_UP = 10 * SECOND
 """Nanoseconds by which a reading may be late. In a longer gap an alert may have come and gone."""
@@ -35,7 +35,7 @@ class AlertListener:
 
     def __init__(self, monitoring: Monitoring, clock: Clock, write: Write) -> None:
         self._monitoring, self._clock, self._write = monitoring, clock, write
-        self._names = Names(monitoring.names)
+        self._names = NameFinder(monitoring.names)
         self._named: dict[str, tuple[str, ...]] = {}
         """The texts of the last reading, with their subjects."""
         self._lines: dict[_Key, AlertLine] = {}

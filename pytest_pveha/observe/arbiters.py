@@ -17,7 +17,7 @@ from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.ceph_facts.ceph_map import ASK
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer, View
-from pytest_pveha.observe.watchers.polling import EVERY, Turns
+from pytest_pveha.observe.watchers.polling import EVERY, NodePoller
 from pytest_pveha.observe.watchers.streaks import Streaks
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.placement import seen_name
@@ -36,7 +36,7 @@ class MonWitness:
         self._clock = observer.site.clock
         self._streaks = Streaks(observer.write, EVERY)
         observer.afresh(seen_name("mon"))
-        self._turns = Turns(observer, nodes, self._ask, self._streaks, "mon:")
+        self._turns = NodePoller(observer, nodes, self._ask, self._streaks, "mon:")
 
     def __call__(self, view: View) -> None:
         """Ask the mons whose turn it is."""

@@ -8,7 +8,7 @@ Moments = tuple[float, int]
 """``since`` and ``broken_at`` of an incident."""
 
 
-class Incident:
+class FaultTimes:
     """The latest fault. When a fault that was injected inside of another is over, the outer one is the incident."""
 
     def __init__(self, clock: Clock) -> None:

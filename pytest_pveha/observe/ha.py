@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import SiteError, UnknownCertificate
-from pytest_pveha.handles.cluster.cluster import Manager, Service
+from pytest_pveha.handles.cluster.cluster import HaService, Manager
 from pytest_pveha.handles.guests.guest import Guests, Nodes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe import limits, progress
@@ -20,13 +20,13 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.traces import read_tasks
 from pytest_pveha.observe.watchers.witness import WITNESS_TIMEOUT
 from pytest_pveha.terms import ha_timers
-from pytest_pveha.terms.changes import Change, Traces, who_did
+from pytest_pveha.terms.changes import Change, ChangeClues, who_did
 from pytest_pveha.terms.counts import counted, guests_are
 from pytest_pveha.terms.expectations import WHOLE_QUORUM
 from pytest_pveha.terms.finding import Premise
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.placement import Placement
-from pytest_pveha.terms.tasks import TYPES, What, starts_or_moves
+from pytest_pveha.terms.tasks import TYPES, ChangeKind, starts_or_moves
 
 REREAD = 30 * SECOND
 """Nanoseconds after which a journal is read again for why a guest does not start. The LRM tries every ten seconds."""
@@ -269,7 +269,7 @@ def under_way(manager: Manager) -> list[str]:
     PVE 9.2). A service stays in ``freeze`` if HA is disarmed or its node is off.
     """
 
-    def passes(row: Service) -> bool:
+    def passes(row: HaService) -> bool:
         frozen = row.state == "freeze" and manager.nodes.get(row.node) == "online" and not manager.disarmed
         return frozen or row.state in PASSING
 
@@ -429,9 +429,9 @@ def _stopped_by_others(observer: Observer, sid: str) -> bool:
     """Return whether HA has stopped the guest for a task of somebody else. Our own requests are no tasks."""
     if Placement.of(observer.last(f"service/{sid}")).state != "stopped" or sid in observer.requested:
         return False
-    stop = Change(What.STOPPED, sid)
+    stop = Change(ChangeKind.STOPPED, sid)
     if stop not in observer.explained:
-        for cause in who_did(stop, Traces(read_tasks(observer.site, observer.opened))):
+        for cause in who_did(stop, ChangeClues(read_tasks(observer.site, observer.opened))):
             if cause.asked_ha:
                 observer.explained[stop] = cause
     return stop in observer.explained

@@ -17,7 +17,7 @@ from pytest_pveha.handles.node import Node, Processes
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.answer import Answer, cant_tell, not_there
 from pytest_pveha.observe.ceph_facts.ceph_memory import CephMemory
-from pytest_pveha.observe.fault_times import Incident
+from pytest_pveha.observe.fault_times import FaultTimes
 from pytest_pveha.observe.guest_answers import GuestAnswers
 from pytest_pveha.observe.process_tables import ANEW, UnwatchedEnds, begun
 from pytest_pveha.observe.questions import Contact, Questions
@@ -25,7 +25,7 @@ from pytest_pveha.observe.state.healed_run import HealedRun
 from pytest_pveha.passes import as_of, no_pass
 from pytest_pveha.record.journal import Write
 from pytest_pveha.record.kinds import Note, Seen
-from pytest_pveha.terms.changes import Cause, Change
+from pytest_pveha.terms.changes import Change, ChangeAuthor
 from pytest_pveha.terms.placement import Placement, seen_name
 
 UNSEEN = 10 * SECOND
@@ -83,7 +83,7 @@ class Observer:
         """The HA services that we asked HA to start, stop or disable. Such a request for any other is not ours."""
         self.left_down = frozenset[str]()
         """The guests that stay down while the present faults last, with the consent's leave. Nobody waits for them."""
-        self.explained: dict[Change, Cause] = {}
+        self.explained: dict[Change, ChangeAuthor] = {}
         """Who made the changes that other people made. The cluster soon forgets its tasks."""
         self.left_to_others: set[str] = set()
         """Guests that people moved or stopped while a node was emptied. They stay as they are."""
@@ -102,7 +102,7 @@ class Observer:
         self.boot_seconds: dict[str, float] = {}
         """The nodes' boot times as far as they are known; see ``boots``."""
         self.questions = Questions(site.clock, self.write, tell, contact)
-        self.incident = Incident(site.clock)
+        self.incident = FaultTimes(site.clock)
         self.guest_answers = GuestAnswers()
         self.ceph_memory = CephMemory()
         self.unwatched_ends = UnwatchedEnds(site)

@@ -11,7 +11,7 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.rack_operator import RackOperator
 from pytest_pveha.record.journal import Write
 from pytest_pveha.record.kinds import AnswerLine, AskLine, Note
-from pytest_pveha.record.operator_questions import MEANINGS, Desk, Question, Said, Word, login
+from pytest_pveha.record.operator_questions import MEANINGS, OperatorAnswer, OperatorInbox, Question, Word, login
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.refusals import NO_UNDO, refusal
 
@@ -43,11 +43,11 @@ class Terminal(Protocol):
 class Contact:
     """How the operator can be asked during a run, or while it is healed."""
 
-    desk: Desk
+    desk: OperatorInbox
     terminal: Terminal | None = None
     stop_asked: Callable[[], str | None] = lambda: None
     """Why the run is to end now; None while it may go on."""
-    keep: Callable[[Question, Said | None], bool] = lambda question, said: True
+    keep: Callable[[Question, OperatorAnswer | None], bool] = lambda question, said: True
     """Writes a question and its answer where a healer on another machine finds them; returns whether it will."""
 
 
@@ -148,7 +148,7 @@ class Questions:
                 terminal.ask(self._prompts[step])
         return word
 
-    def said(self, step: str) -> Said | None:
+    def said(self, step: str) -> OperatorAnswer | None:
         """Return the answer, or None. The journal gets it when it is first seen."""
         contact = self.contact
         before = self._open.get(step)

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 from pytest_pveha.observe.answer import Answer, cant_tell, unless, yes
 from pytest_pveha.observe.failover.memory import MEMORY_SHARE
-from pytest_pveha.observe.failover.model import Loss, Outcome
+from pytest_pveha.observe.failover.model import GuestOutcome, LostParts
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.readiness.check import check
@@ -47,7 +47,7 @@ def capacity(observer: Observer) -> Answer:
     here = [row for row in cluster.guests.values() if row.node in nodes]  # a removed node leaves its guests' files
     if unsized := [row.sid for row in here if row.status != "stopped" and not row.memory]:
         return cant_tell(f"the API doesn't report the memory of {', '.join(unsized)}")
-    losses = [Loss(frozenset({name})) for name in sorted(nodes)] if len(nodes) > 1 else []
+    losses = [LostParts(frozenset({name})) for name in sorted(nodes)] if len(nodes) > 1 else []
     findings = [found for loss in losses for one in cluster.failover(loss).values() for found in _findings(one)]
     untold = cluster.ha.rules.untold()
     for sid in sorted(untold.keys() & cluster.running.keys()):
@@ -56,7 +56,7 @@ def capacity(observer: Observer) -> Answer:
     return unless(findings, yes(f"the HA guests of each of {len(nodes)} nodes fit on the others"))
 
 
-def _findings(outcome: Outcome) -> Iterator[Finding]:
+def _findings(outcome: GuestOutcome) -> Iterator[Finding]:
     if outcome.fate == "no-memory":
         yield capacity.code(outcome.sid, outcome.why, node=outcome.home)
     elif outcome.overcommits:

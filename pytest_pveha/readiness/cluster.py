@@ -25,7 +25,7 @@ from pytest_pveha.readiness.responding import not_responding
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.finding import define
 from pytest_pveha.terms.guest_id import GuestId
-from pytest_pveha.terms.tasks import MIGRATIONS, Task, What, task_type
+from pytest_pveha.terms.tasks import MIGRATIONS, ChangeKind, PveTask, task_type
 
 CLOCK = 1.0
 """Seconds by which a node's clock may differ from ours. Node clocks decide the age of locks and statuses."""
@@ -351,9 +351,11 @@ def _at_work(observer: Observer) -> dict[str, str]:
         return {}
     now, online = observer.site.clock.now().utc / SECOND, cluster.membership().online
     tasks = [
-        Task(task.type, task.id, task.node, 0, 0)
+        PveTask(task.type, task.id, task.node, 0, 0)
         for task in cluster.recent_tasks(now - FRESH)
-        if not task.error and online.get(task.node) and task_type(task.type).does & (What.DOWN | What.STARTED)
+        if not task.error
+        and online.get(task.node)
+        and task_type(task.type).does & (ChangeKind.DOWN | ChangeKind.STARTED)
     ]
     working = {task.node for task in tasks if task_type(task.type).begun == "also by HA"}
     services = cluster.manager().services if working else {}

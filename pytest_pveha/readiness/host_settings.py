@@ -66,7 +66,7 @@ def pages_and_mtu(observer: Observer) -> Answer:
         return huge_pages.free_pages(site.nodes[node], size)
 
     @cache
-    def wiring() -> dict[str, ring_cards.Wiring]:
+    def wiring() -> dict[str, ring_cards.RingWiring]:
         return site.nodes.each(ring_cards.wiring)
 
     @cache

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from pytest_pveha.observe.answer import Answer, cant_tell, no, unless, wrong, yes
-from pytest_pveha.observe.failover.model import Loss
+from pytest_pveha.observe.failover.model import LostParts
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.readiness.check import check
@@ -222,7 +222,7 @@ def _fits(observer: Observer) -> Answer:
     results, found = [], []
     for room, lost in site.layout.rooms.items():
         # whether HA's rules let a guest leave its room is another question
-        coming = [one for one in cluster.failover(Loss(frozenset(lost), by_operator=True)).values() if one.nodes]
+        coming = [one for one in cluster.failover(LostParts(frozenset(lost), by_operator=True)).values() if one.nodes]
         if short := [f"{one.sid}: {one.why}" for one in coming if one.fate == "no-memory"]:
             found.append(_fits.code("", some(short), room=room))
         elif tight := [f"{one.sid}: {one.overcommits}" for one in coming if one.overcommits]:

@@ -12,7 +12,7 @@ from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.cluster import migration
 from pytest_pveha.handles.layout import Layout
 from pytest_pveha.handles.network import bonds, lldp, services
-from pytest_pveha.handles.network.ring_cards import Wiring, link_to, wiring
+from pytest_pveha.handles.network.ring_cards import RingWiring, link_to, wiring
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.storage.storages import HOLDS_GUESTS
 from pytest_pveha.observe.answer import Answer, cant_tell, unless, wrong, yes
@@ -96,7 +96,7 @@ def corosync_dedicated(observer: Observer) -> Answer:
     osds = told_by(observer, lambda node: shell.osd_map(node, deadline(ASK))).osds.values() if site.has_ceph else ()
     of_ceph = {address for osd in osds for address in (osd.public, osd.back)}
 
-    def traffic(node: Node, wired: Wiring) -> Iterator[tuple[str, frozenset[str]]]:
+    def traffic(node: Node, wired: RingWiring) -> Iterator[tuple[str, frozenset[str]]]:
         yield "migration", wired.cards(wired.link_in(over)) if over else wired.cards_at(own.get(node.name, ""))
         for address in sorted(of_ceph & wired.addresses.keys()):
             yield "Ceph", wired.cards_at(address)
@@ -208,7 +208,7 @@ def _rings(observer: Observer) -> dict[str, tuple[str, ...]]:
     return {name: rings.get(name, ()) for name in observer.site.nodes.names}
 
 
-def _declared(layout: Layout, wired: Wiring, rings: Iterable[str], bond: str) -> set[str]:
+def _declared(layout: Layout, wired: RingWiring, rings: Iterable[str], bond: str) -> set[str]:
     """Return the switches that the inventory names for the networks over that bond."""
     links = {
         **{f"corosync{number}": wired.addresses.get(address, "") for number, address in enumerate(rings)},

@@ -64,14 +64,14 @@ class Question:
 
 
 @dataclass(frozen=True, slots=True)
-class Said:
+class OperatorAnswer:
     """An answer, and the user who gave it."""
 
     word: Word
     user: str
 
 
-class Desk:
+class OperatorInbox:
     """The questions of one run on this machine."""
 
     def __init__(self, run: str, environ: Mapping[str, str] = os.environ) -> None:
@@ -106,7 +106,7 @@ class Desk:
         asked = [question for step in steps if (question := self.question(step)) is not None]
         return [question for question in asked if not question.settled and self.answer(question.step) is None]
 
-    def say(self, step: str, word: Word, user: str) -> Said:
+    def say(self, step: str, word: Word, user: str) -> OperatorAnswer:
         """Answer the question, and return the answer that counts: the first one, which may be an earlier one.
 
         Raises:
@@ -124,9 +124,9 @@ class Desk:
             raise EvidenceError(
                 f"{path}: cannot be written ({error.strerror}), so the run does not get this answer"
             ) from error
-        return self.answer(step) or Said(word, user)
+        return self.answer(step) or OperatorAnswer(word, user)
 
-    def recall(self, step: str, text: str, who: str, settled: bool, said: Said | None) -> None:
+    def recall(self, step: str, text: str, who: str, settled: bool, said: OperatorAnswer | None) -> None:
         """Write a question and its answer of a run that asked on another machine and has ended.
 
         Raises:
@@ -137,12 +137,12 @@ class Desk:
         if said is not None:
             self.say(step, said.word, said.user)
 
-    def answer(self, step: str) -> Said | None:
+    def answer(self, step: str) -> OperatorAnswer | None:
         """Return the first answer; None if there is none yet."""
         fields = _read(self._answer(step))
         if fields is None or fields.get("word") not in WORDS:
             return None
-        return Said(fields["word"], str(fields.get("user") or "nobody knows who"))
+        return OperatorAnswer(fields["word"], str(fields.get("user") or "nobody knows who"))
 
     def settle(self, step: str) -> None:
         """Note that the step was seen to be done, so that it needs no answer."""

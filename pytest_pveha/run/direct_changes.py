@@ -36,7 +36,7 @@ Arguments = Mapping[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
-class Change:
+class ChangeRule:
     """What a method needs."""
 
     family: str | None = None
@@ -57,29 +57,29 @@ def _mains(observer: Observer, node: str, arguments: Arguments) -> DirectUndo | 
     return None if "on" in arguments.values() else DirectUndo("mains", node)
 
 
-_UNIT = Change("process", lambda observer, node, arguments: as_it_is(observer, "unit", node, arguments["unit"]))
+_UNIT = ChangeRule("process", lambda observer, node, arguments: as_it_is(observer, "unit", node, arguments["unit"]))
 
-CHANGING: Mapping[type, Mapping[str, Change]] = {
-    Bmc: {"set_power": Change("power", _power)},
-    Pdu: {"switch": Change("power", _mains)},
+CHANGING: Mapping[type, Mapping[str, ChangeRule]] = {
+    Bmc: {"set_power": ChangeRule("power", _power)},
+    Pdu: {"switch": ChangeRule("power", _mains)},
     Cluster: {
-        "go_down": Change("maintenance", _power),
-        "request": Change("guest", lambda observer, sid, arguments: as_it_is(observer, "state", sid)),
-        "set_failback": Change("guest", lambda observer, sid, arguments: as_it_is(observer, "failback", sid)),
-        **dict.fromkeys(("migrate", "migrate_without_ha", "relocate", "start", "shut_down"), Change("guest")),
+        "go_down": ChangeRule("maintenance", _power),
+        "request": ChangeRule("guest", lambda observer, sid, arguments: as_it_is(observer, "state", sid)),
+        "set_failback": ChangeRule("guest", lambda observer, sid, arguments: as_it_is(observer, "failback", sid)),
+        **dict.fromkeys(("migrate", "migrate_without_ha", "relocate", "start", "shut_down"), ChangeRule("guest")),
     },
     Units: {
         **dict.fromkeys(("start", "stop", "restart", "take_away", "give_back"), _UNIT),
-        **dict.fromkeys(("arm", "arm_for_good", "at_boots", "disarm"), Change()),
+        **dict.fromkeys(("arm", "arm_for_good", "at_boots", "disarm"), ChangeRule()),
     },
-    Node: {"act": Change()},
-    Disk: dict.fromkeys(("write", "overwrite", "found", "remove", "discard"), Change()),
-    Agent: {"write": Change()},
-    Container: {"write": Change()},
-    Failover: {"run": Change("storage")},
+    Node: {"act": ChangeRule()},
+    Disk: dict.fromkeys(("write", "overwrite", "found", "remove", "discard"), ChangeRule()),
+    Agent: {"write": ChangeRule()},
+    Container: {"write": ChangeRule()},
+    Failover: {"run": ChangeRule("storage")},
     RestoredGuests: dict.fromkeys(
         ("restore", "drop", "start", "stop", "stop_task", "destroy", "forget", "free_volume", "unlock"),
-        Change("restore"),
+        ChangeRule("restore"),
     ),
 }
 """Every method that a fixture reaches and that changes the site. ``Bmc`` and ``Pdu`` stand for the site's drivers."""
@@ -129,7 +129,7 @@ class DirectChanges:
         undos, self._undos = self._undos, []
         undo_all(self._observer, undos)
 
-    def _asking(self, method: Callable[..., Any], name: str, change: Change) -> Callable[..., Any]:
+    def _asking(self, method: Callable[..., Any], name: str, change: ChangeRule) -> Callable[..., Any]:
         @wraps(method)
         def asking(handle: object, *values: Any, **named: Any) -> Any:
             if _is_a_tests(inspect.currentframe()):
@@ -145,7 +145,7 @@ class DirectChanges:
         target = self._nodes.get(id(handle)) or next(filter(None, named), "")
         return target.name if isinstance(target, Node) else str(target)
 
-    def _before(self, name: str, change: Change, target: str, arguments: Arguments) -> None:
+    def _before(self, name: str, change: ChangeRule, target: str, arguments: Arguments) -> None:
         """Refuse the call, or put the run on the register and the call's undo into the journal."""
         observer = self._observer
         if self.declared is None:

@@ -17,14 +17,14 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.verdict import Verdict
 from pytest_pveha.results.comparison.baseline import NONE
 from pytest_pveha.results.history import History
-from pytest_pveha.run.result_files import Evidence, declared_key
+from pytest_pveha.run.result_files import ResultFiles, declared_key
 from pytest_pveha.run.run import Run
 
 _ENDS = (b"</html>", b"</testsuites>")
 """The last bytes of complete reports of pytest-html and JUnit."""
 
 
-class RunFolder(Evidence):
+class RunFolder(ResultFiles):
     """Writes and seals the run folder. Until it exists, pytest-html and JUnit write to a temporary folder."""
 
     def __init__(self, config: pytest.Config, inventory: InventoryFile) -> None:

@@ -18,7 +18,7 @@ from pytest_pveha.faults.fault import Fault, Reach
 from pytest_pveha.faults.guest import GuestMoved
 from pytest_pveha.faults.safety.interlock import SiteSurvey, interlock, losses
 from pytest_pveha.faults.safety.objections import storages
-from pytest_pveha.faults.safety.objections.codes import Cause, cause_of
+from pytest_pveha.faults.safety.objections.codes import ObjectionKind, cause_of
 from pytest_pveha.faults.safety.objections.survey import Terms
 from pytest_pveha.faults.storage import StorageCut
 from pytest_pveha.handles.rack_operator import call
@@ -63,7 +63,7 @@ def _resynced(storage: str) -> Condition:
         found = storages.asked(observer.site, storage)
         if found is None:
             return yes("its command ended with status 0")
-        return (no if cause_of(found) is Cause.PASSING else never)(found.details)
+        return (no if cause_of(found) is ObjectionKind.PASSING else never)(found.details)
 
     return Condition(f"storage {storage} is healthy", ask)
 

@@ -12,7 +12,7 @@ from pytest_pveha.faults.safety.session import tell_fired
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.record.open_runs import OpenRuns, open_faults
-from pytest_pveha.record.operator_questions import Question, Said
+from pytest_pveha.record.operator_questions import OperatorAnswer, Question
 from pytest_pveha.run.run_journal import RunJournal
 from pytest_pveha.staging.healing import supervisor
 
@@ -71,7 +71,7 @@ class HealRegister:
             about = {"site": self._inventory.name, "cluster": self._found.cluster, "host": socket.gethostname()}
             self._dead_men.begin({**about, "pveha": __version__, "found": self._found.to_json()})
 
-    def keep_question(self, question: Question, said: Said | None) -> bool:
+    def keep_question(self, question: Question, said: OperatorAnswer | None) -> bool:
         """Write a question to the operator on the nodes, if they remember this run. Return whether a majority did."""
         return self._kept and self._dead_men.asked(question, said)
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.dry_run import NOTHING, DryRun
-from pytest_pveha.faults.safety.objections.codes import Cause, cause_of
+from pytest_pveha.faults.safety.objections.codes import ObjectionKind, cause_of
 from pytest_pveha.faults.safety.objections.guests import NO_NODE
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.answer import Answer, wrong, yes
@@ -64,9 +64,11 @@ def answer_of(objections: Sequence[Finding], *, consented: bool) -> Answer:
     Raises:
         PreflightRefused: an objection is about the site itself, or about something that couldn't be read.
     """
-    if lasting := [finding for finding in objections if cause_of(finding) in (Cause.SITE, Cause.UNKNOWN)]:
+    if lasting := [
+        finding for finding in objections if cause_of(finding) in (ObjectionKind.SITE, ObjectionKind.UNKNOWN)
+    ]:
         raise carrying(PreflightRefused(f"the interlock would refuse: {in_words(lasting, len(lasting))}"), *lasting)
-    if consented and (ours := [finding for finding in objections if cause_of(finding) is Cause.RUN]):
+    if consented and (ours := [finding for finding in objections if cause_of(finding) is ObjectionKind.RUN]):
         return wrong(*(WILL_REFUSE(one.subject, one.details, why=one.headline).advising(one.remedy) for one in ours))
     later = f"; a fault would have to wait, or be refused: {in_words(objections)}" if objections else ""
     return yes(f"nothing on the site stands against the loss of a node{later}")

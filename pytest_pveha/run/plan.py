@@ -22,7 +22,7 @@ from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.run.permission import UNSAID
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.footprint import Footprint
-from pytest_pveha.scenario.roles import Cast, Fits, Hits, Turns, any_node, cast_side, leaders, possible
+from pytest_pveha.scenario.roles import Fits, Hits, NodeChooser, Turns, any_node, cast_side, leaders, possible
 from pytest_pveha.terms.placement import Placement
 
 SCHEMA = 1
@@ -38,7 +38,7 @@ Document = dict[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
-class Subject:
+class PlannedTest:
     """A test as it would run: its id and claim, and the target that its parameters name."""
 
     id: str
@@ -61,7 +61,7 @@ class Subject:
 
 
 @dataclass(frozen=True, slots=True)
-class Resident:
+class PlacedGuest:
     """A guest where it runs; the node is None where the inventory does not say."""
 
     id: str
@@ -76,7 +76,7 @@ class PlanScene:
 
     cluster: str
     nodes: tuple[str, ...]
-    guests: tuple[Resident, ...]
+    guests: tuple[PlacedGuest, ...]
     """Those that run."""
     connected: bool
     master: str | None = None
@@ -106,7 +106,7 @@ def usual_time(declared: Declared) -> float:
 def declared_scene(inventory: InventoryFile) -> PlanScene:
     """Return the scene from the inventory alone: guests are on their preferred nodes, and roles are unknown."""
     model = inventory.model
-    guests = tuple(Resident(guest.id, guest.name or "", guest.preferred_node, ha=guest.ha) for guest in model.guests)
+    guests = tuple(PlacedGuest(guest.id, guest.name or "", guest.preferred_node, ha=guest.ha) for guest in model.guests)
     on_ceph = frozenset(guest.id for guest in guests if model.ceph is not None)
     return PlanScene(model.cluster.name, tuple(model.nodes), guests, connected=False, on_ceph=on_ceph)
 
@@ -122,9 +122,9 @@ def live_scene(site: Site) -> PlanScene:
     resources = site.cluster.ha_rules().resources if site.cluster.proxmox else ()
     rows = site.cluster.guests()
     running = {sid: row for sid, row in rows.items() if row.status == "running"}
-    guests = [Resident(sid, row.name, row.node, ha=sid in resources) for sid, row in running.items()]
+    guests = [PlacedGuest(sid, row.name, row.node, ha=sid in resources) for sid, row in running.items()]
     guests += [  # those that our token may not see are in no list but HA's own
-        Resident(sid, "", service.node, ha=True)
+        PlacedGuest(sid, "", service.node, ha=True)
         for sid, service in manager.services.items()
         if sid not in rows and service.state == "started"
     ]
@@ -143,7 +143,7 @@ def found_scene(inventory: InventoryFile, found: Snapshot) -> PlanScene:
     names = {guest.id: guest.name or "" for guest in inventory.model.guests}
     placed = {sid: Placement.of(status) for sid, status in found.guests.items()}
     guests = tuple(
-        Resident(sid, names.get(sid, ""), node, ha=sid in found.services)
+        PlacedGuest(sid, names.get(sid, ""), node, ha=sid in found.services)
         for sid, (status, node) in sorted(placed.items())
         if status == "running"
     )
@@ -151,7 +151,7 @@ def found_scene(inventory: InventoryFile, found: Snapshot) -> PlanScene:
 
 
 def plan(
-    inventory: InventoryFile, scene: PlanScene, scope: str, subjects: Sequence[Subject], **rest: object
+    inventory: InventoryFile, scene: PlanScene, scope: str, subjects: Sequence[PlannedTest], **rest: object
 ) -> Document:
     """Return the plan of these tests, in their order.
 
@@ -190,9 +190,9 @@ def plan(
     }
 
 
-def _tests(inventory: InventoryFile, scene: PlanScene, subjects: Sequence[Subject]) -> Iterator[Document]:
+def _tests(inventory: InventoryFile, scene: PlanScene, subjects: Sequence[PlannedTest]) -> Iterator[Document]:
     settled = scene.master  # the master that is known; it moves when it is lost
-    cast = Cast()
+    cast = NodeChooser()
     events: dict[str, list[str]] = {}
     for subject in subjects:
         declared, taken = subject.declared, subject.footprint
@@ -242,7 +242,7 @@ def _named(taken: Footprint) -> str | None:
     return next((taken.targets[name] for name in names if name in taken.targets), None)
 
 
-def _next_masters(inventory: InventoryFile, scene: PlanScene, master: str, subject: Subject) -> tuple[str, ...]:
+def _next_masters(inventory: InventoryFile, scene: PlanScene, master: str, subject: PlannedTest) -> tuple[str, ...]:
     """Return the nodes of which the run makes one CRM master before the test; empty if it needs no other."""
     if subject.role is None or not _hands_over(inventory, subject, [master]):
         return ()
@@ -250,18 +250,20 @@ def _next_masters(inventory: InventoryFile, scene: PlanScene, master: str, subje
     return leaders(subject.role, nodes, master, scene.busy, rooms, subject.fit, subject.turns)
 
 
-def _hands_over(inventory: InventoryFile, subject: Subject, masters: Sequence[str]) -> bool:
+def _hands_over(inventory: InventoryFile, subject: PlannedTest, masters: Sequence[str]) -> bool:
     """Return whether the test may stop the CRM of these nodes, so that another one becomes master."""
     may = subject.declared is not None and ServiceStopped.kind in subject.declared.may
     return may and all(grants(inventory, target=name, fault=ServiceStopped.family) for name in masters)
 
 
-def candidates(inventory: InventoryFile, scene: PlanScene, subject: Subject) -> list[str]:
+def candidates(inventory: InventoryFile, scene: PlanScene, subject: PlannedTest) -> list[str]:
     """Return what the test can hit before its roles are bound."""
     return _targets(inventory, scene, None, subject, Hits())
 
 
-def _targets(inventory: InventoryFile, scene: PlanScene, master: str | None, subject: Subject, hits: Hits) -> list[str]:
+def _targets(
+    inventory: InventoryFile, scene: PlanScene, master: str | None, subject: PlannedTest, hits: Hits
+) -> list[str]:
     """Return the test's target, or all candidates if it isn't known yet."""
     nodes, taken = list(inventory.model.nodes), subject.footprint
     if subject.pinned and not taken.storage:

@@ -37,7 +37,7 @@ class HaGuest:
 
 
 @dataclass(frozen=True, slots=True)
-class Present:
+class PresentSite:
     """The site now. What couldn't be read is empty."""
 
     nodes: frozenset[str] = frozenset()
@@ -54,7 +54,7 @@ class Present:
     """By their ids; None if they weren't read."""
 
 
-def look(inventory: InventoryFile) -> Present:
+def look(inventory: InventoryFile) -> PresentSite:
     """Read the site, as far as it responds."""
     try:
         with visited(inventory, probes=False) as site:
@@ -63,13 +63,13 @@ def look(inventory: InventoryFile) -> Present:
         return unseen(inventory, str(error))
 
 
-def unseen(inventory: InventoryFile, why: str) -> Present:
+def unseen(inventory: InventoryFile, why: str) -> PresentSite:
     """Return what is known without a connection."""
     sentence = f"Updates, new nodes and other machines' runs weren't checked, because the cluster wasn't read ({why})."
-    return Present(runs=run_list.on_this_machine(inventory), unchecked=[sentence])
+    return PresentSite(runs=run_list.on_this_machine(inventory), unchecked=[sentence])
 
 
-def with_present_guests(inventory: InventoryFile, present: Present) -> tuple[InventoryFile, Present]:
+def with_present_guests(inventory: InventoryFile, present: PresentSite) -> tuple[InventoryFile, PresentSite]:
     """Apply the inventory's rules to the guests as they are now, because a new tag or pool may mean another RTO.
 
     If they can't be read, the inventory stays as it is, and ``unchecked`` says so.
@@ -83,7 +83,7 @@ def with_present_guests(inventory: InventoryFile, present: Present) -> tuple[Inv
         return inventory, replace(present, unchecked=[*present.unchecked, sentence])
 
 
-def _read(inventory: InventoryFile, site: Site) -> Present:
+def _read(inventory: InventoryFile, site: Site) -> PresentSite:
     members = site.cluster.membership()
     if members.cluster != inventory.model.cluster.name:
         return unseen(inventory, f"the site responds as cluster {members.cluster}")
@@ -106,7 +106,7 @@ def _read(inventory: InventoryFile, site: Site) -> Present:
     except SiteError as error:
         unchecked.append(f"New HA guests weren't checked, because the guests couldn't be read ({error}).")
     nodes, listed = frozenset(members.online), run_list.merged(runs)
-    return Present(nodes, site.versions(), installed, listed, unchecked, renewals(inventory, site), guests)
+    return PresentSite(nodes, site.versions(), installed, listed, unchecked, renewals(inventory, site), guests)
 
 
 def _ha_guests(inventory: InventoryFile, site: Site, *, with_outlooks: bool) -> dict[str, HaGuest]:

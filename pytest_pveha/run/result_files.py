@@ -24,7 +24,7 @@ from pytest_pveha.record.private import private_file
 from pytest_pveha.results.comparison.baseline import choose
 from pytest_pveha.results.comparison.comparison import compared
 from pytest_pveha.results.comparison.trend import trend
-from pytest_pveha.results.history import Entry, History, remember
+from pytest_pveha.results.history import History, HistoryEntry, remember
 from pytest_pveha.results.history.entry import entry
 from pytest_pveha.results.report import files
 from pytest_pveha.run.approval import Approved
@@ -35,7 +35,7 @@ from pytest_pveha.terms.pasting import shell_word
 _PACKAGES = ("pytest", "pytest-html", "proxmoxer", "paramiko", "pyghmi", "pytest-testinfra", "requests", "cryptography")
 
 
-class Evidence:
+class ResultFiles:
     """Writes and seals the run folder."""
 
     def __init__(self, inventory: InventoryFile, root: Path, key: Path | None, typed: str) -> None:
@@ -56,7 +56,7 @@ class Evidence:
         """The second person's signature, if one was needed."""
         self.comparison: dict[str, Any] | None = None
         """How the run compares with an earlier one, as environment.json has it."""
-        self._baseline: Entry | None = None
+        self._baseline: HistoryEntry | None = None
 
     @property
     def approval(self) -> dict[str, str] | None:

@@ -80,7 +80,7 @@ from pytest_pveha.record.kinds import (
 )
 from pytest_pveha.record.lease import Lease
 from pytest_pveha.record.open_runs import OpenRuns, awaited_node, open_runs
-from pytest_pveha.record.operator_questions import Desk
+from pytest_pveha.record.operator_questions import OperatorInbox
 from pytest_pveha.results.comparison.changes import updates
 from pytest_pveha.results.history import History
 from pytest_pveha.results.history.software import software_of
@@ -105,7 +105,7 @@ from pytest_pveha.scenario.as_before import Baseline
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.objectives import Objectives, as_json
 from pytest_pveha.scenario.played_events import Event, Happening
-from pytest_pveha.scenario.roles import Cast
+from pytest_pveha.scenario.roles import NodeChooser
 from pytest_pveha.scenario.scenario import Scenario
 from pytest_pveha.staging.healing.site_as_found import heal_site
 from pytest_pveha.staging.moves.open_changes import OpenChanges
@@ -166,7 +166,7 @@ class Run:
         """The pass of readiness tests that follow each other; None in a test that may break something."""
         self.events: dict[str, Happening] = {}
         """The events of this run by id."""
-        self.cast = Cast()
+        self.cast = NodeChooser()
         self.steering = Steering()
         self._over = ""
         self._culprit = ""
@@ -227,7 +227,7 @@ class Run:
         self._dead_men = DeadMen(self.site, self.id)
         self._stop_requests = StopRequests(self.declared, self._lease, self.site, self.id)
         self._register = HealRegister(self.declared, self._runs, journal, self._dead_men, self.stop_asked)
-        contact = Contact(Desk(self.id), self._terminal, self.stop_asked, self._register.keep_question)
+        contact = Contact(OperatorInbox(self.id), self._terminal, self.stop_asked, self._register.keep_question)
         self.observer = Observer(self.site, journal.write, self.tell, contact=contact, tested=plan.history.ended)
         self._hold = ClusterHold(
             self.declared, self.site, self.id, lambda: self.observer.incident.in_force, self.observer.tolerate

@@ -27,7 +27,7 @@ LEFT_IN_GUEST: Final = define(
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Aftermath(Scene):
+class FinishedScene(Scene):
     """A test that is over, with what watched it."""
 
     watch: Watch
@@ -44,43 +44,43 @@ class Aftermath(Scene):
         return self.remembered
 
 
-def _has_baseline(test: Aftermath) -> bool:
+def _has_baseline(test: FinishedScene) -> bool:
     return test.remembered is not None
 
 
-def _has_canaries(test: Aftermath) -> bool:
+def _has_canaries(test: FinishedScene) -> bool:
     return any(guest.canary for guest in test.observer.site.guests)
 
 
 # These two wait for the site to settle, so they come before the audits that look only once.
 @invariant("ready", "The site is as ready as before the first fault", NOT_AS_READY, rank=-2, only_if=_has_baseline)
-def _ready(test: Aftermath) -> Answer:
+def _ready(test: FinishedScene) -> Answer:
     return test.baseline.checks.after_test()
 
 
 @invariant("canaries_write", "Every canary can write to its disk", CANNOT_WRITE, rank=-1, only_if=_has_canaries)
-def _canaries_write(test: Aftermath) -> Answer:
+def _canaries_write(test: FinishedScene) -> Answer:
     return test.watch.ledger.write_again()
 
 
 @invariant("same_guests", "Each guest is the same as before", AGENT_OR_PAGE_SILENT, rank=201, only_if=_has_baseline)
-def _same_guests(test: Aftermath) -> Answer:
+def _same_guests(test: FinishedScene) -> Answer:
     return test.baseline.guests(test, [*test.meanwhile, *test.watch.failed_requests()])
 
 
 @invariant("same_nodes", "Each node is the same as before", SMALLER, rank=202, only_if=_has_baseline)
-def _same_nodes(test: Aftermath) -> Answer:
+def _same_nodes(test: FinishedScene) -> Answer:
     return test.baseline.nodes.after_test()
 
 
 @invariant("as_fast", "Each guest is as fast as before", SLOWER, rank=203)
-def _as_fast(test: Aftermath) -> Answer:
+def _as_fast(test: FinishedScene) -> Answer:
     test.watch.catch_up()
     return as_fast(test, test.watch, test.objectives.slowdown)
 
 
 @invariant("canaries", "Our test writer is gone from every canary", LEFT_IN_GUEST, always=False)
-def _canaries(test: Aftermath) -> Answer:
+def _canaries(test: FinishedScene) -> Answer:
     left = test.watch.ledger.clear()
     return unless([LEFT_IN_GUEST(sid, why) for sid, why in left.items()], yes("it is gone"))
 

@@ -15,7 +15,7 @@ from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.faults.safety.interlock import SiteSurvey
 from pytest_pveha.faults.safety.objections.guests import left_down
 from pytest_pveha.faults.safety.sentinel import harm_seen
-from pytest_pveha.faults.safety.session import Session
+from pytest_pveha.faults.safety.session import FaultSession
 from pytest_pveha.faults.verbs import TRIAL_GRACE, TRIAL_LIMIT
 from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.guests.guest import Nodes
@@ -110,7 +110,7 @@ class Injection:
         self,
         observer: Observer,
         watch: Watch,
-        session: Session,
+        session: FaultSession,
         dead_men: DeadMen,
         guard: Guarding,
         before_heal: Callable[[], None] = lambda: None,

@@ -27,7 +27,7 @@ FAILOVER = ha_timers.MASTER_FENCED[1] + ha_timers.STARTED[1]
 """Seconds that HA gets even if the RTO is shorter, so that the report can say what the site does achieve."""
 
 
-class Patience:
+class TimeLimits:
     """The time limits of one test."""
 
     def __init__(self, observer: Observer, rto: Objective) -> None:

@@ -18,7 +18,7 @@ from pytest_pveha.terms.startup import start_order
 
 
 @dataclass(frozen=True, slots=True)
-class Tier:
+class RestoredTier:
     """A tier that is restored completely."""
 
     name: str
@@ -30,7 +30,7 @@ class Tier:
     """The bytes of the newest backup of each other guest of the cluster; None if it has none."""
 
 
-def whole_tier(observer: Observer, name: str, restore_rto: float) -> Tier:
+def whole_tier(observer: Observer, name: str, restore_rto: float) -> RestoredTier:
     """Return the tier as the site has it now."""
     site = observer.site
     rows = site.cluster.guests()
@@ -43,7 +43,7 @@ def whole_tier(observer: Observer, name: str, restore_rto: float) -> Tier:
     newest = newest_backups(site, rows).newest
     ours = set(guests.sids)
     others = (sid for sid, row in rows.items() if sid not in ours and not row.template)
-    return Tier(name, guests, restore_rto, tuple(newest[sid].size if sid in newest else None for sid in others))
+    return RestoredTier(name, guests, restore_rto, tuple(newest[sid].size if sid in newest else None for sid in others))
 
 
 class Budget:

@@ -36,13 +36,13 @@ LRM_IDLE: Final = define(
 
 
 @dataclass(frozen=True, slots=True)
-class Size:
+class NodeSize:
     """A node's bytes of memory, and its number of CPUs."""
 
     memory: int
     cpus: int
 
-    def lacks(self, before: Size) -> list[str]:
+    def lacks(self, before: NodeSize) -> list[str]:
         """Return what is missing, in words."""
         missing = []
         if before.memory - self.memory > RESERVED + SHARE * before.memory:
@@ -58,7 +58,7 @@ class SameNodes:
     def __init__(self, observer: Observer) -> None:
         self._observer = observer
         self._boots = self._boot_ids()
-        self._sizes: dict[str, Size] = {}
+        self._sizes: dict[str, NodeSize] = {}
         with suppress(SiteError):  # ``after_test`` lists those nodes as not proven
             self._sizes = read_sizes(observer)
 
@@ -109,13 +109,13 @@ class SameNodes:
         return {name: self._observer.last(f"boot_id/{name}") for name in self._observer.site.nodes.names}
 
 
-def read_sizes(observer: Observer) -> dict[str, Size]:
+def read_sizes(observer: Observer) -> dict[str, NodeSize]:
     """Return the size of each node that is online and has reported it."""
     cluster = observer.site.cluster
     if not cluster.proxmox:
         return {}
     memory, cpus = cluster.memory(), cluster.processors()
-    return {name: Size(total, cpus[name]) for name, (total, _) in memory.items() if total and cpus.get(name)}
+    return {name: NodeSize(total, cpus[name]) for name, (total, _) in memory.items() if total and cpus.get(name)}
 
 
 def _confirmed(observer: Observer) -> Answer:

@@ -68,7 +68,7 @@ class Hits:
 NO_HITS = Hits()
 
 
-class Cast:
+class NodeChooser:
     """Counts which node was chosen for what, so that each is hit before one is hit again."""
 
     def __init__(self) -> None:

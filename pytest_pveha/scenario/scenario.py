@@ -14,10 +14,10 @@ from pytest_pveha.errors import CantTell, EvidenceError, HealFailed, NotMet, Not
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.safety.dead_man import GRACE, DeadMen
 from pytest_pveha.faults.safety.interlock import SiteSurvey
-from pytest_pveha.faults.safety.session import Register, Session
+from pytest_pveha.faults.safety.session import FaultSession, Register
 from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes
-from pytest_pveha.handles.layout import Ways
+from pytest_pveha.handles.layout import RoomConnections
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage.storage_server import Served
@@ -46,11 +46,11 @@ from pytest_pveha.passes import Pass
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.record.kinds import AuditLine, ExpectLine, Note, Played
 from pytest_pveha.scenario.as_before import Baseline
-from pytest_pveha.scenario.audits import CANARIES_CLEARED, Aftermath
+from pytest_pveha.scenario.audits import CANARIES_CLEARED, FinishedScene
 from pytest_pveha.scenario.claims import Claims
 from pytest_pveha.scenario.injection import FaultRequest, Guarding, Injection
 from pytest_pveha.scenario.objectives import Objective, Objectives
-from pytest_pveha.scenario.patience import Patience
+from pytest_pveha.scenario.patience import TimeLimits
 from pytest_pveha.scenario.site_ceph import need_data_without
 from pytest_pveha.scenario.watch import Watch
 from pytest_pveha.staging.healing.guests_without_ha import GuestsWithoutHa
@@ -105,7 +105,7 @@ class Scenario:
         self._as_before = as_before
         self._keep_going = keep_going
         self._left_changed = False
-        self._session = Session(observer, register, dead_men)
+        self._session = FaultSession(observer, register, dead_men)
         self._watch = Watch(observer, dead_men.run, before, objectives, addresses)
         self._injection = Injection(
             observer, self._watch, self._session, dead_men, guard, self._examine_guests, self._follow_people
@@ -114,7 +114,7 @@ class Scenario:
         self._unprovable: dict[str, str] = {}
         """Measure → why this site can't prove it."""
         self._claims = Claims(observer, begin=self.before_claims)
-        self._patience = Patience(observer, objectives.rto)
+        self._patience = TimeLimits(observer, objectives.rto)
         self._held = ExitStack()
         self._without_ha = GuestsWithoutHa(observer, found)
 
@@ -318,7 +318,7 @@ class Scenario:
             pytest.skip(f"not applicable: {gaps.time}")
         self._unprovable = {"broken_paths": gaps.rights, "fence_path_time": gaps.time, "wrong_machines": gaps.identity}
 
-    def measure(self, ways: Ways) -> None:
+    def measure(self, ways: RoomConnections) -> None:
         """Measure each of these ways from the node's own shell, and write the results."""
         measure(self._observer, ways)
 
@@ -394,9 +394,9 @@ class Scenario:
             self._observer.write
         )
 
-    def _scene(self) -> Aftermath:
+    def _scene(self) -> FinishedScene:
         injection = self._injection
-        return Aftermath(
+        return FinishedScene(
             self._observer,
             self._found,
             self.before,

@@ -10,7 +10,7 @@ from functools import cached_property
 
 import pytest
 
-from pytest_pveha.handles.cluster.cluster import Service
+from pytest_pveha.handles.cluster.cluster import HaService
 from pytest_pveha.handles.cluster.ha_homes import company, keepable
 from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes, Stranded
 from pytest_pveha.handles.node import Node
@@ -181,7 +181,7 @@ class SiteGuests(Guests):
         return guest
 
     @property
-    def _services(self) -> dict[str, Service]:
+    def _services(self) -> dict[str, HaService]:
         return dict(self._site.cluster.manager().services)
 
 

@@ -16,7 +16,7 @@ from pytest_pveha.handles.network import bonds, ring_cards
 from pytest_pveha.handles.network.bonds import Card
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.storage.storage_server import Link, Served
+from pytest_pveha.handles.storage.storage_server import Served, StorageLink
 from pytest_pveha.scenario.ruled_out import rule_out
 
 ASK_MONS = 15.0
@@ -145,10 +145,10 @@ class SiteNodes(Nodes):
         tested = {*self._site.guests.sids}
         return max(self, key=lambda node: len(tested.intersection(storage.guests_on([node.name]))))
 
-    def links_to(self, storage: Served, node: Node | None = None) -> list[Link]:
+    def links_to(self, storage: Served, node: Node | None = None) -> list[StorageLink]:
         """Return that node's paths to the storage, or without a node its ports; skip the test if there aren't two."""
         paths = [path for _, _, path in storage.paths(None if node is None else [node.name])]
-        links = list(dict.fromkeys(Link(path.port, None if node is None else path.source) for path in paths))
+        links = list(dict.fromkeys(StorageLink(path.port, None if node is None else path.source) for path in paths))
         if any(lun.device and not path.port for _, lun, path in storage.paths()):
             pytest.skip(f"not applicable: the paths to {storage.name} are neither iSCSI nor Fibre Channel")
         if len(links) < 2 or not any(len(lun.paths) > 1 for _, lun, _ in storage.paths()):

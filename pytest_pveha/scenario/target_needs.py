@@ -33,7 +33,7 @@ from pytest_pveha.terms.left_out import NOT_APPLICABLE
 Kind = Literal["node", "guest", "storage", "cluster"]
 
 
-class Asked:
+class TargetSurvey:
     """The site, as the needs ask it."""
 
     def __init__(self, inventory: Inventory, observer: Observer) -> None:
@@ -56,7 +56,7 @@ class Asked:
         return SiteRing.like(corosync.ring(self.site.cluster, device=self.inventory.quorum_device is not None))
 
 
-Question = Callable[[Asked, str], object]
+Question = Callable[[TargetSurvey, str], object]
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +71,7 @@ class Need:
     unproven: Code | None
     """The code of a test that is not proven without it. None if such a test never applies."""
 
-    def lacked_by(self, asked: Asked, target: str) -> Finding | None:
+    def lacked_by(self, asked: TargetSurvey, target: str) -> Finding | None:
         """Return why the target doesn't have it; None if it does, or nobody can tell."""
         try:
             self.ask(asked, target)
@@ -111,31 +111,31 @@ _NO_DISK = _unproven("needs-guest-on-storage", "List an HA guest with a disk on 
 
 
 @need("ha-guests", "node", "residents", "stranded", "roomers", "darkened", unproven=_NO_HA_GUEST)
-def ha_guests(asked: Asked, node: str) -> object:
+def ha_guests(asked: TargetSurvey, node: str) -> object:
     """HA guests of the inventory run on it."""
     return asked.guests.residents_of(asked.nodes[node])
 
 
 @need("guests-to-migrate", "node", unproven=_NO_HA_GUEST)
-def guests_to_migrate(asked: Asked, node: str) -> object:
+def guests_to_migrate(asked: TargetSurvey, node: str) -> object:
     """The same, for a test that holds them to ``objectives.migrate_before_reboot``."""
     return ha_guests.ask(asked, node)
 
 
 @need("no-ha-guests", "node", "idle")
-def no_ha_guests(asked: Asked, node: str) -> object:
+def no_ha_guests(asked: TargetSurvey, node: str) -> object:
     """It is idle: HA runs no guest on it."""
     return site_nodes.idle(asked.site, asked.nodes.only(asked.nodes[node]))
 
 
 @need("ha-guests-elsewhere", "node", "unhurt", unproven=_NO_HA_GUEST)
-def ha_guests_elsewhere(asked: Asked, node: str) -> object:
+def ha_guests_elsewhere(asked: TargetSurvey, node: str) -> object:
     """HA guests of the inventory run on another node."""
     return asked.guests.off(asked.nodes[node])
 
 
 @need("replicas", "node", "replicas", unproven=_NO_REPLICA)
-def replicas(asked: Asked, node: str) -> object:
+def replicas(asked: TargetSurvey, node: str) -> object:
     """One of its HA guests has an enabled replication job."""
     if not (guests := asked.guests.placed_on(asked.nodes[node])):
         pytest.skip(f"not proven: no replicated HA guest runs on {node}")
@@ -143,19 +143,19 @@ def replicas(asked: Asked, node: str) -> object:
 
 
 @need("osds", "node", "osds")
-def osds(asked: Asked, node: str) -> object:
+def osds(asked: TargetSurvey, node: str) -> object:
     """It has OSDs that are up and in."""
     return SiteCeph(asked.observer).osds_of(asked.nodes[node])
 
 
 @need("bond", "node", "bond_members", unproven=_NO_BOND)
-def bond(asked: Asked, node: str) -> object:
+def bond(asked: TargetSurvey, node: str) -> object:
     """It has a network bond."""
     return asked.nodes.bond_members(asked.nodes[node])
 
 
 @need("power-control", "node")
-def power_control(asked: Asked, node: str) -> None:
+def power_control(asked: TargetSurvey, node: str) -> None:
     """A BMC, a PDU or an operator switches its power."""
     if means_of(asked.nodes[node]) == "none":
         pytest.skip(f"not applicable: the inventory has no bmc, pdu or operator for {node}")
@@ -165,25 +165,25 @@ def power_control(asked: Asked, node: str) -> None:
 
 
 @need("other-node", "guest", "elsewhere", unproven=_NO_OTHER_NODE)
-def other_node(asked: Asked, sid: str) -> object:
+def other_node(asked: TargetSurvey, sid: str) -> object:
     """HA's rules let it stay on another node."""
     return asked.guests.other_node_for(asked.guest(sid))
 
 
 @need("other-nodes", "guest", unproven=_NO_OTHER_NODE)
-def other_nodes(asked: Asked, sid: str) -> object:
+def other_nodes(asked: TargetSurvey, sid: str) -> object:
     """The same, for a test that migrates it to several nodes in turn, and never relocates it."""
     return asked.guests.migration_targets(asked.guest(sid))
 
 
 @need("vm", "guest", "protected_vm")
-def vm(asked: Asked, sid: str) -> object:
+def vm(asked: TargetSurvey, sid: str) -> object:
     """It is a VM, for a live restore."""
     return asked.guests.restorable_live(asked.guest(sid))
 
 
 @need("backup", "guest", "protected", "whole_tier", unproven=_NO_OBJECTIVE)
-def backup(asked: Asked, sid: str) -> None:
+def backup(asked: TargetSurvey, sid: str) -> None:
     """It must be backed up, and has a backup."""
     site, guest = asked.site, asked.guest(sid)
     site_guests.protected(guest, site, asked.inventory.objectives.restore_rto)
@@ -193,7 +193,7 @@ def backup(asked: Asked, sid: str) -> None:
 
 
 @need("agent", "guest")
-def agent(asked: Asked, sid: str) -> None:
+def agent(asked: TargetSurvey, sid: str) -> None:
     """It is a container, or a VM whose guest agent responds: nothing else reaches a restored copy."""
     if (row := asked.site.cluster.guests().get(sid)) and lacks_agent(asked.site, sid, row.node):
         pytest.skip(f"not applicable: {sid} runs no QEMU guest agent, so nobody could tell whether its copy boots")
@@ -203,25 +203,25 @@ def agent(asked: Asked, sid: str) -> None:
 
 
 @need("disks", "storage", "lying", unproven=_NO_DISK)
-def disks(asked: Asked, name: str) -> object:
+def disks(asked: TargetSurvey, name: str) -> object:
     """HA guests of the inventory have disks on it."""
     return asked.guests.with_disk_on(asked.storage(name))
 
 
 @need("disks-of-one-node", "storage", unproven=_NO_DISK)
-def disks_of_one_node(asked: Asked, name: str) -> object:
+def disks_of_one_node(asked: TargetSurvey, name: str) -> object:
     """The same, for a fault on the node that has most of them."""
     return disks.ask(asked, name)
 
 
 @need("portals", "storage")
-def portals(asked: Asked, name: str) -> object:
+def portals(asked: TargetSurvey, name: str) -> object:
     """It is a SAN with several portals."""
     return asked.nodes.links_to(asked.storage(name))
 
 
 @need("paths-of-one-node", "storage")
-def paths_of_one_node(asked: Asked, name: str) -> object:
+def paths_of_one_node(asked: TargetSurvey, name: str) -> object:
     """The node with most of its guests has several paths to it."""
     storage = asked.storage(name)
     return asked.nodes.links_to(storage, asked.nodes.busiest_on(storage))
@@ -231,18 +231,18 @@ def paths_of_one_node(asked: Asked, name: str) -> object:
 
 
 @need("links-apart", "cluster")
-def links_apart(asked: Asked, _: str) -> None:
+def links_apart(asked: TargetSurvey, _: str) -> None:
     """No node has all of corosync's links on one NIC."""
     asked.nodes.need_links_apart()
 
 
 @need("harmless-cut", "cluster", "blip")
-def harmless_cut(asked: Asked, _: str) -> object:
+def harmless_cut(asked: TargetSurvey, _: str) -> object:
     """A cut can outlast corosync's token without a reset."""
     return asked.ring().harmless_cut()
 
 
 @need("harmless-loss-of-quorum", "cluster", "blip_of_quorum")
-def harmless_loss_of_quorum(asked: Asked, _: str) -> object:
+def harmless_loss_of_quorum(asked: TargetSurvey, _: str) -> object:
     """The same for the loss of quorum."""
     return asked.ring().harmless_loss_of_quorum()

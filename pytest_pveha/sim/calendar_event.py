@@ -31,7 +31,7 @@ _YEARS = 2200
 
 
 @dataclass(frozen=True, slots=True)
-class Event:
+class CalendarEvent:
     """The days on which a schedule runs, and when on each."""
 
     weekdays: frozenset[int]
@@ -65,7 +65,7 @@ class Event:
 
 
 @lru_cache(256)
-def parsed(schedule: str) -> Event:
+def parsed(schedule: str) -> CalendarEvent:
     """Return the event. ValueError if Proxmox wouldn't accept it."""
     try:
         return _event(schedule.strip().removesuffix("UTC").strip())
@@ -73,7 +73,7 @@ def parsed(schedule: str) -> Event:
         raise ValueError(f"schedule {schedule!r} is no calendar event: {error}") from None
 
 
-def _event(text: str) -> Event:
+def _event(text: str) -> CalendarEvent:
     parts = _PARTS.fullmatch(_WORDS.get(text, text))
     if not text or parts is None or text.count(":") > 2 or (parts[2] or "").count("-") > 2:
         raise ValueError("expected weekdays, a date and a time, or some of them")
@@ -82,7 +82,7 @@ def _event(text: str) -> Event:
     year, month, day = ["*", *dates] if len(dates) == 2 else dates
     hour, minute, second = ["*", *times, "0"] if len(times) == 1 else [*times, "0"] if len(times) == 2 else times
     hours, minutes, seconds = _values(hour, 0, 24), _values(minute, 0, 60), _values(second, 0, 60)
-    return Event(
+    return CalendarEvent(
         _weekdays(weekdays or "mon..sun"),
         _values(year, 0, _YEARS),
         _values(month, 1, 13),

@@ -15,7 +15,7 @@ class Gone(Exception):
     """The client has gone, or the node that was to answer died: send nothing, and change nothing."""
 
 
-class Gate(Protocol):
+class WorldGate(Protocol):
     """Gives server threads the world, and lets them wait in site time."""
 
     world: World

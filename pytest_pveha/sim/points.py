@@ -291,7 +291,7 @@ ANSWERS: dict[str, Point] = {
 """Asked with the site's own answer first, then with what stands behind the meaning."""
 
 
-class Observer(Protocol):
+class DefectRecorder(Protocol):
     """Records what planted defects do."""
 
     def look(self) -> None:
@@ -311,7 +311,7 @@ class Points:
         self._listeners: dict[str, list[Callable[..., Any]]] = {}
         self.failed: Callable[[DefectError], None] = _raise
         """Told when a defect's function fails. If it returns, the site goes on without what the function did."""
-        self.observer: Observer | None = None
+        self.observer: DefectRecorder | None = None
         self.defect = ""
         """The name of the planted defect whose code runs now."""
         self.used_by: dict[str, set[str]] = {}

@@ -34,7 +34,7 @@ from pytest_pveha.sim.servers.certs import Authority, of_guest
 from pytest_pveha.sim.servers.https_api import ApiServer
 from pytest_pveha.sim.servers.ipmi import BmcServer
 from pytest_pveha.sim.servers.pbs_api import PbsServer
-from pytest_pveha.sim.servers.ports import State, TcpPort, UdpPort
+from pytest_pveha.sim.servers.ports import PortState, TcpPort, UdpPort
 from pytest_pveha.sim.servers.programs import run_program
 from pytest_pveha.sim.servers.proxy_certificates import OWN, ProxyCertificates
 from pytest_pveha.sim.servers.redfish import RedfishServer
@@ -70,7 +70,7 @@ class Truth:
 
 
 class SiteGate:
-    """The world and its time for server threads; see ``gate.Gate``."""
+    """The world and its time for server threads; see ``gate.WorldGate``."""
 
     def __init__(self, world: World, scheduler: Scheduler) -> None:
         self.world = world
@@ -93,18 +93,18 @@ class _Watched:
     """A port, and the state that the world wants for it."""
 
     port: TcpPort | UdpPort
-    wanted: Callable[[], State]
+    wanted: Callable[[], PortState]
     keep: bool = False
     """Whether connections outlive their listener, as sshd's sessions do."""
 
     def refresh(self, unplugged: bool) -> None:
         """Follow the world; with the controller's cable unplugged every port is silent."""
-        wanted = State.SILENT if unplugged else self.wanted()
+        wanted = PortState.SILENT if unplugged else self.wanted()
         if wanted is self.port.state:
             return
-        if wanted is State.SILENT:
+        if wanted is PortState.SILENT:
             self.port.silence()
-        elif wanted is State.REFUSING and isinstance(self.port, TcpPort):
+        elif wanted is PortState.REFUSING and isinstance(self.port, TcpPort):
             self.port.refuse(keep=self.keep)
         else:
             self.port.revive()
@@ -316,7 +316,7 @@ class SimulatedSite(Scheduled):
         path.touch(mode=0o600)
         path.write_bytes(content)
 
-    def _watch(self, port: TcpPort | UdpPort, wanted: Callable[[], State], *, keep: bool = False) -> None:
+    def _watch(self, port: TcpPort | UdpPort, wanted: Callable[[], PortState], *, keep: bool = False) -> None:
         self._watched[port.port] = _Watched(port, wanted, keep)
 
     def _page(self, vmid: int) -> Callable[[], str]:
@@ -352,41 +352,41 @@ class SimulatedSite(Scheduled):
 
         return status
 
-    def _open_or_silent(self, reachable: Callable[[], bool]) -> Callable[[], State]:
-        return lambda: State.OPEN if reachable() else State.SILENT
+    def _open_or_silent(self, reachable: Callable[[], bool]) -> Callable[[], PortState]:
+        return lambda: PortState.OPEN if reachable() else PortState.SILENT
 
-    def _guest_state(self, guest: Guest, port: TcpPort) -> Callable[[], State]:
+    def _guest_state(self, guest: Guest, port: TcpPort) -> Callable[[], PortState]:
         """Return the function that tells the port's state. It also moves the port to the guest's address."""
 
-        def wanted() -> State:
+        def wanted() -> PortState:
             if guest.address != port.host and guest.here is not None:
                 port.move(guest.here)
-            return State.OPEN if self.world.guest_answering(guest.vmid) else State.SILENT
+            return PortState.OPEN if self.world.guest_answering(guest.vmid) else PortState.SILENT
 
         return wanted
 
-    def _api_state(self, node: str) -> Callable[[], State]:
-        def wanted() -> State:
+    def _api_state(self, node: str) -> Callable[[], PortState]:
+        def wanted() -> PortState:
             if not self.world.network.lets_in(self.world.nodes[node], API_PORT):
-                return State.SILENT
+                return PortState.SILENT
             if self.world.api_reachable(node):
-                return State.OPEN
+                return PortState.OPEN
             # a booting machine refuses until its proxy is up
-            return State.REFUSING if self.world.nodes[node].running else State.SILENT
+            return PortState.REFUSING if self.world.nodes[node].running else PortState.SILENT
 
         return wanted
 
-    def _ssh_state(self, node: str) -> Callable[[], State]:
-        def wanted() -> State:
+    def _ssh_state(self, node: str) -> Callable[[], PortState]:
+        def wanted() -> PortState:
             if not self.world.network.lets_in(self.world.nodes[node], SSH_PORT):
-                return State.SILENT
+                return PortState.SILENT
             if self.world.ssh_reachable(node):
-                return State.OPEN
-            return State.REFUSING if self.world.nodes[node].running else State.SILENT
+                return PortState.OPEN
+            return PortState.REFUSING if self.world.nodes[node].running else PortState.SILENT
 
         return wanted
 
-    def _bmc_state(self, node: str) -> Callable[[], State]:
+    def _bmc_state(self, node: str) -> Callable[[], PortState]:
         spec = self.world.bmc_spec(node)
         # over UDP nobody can tell a controller that hangs from one that is not there
         mute = spec.state in ("unreachable", "absent") or (spec.state == "hung" and spec.driver == "ipmi")
@@ -412,7 +412,7 @@ class SimulatedSite(Scheduled):
 
     def silent(self, port: int) -> bool:
         watched = self._watched.get(port)
-        return watched is not None and watched.port.state is State.SILENT
+        return watched is not None and watched.port.state is PortState.SILENT
 
     def late(self, port: int) -> int:
         """Return how long after a request (ns) the port answers; only slow guests are late."""

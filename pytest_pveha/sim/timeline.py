@@ -14,7 +14,7 @@ from pytest_pveha.clock import SECOND
 
 
 @dataclass(order=True, slots=True)
-class Event:
+class ScheduledEvent:
     """A future event of the world."""
 
     when: int
@@ -33,17 +33,17 @@ class Timeline:
 
     def __init__(self) -> None:
         self.now = 0
-        self._heap: list[Event] = []
+        self._heap: list[ScheduledEvent] = []
         self._sequence = 0
 
-    def at(self, when: int, act: Callable[[], None], what: str) -> Event:
+    def at(self, when: int, act: Callable[[], None], what: str) -> ScheduledEvent:
         """Enter an event; one in the past happens now, after those already entered for now."""
         self._sequence += 1
-        event = Event(max(when, self.now), self._sequence, what, act)
+        event = ScheduledEvent(max(when, self.now), self._sequence, what, act)
         heappush(self._heap, event)
         return event
 
-    def after(self, seconds: float, act: Callable[[], None], what: str) -> Event:
+    def after(self, seconds: float, act: Callable[[], None], what: str) -> ScheduledEvent:
         """Enter an event that many seconds from now."""
         return self.at(self.now + round(seconds * SECOND), act, what)
 

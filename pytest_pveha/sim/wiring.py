@@ -14,7 +14,7 @@ from http import HTTPStatus
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 
-from pytest_pveha.sim.gate import Gate
+from pytest_pveha.sim.gate import WorldGate
 from pytest_pveha.sim.scheduler import Scheduler
 from pytest_pveha.sim.servers.certs import NodeCertificate
 from pytest_pveha.sim.servers.guests import GuestPort
@@ -56,7 +56,7 @@ class Wiring:
 
     def serve_ssh(
         self,
-        gate: Gate,
+        gate: WorldGate,
         ports: Mapping[str, TcpPort],
         host_keys: Mapping[str, Ed25519PrivateKey],
         authorized: Ed25519PublicKey,

@@ -61,7 +61,7 @@ def topics_in(name: str, text: str) -> list[str]:
     return [topic for topic, there in found.items() if there]
 
 
-class Names:
+class NameFinder:
     """Finds the parts of a site in texts. A name that several parts share says nothing, and is ignored."""
 
     def __init__(self, names: Mapping[str, Iterable[str]]) -> None:

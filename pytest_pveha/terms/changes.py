@@ -23,7 +23,7 @@ from pytest_pveha.terms.requests import (
     RESOURCES,
     ChangeRequest,
 )
-from pytest_pveha.terms.tasks import ASK_TO_MOVE, POWER_OFF, STOP_ALL, Task, What, task_type
+from pytest_pveha.terms.tasks import ASK_TO_MOVE, POWER_OFF, STOP_ALL, ChangeKind, PveTask, task_type
 
 By = Literal["colleague", "somebody", "guest", "node", "HA", "us"]
 """``colleague``: a task or a request shows it. ``somebody``: nothing shows it, but neither HA nor we do such a thing.
@@ -48,7 +48,7 @@ _OUR_FLAG: Final = "noout"
 class Change:
     """Something that happened to a guest, or a setting that differs."""
 
-    what: What
+    what: ChangeKind
     subject: str
     """A guest's id, a part of the configuration or a setting's name; empty for any guest."""
     item: str = ""
@@ -63,23 +63,23 @@ class Change:
 
 
 @dataclass(frozen=True, slots=True)
-class Traces:
+class ChangeClues:
     """What shows who was at work."""
 
-    tasks: Sequence[Task] = ()
+    tasks: Sequence[PveTask] = ()
     requests: Sequence[ChangeRequest] = ()
     requested: Collection[str] = ()
     """The guests that we asked HA to start, stop or disable."""
 
 
 @dataclass(frozen=True, slots=True)
-class Cause:
+class ChangeAuthor:
     """Somebody who may have made a change."""
 
     by: By
     name: str = ""
     """The user and the task, for people; empty if nothing shows them."""
-    task: Task | None = None
+    task: PveTask | None = None
 
     @property
     def asked_ha(self) -> bool:
@@ -87,64 +87,64 @@ class Cause:
         return self.task is not None and task_type(self.task.type).begun == "to ask HA"
 
 
-def who_did(change: Change, traces: Traces) -> list[Cause]:
+def who_did(change: Change, traces: ChangeClues) -> list[ChangeAuthor]:
     """Return who may have made the change, the most telling cause first. None is known for a crash or an editor."""
     tasks = [_of_task(change, task, traces) for task in _tasks(change, traces.tasks)]
-    if change.what != What.CONFIGURED:
+    if change.what != ChangeKind.CONFIGURED:
         return [*tasks, *_inferred(change, traces)]
     requests = [
-        Cause("colleague", request.who)
+        ChangeAuthor("colleague", request.who)
         for request in traces.requests
         if request.may_have_written(change.subject, change.item, new=change.before is None)
     ]
     return [*tasks, *requests, *_inferred(change, traces)]
 
 
-def done_by(causes: Iterable[Cause], whom: Collection[By]) -> bool:
+def done_by(causes: Iterable[ChangeAuthor], whom: Collection[By]) -> bool:
     """Return whether one of the causes is one of these."""
     return any(cause.by in whom for cause in causes)
 
 
-def own_power_offs(offs: Iterable[tuple[str, int]], node: str, tasks: Sequence[Task]) -> list[Task]:
+def own_power_offs(offs: Iterable[tuple[str, int]], node: str, tasks: Sequence[PveTask]) -> list[PveTask]:
     """Return the power-offs that no task asked for, as tasks. A guest that obeys a task powers itself off, too.
 
     Args:
         offs: each guest's id, and when it powered itself off on that node (ns of the tasks' clock).
     """
     return [
-        Task(POWER_OFF, GuestId.of(sid).number, node, at, at)
+        PveTask(POWER_OFF, GuestId.of(sid).number, node, at, at)
         for sid, at in offs
-        for asking in [_tasks(Change(What.ASKED_OFF, sid, node=node), tasks)]
+        for asking in [_tasks(Change(ChangeKind.ASKED_OFF, sid, node=node), tasks)]
         if not any(task.begin - SLACK <= at <= task.end + SHUTS_DOWN for task in asking)
     ]
 
 
-def _tasks(change: Change, tasks: Sequence[Task]) -> list[Task]:
+def _tasks(change: Change, tasks: Sequence[PveTask]) -> list[PveTask]:
     """Return the tasks that may have made the change."""
     what, number = _about(change)
     own = [task for task in tasks if not change.subject or (number and task.is_about(number))]
-    if what == What.STOPPED:  # a stop explains nothing once the guest was started again, but HA may stop it later
-        starts = [task.begin for task in own if task_type(task.type).does == What.STARTED and not task.failed]
+    if what == ChangeKind.STOPPED:  # a stop explains nothing once the guest was started again, but HA may stop it later
+        starts = [task.begin for task in own if task_type(task.type).does == ChangeKind.STARTED and not task.failed]
         own = [task for task in own if task_type(task.type).begun == "to ask HA" or task.end >= max(starts, default=0)]
-    if GuestId.of(change.subject).is_vm and not what & What.MOVED:  # HA migrates a VM while it runs
+    if GuestId.of(change.subject).is_vm and not what & ChangeKind.MOVED:  # HA migrates a VM while it runs
         own = [task for task in own if task.type != ASK_TO_MOVE]
     return [
         task
         for task in own
         if task_type(task.type).does & what
-        and (not task.refused or change.what == What.CONFIGURED)  # it may have written a part before it failed
+        and (not task.refused or change.what == ChangeKind.CONFIGURED)  # it may have written a part before it failed
         and (not change.node or not task.node or task.node == change.node)
     ]
 
 
-def _about(change: Change) -> tuple[What, str]:
+def _about(change: Change) -> tuple[ChangeKind, str]:
     """Return what a task must do to explain the change, and the number of its guest; empty if it has none."""
     if change.subject == RESOURCES:
-        return What.HA_STATE, GuestId.of(change.item).number
+        return ChangeKind.HA_STATE, GuestId.of(change.item).number
     return change.what, GuestId.of(change.subject).number if change.subject.startswith(GUESTS) else ""
 
 
-def _of_task(change: Change, task: Task, traces: Traces) -> Cause:
+def _of_task(change: Change, task: PveTask, traces: ChangeClues) -> ChangeAuthor:
     begun = task_type(task.type).begun
     by: By = "colleague"
     if task.type == POWER_OFF:
@@ -153,30 +153,32 @@ def _of_task(change: Change, task: Task, traces: Traces) -> Cause:
         by = "HA"
     elif begun == "also by the node" or (begun == "also by HA" and _is_part_of_stop_all(task, traces.tasks)):
         by = "node"
-    return Cause(by, f"{task.user}, task {task.type}", task)
+    return ChangeAuthor(by, f"{task.user}, task {task.type}", task)
 
 
-def _is_part_of_stop_all(task: Task, tasks: Iterable[Task]) -> bool:
-    return What.STOPPED in task_type(task.type).does and any(
+def _is_part_of_stop_all(task: PveTask, tasks: Iterable[PveTask]) -> bool:
+    return ChangeKind.STOPPED in task_type(task.type).does and any(
         (whole.type, whole.node) == (STOP_ALL, task.node) and whole.begin - SLACK <= task.begin <= whole.end + SLACK
         for whole in tasks
     )
 
 
-def _inferred(change: Change, traces: Traces) -> Iterator[Cause]:
+def _inferred(change: Change, traces: ChangeClues) -> Iterator[ChangeAuthor]:
     """Yield who made a change that leaves no trace, from what HA and we never do.
 
     Neither adds or removes a guest or an HA resource, or edits HA's rules or the datacenter's options. A guest without
     HA is moved by people alone, and started by them or with its node.
     """
-    if change.what == What.HA_STATE:
-        yield Cause("us" if change.subject in traces.requested else "somebody")
-    elif change.what == What.EXISTS or (change.what in (What.STARTED, What.MOVED) and not change.managed):
-        yield Cause("somebody")
+    if change.what == ChangeKind.HA_STATE:
+        yield ChangeAuthor("us" if change.subject in traces.requested else "somebody")
+    elif change.what == ChangeKind.EXISTS or (
+        change.what in (ChangeKind.STARTED, ChangeKind.MOVED) and not change.managed
+    ):
+        yield ChangeAuthor("somebody")
     elif change.subject.startswith(RESOURCE):
         requested = change.subject.removeprefix(RESOURCE) in traces.requested
-        yield Cause("us" if change.item == _SET_BY_US or (change.item == "state" and requested) else "somebody")
+        yield ChangeAuthor("us" if change.item == _SET_BY_US or (change.item == "state" and requested) else "somebody")
     elif change.subject == CEPH_FLAGS and (_OUR_FLAG in (change.before or "")) != (_OUR_FLAG in (change.after or "")):
-        yield Cause("us")
+        yield ChangeAuthor("us")
     elif change.subject.startswith(PEOPLES_SETTINGS):
-        yield Cause("somebody")
+        yield ChangeAuthor("somebody")

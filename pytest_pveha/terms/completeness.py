@@ -24,7 +24,7 @@ EXCEPTED: Final = "accepted without proof"
 
 
 @dataclass(frozen=True, slots=True)
-class Requirement:
+class AcceptanceCriterion:
     """One thing that a complete acceptance needs."""
 
     kind: str
@@ -41,7 +41,7 @@ class Requirement:
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class NextStep:
     """Something to do next: a text that ends in a colon, and the commands to type."""
 
     text: str
@@ -52,8 +52,8 @@ class Step:
 class Completeness:
     """A site's way to a complete acceptance."""
 
-    requirements: tuple[Requirement, ...]
-    steps: tuple[Step, ...]
+    requirements: tuple[AcceptanceCriterion, ...]
+    steps: tuple[NextStep, ...]
     """In their order; none if the acceptance is complete."""
     attestation: str
     """The sentence above the signatures."""
@@ -65,11 +65,11 @@ class Completeness:
         return bool(self.requirements) and all(one.is_settled for one in self.requirements)
 
     @property
-    def open(self) -> list[Requirement]:
+    def open(self) -> list[AcceptanceCriterion]:
         """The requirements without a proof, also those that the signer accepts."""
         return [one for one in self.requirements if one.state != PROVEN]
 
-    def of(self, kind: str) -> list[Requirement]:
+    def of(self, kind: str) -> list[AcceptanceCriterion]:
         return [one for one in self.requirements if one.kind == kind]
 
     def count(self, kind: str) -> tuple[int, int]:
@@ -89,8 +89,8 @@ class Completeness:
     @classmethod
     def from_json(cls, data: Mapping[str, Any]) -> Completeness:
         return cls(
-            tuple(Requirement(**row) for row in data["requirements"]),
-            tuple(Step(row["text"], tuple(row["commands"])) for row in data["steps"]),
+            tuple(AcceptanceCriterion(**row) for row in data["requirements"]),
+            tuple(NextStep(row["text"], tuple(row["commands"])) for row in data["steps"]),
             data["attestation"],
             data["until"],
         )

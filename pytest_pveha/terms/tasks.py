@@ -21,7 +21,7 @@ from enum import Flag, auto
 from typing import Final, Literal
 
 
-class What(Flag):
+class ChangeKind(Flag):
     """What happened to a guest or a setting. Several together mean any of them."""
 
     NOTHING = 0
@@ -52,7 +52,7 @@ class What(Flag):
 class TaskType:
     """What is known about all tasks of one type."""
 
-    does: What = What.NOTHING
+    does: ChangeKind = ChangeKind.NOTHING
     begun: Literal["by people", "also by HA", "to ask HA", "also by the node"] = "by people"
     """A task ``to ask HA`` only queues a person's request. HA then does the work with tasks of its own."""
     busy: bool = False
@@ -64,8 +64,8 @@ class TaskType:
     console: bool = False
 
 
-_STOPS: Final = What.ASKED_OFF | What.DOWN | What.STOPPED
-_RESTARTS: Final = What.ASKED_OFF | What.DOWN | What.STARTED
+_STOPS: Final = ChangeKind.ASKED_OFF | ChangeKind.DOWN | ChangeKind.STOPPED
+_RESTARTS: Final = ChangeKind.ASKED_OFF | ChangeKind.DOWN | ChangeKind.STARTED
 
 POWER_OFF: Final = "poweroff"
 """No task of the cluster: the guest powered itself off. Journals list that among the tasks."""
@@ -84,36 +84,47 @@ MIGRATIONS: Final = {"qmigrate": "vm", "vzmigrate": "ct"}
 TYPES: Final[Mapping[str, TaskType]] = {
     name: kind
     for names, kind in (
-        (STARTS, TaskType(What.STARTED, "also by HA")),
-        (("vzresume",), TaskType(What.STARTED)),
+        (STARTS, TaskType(ChangeKind.STARTED, "also by HA")),
+        (("vzresume",), TaskType(ChangeKind.STARTED)),
         (("qmshutdown", "vzshutdown", *HARD_STOPS), TaskType(_STOPS, "also by HA")),
-        (("qmsuspend", "vzsuspend"), TaskType(What.DOWN | What.STOPPED)),
-        (("qmpause",), TaskType(What.PAUSED)),
-        (("qmreset",), TaskType(What.SILENT)),
+        (("qmsuspend", "vzsuspend"), TaskType(ChangeKind.DOWN | ChangeKind.STOPPED)),
+        (("qmpause",), TaskType(ChangeKind.PAUSED)),
+        (("qmreset",), TaskType(ChangeKind.SILENT)),
         (("qmreboot", "vzreboot"), TaskType(_RESTARTS)),
-        (tuple(MIGRATIONS), TaskType(_RESTARTS | What.MOVED, "also by HA", busy=True, copies=True)),
+        (tuple(MIGRATIONS), TaskType(_RESTARTS | ChangeKind.MOVED, "also by HA", busy=True, copies=True)),
         (("qmtunnel", "vzmtunnel"), TaskType(busy=True, copies=True)),  # a migration from another cluster
-        (("hastart",), TaskType(What.HA_STATE, "to ask HA")),
-        ((ASK_TO_STOP,), TaskType(What.HA_STATE | What.DOWN | What.STOPPED, "to ask HA")),
-        ((ASK_TO_MOVE,), TaskType(What.MOVED | What.DOWN, "to ask HA")),
-        (("qmsnapshot", "vzsnapshot"), TaskType(What.SILENT, busy=True)),
+        (("hastart",), TaskType(ChangeKind.HA_STATE, "to ask HA")),
+        ((ASK_TO_STOP,), TaskType(ChangeKind.HA_STATE | ChangeKind.DOWN | ChangeKind.STOPPED, "to ask HA")),
+        ((ASK_TO_MOVE,), TaskType(ChangeKind.MOVED | ChangeKind.DOWN, "to ask HA")),
+        (("qmsnapshot", "vzsnapshot"), TaskType(ChangeKind.SILENT, busy=True)),
         (("qmdelsnapshot", "vzdelsnapshot"), TaskType(busy=True)),
-        (("qmrollback", "vzrollback"), TaskType(What.DOWN | What.CONFIGURED, busy=True)),
-        (("qmrestore", "vzrestore"), TaskType(What.DOWN | What.STARTED | What.CONFIGURED, busy=True, copies=True)),
-        (REMOVALS, TaskType(What.DOWN | What.EXISTS | What.HA_STATE | What.CONFIGURED)),
-        (("qmcreate", "vzcreate"), TaskType(What.EXISTS | What.CONFIGURED)),
-        (("qmconfig", "qmtemplate", "vztemplate"), TaskType(What.CONFIGURED)),
-        (("qmclone", "vzclone", "qmmove", "move_volume"), TaskType(What.CONFIGURED, busy=True, copies=True)),
-        (("resize",), TaskType(What.CONFIGURED, busy=True)),
+        (("qmrollback", "vzrollback"), TaskType(ChangeKind.DOWN | ChangeKind.CONFIGURED, busy=True)),
+        (
+            ("qmrestore", "vzrestore"),
+            TaskType(ChangeKind.DOWN | ChangeKind.STARTED | ChangeKind.CONFIGURED, busy=True, copies=True),
+        ),
+        (REMOVALS, TaskType(ChangeKind.DOWN | ChangeKind.EXISTS | ChangeKind.HA_STATE | ChangeKind.CONFIGURED)),
+        (("qmcreate", "vzcreate"), TaskType(ChangeKind.EXISTS | ChangeKind.CONFIGURED)),
+        (("qmconfig", "qmtemplate", "vztemplate"), TaskType(ChangeKind.CONFIGURED)),
+        (("qmclone", "vzclone", "qmmove", "move_volume"), TaskType(ChangeKind.CONFIGURED, busy=True, copies=True)),
+        (("resize",), TaskType(ChangeKind.CONFIGURED, busy=True)),
         # in the mode `stop` a backup shuts the guest down and starts it again (pve-container, VZDump/LXC.pm)
-        ((BACKUP,), TaskType(What.ASKED_OFF | What.SILENT | What.STARTED, busy=True, copies=True, whole_node=True)),
-        ((STOP_ALL,), TaskType(What.ASKED_OFF | What.SILENT, "also by the node", busy=True, whole_node=True)),
+        (
+            (BACKUP,),
+            TaskType(
+                ChangeKind.ASKED_OFF | ChangeKind.SILENT | ChangeKind.STARTED, busy=True, copies=True, whole_node=True
+            ),
+        ),
+        (
+            (STOP_ALL,),
+            TaskType(ChangeKind.ASKED_OFF | ChangeKind.SILENT, "also by the node", busy=True, whole_node=True),
+        ),
         # each of these begins one task for each guest
         ((START_ALL, "suspendall", "migrateall"), TaskType(busy=True)),
         (("bulk-start", "bulk-shutdown", "bulk-suspend", "bulk-migrate"), TaskType(busy=True)),
         (("imgcopy", "cephcreateosd", "cephdestroyosd"), TaskType(busy=True)),
         (("vncproxy", "vncshell", "spiceproxy", "spiceshell"), TaskType(console=True)),
-        ((POWER_OFF,), TaskType(What.DOWN | What.STOPPED)),
+        ((POWER_OFF,), TaskType(ChangeKind.DOWN | ChangeKind.STOPPED)),
     )
     for name in names
 }
@@ -133,7 +144,7 @@ def task_type(name: str) -> TaskType:
 def starts_or_moves(name: str) -> bool:
     """Return whether HA starts or moves guests with tasks of that type."""
     kind = task_type(name)
-    return kind.begun == "also by HA" and What.STARTED in kind.does
+    return kind.begun == "also by HA" and ChangeKind.STARTED in kind.does
 
 
 def was_refused(name: str, *, failed: bool, took: int | None) -> bool:
@@ -146,7 +157,7 @@ def was_refused(name: str, *, failed: bool, took: int | None) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class Task:
+class PveTask:
     """A task, with moments in ns of one clock."""
 
     type: str

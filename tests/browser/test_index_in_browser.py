@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.results.overview.due import Due
+from pytest_pveha.results.overview.due import DueFaults
 from pytest_pveha.results.overview.index import INDEX, write_index
 from pytest_pveha.results.overview.site import DeclaredSite, RunSummary, SiteStatus
 from tests.browser.browser import Browser
@@ -25,7 +25,7 @@ def index(site: tuple[Path, str]) -> str:
         worse = "Worse than run r1 of 2 January 2026: guest start 26 s instead of 20 s (+30 %)."
         run = RunSummary(f"r{number}", f"20260313T120000Z-r{number}", AT, verdict, figures, worse)
         why = "changed since run r1: Proxmox VE: 9.1.9 → 9.2.1 on a-node-with-quite-a-long-name; corosync.conf differs"
-        due = Due(("power-cut as other",), AT, why)
+        due = DueFaults(("power-cut as other",), AT, why)
         name = f"a-site-with-a-name-that-is-rather-long-{verdict[:3]}"
         standings.append(SiteStatus(DeclaredSite(name, "c", False, None), run, (run,) * 6, AT, 7, 112, (due,)))
     write_index(site[0] / "all", standings, datetime(2026, 6, 1, tzinfo=UTC))

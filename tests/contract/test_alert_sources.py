@@ -19,7 +19,7 @@ from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.run.notify import notify_verdict
 from pytest_pveha.run.planning.alerts import ask_alerts, check_expected
 from pytest_pveha.sim import monitoring as simulated
-from pytest_pveha.terms.alerts import Names
+from pytest_pveha.terms.alerts import NameFinder
 from tests.contract.https_kit import Server, Site, reply, reset
 from tests.support.fake_site import fake_site
 from tests.support.inventory_texts import REAL, SIMULATED
@@ -58,7 +58,7 @@ def at(server: Server, tls: Site, **keys: Any) -> Monitoring:
 
 def test_a_real_reply_is_read(tls: Site, recorded: Server) -> None:
     site = at(recorded, tls, filter=['job="node"'], receiver="pager")
-    alerts = {one.name: (one.muted, Names(site.names).subjects_in(one.text)) for one in site.source.read()}
+    alerts = {one.name: (one.muted, NameFinder(site.names).subjects_in(one.text)) for one in site.source.read()}
     assert alerts == {
         "CorosyncLinkDown": ("silenced", ["pve2"]),
         "CorosyncRingsUnequal": ("", ["pve2"]),
@@ -121,7 +121,7 @@ def test_a_command_runs_in_the_inventorys_folder_without_secrets(
         "2026-03-07T20:04:11+01:00 Host unreachable\tpve2 for 5m\r\n\n1772910290 VM 101 down\n"
     )
     site = monitoring(tmp_path, {"command": ["sh", "-c", 'test -z "$TOKEN" && echo a warning >&2 && cat open']})
-    assert [(one.started, one.id, Names(site.names).subjects_in(one.text)) for one in site.source.read()] == [
+    assert [(one.started, one.id, NameFinder(site.names).subjects_in(one.text)) for one in site.source.read()] == [
         (1772910251, "Host unreachable", ["pve2"]),
         (1772910290, "VM 101 down", ["vm:101"]),
     ]

@@ -20,7 +20,7 @@ from pytest_pveha.handles import programs
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.site import Site
 from pytest_pveha.staging.provision import batches
-from pytest_pveha.staging.provision.batches import Batch, State
+from pytest_pveha.staging.provision.batches import Batch, BatchState
 from pytest_pveha.staging.provision.layout import OwnGuest
 from tests.support.fake_site import fake_node
 from tests.support.provision_kit import RUN, Played
@@ -66,7 +66,7 @@ def site(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.Mon
     return replace(Played().site, nodes=Nodes([node]), clock=CLOCK)
 
 
-def ended(site: Site) -> State:
+def ended(site: Site) -> BatchState:
     deadline = site.clock.deadline(60)
     while (state := BATCH.state(site)).running and not deadline.expired():
         site.clock.sleep(0.02)
@@ -74,12 +74,12 @@ def ended(site: Site) -> State:
 
 
 def test_batch_ends_at_its_first_failure_and_takes_words_as_they_are(site: Site) -> None:
-    assert BATCH.cancel(site) == State(False, False, (), (), 0, "")
+    assert BATCH.cancel(site) == BatchState(False, False, (), (), 0, "")
     failing = ("sh", "-c", "echo no room; exit 3")
     BATCH.start(site, [("echo", "first"), failing, ("echo", "never")])
-    assert ended(site) == State(False, False, failing, (), 8, "no room\n")
+    assert ended(site) == BatchState(False, False, failing, (), 8, "no room\n")
     BATCH.start(site, [("echo", "$(a b); 'c'")])
-    assert ended(site) == State(False, True, (), (), 12, "$(a b); 'c'\n")
+    assert ended(site) == BatchState(False, True, (), (), 12, "$(a b); 'c'\n")
 
 
 def test_cancelled_batch_ends_its_command_and_begins_no_other(site: Site) -> None:
@@ -92,7 +92,7 @@ def test_cancelled_batch_ends_its_command_and_begins_no_other(site: Site) -> Non
     with pytest.raises(ProtocolError, match="still running"):
         BATCH.start(site, [("true",)])
     BATCH.cancel(site)
-    assert ended(site) == State(False, False, waiting, (), 0, "")
+    assert ended(site) == BatchState(False, False, waiting, (), 0, "")
 
 
 @pytest.mark.parametrize("site", ["real"], indirect=True)

@@ -264,7 +264,7 @@ import os, threading
 from pytest_pveha import linux
 from pytest_pveha.handles.wire import ipmi_child
 ipmi_child.HANGS = 1
-ipmi_child.Link.open = lambda link, request: threading.Event().wait()
+ipmi_child.PyghmiSession.open = lambda link, request: threading.Event().wait()
 ipmi_child._help(0, linux.pidfd_open(os.getppid()))
 """
     ours, theirs = socket.socketpair()

@@ -17,7 +17,7 @@ import pytest
 from pytest_pveha.faults.safety.objections.ourselves import WHAT_FOR
 from pytest_pveha.sim.servers.api_registry import ROUTES
 from pytest_pveha.sim.servers.api_routes import ApiError, Call, Listing, find
-from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.facts import NodeFacts
 from tests.support.ha_kit import Site, guest
 from tests.support.reference_data import api_calls, parse_schema
 
@@ -96,7 +96,7 @@ def site(version: str) -> Site:
 def reply(version: str, path: str) -> Any:
     """What the site answers there."""
     world = site(version).world
-    facts = Facts(world, world.nodes["pve1"])
+    facts = NodeFacts(world, world.nodes["pve1"])
     parts = {**PARTS, "vmid": "102" if "/lxc" in path else "101"}
     if "{upid}" in path:
         parts["upid"] = world.nodes["pve1"].tasks[-1].upid

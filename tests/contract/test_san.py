@@ -75,7 +75,7 @@ def simulated(name: str) -> multipath.San:
     node, deadline = site.nodes["pve1"], site.clock.deadline(60)
     (lun,) = multipath.read(node).luns
     if silent := tuple(lun.paths[number].port.partition(":")[0] for number in state.silent):
-        rules.add(node, "pveha-0-loss-1", rules.Traffic(silent), deadline=deadline)
+        rules.add(node, "pveha-0-loss-1", rules.TrafficFilter(silent), deadline=deadline)
     elif not all(state.working):
         node.act(deadline, *multipath.set_path(lun.paths[0].device, "fail"))
     gate.play(state.after)

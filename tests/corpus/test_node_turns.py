@@ -8,7 +8,7 @@ import pytest
 
 from pytest_pveha.judge.coverage import Cell, Proof
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.results.history.entry import Entry, entry
+from pytest_pveha.results.history.entry import HistoryEntry, entry
 from pytest_pveha.results.history.turns import last_proven, node_turns
 from pytest_pveha.results.report.gaps import gaps
 from pytest_pveha.results.report.summary import summarise
@@ -78,7 +78,7 @@ def test_the_store_keeps_which_node_was_not_emptied() -> None:
     lines = list(journal("real/308eb093"))
     lines.insert(-1, replace(lines[-1], kind="note", data={"text": "", "not_emptied": "pve3"}))
     row = entry("folder", lines, {}).to_json()
-    assert Entry.from_json(row).not_emptied == ("pve3",)
+    assert HistoryEntry.from_json(row).not_emptied == ("pve3",)
 
 
 def test_the_report_says_why_a_node_got_no_turn_and_keeps_its_verdict() -> None:

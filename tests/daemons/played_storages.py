@@ -14,7 +14,7 @@ from debian_node import be_patient
 
 from pytest_pveha.handles.cluster.corosync_only import BareCluster
 from pytest_pveha.handles.guests.guest_devices import Drive, Hardware
-from pytest_pveha.handles.storage.storages import Defined, Found, Storages
+from pytest_pveha.handles.storage.storages import Defined, StorageOnNode, Storages
 from pytest_pveha.hooks import activation
 from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.inventory.storage import SharedStorage
@@ -38,7 +38,7 @@ def pytest_cmdline_main() -> None:
     disk = Drive("scsi0", VAULT.name, f"{VAULT.name}:scratch", medium=False, replicated=False)
     patch.setattr(activation, "load", _with_storage)
     patch.setattr(Storages, "defined", lambda *_: {VAULT.name: VAULT})
-    patch.setattr(Storages, "found", lambda *_: {VAULT.name: Found(True, True, 0, 0)})
+    patch.setattr(Storages, "found", lambda *_: {VAULT.name: StorageOnNode(True, True, 0, 0)})
     patch.setattr(BareCluster, "hardware", lambda _, sid, node, *more: Hardware((disk,) * (node == NODE), ()))
     for name in ("storage_stall", "failed_reads"):
         patch.setitem(MEASURES, name, replace(MEASURES[name], without_proxmox=True))

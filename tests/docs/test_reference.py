@@ -16,7 +16,7 @@ from pytest_pveha.inventory import load
 from pytest_pveha.judge.verdict import exit_code
 from pytest_pveha.observe.logs.news import HEADLINES
 from pytest_pveha.plugin import SCOPES
-from pytest_pveha.run.plan import PlanScene, Resident, plan
+from pytest_pveha.run.plan import PlacedGuest, PlanScene, plan
 from pytest_pveha.run.selection import needs
 from pytest_pveha.run.site_checks import SiteChecks
 from pytest_pveha.scenario.destructive_marker import Declared
@@ -201,7 +201,7 @@ def test_every_key_of_the_plan_is_documented() -> None:
     """Both tables have the keys of a plan that the code makes, and no other."""
     site = load(ROOT / "inventories" / "sim-3node.yml")
     scene = PlanScene(
-        "cluster", ("pve1", "pve2", "pve3"), (Resident("vm:101", "web", "pve1", ha=True),), connected=True
+        "cluster", ("pve1", "pve2", "pve3"), (PlacedGuest("vm:101", "web", "pve1", ha=True),), connected=True
     )
     subject = planned(
         "test.py::test_power[pve1]", "It is fenced.", Declared("one node", 60.0, ("power-cut",)), node="pve1"

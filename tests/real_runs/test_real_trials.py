@@ -2,7 +2,7 @@
 
 from pytest_pveha.judge.records import gather
 from pytest_pveha.results.report.summary import summarise
-from pytest_pveha.staging.provision.batches import State
+from pytest_pveha.staging.provision.batches import BatchState
 from tests.real_runs.test_real_ceph import HERE, journal, verdict
 
 FIRST, SECOND = "af559a81", "b4701aa1"
@@ -30,7 +30,7 @@ def test_only_the_hardware_that_cant_migrate_fails_and_production_stays() -> Non
 
 def test_a_failed_migration_is_told_by_its_cause() -> None:
     log = (HERE / "failed_migration.txt").read_text()
-    assert "Bus 'pcie.0' not found" in str(State(False, False, ("qm", "migrate", "9106"), (), len(log), log))
+    assert "Bus 'pcie.0' not found" in str(BatchState(False, False, ("qm", "migrate", "9106"), (), len(log), log))
 
 
 def test_changed_guests_stop_no_run_and_a_rebuild_is_seen() -> None:

@@ -69,7 +69,7 @@ def test_a_killed_isolation_is_healed(shell: Shell, monkeypatch: pytest.MonkeyPa
         clock.sleep(10)
         reached = connect(site.inventory, clock)
         if isolate:
-            traffic = rules.Traffic(tuple(left.params["addresses"]))
+            traffic = rules.TrafficFilter(tuple(left.params["addresses"]))
             rules.add(reached.nodes["pve2"], left.params["tag"], traffic, deadline=clock.deadline(10))
             clock.sleep(20)
         online = reached.cluster.membership(at=reached.cluster.endpoints[0]).online

@@ -17,7 +17,7 @@ from pytest_pveha.inventory.storage import Backup, Restore
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.run.planning.rights import ask_rights
 from pytest_pveha.sim.servers.api_routes import ApiError, Call, Listing, find
-from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.world.access import TOKEN
 from pytest_pveha.sim.world.world import World
 from tests.support.fake_site import ManualClock, fake_observer, state
@@ -51,7 +51,7 @@ class PlayedApi:
                 raise refusal
             node = self.world.nodes[parts.get("node") or next(iter(self.world.nodes))]
             texts = {name: str(1 if value is True else value) for name, value in params.items()}
-            told = route.function(Call(Facts(self.world, node), TOKEN, texts), **parts)
+            told = route.function(Call(NodeFacts(self.world, node), TOKEN, texts), **parts)
         except ApiError as error:
             if error.status == 403:
                 raise AuthRefused(f"403 {error.message}") from None

@@ -25,7 +25,7 @@ from pytest_pveha.handles.backup.pbs import Pbs
 from pytest_pveha.handles.backup.restored_guests import RestoredGuests
 from pytest_pveha.handles.bmc import Bmc
 from pytest_pveha.handles.ceph import Ceph
-from pytest_pveha.handles.cluster.cluster import Cluster, Exchange, GuestRow, Lrm, Manager, Membership, Rules, Service
+from pytest_pveha.handles.cluster.cluster import Cluster, Exchange, GuestRow, HaService, Lrm, Manager, Membership, Rules
 from pytest_pveha.handles.guests.agent import Inside
 from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.node import Node
@@ -245,7 +245,7 @@ def membership(*online: str, offline: Iterable[str] = (), quorate: bool = True) 
 def manager(states: Mapping[str, str] | None = None, *, on: Iterable[str] = NODES, **more: Any) -> Manager:
     """Return the status of a healthy HA manager, with services in these states on the first node, which is master."""
     first, *_ = names = [*on] or ["n1"]
-    services = {sid: Service(word, first, word == "started") for sid, word in (states or {}).items()}
+    services = {sid: HaService(word, first, word == "started") for sid, word in (states or {}).items()}
     lrms = dict.fromkeys(names, Lrm("active", "active", EPOCH))
     return replace(Manager(first, EPOCH, dict.fromkeys(names, "online"), services, lrms, True, ASKED), **more)
 

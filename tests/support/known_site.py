@@ -11,10 +11,10 @@ from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.interlock import SiteSurvey
 from pytest_pveha.faults.safety.objections.data import CephState
 from pytest_pveha.faults.safety.objections.survey import Terms
-from pytest_pveha.handles.cluster.cluster import Rules, Service
+from pytest_pveha.handles.cluster.cluster import HaService, Rules
 from pytest_pveha.handles.guests.guest_devices import Hardware, hardware
 from pytest_pveha.handles.storage.storages import Defined
-from pytest_pveha.observe.failover.model import State
+from pytest_pveha.observe.failover.model import FailoverState
 from pytest_pveha.observe.failover.placement import HaState
 from pytest_pveha.observe.failover.scheduler import Load, Size
 from pytest_pveha.terms.finding import Finding
@@ -68,11 +68,11 @@ class KnownSite(SiteSurvey):
     @property
     def cluster_state(self) -> Any:
         running = {sid: row for sid, row in self.guests.items() if row.status != "stopped" and not row.template}
-        services = {sid: Service("started", row.node, True) for sid, row in running.items() if sid in self.moving}
+        services = {sid: HaService("started", row.node, True) for sid, row in running.items() if sid in self.moving}
         ha = HaState(dict.fromkeys(self.online, Load(Size())), services, self.ha_rules)
         used = {node: sum(row.memory for row in running.values() if row.node == node) for node in self.online}
         memory = {node: (used[node] + self.free_memory.get(node, 0), used[node]) for node in self.online}
-        state = State(ha, running, memory, self._hardware, reserve=lambda node: (0, 0))
+        state = FailoverState(ha, running, memory, self._hardware, reserve=lambda node: (0, 0))
         storages = {"zfs": Defined("zfs", "zfspool", False, frozenset())}
         state = dataclasses.replace(state, storages=lambda: storages)
         return SimpleNamespace(ha=ha, state=state, online=self.online, read_hardware=lambda sids: {})

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from pytest_pveha.inventory import InventoryFile, load
-from pytest_pveha.results.history import Entry, History, Past
+from pytest_pveha.results.history import History, HistoryEntry, PastRun
 from pytest_pveha.run.evacuations import Evacuations
 from pytest_pveha.staging.provision.own_guest import OwnGuest
 from tests.support.provision_kit import Played
@@ -44,7 +44,7 @@ def guest(vmid: int = 110, node: str = "pve1", **more: Any) -> dict[str, Any]:
 def after(*runs: dict[str, str]) -> History:
     """Return the history of runs with these verdicts about nodes."""
     entries = [
-        Entry(str(number), "unit", "orcl", True, Past(str(number), "", "", {}, whole=False), nodes=nodes)
+        HistoryEntry(str(number), "unit", "orcl", True, PastRun(str(number), "", "", {}, whole=False), nodes=nodes)
         for number, nodes in enumerate(runs)
     ]
     return History(runs=tuple(entry.past for entry in entries), entries=tuple(entries))

@@ -17,7 +17,7 @@ from pytest_pveha.handles.wire.pve_api import PveApi, Reply
 from pytest_pveha.handles.wire.ssh import CommandResult, Ssh
 from pytest_pveha.inventory.own_guests import OwnGuests
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.ports import Silence
 from pytest_pveha.sim.servers.storage_facts import configured, volumes
 from pytest_pveha.staging.provision.layout import OwnGuest, lay_out
@@ -103,7 +103,7 @@ class Played:
     def contents(self) -> dict[str, Any]:
         """Return all that test guests could leave behind or destroy, by the simulator's own record."""
         world, store = self.world, self.world.pmxcfs.store
-        views = [Facts(world, node) for node in world.nodes.values()]
+        views = [NodeFacts(world, node) for node in world.nodes.values()]
         return {
             "guests": {vmid: configured(views[0], guest) for vmid, guest in world.guests.items()},
             "ha": deepcopy((store.resources, store.rules, store.groups, sorted(store.manager["service_status"]))),

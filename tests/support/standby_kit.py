@@ -17,7 +17,7 @@ from pytest_pveha.readiness.standby import checks_of
 from pytest_pveha.sim.servers.programs import run_program
 from pytest_pveha.sim.spec import SiteSpec
 from pytest_pveha.sim.timeline import Timeline
-from pytest_pveha.sim.world.pbs import Snapshot
+from pytest_pveha.sim.world.pbs import BackupSnapshot
 from pytest_pveha.sim.world.world import World
 from pytest_pveha.terms.finding import Finding
 from tests.support.api_kit import PlayedApi
@@ -51,7 +51,7 @@ class Standby:
 
         return fake_node(name, ssh=run)
 
-    def backups(self, sid: str) -> list[Snapshot]:
+    def backups(self, sid: str) -> list[BackupSnapshot]:
         """Return the snapshots with that name, newest first."""
         named = [one for one in self.world.pbs.snapshots if f"{one.kind}:{one.vmid}" == sid]
         return sorted(named, key=lambda one: -one.time)

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from pytest_pveha.faults.safety.objections.codes import CAUSES, Cause
+from pytest_pveha.faults.safety.objections.codes import CAUSES, ObjectionKind
 from pytest_pveha.record.journal import Line
 from pytest_pveha.record.kinds import Foreseen, PlanLine
 from pytest_pveha.run.selection.targets import ROLE
 
 UNFORESEEABLE = {"no-consent", "site-busy", "not-healed-yet"} | {
-    code for code, cause in CAUSES.items() if cause in (Cause.PASSING, Cause.RUN)
+    code for code, cause in CAUSES.items() if cause in (ObjectionKind.PASSING, ObjectionKind.RUN)
 }
 """Refusals for the time, for other people's work, and for the consent, which a plan tells apart from its decisions."""
 

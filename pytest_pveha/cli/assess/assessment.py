@@ -42,7 +42,7 @@ SINGLE_PARTS = (
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class SuggestedCommand:
     """A command, and what it does."""
 
     command: str
@@ -63,7 +63,7 @@ class Assessment:
     """None during an outage, or if it couldn't be made; then ``checked.untold`` says why."""
     commands: Mapping[Need, str]
     """The command that has each kind of access."""
-    steps: tuple[Step, ...]
+    steps: tuple[SuggestedCommand, ...]
     track_record: str = ""
     """How often earlier forecasts held; empty without an inventory."""
     situation: Situation | None = None
@@ -148,7 +148,7 @@ def _of_cluster(way: WayIn, access: Access, tell: Tell) -> Assessment:
         address = subject.site.cluster.addresses().get(first, first)
     file = quote(f"{way.cluster}.yml")
     steps = (
-        Step(
+        SuggestedCommand(
             f"pveha init https://{joined(address, 8006)} --output {file}",
             "writes an inventory; run it on a machine outside of the cluster",
         ),
@@ -181,7 +181,9 @@ def assess_inventory(inventory: InventoryFile, reports: Path, tell: Tell) -> Ass
         result = replace(result, ways_out=(ROOM_LOST, *result.ways_out))
     if (team := inventory.model.organisation) is None:
         return result
-    runbook = Step(f"less {quote(str(inventory.file(team.runbook)))}", f"shows your runbook; on call: {team.on_call}")
+    runbook = SuggestedCommand(
+        f"less {quote(str(inventory.file(team.runbook)))}", f"shows your runbook; on call: {team.on_call}"
+    )
     return replace(result, steps=(runbook, *result.steps))
 
 
@@ -194,11 +196,11 @@ def _unless_outage(site: Site, cluster: str, access: Access, assess: Callable[[]
     now, where = situation(outage), outage.view.local or site.nodes.names[0]
     cause = replace(quorate.code("", " ".join(now.lines)), headline=now.headline)
     steps = (
-        Step("ha-manager status", f"shows on {where} what HA is doing")
+        SuggestedCommand("ha-manager status", f"shows on {where} what HA is doing")
         if now.quorate
-        else Step("pvecm status", "shows on each node which votes it has"),
-        Step("corosync-cfgtool -s", f"shows on {where} which nodes each link reaches"),
-        Step(f"pveha incident root@{quote(where)}", "tells afterwards what happened"),
+        else SuggestedCommand("pvecm status", "shows on each node which votes it has"),
+        SuggestedCommand("corosync-cfgtool -s", f"shows on {where} which nodes each link reaches"),
+        SuggestedCommand(f"pveha incident root@{quote(where)}", "tells afterwards what happened"),
     )
     result = Assessment(cluster, _now(site), site.clock.simulated, access, Checked([cause]), None, {}, steps, "", now)
     if not now.quorate:  # HA's status is stale, and nothing can be changed
@@ -248,10 +250,14 @@ def _forecast(make: Callable[[], WhatIf], checked: Checked, tell: Tell) -> WhatI
         return None
 
 
-def _testing(file: str) -> tuple[Step, ...]:
+def _testing(file: str) -> tuple[SuggestedCommand, ...]:
     return (
-        Step(f"pveha plan {file} --preset quick", "shows what a test would break, and the consent that it needs"),
-        Step(f"pveha run {file} --preset quick", "checks this forecast with real failures, in about 45 minutes"),
+        SuggestedCommand(
+            f"pveha plan {file} --preset quick", "shows what a test would break, and the consent that it needs"
+        ),
+        SuggestedCommand(
+            f"pveha run {file} --preset quick", "checks this forecast with real failures, in about 45 minutes"
+        ),
     )
 
 

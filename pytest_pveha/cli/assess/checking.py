@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from pytest_pveha.cli.assess.interlock_rules import interlock_rules
-from pytest_pveha.cli.assess.subject import Subject, observer_of
+from pytest_pveha.cli.assess.subject import AssessedSite, observer_of
 from pytest_pveha.errors import AuthRefused, SiteError
 from pytest_pveha.handles.cluster.migration import known_by_file, refusals
 from pytest_pveha.handles.node import Node
@@ -54,7 +54,7 @@ class Checked:
         self.needs.setdefault(need, []).append(_name(check))
 
 
-def check_all(subject: Subject, tell: Callable[[str], None]) -> Checked:
+def check_all(subject: AssessedSite, tell: Callable[[str], None]) -> Checked:
     """Ask every check that applies and logs in to no BMC. ``tell`` gets a line before each."""
     checked = Checked(untold={why: [part.capitalize()] for part, why in subject.unread.items()})
     checked.may_hide_failure = bool(subject.unread)
@@ -79,7 +79,7 @@ def _name(check: Check) -> str:
     return check.short or check.title
 
 
-def _askable(subject: Subject, checked: Checked) -> Iterator[Check]:
+def _askable(subject: AssessedSite, checked: Checked) -> Iterator[Check]:
     """Yield the checks that can be asked, and note what the others need."""
     site, inventory = subject.site, subject.inventory
     managed = bool(site.cluster.wanted())
@@ -116,7 +116,7 @@ def _askable(subject: Subject, checked: Checked) -> Iterator[Check]:
             checked.lacks("ssh", check)
 
 
-def _refused_logins(subject: Subject) -> Iterator[Finding]:
+def _refused_logins(subject: AssessedSite) -> Iterator[Finding]:
     """Yield what the check of migrations can't: a node that refuses the first one is also closed to us."""
     site = subject.site
     first, *others = site.nodes
@@ -137,7 +137,7 @@ def _refused_logins(subject: Subject) -> Iterator[Finding]:
     yield migration.ways.code("", "; ".join(said))
 
 
-def _sorted_in(subject: Subject, check: Check, checked: Checked) -> list[Finding]:
+def _sorted_in(subject: AssessedSite, check: Check, checked: Checked) -> list[Finding]:
     """Ask the check; note whether it passed or lacked something, and return its failures and warnings."""
     before = subject.denials.count
     answer = ask(check.ask, subject.observer)
@@ -166,7 +166,7 @@ def _sorted_in(subject: Subject, check: Check, checked: Checked) -> list[Finding
     return list(_without_promises(subject, check, seen))
 
 
-def _without_promises(subject: Subject, check: Check, found: list[Finding]) -> Iterator[Finding]:
+def _without_promises(subject: AssessedSite, check: Check, found: list[Finding]) -> Iterator[Finding]:
     """Yield the findings as they hold for a site that has promised nothing."""
     site = subject.site
     for one in found:

@@ -11,7 +11,7 @@ from typing import TypeVar
 
 from pytest_pveha.cli.assess.situation import RUNS, Situation
 from pytest_pveha.run.forecast.topology import GuestPart, NodePart
-from pytest_pveha.run.forecast.what_if import Row, WhatIf
+from pytest_pveha.run.forecast.what_if import FailureRow, WhatIf
 from pytest_pveha.terms.counts import counted
 
 T = TypeVar("T")
@@ -29,7 +29,7 @@ _COMES_BACK = ("restarts", "may-stay-down")
 
 
 @dataclass(frozen=True, slots=True)
-class Bar:
+class ConnectionBar:
     """A link, the quorum device or a storage: a line across the nodes that it connects."""
 
     y: int
@@ -44,7 +44,7 @@ class Bar:
 
 
 @dataclass(frozen=True, slots=True)
-class Chip:
+class GuestLabel:
     """A guest in its node's box."""
 
     y: int
@@ -64,7 +64,7 @@ class Box:
     single_point: bool
     """During an outage: whether it is lost."""
     tip: str
-    chips: tuple[Chip, ...]
+    chips: tuple[GuestLabel, ...]
     more: str
 
 
@@ -77,7 +77,7 @@ class Band:
     """Where the boxes begin."""
     box_width: int
     box_height: int
-    bars: tuple[Bar, ...]
+    bars: tuple[ConnectionBar, ...]
     boxes: tuple[Box, ...]
 
 
@@ -114,11 +114,11 @@ def _height(boxes: Sequence[Box]) -> int:
     return _HEAD + _GUEST * max(len(box.chips) + bool(box.more) for box in boxes) + GAP // 2
 
 
-def _chips(guests: Sequence[tuple[str, str, str]], top: int, width: int) -> tuple[tuple[Chip, ...], str]:
+def _chips(guests: Sequence[tuple[str, str, str]], top: int, width: int) -> tuple[tuple[GuestLabel, ...], str]:
     """Return the chips of guests that are given as kind, name and tip, and the line about those that don't fit."""
     shown = sorted(guests, key=lambda guest: ("lost", "ha", "not-ha").index(guest[0]))[:GUESTS]
     chips = tuple(
-        Chip(top + _HEAD + number * _GUEST, _cut(f"{'✕ ' * (kind == 'lost')}{name}", width - 30), kind, tip)
+        GuestLabel(top + _HEAD + number * _GUEST, _cut(f"{'✕ ' * (kind == 'lost')}{name}", width - 30), kind, tip)
         for number, (kind, name, tip) in enumerate(shown)
     )
     return chips, f"and {counted(len(guests) - GUESTS, 'more guest')}" if guests[GUESTS:] else ""
@@ -128,15 +128,17 @@ def _band(forecast: WhatIf, nodes: Sequence[NodePart], width: int) -> Band:
     parts, rows = forecast.topology, {(row.kind, row.name): row for row in forecast.rows}
     left = {node.name: LABELS + number * (width + GAP) for number, node in enumerate(nodes)}
 
-    def bar(y: int, label: str, note: str, on: Collection[str], about: Sequence[Row], *, joined: bool = True) -> Bar:
+    def bar(
+        y: int, label: str, note: str, on: Collection[str], about: Sequence[FailureRow], *, joined: bool = True
+    ) -> ConnectionBar:
         taps = tuple(x + width // 2 for name, x in left.items() if name in on)
         single = any(row.single_point for row in about)
         tip = " ".join(f"{row.title}: {' '.join(row.sentences)}" for row in about)
-        return Bar(
+        return ConnectionBar(
             y, _cut(label, LABELS - 30), "single point of failure" if single else note, taps, joined, single, tip
         )
 
-    bars: list[Bar] = []
+    bars: list[ConnectionBar] = []
     if device := parts.quorum_device:
         bars.append(bar(_BAR // 2, "quorum device", _cut(device, LABELS), left, [rows["quorum-device", device]]))
     for link in parts.links:
@@ -159,7 +161,7 @@ def _band(forecast: WhatIf, nodes: Sequence[NodePart], width: int) -> Band:
     return Band(y - _BAR // 2 + 2, top, width, height, tuple(bars), boxes)
 
 
-def _box(node: NodePart, guests: Sequence[GuestPart], row: Row, x: int, top: int, width: int) -> Box:
+def _box(node: NodePart, guests: Sequence[GuestPart], row: FailureRow, x: int, top: int, width: int) -> Box:
     fates = {guest.sid: guest.fate for guest in row.guests}
 
     def kind(guest: GuestPart) -> str:

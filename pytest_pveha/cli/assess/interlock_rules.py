@@ -8,7 +8,7 @@ from dataclasses import replace
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.interlock import Rule, SiteSurvey
 from pytest_pveha.faults.safety.objections import guests, manager, votes
-from pytest_pveha.faults.safety.objections.codes import Cause, Objections, cause_of
+from pytest_pveha.faults.safety.objections.codes import ObjectionKind, Objections, cause_of
 from pytest_pveha.handles.storage import replication
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.answer import Answer, unless, yes
@@ -24,9 +24,11 @@ def interlock_rules(inventory: InventoryFile) -> Iterator[Check]:
         surveys = [SiteSurvey(observer, site_terms(inventory), Reach(frozenset(lost))) for lost in losses]
         found = [one for survey in surveys for rule in rules for one in rule(survey, survey.reach)]
         # other objections are about work that passes, or about a run
-        lasting = [one for one in found if cause_of(one) is Cause.SITE]
+        lasting = [one for one in found if cause_of(one) is ObjectionKind.SITE]
         untold = [
-            replace(one, level="warning", verdict="inconclusive") for one in found if cause_of(one) is Cause.UNKNOWN
+            replace(one, level="warning", verdict="inconclusive")
+            for one in found
+            if cause_of(one) is ObjectionKind.UNKNOWN
         ]
         return unless([*lasting, *untold], yes(""))
 

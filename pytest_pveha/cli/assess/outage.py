@@ -42,7 +42,7 @@ _SETTING = re.compile(r"/(qemu-server|lxc)/(\d+)\.conf:(\w+): (.+)")
 
 
 @dataclass(slots=True)
-class Outage:
+class OutageFacts:
     """What was read. Moments are epoch seconds of the nodes' clocks."""
 
     view: Membership
@@ -78,7 +78,7 @@ class Outage:
         return self.left.get(node) or (lrm.timestamp if (lrm := self.manager.lrms.get(node)) else 0)
 
 
-def read_outage(site: Site, cluster: str) -> Outage | None:
+def read_outage(site: Site, cluster: str) -> OutageFacts | None:
     """Return the outage of the cluster with that name; None if it is whole, or if no node of it responds."""
     with one_pass(site.clock):
         endpoints = site.cluster.endpoints if site.cluster.proxmox else ()
@@ -101,7 +101,7 @@ def read_outage(site: Site, cluster: str) -> Outage | None:
         # an LRM writes in every round while there is quorum, and our own clock may be wrong
         stamps = [lrm.timestamp for name, lrm in manager.lrms.items() if view.quorate and name not in lost]
         now = max(stamps, default=site.clock.now().utc / SECOND)
-        outage = Outage(view, lost, frozenset(one.local for one in views.values()), manager, now)
+        outage = OutageFacts(view, lost, frozenset(one.local for one in views.values()), manager, now)
         outage.guarded = state.resetting(state.online)
         state.optional(lambda: _guests(state, outage), "Not all guests could be read.")
         # last, because a Ceph that hangs would hold up a shell's other requests
@@ -126,7 +126,7 @@ def _views(site: Site, cluster: str, endpoints: Sequence[str]) -> dict[str, Memb
     return {name: view for name, view in views.items() if view is not None and view.cluster == cluster}
 
 
-def _guests(state: ClusterState, outage: Outage) -> None:
+def _guests(state: ClusterState, outage: OutageFacts) -> None:
     cluster, guests = state.site.cluster, outage.guests
     guests |= state.guests
     outage.wanted = cluster.wanted()
@@ -146,7 +146,7 @@ def _guests(state: ClusterState, outage: Outage) -> None:
         outage.restarted.update(sid for sid in outage.manager.services if GuestId.of(sid).number in started)
 
 
-def _settings(site: Site, outage: Outage) -> Iterator[tuple[str, str, str]]:
+def _settings(site: Site, outage: OutageFacts) -> Iterator[tuple[str, str, str]]:
     """Yield guest, key and value of what the API forgets after five minutes (pve-cluster 9.1, pmxcfs/status.c)."""
     homes = sorted({row.node for row in outage.guests.values() if not row.name})
     if homes and outage.view.local in site.nodes.names:
@@ -157,7 +157,7 @@ def _settings(site: Site, outage: Outage) -> Iterator[tuple[str, str, str]]:
             yield str(GuestId("ct" if folder == "lxc" else "vm", number)), key, value
 
 
-def _journals(site: Site, outage: Outage) -> None:
+def _journals(site: Site, outage: OutageFacts) -> None:
     names = {str(number): name for name, number in site.cluster.node_ids().items()}
     deadline = site.clock.deadline(PATIENCE)
     since = (min(map(outage.last_seen, outage.lost), default=0) or outage.now - WEEK) - ha_timers.RECOVERED
@@ -191,7 +191,7 @@ def _journals(site: Site, outage: Outage) -> None:
             outage.quorate_since = line.at
 
 
-def _ceph(state: ClusterState, outage: Outage) -> None:
+def _ceph(state: ClusterState, outage: OutageFacts) -> None:
     site = state.site
     if site.has_ceph or any(one.type in CEPH_TYPES and not one.external for one in state.storages.values()):
         deadline = site.clock.deadline(PATIENCE)

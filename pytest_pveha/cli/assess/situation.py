@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Final
 
-from pytest_pveha.cli.assess.outage import Outage
+from pytest_pveha.cli.assess.outage import OutageFacts
 from pytest_pveha.run.forecast import timing
 from pytest_pveha.run.forecast.words import about, listed
 from pytest_pveha.terms import ha_timers
@@ -58,7 +58,7 @@ class Situation:
         return {node for node, state in self.nodes.items() if state in states}
 
 
-def situation(outage: Outage) -> Situation:
+def situation(outage: OutageFacts) -> Situation:
     nodes = {name: _node_state(outage, name) for name in sorted(outage.view.online)}
     guests, quorate = tuple(_guests(outage)), outage.view.quorate
     wait = _wait(outage, {guest.node for guest in guests if guest.state == "waiting"})
@@ -81,13 +81,13 @@ def situation(outage: Outage) -> Situation:
     return Situation(headline, tuple(filter(None, map(" ".join, paragraphs))), quorate, nodes, guests, wait)
 
 
-def _node_state(outage: Outage, node: str) -> str:
+def _node_state(outage: OutageFacts, node: str) -> str:
     if node in outage.members:
         return "being fenced" if node in outage.lost else "online"
     return "cut off" if node in outage.responding else "down" if outage.view.quorate else "out of reach"
 
 
-def _guests(outage: Outage) -> Iterator[GuestNow]:
+def _guests(outage: OutageFacts) -> Iterator[GuestNow]:
     services, count = outage.manager.services, Counter(row.name for row in outage.guests.values())
     for sid, row in outage.guests.items():
         node = services[sid].node if sid in services else row.node
@@ -95,7 +95,7 @@ def _guests(outage: Outage) -> Iterator[GuestNow]:
             yield GuestNow(sid, row.name if row.name and count[row.name] == 1 else sid, node, sid in services, state)
 
 
-def _guest_state(outage: Outage, sid: str, node: str, status: str) -> str:
+def _guest_state(outage: OutageFacts, sid: str, node: str, status: str) -> str:
     """Return its state; empty if it is stopped on purpose. HA's states: pve-ha-manager 5.2, Manager.pm."""
     service, here = outage.manager.services.get(sid), node in outage.members
     listed_as = "unknown" if not here else {"running": "running", "stopped": "no-quorum"}.get(status, "unknown")
@@ -117,7 +117,7 @@ def _guest_state(outage: Outage, sid: str, node: str, status: str) -> str:
     return "unknown" if status != "running" else "restarted" if sid in outage.restarted else "running"
 
 
-def _wait(outage: Outage, nodes: set[str]) -> float | None:
+def _wait(outage: OutageFacts, nodes: set[str]) -> float | None:
     if not nodes:
         return None
     lost = [outage.last_seen(node) or outage.now for node in {*nodes, outage.manager.master}.intersection(outage.lost)]
@@ -127,12 +127,12 @@ def _wait(outage: Outage, nodes: set[str]) -> float | None:
     return max(0.0, ha_timers.ROUND * math.ceil(left / ha_timers.ROUND))
 
 
-def _moment(outage: Outage, at: float) -> str:
+def _moment(outage: OutageFacts, at: float) -> str:
     then, now = (datetime.fromtimestamp(epoch, UTC) for epoch in (at, outage.now))
     return f"{then:%H:%M:%S} UTC" if then.date() == now.date() else f"{then:%Y-%m-%d %H:%M:%S} UTC"
 
 
-def _no_quorum(outage: Outage) -> Iterator[str]:
+def _no_quorum(outage: OutageFacts) -> Iterator[str]:
     yield f"There is no quorum on {listed(outage.members)}, so no guest can be started or recovered there."
     recent = outage.now - ha_timers.RESET - ha_timers.ROUND
     if soon := [node for node in outage.guarded if outage.last_seen(node) > recent]:
@@ -141,7 +141,7 @@ def _no_quorum(outage: Outage) -> Iterator[str]:
         yield about(soon, one, several, at=_moment(outage, max(map(outage.last_seen, soon)) + ha_timers.RESET))
 
 
-def _node(outage: Outage, node: str, state: str) -> Iterator[str]:
+def _node(outage: OutageFacts, node: str, state: str) -> Iterator[str]:
     if node in outage.members:
         yield f"{node} is back, but HA is still fencing it."
     elif node in outage.left:
@@ -168,7 +168,7 @@ def _of_guests(guests: Sequence[GuestNow]) -> Iterator[str]:
         yield about(running, "{guests} is running.", "{guests} are running.")
 
 
-def _patience(outage: Outage, guests: Sequence[GuestNow], wait: float | None) -> Iterator[str]:
+def _patience(outage: OutageFacts, guests: Sequence[GuestNow], wait: float | None) -> Iterator[str]:
     if wait:
         yield f"Wait: HA should begin to start guests within {length(wait)}. Don't unlock, disable or move them."
     elif wait is not None:
@@ -177,7 +177,7 @@ def _patience(outage: Outage, guests: Sequence[GuestNow], wait: float | None) ->
         yield f"Wait: a start may take up to {length(ha_timers.start_or_stop(max(sizes)))}, plus the guest's boot."
 
 
-def _ceph(outage: Outage) -> Iterator[str]:
+def _ceph(outage: OutageFacts) -> Iterator[str]:
     if (status := outage.ceph) is None:
         return
     words = {word for state in status.pgs for word in state.split("+")}

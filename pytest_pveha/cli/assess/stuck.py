@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from pytest_pveha.cli.runbook import ways_out
 from pytest_pveha.cli.runbook.ways_out import WayOut
-from pytest_pveha.handles.cluster.cluster import Manager, Service
+from pytest_pveha.handles.cluster.cluster import HaService, Manager
 
 
 def ways_out_of(
@@ -33,7 +33,7 @@ def ways_out_of(
         yield replace(way.filled_in(first, nodes[first]), guests=guests)
 
 
-def _ways(service: Service, *, node_down: bool, disarmed: bool) -> list[WayOut]:
+def _ways(service: HaService, *, node_down: bool, disarmed: bool) -> list[WayOut]:
     if service.state == "recovery":
         return [ways_out.NO_NODE]
     if disarmed and (node_down or service.state in ("freeze", "error")):

@@ -28,7 +28,7 @@ from pytest_pveha.terms.pasting import shell_word
 
 
 @dataclass(frozen=True, slots=True)
-class Subject:
+class AssessedSite:
     """A site that is open for one pass."""
 
     observer: Observer
@@ -52,7 +52,7 @@ def observer_of(site: Site, tested: float = 0.0) -> Observer:
 
 
 @contextmanager
-def declared(inventory: InventoryFile, site: Site, tested: float) -> Iterator[Subject]:
+def declared(inventory: InventoryFile, site: Site, tested: float) -> Iterator[AssessedSite]:
     """Yield the site of an inventory.
 
     Args:
@@ -73,7 +73,7 @@ def declared(inventory: InventoryFile, site: Site, tested: float) -> Iterator[Su
     with_ha, others = (Guests(replace(one, agent=False) for one in some) for some in (site.guests, site.without_ha))
     observer = observer_of(replace(site, guests=with_ha, without_ha=others), tested)
     with each_node_asked(observer) as logins:
-        yield Subject(observer, inventory, declared=True, logins=logins)
+        yield AssessedSite(observer, inventory, declared=True, logins=logins)
 
 
 def _outline(way: WayIn) -> Draft:
@@ -92,7 +92,7 @@ def bare_site(way: WayIn) -> Site:
 
 
 @contextmanager
-def self_described(way: WayIn) -> Iterator[Subject]:
+def self_described(way: WayIn) -> Iterator[AssessedSite]:
     """Yield the site as ``pveha init`` describes it, without BMCs, probes, rooms and networks."""
     draft, bare = _outline(way), bare_site(way)
     with each_node_asked(observer_of(bare)) as logins:
@@ -109,4 +109,4 @@ def self_described(way: WayIn) -> Iterator[Subject]:
         }
         inventory = described(as_inventory(draft.data))
         observer = observer_of(site_over(inventory, way.api, bare.nodes, way.clock))
-        yield Subject(observer, inventory, False, logins if way.has_shells else {}, way.denials, unread)
+        yield AssessedSite(observer, inventory, False, logins if way.has_shells else {}, way.denials, unread)

@@ -14,7 +14,7 @@ from pytest_pveha.terms.counts import counted
 
 if TYPE_CHECKING:
     from pytest_pveha.cli.assess.assessment import Assessment
-    from pytest_pveha.run.forecast.what_if import Row
+    from pytest_pveha.run.forecast.what_if import FailureRow
     from pytest_pveha.terms.finding import Finding
 
 SHOWN = 3
@@ -65,9 +65,9 @@ def coverage(result: Assessment) -> str:
     return f"{passed} Not checked: {'; '.join(lacking)}." if lacking else passed
 
 
-def alike(rows: Sequence[Row]) -> list[tuple[list[str], Row]]:
+def alike(rows: Sequence[FailureRow]) -> list[tuple[list[str], FailureRow]]:
     """Return the rows with their titles. Rows that say the same, as Ceph's hosts often do, come once."""
-    titles: dict[object, tuple[list[str], Row]] = {}
+    titles: dict[object, tuple[list[str], FailureRow]] = {}
     for row in rows:
         titles.setdefault((row.kind, row.sentences, row.single_point), ([], row))[0].append(row.title)
     return list(titles.values())

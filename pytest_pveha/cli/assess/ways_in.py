@@ -12,7 +12,7 @@ from pytest_pveha.errors import AuthRefused, SiteError, Unreachable
 from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.handles.cluster.migration import known_by_file
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.wire.piped_shell import Onward, PipedShell, Way
+from pytest_pveha.handles.wire.piped_shell import PeerNode, PipedShell, RootAccess
 from pytest_pveha.handles.wire.pve_api import Endpoint, PveApi, Reply, Trust
 from pytest_pveha.handles.wire.pvesh import Pvesh, PveshShell
 from pytest_pveha.handles.wire.ssh import CommandResult, Ssh
@@ -43,7 +43,9 @@ class WayIn:
 
 
 @contextmanager
-def as_root(who: str, way: Way, clock: Clock, tell: Callable[[str], None] = lambda line: None) -> Iterator[WayIn]:
+def as_root(
+    who: str, way: RootAccess, clock: Clock, tell: Callable[[str], None] = lambda line: None
+) -> Iterator[WayIn]:
     """Yield the cluster of the node that this way leads to: its API by pvesh, and the other nodes through this one.
 
     ``tell`` gets a line of progress, but none while ssh may ask on the terminal.
@@ -68,7 +70,7 @@ def as_root(who: str, way: Way, clock: Clock, tell: Callable[[str], None] = lamb
             cluster = Cluster(Pvesh({who: first}))
             name, local, *others = _members(cluster)
             addresses = cluster.addresses()
-            ways = {node: Onward(way, node, addresses.get(node, node), by_file=by_file(node)) for node in others}
+            ways = {node: PeerNode(way, node, addresses.get(node, node), by_file=by_file(node)) for node in others}
             apis = {local: first} | {node: PveshShell(f"{node} (from {local})", ways[node], clock) for node in others}
             shells = {local: plain}
             shells |= {node: PipedShell(f"{node} (from {local})", ways[node], clock) for node in others}

@@ -13,7 +13,7 @@ from pytest_pveha.errors import EvidenceError, UsageError
 from pytest_pveha.terms.completeness import FAILED, MISSING, Completeness
 
 if TYPE_CHECKING:
-    from pytest_pveha.acceptance.document import Document
+    from pytest_pveha.acceptance.document import AcceptanceDocument
 
 _MOST_ROWS = 10
 
@@ -61,14 +61,14 @@ def run(options: argparse.Namespace, *, brief: bool = False) -> int:
     from pytest_pveha.results.report.terminal import Styled, ending
     from pytest_pveha.run.found_guests import as_last_seen
     from pytest_pveha.run.present import look, unseen, with_present_guests
-    from pytest_pveha.run.result_files import Evidence
+    from pytest_pveha.run.result_files import ResultFiles
 
     inventory = as_written = load(options.inventory)
     load_usable(complain)  # runs may have used a site's own measures
     if inventory.lacks_guests:
         past = history(options.reports, inventory.name, inventory.model.cluster.name, simulated=inventory.simulated)
         inventory = as_last_seen(inventory, past)
-    evidence, site = Evidence(inventory, options.reports, options.signing_key, ""), options.reports / inventory.name
+    evidence, site = ResultFiles(inventory, options.reports, options.signing_key, ""), options.reports / inventory.name
     try:
         signing = {"key": evidence.fingerprint(), "signer": evidence.signer()}
     except (EvidenceError, OSError) as error:
@@ -105,7 +105,7 @@ def run(options: argparse.Namespace, *, brief: bool = False) -> int:
     return exit_code(record["verdict"])
 
 
-def lines(page: Document) -> Iterator[str]:
+def lines(page: AcceptanceDocument) -> Iterator[str]:
     """Yield the beginning of each table of exceptions, and then page one."""
     from pytest_pveha.acceptance.document import BEFORE_YOU_SIGN
     from pytest_pveha.results.report import terminal

@@ -44,9 +44,9 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Store the answer where the run looks for it."""
-    from pytest_pveha.record.operator_questions import MEANINGS, Desk, login
+    from pytest_pveha.record.operator_questions import MEANINGS, OperatorInbox, login
 
-    desk = Desk(Path(options.asks).name.rpartition("-")[2])
+    desk = OperatorInbox(Path(options.asks).name.rpartition("-")[2])
     if options.inventory is not None:
         return _elsewhere(options.inventory, desk.run, options.step)
     if options.step is None:

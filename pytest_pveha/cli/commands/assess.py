@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from pytest_pveha.cli.assess.assessment import Assessment
     from pytest_pveha.cli.assess.ways_in import WayIn
     from pytest_pveha.clock import Clock
-    from pytest_pveha.handles.wire.piped_shell import Way
+    from pytest_pveha.handles.wire.piped_shell import RootAccess
 
 EXITS = {"ok": 0, "warning": 0, "fail": 1, "unknown": 6}
 PLUGIN_EXITS = {"ok": 0, "warning": 1, "fail": 2, "unknown": 3}
@@ -146,7 +146,7 @@ def as_root_at(
     options: argparse.Namespace, clock: Clock, tell: _Progress, command: str
 ) -> AbstractContextManager[WayIn]:
     from pytest_pveha.cli.assess.ways_in import as_root
-    from pytest_pveha.handles.wire.piped_shell import Here
+    from pytest_pveha.handles.wire.piped_shell import LocalMachine
 
     if options.target is not None:
         return as_root(*_login(options, clock), clock, tell)
@@ -154,10 +154,10 @@ def as_root_at(
         raise UsageError(f"this machine is no node of Proxmox VE; name one: pveha {command} root@NODE")
     if os.geteuid() != 0:
         raise UsageError(f"only root can read the cluster on a node; type: sudo pveha {command}")
-    return as_root("this node", Here(), clock, tell)
+    return as_root("this node", LocalMachine(), clock, tell)
 
 
-def _login(options: argparse.Namespace, clock: Clock) -> tuple[str, Way]:
+def _login(options: argparse.Namespace, clock: Clock) -> tuple[str, RootAccess]:
     from pytest_pveha.handles.wire.piped_shell import own_ssh
 
     login = _LOGIN.fullmatch(options.target)

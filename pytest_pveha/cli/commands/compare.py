@@ -11,7 +11,7 @@ from pytest_pveha.cli.output import reading, row, say
 from pytest_pveha.errors import EvidenceError, UsageError
 
 if TYPE_CHECKING:
-    from pytest_pveha.results.history import Entry
+    from pytest_pveha.results.history import HistoryEntry
 
 NOT_WORSE, WORSE = 0, 1
 
@@ -85,7 +85,7 @@ def _compare(old: Path, new: Path) -> int:
     return WORSE if comparison.is_regression else NOT_WORSE
 
 
-def _entry(folder: Path) -> Entry:
+def _entry(folder: Path) -> HistoryEntry:
     """Return the run in short. UsageError if its folder was changed."""
     from pytest_pveha.results.history.folder import read_folder
 

@@ -58,7 +58,7 @@ def run(options: argparse.Namespace) -> int:
     from pytest_pveha.cli.incident import files, outages, page, stored, text
     from pytest_pveha.clock import SECOND, LiveClock
     from pytest_pveha.inventory import load
-    from pytest_pveha.run.result_files import Evidence
+    from pytest_pveha.run.result_files import ResultFiles
 
     kind, now, evidence = _checked_kind(options), LiveClock().now().utc / SECOND, None
     since = parse_since(options.since or _WEEK, now)
@@ -68,7 +68,7 @@ def run(options: argparse.Namespace) -> int:
     elif kind == "an inventory":
         extensions.load()
         inventory = load(Path(options.sources[0]))
-        evidence = Evidence(inventory, options.reports or Path("reports"), None, "")
+        evidence = ResultFiles(inventory, options.reports or Path("reports"), None, "")
         result = _of_inventory(inventory, evidence.root, options.since or _WEEK)
     else:
         result = _over_ssh(options, since)

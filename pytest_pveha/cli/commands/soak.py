@@ -25,7 +25,7 @@ GOES_ON = frozenset({0, REJECTED, UNPROVEN})
 
 
 @dataclass(frozen=True, slots=True)
-class Played:
+class FinishedRun:
     """A finished run."""
 
     folder: Path | None
@@ -83,7 +83,7 @@ def run(options: argparse.Namespace) -> int:
         complain(f"{why}. Nothing was touched. To get a consent for a soak, run: {asking}")
         return UNPROVEN
     reports = options.reports.absolute() / inventory.name
-    played: list[Played] = []
+    played: list[FinishedRun] = []
     while not played or _may_go_on(played, seconds):
         played.append(_play(command(options, len(played)), reports))
         last = played[-1]
@@ -107,14 +107,14 @@ def command(options: argparse.Namespace, number: int) -> list[str]:
     return [*pytest_command(options.tests), *words, *with_paths(options.tests)]
 
 
-def _may_go_on(played: Sequence[Played], seconds: float) -> bool:
+def _may_go_on(played: Sequence[FinishedRun], seconds: float) -> bool:
     last = played[-1]
     if last.stopped or last.code not in GOES_ON or last.folder is None or not last.seconds:
         return False
     return sum(run.seconds for run in played) + max(run.seconds for run in played) <= seconds
 
 
-def _play(words: Sequence[str], reports: Path) -> Played:
+def _play(words: Sequence[str], reports: Path) -> FinishedRun:
     """Run pytest to its end. After a signal it heals before it ends."""
     before = set(run_folders(reports))
     process, stopped = subprocess.Popen(words), False
@@ -128,12 +128,12 @@ def _play(words: Sequence[str], reports: Path) -> Played:
                 process.send_signal(signal.SIGTERM)
     new = [folder for folder in run_folders(reports) if folder not in before]
     if not new:
-        return Played(None, code, {}, stopped)
+        return FinishedRun(None, code, {}, stopped)
     folder = max(new, key=lambda path: path.name)
-    return Played(folder, code, json.loads((folder / "verdict.json").read_text(encoding="utf-8")), stopped)
+    return FinishedRun(folder, code, json.loads((folder / "verdict.json").read_text(encoding="utf-8")), stopped)
 
 
-def summed(played: Sequence[Played]) -> dict[str, Any]:
+def summed(played: Sequence[FinishedRun]) -> dict[str, Any]:
     """Summarize the runs: their verdicts, and those of each test."""
     tests: dict[str, Counter[str]] = {}
     titles: dict[str, str] = {}

@@ -16,7 +16,7 @@ from pytest_pveha.terms.pasting import shell_word
 if TYPE_CHECKING:
     from pytest_pveha.inventory import InventoryFile
     from pytest_pveha.judge.verdict import Verdict
-    from pytest_pveha.run.result_files import Evidence
+    from pytest_pveha.run.result_files import ResultFiles
     from pytest_pveha.run.run import Run
     from pytest_pveha.run.user_command import UserCommand
 
@@ -108,11 +108,13 @@ def _seconds(options: argparse.Namespace) -> float | None:
         raise UsageError(f"--for {options.time}: {error}") from None
 
 
-def _open(options: argparse.Namespace, inventory: InventoryFile, command: UserCommand | None) -> tuple[Run, Evidence]:
+def _open(
+    options: argparse.Namespace, inventory: InventoryFile, command: UserCommand | None
+) -> tuple[Run, ResultFiles]:
     """Open the run on the site."""
     from pytest_pveha.results.history import history
     from pytest_pveha.run.assignment import Plan
-    from pytest_pveha.run.result_files import Evidence
+    from pytest_pveha.run.result_files import ResultFiles
     from pytest_pveha.run.run import Run
     from pytest_pveha.scenario.watched_update import TITLE
     from pytest_pveha.terms.updates import UPDATE, WATCH
@@ -121,7 +123,7 @@ def _open(options: argparse.Namespace, inventory: InventoryFile, command: UserCo
     reports, model = options.reports.absolute(), inventory.model
     earlier = history(reports, model.site.name, model.cluster.name, simulated=inventory.simulated, tell=reading)
     typed = f"pveha watch {inventory.path.name}" + (f" -- {command.program} …" if command is not None else "")
-    evidence = Evidence(inventory, reports, options.signing_key, typed)
+    evidence = ResultFiles(inventory, reports, options.signing_key, typed)
     evidence.compare_with(earlier, options.baseline, watched=True)
     selected = [{"id": UPDATE, "title": TITLE}]
     opened = Run(inventory, reports, _Progress().tell)
@@ -152,7 +154,7 @@ def _provable(inventory: InventoryFile, reports: Path) -> list[dict[str, Any]]:
     return []
 
 
-def _seal(opened: Run, evidence: Evidence, verdict: Verdict) -> list[str]:
+def _seal(opened: Run, evidence: ResultFiles, verdict: Verdict) -> list[str]:
     """Write and seal the reports. Return the lines for the terminal."""
     from pytest_pveha.clock import LiveClock
     from pytest_pveha.results.overview.index import list_site

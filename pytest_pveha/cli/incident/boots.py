@@ -44,7 +44,7 @@ def around(low: float, high: float) -> Bounds:
 
 
 @dataclass(slots=True, eq=False)
-class Event:
+class LogEvent:
     """A log line of a known kind."""
 
     at: float
@@ -57,7 +57,7 @@ class Event:
     """How many lines it stands for: of a flood, only some are kept."""
 
 
-def between(events: Sequence[Event], low: float, high: float, *kinds: str) -> list[Event]:
+def between(events: Sequence[LogEvent], low: float, high: float, *kinds: str) -> list[LogEvent]:
     """Return those of the sorted events that lie in that time, and are of these kinds if any are named."""
     chosen = events[bisect_left(events, low, key=AT) : bisect_right(events, high, key=AT)]
     return [event for event in chosen if not kinds or event.kind in kinds]
@@ -75,10 +75,10 @@ class Boot:
     first: float = inf
     last: float = -inf
     last_line: tuple[str, str] = ("", "")
-    events: list[Event] = field(default_factory=list)
+    events: list[LogEvent] = field(default_factory=list)
     writers: set[str] = field(default_factory=set)
     """The programs that wrote any line, of a known kind or not. Of cron, only the routine lines count."""
-    _kept: dict[str, Event] = field(default_factory=dict)
+    _kept: dict[str, LogEvent] = field(default_factory=dict)
 
     def add(self, at: float, unit: str, text: str) -> None:
         """Take the next line."""
@@ -94,7 +94,7 @@ class Boot:
             if kind in _FLOODS and (kept := self._kept.get(key)) and abs(at - kept.at) <= _AGAIN:
                 kept.count += 1
             else:
-                self._kept[key] = Event(at, self.node, intern(unit), *known)
+                self._kept[key] = LogEvent(at, self.node, intern(unit), *known)
                 self.events.append(self._kept[key])
         self.first = min(self.first, at)
         if at >= self.last:
@@ -111,12 +111,12 @@ class Boot:
         """Whether ``first`` is the beginning of the boot, and not only that of an excerpt."""
         return self.fresh or bool(between(self.events, -inf, self.first + BOOTING, "kernel", "journal"))
 
-    def of(self, *kinds: str) -> list[Event]:
+    def of(self, *kinds: str) -> list[LogEvent]:
         return [event for event in self.events if event.kind in kinds]
 
 
 @dataclass(slots=True)
-class Journals:
+class NodeLogs:
     """All that was read."""
 
     boots: dict[str, list[Boot]]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from math import inf
 from typing import NamedTuple
 
-from pytest_pveha.cli.incident.boots import BOOTING, Boot, Event, between
+from pytest_pveha.cli.incident.boots import BOOTING, Boot, LogEvent, between
 
 CAUSES = {
     "ups": "Its UPS was on battery, or ordered a shutdown.",
@@ -30,30 +30,30 @@ _ACTS_WITHIN = 300.0
 _BATTERY_LASTS = 4 * 3600.0
 
 
-class Cause(NamedTuple):
+class LossCause(NamedTuple):
     name: str
-    line: Event
+    line: LogEvent
 
 
-def reports(then: Boot) -> list[Event]:
+def reports(then: Boot) -> list[LogEvent]:
     """Return what a boot says about the end of the one before."""
     return between(then.events, -inf, then.first + BOOTING, *OF_NEXT_BOOT)
 
 
-def of_shutdown(boot: Boot, began: float) -> Cause | None:
+def of_shutdown(boot: Boot, began: float) -> LossCause | None:
     """Return what forced a shutdown. The next boot doesn't count, because some boards repeat an old error for ever."""
     lines = between(boot.events, began - _ACTS_WITHIN, inf, *_LAST_WORDS)
     inherited = reports(boot) if boot.has_start else []
     if line := next((line for line in lines if line not in inherited), None):
-        return Cause(_LAST_WORDS[line.kind], line)
+        return LossCause(_LAST_WORDS[line.kind], line)
     power = between(boot.events, began - _BATTERY_LASTS, began, "on-battery", "on-mains")
     if power and power[-1].kind == "on-battery":
-        return Cause("ups", power[-1])
+        return LossCause("ups", power[-1])
     return None
 
 
-def of_stop(boot: Boot, then: Boot | None) -> Cause | None:
+def of_stop(boot: Boot, then: Boot | None) -> LossCause | None:
     """Return why a node stopped without a shutdown."""
     if then and (line := next((line for line in reports(then) if line.kind in _REPORTED), None)):
-        return Cause(_REPORTED[line.kind], line)
+        return LossCause(_REPORTED[line.kind], line)
     return of_shutdown(boot, boot.last)

@@ -6,14 +6,14 @@ from bisect import bisect_left
 from collections.abc import Mapping, Sequence
 from statistics import median_low
 
-from pytest_pveha.cli.incident.boots import AT, SLACK, Boot, Journals
+from pytest_pveha.cli.incident.boots import AT, SLACK, Boot, NodeLogs
 from pytest_pveha.terms.durations import duration
 
 Anchor = tuple[float, float]
 """A moment by a node's clock, and how far that clock was ahead then."""
 
 
-def align(journals: Journals) -> None:
+def align(journals: NodeLogs) -> None:
     """Move all lines to the clock that agrees best with the others, and note which clocks differed."""
     nodes = journals.boots
     if len(nodes) < 2:

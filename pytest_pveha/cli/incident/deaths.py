@@ -7,8 +7,8 @@ from collections.abc import Iterator, Sequence
 from math import inf
 from typing import NamedTuple
 
-from pytest_pveha.cli.incident.boots import AT, SLACK, Boot, Event, around, between
-from pytest_pveha.cli.incident.guests import LIFE, Guests, Restart
+from pytest_pveha.cli.incident.boots import AT, SLACK, Boot, LogEvent, around, between
+from pytest_pveha.cli.incident.guests import LIFE, GuestLogs, Restart
 from pytest_pveha.cli.incident.members import Members
 from pytest_pveha.terms.ha_timers import ROUND
 from pytest_pveha.terms.tasks import MIGRATIONS
@@ -27,7 +27,7 @@ _ENDS_WITHIN = 3 * ROUND
 """Seconds from a process's death to the end of its unit, and again to HA's reaction."""
 
 
-class Death(NamedTuple):
+class LoggedDeath(NamedTuple):
     kind: str
     guest: Restart
 
@@ -35,18 +35,18 @@ class Death(NamedTuple):
 class _Evidence(NamedTuple):
     kind: str
     sid: str
-    lines: list[Event]
+    lines: list[LogEvent]
 
 
-def deaths(members: Members, guests: Guests, lost: Sequence[Restart]) -> list[Death]:
+def deaths(members: Members, guests: GuestLogs, lost: Sequence[Restart]) -> list[LoggedDeath]:
     """Return them. If HA gives up a guest that is down already, such as one of ``lost``, that guest gets the line."""
-    found: list[Death] = []
+    found: list[LoggedDeath] = []
     for boots in members.journals.boots.values():
         for kind, sid, lines in (evidence for boot in boots for evidence in _died(boot)):
             # with no line of the death itself: a container's unit ended 6 s after it (seen on PVE 9.2)
             unseen = ROUND if kind == "guest-stopped" else 0
             stopped = around(lines[0].at - unseen, lines[-1].at)
-            found.append(Death(kind, guests.after_death(sid, lines, stopped, ran=True)))
+            found.append(LoggedDeath(kind, guests.after_death(sid, lines, stopped, ran=True)))
     for line in between(members.events, -inf, inf, "given-up"):
         sid = line.about[0]
         known = (*lost, *(death.guest for death in found))
@@ -54,11 +54,11 @@ def deaths(members: Members, guests: Guests, lost: Sequence[Restart]) -> list[De
             guest.lines.append(line)
             continue
         lines = [*guests.failed_starts(sid, line.at)[:1], line]
-        found.append(Death("ha-error", guests.after_death(sid, lines, around(-inf, lines[0].at), ran=False)))
+        found.append(LoggedDeath("ha-error", guests.after_death(sid, lines, around(-inf, lines[0].at), ran=False)))
     return [*found, *_failed_at_boot(members, guests, lost)]
 
 
-def _failed_at_boot(members: Members, guests: Guests, lost: Sequence[Restart]) -> Iterator[Death]:
+def _failed_at_boot(members: Members, guests: GuestLogs, lost: Sequence[Restart]) -> Iterator[LoggedDeath]:
     """Yield the guests with "Start at boot" that didn't start. Nothing tries again, even after a planned reboot."""
     latest: dict[str, Restart] = {}
     for line in between(members.events, -inf, inf, "not-started"):
@@ -68,12 +68,12 @@ def _failed_at_boot(members: Members, guests: Guests, lost: Sequence[Restart]) -
             continue
         ran = any(one.sid == sid and one.ran and one.down_at(line.at) for one in lost)
         latest[sid] = guests.after_death(sid, [line], around(-inf, line.at), ran=ran)
-        yield Death("start-failed", latest[sid])
+        yield LoggedDeath("start-failed", latest[sid])
 
 
 def _died(boot: Boot) -> Iterator[_Evidence]:
     """Yield each death once, although the kernel and systemd write several lines about it."""
-    by_guest: dict[str, list[Event]] = defaultdict(list)
+    by_guest: dict[str, list[LogEvent]] = defaultdict(list)
     for line in boot.of(*LIFE, *_REQUESTS, "work-done", "guest-oom", "guest-killed"):
         by_guest[_number(line)].append(line)
     unclaimed = boot.of(*_UNNAMED)
@@ -95,11 +95,11 @@ def _died(boot: Boot) -> Iterator[_Evidence]:
             yield _Evidence(kind, sid, sorted([*hints[:1], line], key=AT))
 
 
-def _number(line: Event) -> str:
+def _number(line: LogEvent) -> str:
     return line.about[-1].rpartition(":")[2]
 
 
-def _kind(end: Event, own: Sequence[Event], hints: Sequence[Event]) -> str | None:
+def _kind(end: LogEvent, own: Sequence[LogEvent], hints: Sequence[LogEvent]) -> str | None:
     """Return how the guest died at that line; None if it may have been stopped on purpose."""
     if end.kind == "guest-oom" or "'oom-kill'" in end.text:
         return "out-of-memory"

@@ -18,8 +18,8 @@ from itertools import islice, pairwise
 from pathlib import Path
 from typing import Any
 
-from pytest_pveha.cli.incident.boots import Boot, Journals, joined
-from pytest_pveha.cli.incident.formats import LONGEST, NEW_BOOT, Entry, Parser
+from pytest_pveha.cli.incident.boots import Boot, NodeLogs, joined
+from pytest_pveha.cli.incident.formats import LONGEST, NEW_BOOT, LogEntry, Parser
 from pytest_pveha.cli.incident.patterns import MARK
 from pytest_pveha.cli.incident.troubles import LISTED
 from pytest_pveha.errors import UsageError
@@ -31,7 +31,7 @@ _FIRST_WORDS = ("[    0.000000] ", "Command line: ")
 _ENDINGS = ("gone-down", "watchdog-expired", "daemon-ended")
 
 
-def read_files(paths: Sequence[Path], now: float) -> Journals:
+def read_files(paths: Sequence[Path], now: float) -> NodeLogs:
     """Return the journals in these files. UsageError if one can't be read, or has no line of a journal."""
     parts: list[Boot] = []
     notes: list[str] = []
@@ -62,7 +62,7 @@ def read_files(paths: Sequence[Path], now: float) -> Journals:
             notes.append(f"Lines of {path.name} that aren't log lines were skipped: {parser.unread}.")
         if parser.undated:
             notes.append("Lines without a time zone or year were read as this machine's (TZ), in the last 12 months.")
-    return Journals(joined(parts), list(dict.fromkeys(notes)), undated=undated, cut=cut)
+    return NodeLogs(joined(parts), list(dict.fromkeys(notes)), undated=undated, cut=cut)
 
 
 def _texts(path: Path) -> Iterator[tuple[str, io.TextIOWrapper]]:
@@ -103,7 +103,7 @@ def _decoded(packed: Any) -> io.TextIOWrapper:
     return io.TextIOWrapper(stream, encoding="utf-16" if wide else "utf-8-sig", errors="replace")
 
 
-def _oldest_first(entries: Iterator[Entry], path: Path) -> Iterator[Entry]:
+def _oldest_first(entries: Iterator[LogEntry], path: Path) -> Iterator[LogEntry]:
     head = []
     for entry in islice(entries, 300):
         head.append(entry)
@@ -114,7 +114,7 @@ def _oldest_first(entries: Iterator[Entry], path: Path) -> Iterator[Entry]:
     yield from entries
 
 
-def _boots(entries: Iterable[Entry], name: str) -> Iterator[Boot]:
+def _boots(entries: Iterable[LogEntry], name: str) -> Iterator[Boot]:
     """Yield each boot at its first line, and then fill it. ``name`` is the node of lines that name none."""
     current: dict[str, Boot] = {}
     by_id: dict[str, Boot] = {}

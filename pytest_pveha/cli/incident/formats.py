@@ -50,7 +50,7 @@ _BETWEEN = " \t\r\n,[]"
 _DECODE = json.JSONDecoder().raw_decode
 
 
-class Entry(NamedTuple):
+class LogEntry(NamedTuple):
     at: float
     host: str
     boot: str
@@ -82,7 +82,7 @@ class Parser:
         """How many lines a pager has cut. They all have the width of its window."""
         return sum(count for count in self._widths.values() if count > 1)
 
-    def entries(self, lines: Iterable[str]) -> Iterator[Entry]:
+    def entries(self, lines: Iterable[str]) -> Iterator[LogEntry]:
         mark, last = None, None
         for raw in lines:
             line = _COLOUR.sub("", raw) if "\x1b" in raw or raw[0] in "\0\x1e\ufeff" else raw
@@ -92,7 +92,7 @@ class Parser:
                     text = short["text"].replace("\xa0", " ")
                     if text.rstrip().endswith(">") and not _BRACKETED.search(text.rstrip()):
                         self._widths[len(line.rstrip())] += 1
-                    last = Entry(at, short["host"] or "", (mark and mark[1]) or "", bool(mark), unit, text)
+                    last = LogEntry(at, short["host"] or "", (mark and mark[1]) or "", bool(mark), unit, text)
                     yield last
                     mark = None
             elif self._open or line[:_CONTINUED].lstrip(_BETWEEN).startswith("{"):
@@ -102,9 +102,9 @@ class Parser:
             elif line[:_CONTINUED].strip(_BETWEEN) and not line.startswith("-- "):
                 self._skip(line)
         if last and mark:
-            yield Entry(last.at, last.host, "", False, MARK, NEW_BOOT)
+            yield LogEntry(last.at, last.host, "", False, MARK, NEW_BOOT)
         elif last and self._earlier_boot:
-            yield Entry(last.at, last.host, "", False, MARK, self._earlier_boot)
+            yield LogEntry(last.at, last.host, "", False, MARK, self._earlier_boot)
         self.unread += bool(self._open)
         self._open, self._earlier_boot = [], ""
 
@@ -133,7 +133,7 @@ class Parser:
         self.unread += minute is None
         return None if minute is None else minute + float(short["second"])
 
-    def _json(self, line: str) -> Iterator[Entry]:
+    def _json(self, line: str) -> Iterator[LogEntry]:
         if self._open and (line.startswith("{") or len(self._open) > LONGEST or len(self._open[0]) > LONGEST):
             self._open, self.unread = [], self.unread + 1
         self._open.append(line)
@@ -164,13 +164,13 @@ def _month(name: str) -> int:
     return _MONTHS.get(name[:4].lower()) or _MONTHS.get(name[:3].lower(), 0)
 
 
-def _entry(fields: Any) -> Entry:
+def _entry(fields: Any) -> LogEntry:
     at = int(fields["__REALTIME_TIMESTAMP"]) / 1e6
     if not 0 <= at < _LATEST:
         raise ValueError(at)
     get = fields.get
     unit = _text(get("SYSLOG_IDENTIFIER") or get("_COMM"))
-    return Entry(at, _text(get("_HOSTNAME")), _text(get("_BOOT_ID")), False, unit, _text(get("MESSAGE")))
+    return LogEntry(at, _text(get("_HOSTNAME")), _text(get("_BOOT_ID")), False, unit, _text(get("MESSAGE")))
 
 
 def _text(value: Any) -> str:

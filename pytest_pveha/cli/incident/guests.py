@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from math import inf
 
-from pytest_pveha.cli.incident.boots import SLACK, Bounds, Event, around, between
-from pytest_pveha.cli.incident.losses import CLEAN, Loss
+from pytest_pveha.cli.incident.boots import SLACK, Bounds, LogEvent, around, between
+from pytest_pveha.cli.incident.losses import CLEAN, NodeLoss
 from pytest_pveha.cli.incident.members import DECISIONS, Members
 from pytest_pveha.cli.incident.patterns import OF_GUESTS
 from pytest_pveha.terms.ha_timers import LOCK, RECOVERED, ROUND
@@ -29,7 +29,7 @@ class Restart:
     """Seconds until its start: from the node's failure, or from its own stop in a clean shutdown."""
     target: str | None = None
     started: Bounds | None = None
-    lines: list[Event] = field(default_factory=list)
+    lines: list[LogEvent] = field(default_factory=list)
     name: str = ""
     rto: float | None = None
     forecast: Bounds | None = None
@@ -57,19 +57,19 @@ class Restart:
         return True if self.after.low > 0 and self.after.high < inf else None
 
 
-class Guests:
+class GuestLogs:
     """The lines about each guest."""
 
     def __init__(self, members: Members) -> None:
         self._members = members
-        self._lines: dict[str, list[Event]] = defaultdict(list)
+        self._lines: dict[str, list[LogEvent]] = defaultdict(list)
         for event in members.events:
             if event.kind in (*LIFE, *DECISIONS, "was-off", "requested"):
                 self._lines[event.about[0]].append(event)
             elif event.kind == "work-done" and event.about[0] == "qmigrate" and event.text.endswith(" OK"):
                 self._lines[f"vm:{event.about[1]}"].append(event)
 
-    def of(self, loss: Loss) -> Iterator[Restart]:
+    def of(self, loss: NodeLoss) -> Iterator[Restart]:
         """Yield the guests that the loss stopped, as far as any line names them."""
         if loss.stopped is None and loss.fenced is None:
             return
@@ -77,7 +77,7 @@ class Guests:
             if restart := self._restart(sid, loss):
                 yield restart
 
-    def after_death(self, sid: str, evidence: list[Event], stopped: Bounds, *, ran: bool) -> Restart:
+    def after_death(self, sid: str, evidence: list[LogEvent], stopped: Bounds, *, ran: bool) -> Restart:
         """Return what became of a guest that these lines show to be down on a running node."""
         node = evidence[0].node
         died = next(line.at for line in reversed(evidence) if sid in line.about)
@@ -91,13 +91,13 @@ class Guests:
         started = around(first.at if stayed else min(first.at, seen_until), attempt[-1].at)
         return Restart(sid, node, ran, stopped, started.since(stopped), first.node, started, shown)
 
-    def failed_starts(self, sid: str, until: float) -> list[Event]:
+    def failed_starts(self, sid: str, until: float) -> list[LogEvent]:
         """Return the failures in the minutes before that moment, since the guest last ran."""
         lines = between(self._lines[sid], until - RECOVERED, until)
         ran = max((line.at for line in lines if line.kind == "started"), default=-inf)
         return between(lines, ran, until, "not-started")
 
-    def _restart(self, sid: str, loss: Loss) -> Restart | None:
+    def _restart(self, sid: str, loss: NodeLoss) -> Restart | None:
         lines, boot, stopped = self._lines[sid], loss.boot, loss.stopped or Bounds(loss.began.low, inf)
         recovery = between(lines, loss.fenced.at - RECOVERED, loss.back + LOCK) if loss.fenced else []
         recovery = [line for line in recovery if line.at >= loss.began.low]
@@ -131,7 +131,7 @@ class Guests:
         return Restart(sid, loss.node, ran, stopped, started.since(zero), target, seen, shown)
 
     def _bounds(
-        self, loss: Loss, stopped: Bounds, decided: list[Event], attempt: list[Event]
+        self, loss: NodeLoss, stopped: Bounds, decided: list[LogEvent], attempt: list[LogEvent]
     ) -> tuple[Bounds, str | None]:
         """Return when and where a guest started. It may have done so unseen, on a node whose journal is missing."""
         begin = decided[-1].at if decided else stopped.low
@@ -150,7 +150,7 @@ class Guests:
             return around(seen_until if seen_until < inf else begin, inf), moved
         return around(seen_until, attempt[-1].at), None
 
-    def _seen_until(self, node: str, loss: Loss, begin: float) -> float:
+    def _seen_until(self, node: str, loss: NodeLoss, begin: float) -> float:
         """Return until when a start on that node would show. The last lines of any boot may be lost."""
         journals = self._members.journals
         boots = journals.boots.get(node, [])
@@ -162,7 +162,7 @@ class Guests:
         ends = (boot.last for boot in boots[:-1] if boot.last > possible and self._members.quorate(node, boot.last))
         return next(ends, max(begin, journals.reach(node).high))
 
-    def _at_boot(self, line: Event, loss: Loss) -> bool:
+    def _at_boot(self, line: LogEvent, loss: NodeLoss) -> bool:
         """Return whether the node started the guest by itself when it was back."""
         boots = self._members.journals.boots.get(loss.node, [])
         if line.node != loss.node or not any(loss.booted == boot.first <= line.at <= boot.last for boot in boots):
@@ -172,13 +172,13 @@ class Guests:
         return (by_ha and not other_reason) or line.unit == "pve-guests"
 
 
-def _start(lines: list[Event]) -> tuple[list[Event], list[Event]]:
+def _start(lines: list[LogEvent]) -> tuple[list[LogEvent], list[LogEvent]]:
     """Return the lines of the first start that succeeded, and the failures before it.
 
     A start at boot logs no end of its task. Then the guest's unit counts, unless it ends at once.
     """
-    attempt: list[Event] = []
-    failures: list[Event] = []
+    attempt: list[LogEvent] = []
+    failures: list[LogEvent] = []
     for line in lines:
         spawned = bool(attempt) and attempt[-1].kind == "spawned"
         here = bool(attempt) and line.node == attempt[0].node

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from contextlib import suppress
 from math import inf
 
-from pytest_pveha.cli.incident.boots import Boot, Bounds, Journals, joined
-from pytest_pveha.cli.incident.losses import CLEAN, Loss
-from pytest_pveha.cli.incident.outages import LONGEST_TASK, Incident, Outage, examine
+from pytest_pveha.cli.incident.boots import Boot, Bounds, NodeLogs, joined
+from pytest_pveha.cli.incident.losses import CLEAN, NodeLoss
+from pytest_pveha.cli.incident.outages import LONGEST_TASK, Incident, PastOutage, examine
 from pytest_pveha.cli.incident.patterns import KINDS, OF_GUESTS
 from pytest_pveha.cli.incident.text import moment
 from pytest_pveha.clock import SECOND, Clock
@@ -42,7 +42,7 @@ def of_cluster(cluster: Cluster, nodes: Nodes, clock: Clock, since: float) -> In
     if len(missing) == len(read):
         raise SiteError(f"no journal can be read: {'; '.join(missing.values())}")
     boots = joined(boot for some in read.values() if isinstance(some, list) for boot in some)
-    journals, names = Journals(boots, missing=missing, read_at=now), {}
+    journals, names = NodeLogs(boots, missing=missing, read_at=now), {}
     with suppress(SiteError):  # the journals suffice
         journals.ids = {str(number): node for node, number in cluster.node_ids().items()}
         names = {sid: row.name for sid, row in cluster.guests().items() if row.name != sid}
@@ -75,7 +75,7 @@ def _boots(node: Node, clock: Clock, since: float) -> list[Boot]:
     return found
 
 
-def of_site(inventory: InventoryFile, site: Site, measured: timing.Measured, since: float) -> Incident:
+def of_site(inventory: InventoryFile, site: Site, measured: timing.MeasuredTimes, since: float) -> Incident:
     """Return the outages of an inventory's site."""
     model, result = inventory.model, of_cluster(site.cluster, site.nodes, site.clock, since)
     result.site, result.cluster = inventory.name, model.cluster.name
@@ -105,7 +105,7 @@ def of_site(inventory: InventoryFile, site: Site, measured: timing.Measured, sin
 _UNCLEAR = ("no-trace", "unknown", "stopped-without-quorum", "unfinished-shutdown")
 
 
-def add_bmc_log(loss: Loss, entries: Sequence[SelEntry]) -> None:
+def add_bmc_log(loss: NodeLoss, entries: Sequence[SelEntry]) -> None:
     """Add the entries of that time. Only one at the very moment decides the kind: people switch a hung node off."""
     low, high = loss.began
     end = min(loss.booted, loss.back, high + _BMC_CLOCK)
@@ -121,7 +121,7 @@ def add_bmc_log(loss: Loss, entries: Sequence[SelEntry]) -> None:
             loss.kind, loss.stopped = "power-off", Bounds(low, high + ROUND)
 
 
-def _forecast(outage: Outage, state: ClusterState, measured: timing.Measured) -> None:
+def _forecast(outage: PastOutage, state: ClusterState, measured: timing.MeasuredTimes) -> None:
     """Add when HA should have started each guest. Its choice of nodes depended on a state that is gone."""
     if (
         outage.death

@@ -8,7 +8,7 @@ from itertools import zip_longest
 from math import inf
 
 from pytest_pveha.cli.incident import causes
-from pytest_pveha.cli.incident.boots import SLACK, Boot, Bounds, Event, around, between, is_unfiltered
+from pytest_pveha.cli.incident.boots import SLACK, Boot, Bounds, LogEvent, around, between, is_unfiltered
 from pytest_pveha.cli.incident.members import DECISIONS, NOTICED, Absence, Members
 from pytest_pveha.terms.ha_timers import FENCE_DELAY, LOCK, RECOVERED, RESET, ROUND, WATCHDOG_GIVEN_UP, WATCHDOG_RESETS
 
@@ -49,7 +49,7 @@ _FIRES = ("watchdog-expired", "daemon-ended", "mux-ended")
 
 
 @dataclass(slots=True)
-class Loss:
+class NodeLoss:
     """The loss of one node."""
 
     node: str
@@ -63,10 +63,10 @@ class Loss:
     booted: float = inf
     back: float = inf
     """When it was a member again."""
-    fenced: Event | None = None
+    fenced: LogEvent | None = None
     bmc: list[str] = field(default_factory=list)
     """Sentences about its BMC's log."""
-    cause: causes.Cause | None = None
+    cause: causes.LossCause | None = None
 
     @property
     def planned(self) -> bool:
@@ -86,9 +86,9 @@ class Loss:
         return self.stopped is None and self.began.low > -inf and self.back - self.began.high < FENCE_DELAY
 
 
-def losses(members: Members) -> list[Loss]:
+def losses(members: Members) -> list[NodeLoss]:
     """Return all losses, oldest first."""
-    found: list[Loss] = []
+    found: list[NodeLoss] = []
     for node in members.nodes:
         boots, absences = members.journals.boots.get(node, []), members.absences[node]
         ends = [loss for boot, then in zip_longest(boots, boots[1:]) if (loss := _end(members, boot, then))]
@@ -102,7 +102,7 @@ def losses(members: Members) -> list[Loss]:
     return sorted(found, key=lambda loss: loss.began.high)
 
 
-def _explains(end: Loss, absence: Absence) -> bool:
+def _explains(end: NodeLoss, absence: Absence) -> bool:
     return end.began.low <= absence.line.at <= end.booted + NOTICED and absence.line.at <= end.back
 
 
@@ -123,7 +123,7 @@ def _agreed(absences: Sequence[Absence]) -> Bounds:
     return min((one.began for one in absences if one.began.low <= first), key=lambda began: began.high - began.low)
 
 
-def _absent(members: Members, same: Sequence[Absence]) -> Loss:
+def _absent(members: Members, same: Sequence[Absence]) -> NodeLoss:
     """Return the loss of a node whose journal shows no end of a boot."""
     node, began, back = same[0].node, _agreed(same), min(one.until for one in same)
     boots = members.journals.boots.get(node, [])
@@ -134,11 +134,13 @@ def _absent(members: Members, same: Sequence[Absence]) -> Loss:
     else:
         kind = "left" if all(one.announced for one in same) else "unknown"
     if boots and began.high < (booted := boots[0].first) < back and boots[0].of("kernel", "journal"):
-        return Loss(node, kind, began, around(began.low, booted), booted=booted, back=back)  # only the new boot is kept
-    return Loss(node, kind, began, boot=boot, back=back)
+        return NodeLoss(
+            node, kind, began, around(began.low, booted), booted=booted, back=back
+        )  # only the new boot is kept
+    return NodeLoss(node, kind, began, boot=boot, back=back)
 
 
-def _add_fence(members: Members, loss: Loss, until: float) -> None:
+def _add_fence(members: Members, loss: NodeLoss, until: float) -> None:
     fences = between(members.events, loss.began.high - SLACK, until, "fenced")
     loss.fenced = next((fence for fence in fences if fence.about[0] == loss.node), None)
     if loss.fenced is None:
@@ -150,7 +152,7 @@ def _add_fence(members: Members, loss: Loss, until: float) -> None:
         loss.stopped = Bounds(low, min(high, latest) if latest > low + 2 * SLACK and high - low > RESET else high)
 
 
-def _end(members: Members, boot: Boot, then: Boot | None) -> Loss | None:
+def _end(members: Members, boot: Boot, then: Boot | None) -> NodeLoss | None:
     """Return how a boot ended; None if its journal just ends."""
     booted = then.first if then else inf
     absences = [
@@ -173,7 +175,7 @@ def _end(members: Members, boot: Boot, then: Boot | None) -> Loss | None:
         cause = causes.of_shutdown(boot, began.high)
     elif kind not in ("self-fenced", "ha-daemon", "booted-again"):  # they name their cause, or may have been planned
         cause = causes.of_stop(boot, then)
-    return Loss(boot.node, kind, began, stopped, boot, booted, min(returns, default=inf), cause=cause)
+    return NodeLoss(boot.node, kind, began, stopped, boot, booted, min(returns, default=inf), cause=cause)
 
 
 def _shows_shutdowns(members: Members, boot: Boot, then: Boot | None, absences: Sequence[Absence]) -> bool:
@@ -239,7 +241,7 @@ def _lost_quorum(members: Members, boot: Boot, at: float) -> Absence | None:
     return next((one for one in reversed(own) if one.until > at - 2 * ROUND), None)
 
 
-def _why_fired(boot: Boot, fire: Event, lost: Absence | None, dropped: Bounds | None) -> tuple[str, Bounds]:
+def _why_fired(boot: Boot, fire: LogEvent, lost: Absence | None, dropped: Bounds | None) -> tuple[str, Bounds]:
     if fire.kind != "watchdog-expired":
         return "ha-daemon", around(fire.at, fire.at)
     if lost:

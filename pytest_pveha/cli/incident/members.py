@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 from math import inf
 
-from pytest_pveha.cli.incident.boots import AT, SLACK, Bounds, Event, Journals, around, between
+from pytest_pveha.cli.incident.boots import AT, SLACK, Bounds, LogEvent, NodeLogs, around, between
 from pytest_pveha.terms.ha_timers import RECOVERED, ROUND
 
 NOTICED = 60.0
@@ -24,7 +24,7 @@ class Absence:
     """A time in which a node was out of the cluster, by one journal."""
 
     node: str
-    line: Event
+    line: LogEvent
     began: Bounds
     certain: bool = True
     """False if the witness had no quorum, so that it may be the one that was cut off."""
@@ -36,7 +36,7 @@ class Absence:
 class Members:
     """The journals as one history."""
 
-    def __init__(self, journals: Journals) -> None:
+    def __init__(self, journals: NodeLogs) -> None:
         self.journals = journals
         self.own = {
             node: sorted((event for boot in boots for event in boot.events), key=AT)
@@ -104,7 +104,7 @@ class Members:
             for key in [key for key, absence in pending.items() if self._ends(absence, event)]:
                 pending.pop(key).until = event.at
 
-    def _begun(self, event: Event, absent: set[str]) -> Iterator[Absence]:
+    def _begun(self, event: LogEvent, absent: set[str]) -> Iterator[Absence]:
         own = self.own[event.node]
         if event.kind == "quorum-lost":
             yield Absence(event.node, event, self._began(event))
@@ -125,7 +125,7 @@ class Members:
         elif event.kind in DECISIONS and not self.absences.get(event.about[1]):  # the text begins after the fence
             yield Absence(event.about[1], event, around(-inf, event.at))
 
-    def _ends(self, absence: Absence, event: Event) -> bool:
+    def _ends(self, absence: Absence, event: LogEvent) -> bool:
         if event.kind == "quorate":
             return event.node == absence.node and event.at >= absence.line.at
         if event.kind == "online":
@@ -138,7 +138,7 @@ class Members:
             return True
         return event.at > absence.line.at + SLACK and self.quorate(event.node, event.at + SLACK)
 
-    def _began(self, noticed: Event) -> Bounds:
+    def _began(self, noticed: LogEvent) -> Bounds:
         """Return when the contact was lost that this line reports. The token's lines say since when it is missing."""
         lines = between(self.own[noticed.node], noticed.at - NOTICED, noticed.at, "token", "ring", "quorate")
         joins = [line.at for line in lines if line.kind == "ring" and line.about[1] and line.at < noticed.at]
@@ -149,7 +149,7 @@ class Members:
         return around(low, tokens[-1].at if tokens and alone else noticed.at)
 
 
-def _own_ids(events: Sequence[Event]) -> set[str]:
+def _own_ids(events: Sequence[LogEvent]) -> set[str]:
     """Return the ids that a node may have: it is in all its lists of members, and never loses itself."""
     lists = {event.about for event in events if event.kind == "members"}
     whole = [set(ids.split()) for count, ids in lists if str(len(ids.split())) == count]

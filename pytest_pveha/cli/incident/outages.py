@@ -7,12 +7,12 @@ from dataclasses import dataclass, field
 from math import inf
 
 from pytest_pveha.cli.incident import causes, clocks, patterns
-from pytest_pveha.cli.incident.boots import SLACK, Bounds, Event, Journals, between
-from pytest_pveha.cli.incident.deaths import DEATHS, Death, deaths
-from pytest_pveha.cli.incident.guests import Guests, Restart
-from pytest_pveha.cli.incident.losses import CLEAN, Loss, losses
+from pytest_pveha.cli.incident.boots import SLACK, Bounds, LogEvent, NodeLogs, between
+from pytest_pveha.cli.incident.deaths import DEATHS, LoggedDeath, deaths
+from pytest_pveha.cli.incident.guests import GuestLogs, Restart
+from pytest_pveha.cli.incident.losses import CLEAN, NodeLoss, losses
 from pytest_pveha.cli.incident.members import Members
-from pytest_pveha.cli.incident.troubles import Trouble, troubles
+from pytest_pveha.cli.incident.troubles import LoggedTrouble, troubles
 from pytest_pveha.terms import tasks
 from pytest_pveha.terms.ha_timers import RECOVERED, ROUND
 
@@ -22,19 +22,19 @@ _WORK = {"Backup": "backup", tasks.BACKUP: "backup job", **dict.fromkeys(tasks.M
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class OutageStep:
     """Something that happened, and the line that shows it."""
 
     says: str
-    line: Event
+    line: LogEvent
 
 
 @dataclass(frozen=True, slots=True)
-class Outage:
-    losses: list[Loss]
+class PastOutage:
+    losses: list[NodeLoss]
     guests: list[Restart]
-    chain: list[Step]
-    before: list[Step]
+    chain: list[OutageStep]
+    before: list[OutageStep]
     death: str | None = None
     """How its only guest died, if no node was lost."""
 
@@ -69,18 +69,18 @@ class Outage:
 class Incident:
     """The result of ``pveha incident``."""
 
-    journals: Journals
+    journals: NodeLogs
     since: float
     at: float
-    outages: list[Outage]
-    brief: list[Loss]
+    outages: list[PastOutage]
+    brief: list[NodeLoss]
     cluster: str = ""
     site: str = ""
     simulated: bool = False
-    troubles: list[Trouble] = field(default_factory=list)
+    troubles: list[LoggedTrouble] = field(default_factory=list)
 
     @property
-    def doubts(self) -> list[Trouble]:
+    def doubts(self) -> list[LoggedTrouble]:
         """The troubles that may have been outages."""
         return [trouble for trouble in self.troubles if trouble.grave or trouble.open_end]
 
@@ -96,11 +96,11 @@ class Incident:
         return "warning" if self.troubles or self.brief else "ok"
 
 
-def examine(journals: Journals, since: float, now: float) -> Incident:
+def examine(journals: NodeLogs, since: float, now: float) -> Incident:
     """Return the outages that weren't over at ``since``."""
     clocks.align(journals)
     members = Members(journals)
-    guests = Guests(members)
+    guests = GuestLogs(members)
     result, lost = Incident(journals, since, now, [], []), losses(members)
     lasting = []
     for group in _groups(loss for loss in lost if (loss.back if loss.back < inf else loss.booted) >= since):
@@ -113,7 +113,7 @@ def examine(journals: Journals, since: float, now: float) -> Incident:
             result.outages.append(_of_death(members, death))
     for group, restarts in lasting:
         before = _before(members, _began(group), {loss.node for loss in group})
-        result.outages.append(Outage(group, restarts, _chain(members, group, restarts), before))
+        result.outages.append(PastOutage(group, restarts, _chain(members, group, restarts), before))
     result.outages.sort(key=lambda outage: outage.began.high)
     shown = [step.line for outage in result.outages for step in (*outage.before, *outage.chain)]
     down = [guest for outage in result.outages for guest in outage.guests]
@@ -122,8 +122,8 @@ def examine(journals: Journals, since: float, now: float) -> Incident:
     return result
 
 
-def _groups(lost: Iterable[Loss]) -> list[list[Loss]]:
-    groups: list[list[Loss]] = []
+def _groups(lost: Iterable[NodeLoss]) -> list[list[NodeLoss]]:
+    groups: list[list[NodeLoss]] = []
     for loss in lost:
         if groups and _together(groups[-1], loss):
             groups[-1].append(loss)
@@ -132,9 +132,9 @@ def _groups(lost: Iterable[Loss]) -> list[list[Loss]]:
     return [sorted(group, key=lambda loss: loss.node) for group in groups]
 
 
-def _of_death(members: Members, death: Death) -> Outage:
+def _of_death(members: Members, death: LoggedDeath) -> PastOutage:
     guest = death.guest
-    return Outage(
+    return PastOutage(
         [], [guest], _chain(members, [], [guest]), _before(members, guest.stopped, {guest.source}), death.kind
     )
 
@@ -152,7 +152,7 @@ def _note_gaps(members: Members) -> None:
                 journals.notes.append(f"The watchdog of {node} expired, but the node kept running. Test its fencing.")
 
 
-def _began(group: Sequence[Loss]) -> Bounds:
+def _began(group: Sequence[NodeLoss]) -> Bounds:
     return Bounds(min(loss.began.low for loss in group), min(loss.began.high for loss in group))
 
 
@@ -161,27 +161,27 @@ def _opening(began: Bounds) -> float:
     return low if low > -inf else high - RECOVERED
 
 
-def _together(group: Sequence[Loss], loss: Loss) -> bool:
+def _together(group: Sequence[NodeLoss], loss: NodeLoss) -> bool:
     first = group[0].began.high
     overlap = loss.stopped and group[0].stopped and -inf < loss.began.low <= first  # as when all lose power
     return bool(overlap or loss.began.high <= first + 2 * ROUND) and all(one.node != loss.node for one in group)
 
 
-def _said(line: Event) -> Step:
-    return Step(patterns.meaning(line.kind, line.about), line)
+def _said(line: LogEvent) -> OutageStep:
+    return OutageStep(patterns.meaning(line.kind, line.about), line)
 
 
-def _chain(members: Members, group: Sequence[Loss], restarts: Sequence[Restart]) -> list[Step]:
+def _chain(members: Members, group: Sequence[NodeLoss], restarts: Sequence[Restart]) -> list[OutageStep]:
     """Return the steps in order. Of those that say the same about one node, only the first is kept."""
     steps = [step for loss in group for step in _steps(members, loss, {one.node for one in group})]
     steps += [_said(line) for restart in restarts for line in restart.lines]
-    first: dict[tuple[str, str], Step] = {}
+    first: dict[tuple[str, str], OutageStep] = {}
     for step in sorted(steps, key=lambda step: step.line.at):
         first.setdefault((step.says, step.line.node), step)
     return list(first.values())
 
 
-def _steps(members: Members, loss: Loss, lost: set[str]) -> Iterator[Step]:
+def _steps(members: Members, loss: NodeLoss, lost: set[str]) -> Iterator[OutageStep]:
     node, boot, begin = loss.node, loss.boot, _opening(loss.began)
     end = min(loss.back + SLACK, loss.booted, begin + LONGEST_TASK)
     hidden = {"ring", "offline", "master", "fenced", "recovered", "kept", "no-node"}
@@ -195,7 +195,9 @@ def _steps(members: Members, loss: Loss, lost: set[str]) -> Iterator[Step]:
         if line.kind == "link-down" and line.kind not in hidden:
             yield _link(line)
         elif line.kind == "ring" and line.about[2]:
-            yield Step(f"it lost contact with {', '.join(sorted(map(members.name, line.about[2].split())))}", line)
+            yield OutageStep(
+                f"it lost contact with {', '.join(sorted(map(members.name, line.about[2].split())))}", line
+            )
         elif line.kind not in hidden and patterns.KINDS[line.kind].meaning:
             yield _said(line)
         if line.kind in ("watchdog-expired", "daemon-ended"):
@@ -205,56 +207,58 @@ def _steps(members: Members, loss: Loss, lost: set[str]) -> Iterator[Step]:
         for line in between(members.own[witness.node], begin, witness.at, "link-down"):
             if members.name(line.text.partition("host: ")[2].split()[0]) == node:
                 yield _link(line, f" to {node}")
-        yield Step(f"{node} left the cluster", witness)
+        yield OutageStep(f"{node} left the cluster", witness)
     until = loss.fenced.at if loss.fenced else min(end, loss.began.high + RECOVERED)
     for line in between(members.events, loss.began.high - SLACK, until, "master", "offline", "fenced"):
         if line.about in ((), (node,)):
             yield _said(line)
     if boot and boot.last <= end and loss.kind not in (*CLEAN, "cut-off"):
-        yield Step("its journal ends", Event(boot.last, node, boot.last_line[0], "last", (), boot.last_line[1].strip()))
+        yield OutageStep(
+            "its journal ends", LogEvent(boot.last, node, boot.last_line[0], "last", (), boot.last_line[1].strip())
+        )
     for then in members.journals.boots.get(node, ()):
         if then.first == loss.booted:
             first = between(then.events, -inf, then.first + ROUND, "kernel", "journal")
-            yield Step(
-                "it booted", first[0] if first else Event(then.first, node, "journal", "kernel", (), "-- Boot --")
+            yield OutageStep(
+                "it booted", first[0] if first else LogEvent(then.first, node, "journal", "kernel", (), "-- Boot --")
             )
             routine = ("reset-note", "unclean") if loss.planned else ()
             yield from (_said(line) for line in causes.reports(then) if line.kind not in routine)
             yield from map(_said, [*then.of("dump")[:1], *then.of("quorate")[:1]])
 
 
-def _link(line: Event, to: str = "") -> Step:
+def _link(line: LogEvent, to: str = "") -> OutageStep:
     number = line.text.partition(" is down")[0].rpartition(" ")[2]
-    return Step(f"corosync link {number}{to} went down", line)
+    return OutageStep(f"corosync link {number}{to} went down", line)
 
 
-def _before(members: Members, began: Bounds, lost: set[str]) -> list[Step]:
+def _before(members: Members, began: Bounds, lost: set[str]) -> list[OutageStep]:
     """Return the work on any node, and the bad news of the lost ones, shortly before the outage."""
     begin = _opening(began)
     since = begin - JUST_BEFORE
-    found: dict[tuple[str, ...], Step] = {}
+    found: dict[tuple[str, ...], OutageStep] = {}
     for line in between(members.events, since, begin, *patterns.TROUBLES, "link-down", "daemon-failed", "on-battery"):
         if line.node in lost:
             found[line.node, line.kind] = _said(line)
     for node, boots in members.journals.boots.items():
         boot = next((boot for boot in reversed(boots) if boot.first <= begin), None)
         work = ("work", "backup", "work-done", "backup-done")
-        running: dict[tuple[str, ...], Event] = {}
+        running: dict[tuple[str, ...], LogEvent] = {}
         for line in between(boot.events if boot else [], begin - LONGEST_TASK, began.high, *work):
             if not line.kind.endswith("-done"):
                 running[line.about] = line
                 continue
             running.pop(line.about, None)
             if line.at >= since:
-                found[node, line.about[0], "last"] = Step(f"{_work(line)} ended", line)
+                found[node, line.about[0], "last"] = OutageStep(f"{_work(line)} ended", line)
         for about, line in running.items():
             if about[0] != tasks.BACKUP:
-                found[node, *about] = Step(f"{_work(line)} began, and had logged no end", line)
+                found[node, *about] = OutageStep(f"{_work(line)} began, and had logged no end", line)
             elif line.at >= since:
-                found[node, *about] = Step(f"{_work(line)} began", line)
+                found[node, *about] = OutageStep(f"{_work(line)} began", line)
     return sorted(found.values(), key=lambda step: step.line.at)
 
 
-def _work(line: Event) -> str:
+def _work(line: LogEvent) -> str:
     kind, subject = line.about
     return f"a {_WORK.get(kind, f'task {kind}')}" + (f" of {subject}" if subject else "")

@@ -9,7 +9,7 @@ from markupsafe import Markup
 from pytest_pveha import __version__
 from pytest_pveha.cli.incident import text
 from pytest_pveha.cli.incident.boots import Bounds
-from pytest_pveha.cli.incident.outages import Incident, Outage
+from pytest_pveha.cli.incident.outages import Incident, PastOutage
 from pytest_pveha.errors import printable
 from pytest_pveha.results.report import svg
 from pytest_pveha.results.report.html import templates
@@ -37,7 +37,7 @@ def page(result: Incident) -> str:
     return template.render(result=result, text=text, timeline=_timeline, version=__version__)
 
 
-def _timeline(outage: Outage, number: int) -> tuple[Markup, list[svg.Mark]]:
+def _timeline(outage: PastOutage, number: int) -> tuple[Markup, list[svg.Mark]]:
     low, high = outage.began
     zero = low if low > -inf else high
     rows = []

@@ -13,13 +13,13 @@ from pytest_pveha import __version__
 from pytest_pveha.cli.incident import text
 from pytest_pveha.cli.incident.boots import AT, Bounds
 from pytest_pveha.cli.incident.guests import Restart
-from pytest_pveha.cli.incident.losses import Loss
-from pytest_pveha.cli.incident.outages import Incident, Step
+from pytest_pveha.cli.incident.losses import NodeLoss
+from pytest_pveha.cli.incident.outages import Incident, OutageStep
 from pytest_pveha.cli.incident.page import page
-from pytest_pveha.cli.incident.troubles import Trouble
+from pytest_pveha.cli.incident.troubles import LoggedTrouble
 from pytest_pveha.errors import UsageError, printable
 from pytest_pveha.record.evidence.manifest import INCIDENT, INCIDENTS, write_durably
-from pytest_pveha.run.result_files import Evidence
+from pytest_pveha.run.result_files import ResultFiles
 
 
 def to_json(result: Incident) -> dict[str, Any]:
@@ -54,7 +54,7 @@ def to_json(result: Incident) -> dict[str, Any]:
     }
 
 
-def keep(result: Incident, evidence: Evidence) -> list[str]:
+def keep(result: Incident, evidence: ResultFiles) -> list[str]:
     """Write and seal a new folder, and return lines for the terminal. UsageError if it can't be written."""
     parent, name = evidence.root / result.site / INCIDENTS, f"{datetime.fromtimestamp(result.at, UTC):%Y%m%dT%H%M%SZ}"
     events = sorted((one for boots in result.journals.boots.values() for boot in boots for one in boot.events), key=AT)
@@ -83,7 +83,7 @@ def _seconds(bounds: Bounds | None) -> list[float | None] | None:
     return None if bounds is None else [round(edge, 1) if isfinite(edge) else None for edge in bounds]
 
 
-def _loss(loss: Loss) -> dict[str, Any]:
+def _loss(loss: NodeLoss) -> dict[str, Any]:
     return {
         "node": loss.node,
         "kind": loss.kind,
@@ -115,7 +115,7 @@ def _guest(guest: Restart) -> dict[str, Any]:
     }
 
 
-def _trouble(trouble: Trouble) -> dict[str, Any]:
+def _trouble(trouble: LoggedTrouble) -> dict[str, Any]:
     (first,) = _steps([text.as_step(trouble)])
     return first | {
         "kind": trouble.first.kind,
@@ -126,7 +126,7 @@ def _trouble(trouble: Trouble) -> dict[str, Any]:
     }
 
 
-def _steps(steps: Sequence[Step]) -> list[dict[str, Any]]:
+def _steps(steps: Sequence[OutageStep]) -> list[dict[str, Any]]:
     return [
         {"at": _utc(one.line.at), "node": one.line.node, "what": one.says, "line": f"{one.line.unit}: {one.line.text}"}
         for one in steps

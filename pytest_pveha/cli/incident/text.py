@@ -8,10 +8,10 @@ from math import ceil, floor, inf
 
 from pytest_pveha.cli.incident.boots import Bounds
 from pytest_pveha.cli.incident.guests import Restart
-from pytest_pveha.cli.incident.losses import KINDS, Loss
-from pytest_pveha.cli.incident.outages import Incident, Outage, Step
+from pytest_pveha.cli.incident.losses import KINDS, NodeLoss
+from pytest_pveha.cli.incident.outages import Incident, OutageStep, PastOutage
 from pytest_pveha.cli.incident.patterns import meaning
-from pytest_pveha.cli.incident.troubles import OF_STORAGES, Trouble
+from pytest_pveha.cli.incident.troubles import OF_STORAGES, LoggedTrouble
 from pytest_pveha.terms.durations import length, span
 
 BOOT_UNSEEN = "Logs show a guest's start, but not its boot. So they can prove a missed RTO, but not a met one."
@@ -41,7 +41,7 @@ def when(bounds: Bounds, day: float | None = None) -> str:
     return f"between {moment(low, day)} and {moment(ceil(high), low)}"
 
 
-def title(outage: Outage) -> str:
+def title(outage: PastOutage) -> str:
     low, high = outage.began
     return moment((low + high) / 2) if high - low < 20 else when(outage.began)
 
@@ -72,15 +72,15 @@ def tally(result: Incident) -> str:
     return "No outage in the journals that were read"
 
 
-def as_step(trouble: Trouble) -> Step:
+def as_step(trouble: LoggedTrouble) -> OutageStep:
     first = trouble.first
     says = meaning(first.kind, first.about)
     if trouble.last.at >= first.at + 1:
         says += f" ({trouble.count} lines until {moment(trouble.last.at, first.at)})"
-    return Step(says, first)
+    return OutageStep(says, first)
 
 
-def trouble_steps(result: Incident) -> list[Step]:
+def trouble_steps(result: Incident) -> list[OutageStep]:
     return list(map(as_step, result.troubles))
 
 
@@ -129,7 +129,7 @@ def _the_rest(result: Incident) -> Iterator[str]:
         yield f"To export the rest, type on each node: journalctl --since {day} -o json > $(hostname).json"
 
 
-def about_node(loss: Loss) -> list[str]:
+def about_node(loss: NodeLoss) -> list[str]:
     day = loss.began.high
     said = [f"It began {when(loss.began, day)}."]
     if loss.stopped:
@@ -203,17 +203,17 @@ def terminal(result: Incident) -> Iterator[str]:
         yield BOOT_UNSEEN
 
 
-def missed(outage: Outage) -> str:
+def missed(outage: PastOutage) -> str:
     late = [guest.name or guest.sid for guest in outage.guests if guest.rto_missed]
     return f"RTO missed: {', '.join(late)}." if late else ""
 
 
-def _table(heading: str, steps: Sequence[Step], day: float) -> Iterator[str]:
+def _table(heading: str, steps: Sequence[OutageStep], day: float) -> Iterator[str]:
     if steps:
         yield f"   {heading}:"
     yield from (f"     {_row(step, day)}" for step in steps)
 
 
-def _row(step: Step, day: float | None = None) -> str:
+def _row(step: OutageStep, day: float | None = None) -> str:
     line = step.line
     return f"{moment(line.at, day)} {line.node}  {step.says:<33} | {line.unit}: {line.text}"

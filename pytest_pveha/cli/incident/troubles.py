@@ -8,10 +8,10 @@ from dataclasses import dataclass
 from itertools import pairwise
 from math import inf
 
-from pytest_pveha.cli.incident.boots import BOOTING, Event, Journals, between
+from pytest_pveha.cli.incident.boots import BOOTING, LogEvent, NodeLogs, between
 from pytest_pveha.cli.incident.causes import reports
 from pytest_pveha.cli.incident.guests import Restart
-from pytest_pveha.cli.incident.losses import Loss
+from pytest_pveha.cli.incident.losses import NodeLoss
 from pytest_pveha.cli.incident.members import NOTICED, Members
 from pytest_pveha.cli.incident.patterns import KINDS, STORAGE_STOPS, TROUBLES, meaning
 from pytest_pveha.terms.ha_timers import RECOVERED
@@ -52,11 +52,11 @@ LISTED = {*TROUBLES, *GRAVE, *_OF_A_LOSS, "not-started", "on-battery", "frozen"}
 
 
 @dataclass(frozen=True, slots=True)
-class Trouble:
+class LoggedTrouble:
     """The lines of one node that say the same."""
 
-    first: Event
-    last: Event
+    first: LogEvent
+    last: LogEvent
     count: int
     open_end: bool
     """Whether the text ends too soon to show what followed."""
@@ -65,8 +65,8 @@ class Trouble:
 
 
 def troubles(
-    members: Members, losses: Sequence[Loss], guests: Sequence[Restart], shown: Iterable[Event], since: float
-) -> list[Trouble]:
+    members: Members, losses: Sequence[NodeLoss], guests: Sequence[Restart], shown: Iterable[LogEvent], since: float
+) -> list[LoggedTrouble]:
     """Return them, oldest first. ``shown`` has the lines that the outages quote."""
     explained = {
         *_consequences(members, losses, guests),
@@ -76,12 +76,12 @@ def troubles(
         *_named_later(members),
         *_reconfigured(members),
     }
-    alike: dict[tuple[str, str], list[Event]] = defaultdict(list)
+    alike: dict[tuple[str, str], list[LogEvent]] = defaultdict(list)
     for line in between(members.events, since, inf):
         if line.kind in LISTED and line not in explained:
             alike[line.node, line.text if KINDS[line.kind].repeated else meaning(line.kind, line.about)].append(line)
     found = [
-        Trouble(
+        LoggedTrouble(
             first=lines[0],
             last=lines[-1],
             count=sum(line.count for line in lines),
@@ -93,7 +93,7 @@ def troubles(
     return [trouble for trouble in found if trouble.count >= KINDS[trouble.first.kind].at_least]
 
 
-def _is_grave(members: Members, lines: Sequence[Event]) -> bool:
+def _is_grave(members: Members, lines: Sequence[LogEvent]) -> bool:
     kind = lines[0].kind
     if kind == "not-started":
         return not all(_runs_anyway(members, line) for line in lines)
@@ -104,7 +104,7 @@ def _is_grave(members: Members, lines: Sequence[Event]) -> bool:
     return kind in GRAVE
 
 
-def _runs_anyway(members: Members, failure: Event) -> bool:
+def _runs_anyway(members: Members, failure: LogEvent) -> bool:
     """Return whether a guest whose start failed ran already, was only being migrated, or started soon afterwards."""
     if "already running" in failure.text:
         return True
@@ -116,19 +116,19 @@ def _runs_anyway(members: Members, failure: Event) -> bool:
     return any(line.about == failure.about for line in later)
 
 
-def _plugged_in_again(members: Members, loss: Event) -> bool:
+def _plugged_in_again(members: Members, loss: LogEvent) -> bool:
     soon = between(members.own[loss.node], loss.at, loss.at + _UNPLUGGED, "uplink-back")
     return any(line.about == loss.about for line in soon)
 
 
-def _reconfigured(members: Members) -> Iterator[Event]:
+def _reconfigured(members: Members) -> Iterator[LogEvent]:
     """Yield the lines of ports that were only added or removed: no NIC lost its link then."""
     for line in between(members.events, -inf, inf, "uplink-lost"):
         if not between(members.own[line.node], line.at - NOTICED, line.at + NOTICED, "card-flaps"):
             yield line
 
 
-def _lasts(lines: Sequence[Event], gap: float) -> bool:
+def _lasts(lines: Sequence[LogEvent], gap: float) -> bool:
     """Return whether the lines go on for minutes, without a pause of more than ``gap`` seconds."""
     began = lines[0].at
     for earlier, line in pairwise(lines):
@@ -139,14 +139,14 @@ def _lasts(lines: Sequence[Event], gap: float) -> bool:
     return False
 
 
-def _named_later(members: Members) -> Iterator[Event]:
+def _named_later(members: Members) -> Iterator[LogEvent]:
     """Yield the errors of starts that name no VM, if the end of their task does."""
     for line in between(members.events, -inf, inf, "start-error"):
         if between(members.own[line.node], line.at, line.at + NOTICED, "not-started"):
             yield line
 
 
-def _consequences(members: Members, losses: Sequence[Loss], guests: Sequence[Restart]) -> Iterator[Event]:
+def _consequences(members: Members, losses: Sequence[NodeLoss], guests: Sequence[Restart]) -> Iterator[LogEvent]:
     for loss in losses:
         begin = loss.began.low - NOTICED if loss.began.low > -inf else loss.began.high - RECOVERED
         end = loss.back + NOTICED if loss.back < inf else loss.began.high + RECOVERED
@@ -160,7 +160,7 @@ def _consequences(members: Members, losses: Sequence[Loss], guests: Sequence[Res
                 yield line
 
 
-def _like(members: Members, shown: Iterable[Event]) -> Iterator[Event]:
+def _like(members: Members, shown: Iterable[LogEvent]) -> Iterator[LogEvent]:
     """Yield the quoted lines, and their repetitions of that time."""
     for line in shown:
         if line.kind in LISTED:
@@ -168,7 +168,7 @@ def _like(members: Members, shown: Iterable[Event]) -> Iterator[Event]:
             yield from (other for other in near if other.about == line.about)
 
 
-def _of_boots(journals: Journals) -> Iterator[Event]:
+def _of_boots(journals: NodeLogs) -> Iterator[LogEvent]:
     for boots in journals.boots.values():
         for boot in boots:
             if boot.has_start:
@@ -179,9 +179,9 @@ def _of_boots(journals: Journals) -> Iterator[Event]:
                 yield from boot.of("rebooted")
 
 
-def _thawed(members: Members) -> Iterator[Event]:
+def _thawed(members: Members) -> Iterator[LogEvent]:
     """Yield the freezes that ended, as they do in each update."""
-    frozen: dict[str, list[Event]] = defaultdict(list)
+    frozen: dict[str, list[LogEvent]] = defaultdict(list)
     for line in between(members.events, -inf, inf, "frozen", "thawed", "started"):
         if line.kind == "frozen":
             frozen[line.about[0]].append(line)
@@ -189,7 +189,7 @@ def _thawed(members: Members) -> Iterator[Event]:
             yield from frozen.pop(line.about[0], ())
 
 
-def _open_end(members: Members, line: Event) -> bool:
+def _open_end(members: Members, line: LogEvent) -> bool:
     if members.journals.live or line.kind in _CHRONIC:
         return False
     if line.kind == "on-battery":

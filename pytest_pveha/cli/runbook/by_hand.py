@@ -11,7 +11,7 @@ from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 
 
 @dataclass(frozen=True, slots=True)
-class Move:
+class ManualMove:
     sid: str
     name: str
     home: str
@@ -26,7 +26,7 @@ class Move:
         return start_by_hand(self.sid, self.home, self.target)
 
 
-def moves(state: ClusterState, home: str) -> Iterator[Move]:
+def moves(state: ClusterState, home: str) -> Iterator[ManualMove]:
     """Yield each running guest of that node without HA, with the suitable node that has the most free memory."""
     free = {node: total - used for node, (total, used) in state.memory.items() if node != home}
     for sid, node in state.running.items():
@@ -36,7 +36,7 @@ def moves(state: ClusterState, home: str) -> Iterator[Move]:
         if target := max((other for other in against if not against[other]), key=free.__getitem__, default=""):
             free[target] -= state.guests[sid].memory
         why_not = "" if target else next(iter(against.values()), "there is no other node")
-        yield Move(sid, state.names[sid], home, target, why_not, bool(state.replicas(sid, home)))
+        yield ManualMove(sid, state.names[sid], home, target, why_not, bool(state.replicas(sid, home)))
 
 
 def _obstacle(state: ClusterState, sid: str, home: str, node: str) -> str:

@@ -20,7 +20,7 @@ from pytest_pveha.terms.guest_id import GuestId
 
 
 @dataclass(frozen=True, slots=True)
-class Restoring:
+class TakeoverSteps:
     """How one guest is taken over."""
 
     name: str
@@ -32,7 +32,7 @@ class Restoring:
     """The settings that name things of the first site. The command doesn't start such a guest."""
 
 
-def restores(site: Site, model: Inventory) -> dict[str, list[Restoring]]:
+def restores(site: Site, model: Inventory) -> dict[str, list[TakeoverSteps]]:
     """Return each tier with its guests in start order. The tier with the shortest RTO is first."""
     takeover = Takeover(site)
     block, free = takeover.block, free_memory(site.memory())
@@ -40,11 +40,11 @@ def restores(site: Site, model: Inventory) -> dict[str, list[Restoring]]:
     used = own | {GuestId.of(sid).vmid for sid in (*block.guests, *block.left_out)}
     unused = (number for number in count(takeover.terms.ids[1] + 1) if number not in used)
 
-    def of_tier(tier: str) -> Iterator[Restoring]:
+    def of_tier(tier: str) -> Iterator[TakeoverSteps]:
         for sid in takeover.in_start_order(block.of_tier(tier)):
             name = f"{known} ({sid})" if (known := block.guests[sid].name) else sid
             if obstacle := takeover.obstacle(sid):
-                yield Restoring(name, remark=obstacle.headline)
+                yield TakeoverSteps(name, remark=obstacle.headline)
                 continue
             node = max(takeover.nodes_for(sid), key=lambda node: free.get(node, 0))
             settings = takeover.saved(sid).contents.settings
@@ -54,7 +54,7 @@ def restores(site: Site, model: Inventory) -> dict[str, list[Restoring]]:
                 number, remark = next(unused), "the standby has a guest with its number"
             restore, start = _commands(takeover, sid, number)
             tied = tuple(ties(settings))
-            yield Restoring(name, node, restore if tied else f"{restore} && {start}", remark, tied)
+            yield TakeoverSteps(name, node, restore if tied else f"{restore} && {start}", remark, tied)
 
     tiers = sorted(block.tiers, key=lambda tier: model.objectives.tier(tier, SCENARIO).rto)
     return {tier: list(of_tier(tier)) for tier in tiers}

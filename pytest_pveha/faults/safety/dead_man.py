@@ -26,7 +26,7 @@ from pytest_pveha.handles.nodes.units import acted_for_good
 from pytest_pveha.handles.shell import into, quote
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.second_try import Tolerate
-from pytest_pveha.record.operator_questions import WORDS, Question, Said, is_step
+from pytest_pveha.record.operator_questions import WORDS, OperatorAnswer, Question, is_step
 from pytest_pveha.terms.finding import Code
 from pytest_pveha.terms.packages import SYSTEMD_RUN, Program, program_named
 from pytest_pveha.terms.refusals import NO_UNDO, OUT_OF_REACH, installing, refusal
@@ -186,7 +186,7 @@ class DeadMen:
         """Write all open changes to the nodes. The newest copy counts, because a node may miss one."""
         self.write(CHANGES, {"at": self._site.clock.now().utc, "changes": changes})
 
-    def asked(self, question: Question, said: Said | None) -> bool:
+    def asked(self, question: Question, said: OperatorAnswer | None) -> bool:
         """Write a question to an operator, and the answer, to the nodes. Return whether a majority has it.
 
         So ``pveha heal`` knows on any machine whether an operator may still be on the way to pull a cord. Skips nodes
@@ -429,20 +429,20 @@ class DeadMen:
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class OperatorQuestion:
     """A question to an operator, as a node has it."""
 
     text: str
     who: str
     settled: bool
     """Whether the step was seen to be done, or the run no longer waited for it."""
-    said: Said | None
+    said: OperatorAnswer | None
     at: int
     """When it was written (epoch ns, by the asking machine's clock)."""
 
 
 @dataclass(frozen=True, slots=True)
-class Kept:
+class RunOnNodes:
     """A run, as the nodes have it."""
 
     run: str
@@ -451,19 +451,19 @@ class Kept:
     """Each fault that wasn't closed on all nodes → its plan."""
     unreadable: set[str] = field(default_factory=set)
     """Faults without a readable copy of the plan."""
-    asked: dict[str, Asked] = field(default_factory=dict)
+    asked: dict[str, OperatorQuestion] = field(default_factory=dict)
     """Step → the newest copy of its question to an operator."""
     changes: dict[int, list[Any]] = field(default_factory=dict)
     """When a copy of the open changes was written → that copy."""
 
 
-def remembered(site: Site) -> dict[str, Kept]:
+def remembered(site: Site) -> dict[str, RunOnNodes]:
     """Return the runs that left something on any node that answers, by id.
 
     Raises:
         SiteError: no node answers.
     """
-    runs: dict[str, Kept] = {}
+    runs: dict[str, RunOnNodes] = {}
     trouble = []
     for node in site.nodes:
         try:
@@ -475,10 +475,10 @@ def remembered(site: Site) -> dict[str, Kept]:
     return runs
 
 
-def _remember(node: Node, site: Site, runs: dict[str, Kept]) -> None:
+def _remember(node: Node, site: Site, runs: dict[str, RunOnNodes]) -> None:
     for run in filter(_RUN.fullmatch, node.disk.names(STORE, site.clock.deadline(ACT))):
         deadline = site.clock.deadline(ACT)
-        run_left = runs.setdefault(run, Kept(run, {}, {}))
+        run_left = runs.setdefault(run, RunOnNodes(run, {}, {}))
         for name in node.disk.names(f"{STORE}/{run}", deadline):
             if name.endswith(ASKED) and is_step(step := name.removesuffix(ASKED)):
                 asked = _asked(_json(node.disk.read(f"{STORE}/{run}/{name}", deadline)))
@@ -502,14 +502,14 @@ def _remember(node: Node, site: Site, runs: dict[str, Kept]) -> None:
                 run_left.unreadable.add(fault)
 
 
-def _asked(content: dict[str, Any]) -> Asked:
+def _asked(content: dict[str, Any]) -> OperatorQuestion:
     """Return the question in a file. Unreadable content counts as a question without an answer."""
     word, at = content.get("word"), content.get("at")
-    return Asked(
+    return OperatorQuestion(
         text=str(content.get("text") or "(what exactly cannot be read any more)"),
         who=str(content.get("who") or "somebody"),
         settled=content.get("settled") is True,
-        said=Said(word, str(content.get("user") or "nobody knows who")) if word in WORDS else None,
+        said=OperatorAnswer(word, str(content.get("user") or "nobody knows who")) if word in WORDS else None,
         at=at if isinstance(at, int) and not isinstance(at, bool) else 0,
     )
 

@@ -13,7 +13,7 @@ from dataclasses import replace
 from pytest_pveha.errors import PreflightRefused, RuledOut, SiteError
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.objections import backups, data, guests, manager, ourselves, storages, votes
-from pytest_pveha.faults.safety.objections.codes import Cause, Objections, objection
+from pytest_pveha.faults.safety.objections.codes import ObjectionKind, Objections, objection
 from pytest_pveha.faults.safety.objections.words import listed, target
 from pytest_pveha.terms.finding import Finding, carrying, in_words
 from pytest_pveha.terms.left_out import RULED_OUT
@@ -53,7 +53,7 @@ UNANSWERED = objection(
     "survival-unknown",
     "we can't tell whether the site would survive the fault",
     "Run “pveha check”, which shows what doesn't respond",
-    Cause.UNKNOWN,
+    ObjectionKind.UNKNOWN,
 )
 
 

@@ -15,9 +15,9 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.observer import View
 from pytest_pveha.observe.second_try import Tolerate, with_second_try
 from pytest_pveha.observe.state.traces import read_tasks
-from pytest_pveha.terms.changes import OTHERS, Change, Traces, done_by, who_did
+from pytest_pveha.terms.changes import OTHERS, Change, ChangeClues, done_by, who_did
 from pytest_pveha.terms.finding import Finding, carrying, define, in_words
-from pytest_pveha.terms.tasks import What
+from pytest_pveha.terms.tasks import ChangeKind
 
 GUESTS_EVERY = 10 * SECOND
 """Nodes report their guests every ten seconds (pvestatd), so asking more often shows nothing new."""
@@ -349,8 +349,8 @@ class Sentinel:
             wanted = self.site.cluster.wanted().get(sid, "ignored")
             if wanted in ("stopped", "disabled"):
                 return True
-            traces = Traces(read_tasks(self.site, self._since))
-            return done_by(who_did(Change(What.DOWN, sid, managed=wanted != "ignored"), traces), OTHERS)
+            traces = ChangeClues(read_tasks(self.site, self._since))
+            return done_by(who_did(Change(ChangeKind.DOWN, sid, managed=wanted != "ignored"), traces), OTHERS)
 
         return bool(with_second_try(ask, self._tolerate, f"we can't tell whether somebody has stopped {sid}"))
 

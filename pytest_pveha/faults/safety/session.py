@@ -85,7 +85,7 @@ class _Term:
     """When its dead-men's timers began (mono ns)."""
 
 
-class Session:
+class FaultSession:
     """The faults of one test, which may be nested."""
 
     def __init__(self, observer: Observer, register: Register, dead_men: DeadMen) -> None:

@@ -70,7 +70,7 @@ class TaskState:
 
 
 @dataclass(frozen=True, slots=True)
-class Created:
+class CreatedVolumes:
     """What the log of a VM's restore says about its volumes. A container's log names none."""
 
     volumes: frozenset[str]
@@ -135,11 +135,11 @@ class RestoredGuests:
         rows = some_rows(self._api.get(path, deadline=deadline, limit=WHOLE_LOG).value, f"GET {path}")
         return tuple(row.word("t", "") for row in rows)
 
-    def created(self, upid: str, node: str, deadline: Deadline | None = None) -> Created:
+    def created(self, upid: str, node: str, deadline: Deadline | None = None) -> CreatedVolumes:
         """Return the volumes that this restore created, by its log. A reset of the node may have lost the log."""
         log = self.log(upid, node, deadline)
         new, gone = ({named["volume"] for named in map(line.match, log) if named} for line in (_CREATED, _REMOVED))
-        return Created(frozenset(new - gone), _RESCAN in log)
+        return CreatedVolumes(frozenset(new - gone), _RESCAN in log)
 
     # --- acting ------------------------------------------------------------------------------------------------------
 

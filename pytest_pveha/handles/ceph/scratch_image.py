@@ -31,7 +31,7 @@ PROGRAM: Final = programs.text("ceph_load.py")
 
 
 @dataclass(frozen=True, slots=True)
-class Window:
+class WriteWindow:
     """The writes that returned between two moments of the node's monotonic clock (ns)."""
 
     since: int
@@ -46,7 +46,7 @@ class Window:
 class Logged:
     """A part of the program's log."""
 
-    windows: tuple[Window, ...]
+    windows: tuple[WriteWindow, ...]
     errors: tuple[str, ...]
     ahead: int
     """Our monotonic clock minus the node's (ns). It may be too high by up to one round trip."""
@@ -82,7 +82,9 @@ class ScratchImage:
         rows = body.rows("lines")
         return Logged(
             tuple(
-                Window(row.count("since"), row.count("until"), _took(row.values.get("took"), where), row.count("hung"))
+                WriteWindow(
+                    row.count("since"), row.count("until"), _took(row.values.get("took"), where), row.count("hung")
+                )
                 for row in rows
                 if "error" not in row.values
             ),

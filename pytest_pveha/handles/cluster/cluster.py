@@ -74,7 +74,7 @@ class Membership:
 
 
 @dataclass(frozen=True, slots=True)
-class Service:
+class HaService:
     """An HA service in manager_status: the CRM's state and its node."""
 
     state: str
@@ -118,7 +118,7 @@ class Manager:
     master: str
     timestamp: int
     nodes: Mapping[str, str]
-    services: Mapping[str, Service]
+    services: Mapping[str, HaService]
     lrms: Mapping[str, Lrm]
     quorate: bool
     asked: Exchange
@@ -485,7 +485,7 @@ class Cluster:
             timestamp=status.count("timestamp", None if master or states.values else 0),
             nodes=nodes,
             services={
-                sid: Service(
+                sid: HaService(
                     row.word("state"),
                     row.word("node", _NO_NODE),
                     row.truth("running", False),

@@ -34,7 +34,7 @@ HALF_MADE = 5.0
 
 
 @dataclass(frozen=True, slots=True)
-class Holder:
+class LeaseHolder:
     """The run that holds the lease, and its end in epoch seconds by the nodes' clock."""
 
     run: str
@@ -48,7 +48,7 @@ class Holder:
         return f"run {self.run} of process {self.pid} on {self.host}"
 
 
-UNKNOWN = Holder("unknown", "unknown", 0, 0)
+UNKNOWN = LeaseHolder("unknown", "unknown", 0, 0)
 """A run that ended, or lost its connection, between creating the directory and writing its name."""
 
 
@@ -115,7 +115,7 @@ class ClusterLease:
             node.disk.discard(self._folder, self._clock.deadline(ACT))
             node.disk.found(self._folder, "holder", text, self._clock.deadline(ACT))
 
-    def _how_long(self, holder: Holder, node: Node) -> str:
+    def _how_long(self, holder: LeaseHolder, node: Node) -> str:
         left = holder.until - _now(node, self._clock)
         return f", for {left} s more" if left > 0 else f", and ran out {-left} s ago" if holder.until else ""
 
@@ -165,10 +165,10 @@ class ClusterLease:
 
     def _text(self, node: Node) -> str:
         until = _now(node, self._clock) + RUNS_FOR
-        return json.dumps(asdict(Holder(self._run, self._host, self._pid, until))) + "\n"
+        return json.dumps(asdict(LeaseHolder(self._run, self._host, self._pid, until))) + "\n"
 
 
-def lease_holder(nodes: Nodes, clock: Clock, folder: str = FOLDER) -> Holder | None:
+def lease_holder(nodes: Nodes, clock: Clock, folder: str = FOLDER) -> LeaseHolder | None:
     """Return the holder of the lease according to the first node that answers; None if the cluster is free."""
     trouble: SiteError | None = None
     for node in nodes:
@@ -179,7 +179,7 @@ def lease_holder(nodes: Nodes, clock: Clock, folder: str = FOLDER) -> Holder | N
     raise trouble or SiteError("the site has no nodes")
 
 
-def seconds_left(holder: Holder, nodes: Nodes, clock: Clock) -> int:
+def seconds_left(holder: LeaseHolder, nodes: Nodes, clock: Clock) -> int:
     """Return the seconds left by the clock of the first node that answers; negative if the lease has expired."""
     trouble: SiteError | None = None
     for node in nodes:
@@ -211,7 +211,7 @@ def _now(node: Node, clock: Clock) -> int:
     return int(clock.now().utc / SECOND + node.clock_offset(clock.deadline(ACT)).offset)
 
 
-def _read(node: Node, clock: Clock, folder: str) -> Holder | None:
+def _read(node: Node, clock: Clock, folder: str) -> LeaseHolder | None:
     names = node.disk.names(folder, clock.deadline(ACT))
     if not names and folder.rpartition("/")[2] not in node.disk.names(folder.rpartition("/")[0], clock.deadline(ACT)):
         return None
@@ -222,6 +222,8 @@ def _read(node: Node, clock: Clock, folder: str) -> Holder | None:
     try:
         body = an_object(json.loads(text), path)
         pid = body.count("pid")
-        return Holder(body.word("run"), body.word("host"), pid, body.count("until")) if pid <= MOST_PID else UNKNOWN
+        return (
+            LeaseHolder(body.word("run"), body.word("host"), pid, body.count("until")) if pid <= MOST_PID else UNKNOWN
+        )
     except (ValueError, RecursionError, ProtocolError):
         return UNKNOWN

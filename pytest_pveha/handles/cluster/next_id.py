@@ -18,7 +18,7 @@ _USED = whatever_printed("cat", "/etc/pve/virtual-guest/used-guest-ids")
 
 
 @dataclass(frozen=True, slots=True)
-class Policy:
+class NextIdPolicy:
     """What is enforced."""
 
     numbers: range = range(100, 10**9)
@@ -30,12 +30,12 @@ class Policy:
         return " (the datacenter option next-id allows no number twice)" * self.unique
 
 
-def policy(cluster: Cluster) -> Policy:
+def policy(cluster: Cluster) -> NextIdPolicy:
     parts = cluster.options(None, "next-id").get("next-id")
     if not isinstance(parts, dict) or parts.get("enforce") != "1":
-        return Policy()
+        return NextIdPolicy()
     limits = {key: int(text) for key, text in parts.items() if text.isdecimal()}
-    return Policy(range(limits.get("lower", 100), limits.get("upper", 10**6)), parts.get("unique") == "1")
+    return NextIdPolicy(range(limits.get("lower", 100), limits.get("upper", 10**6)), parts.get("unique") == "1")
 
 
 def used_before(node: Node) -> list[range]:

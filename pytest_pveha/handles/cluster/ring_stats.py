@@ -70,7 +70,7 @@ def timeouts(node: Node, deadline: Deadline | None = None) -> Timeouts:
 
 
 @dataclass(frozen=True, slots=True)
-class Link:
+class LinkStats:
     """The counters of one link to one node."""
 
     connected: bool
@@ -81,7 +81,7 @@ class Link:
     data: int
     """Packets with corosync's own messages that it sent."""
 
-    def round_trip_since(self, before: Link) -> tuple[float, float] | None:
+    def round_trip_since(self, before: LinkStats) -> tuple[float, float] | None:
         """Return the bounds in ms of the mean round trip since an earlier reading; None without an answered ping.
 
         knet reports no single round trip: ``latency_max`` is only the highest average. So this solves its formula
@@ -101,7 +101,7 @@ class Link:
 class Stats:
     """One reading of a node's counters."""
 
-    links: Mapping[tuple[int, int], Link]
+    links: Mapping[tuple[int, int], LinkStats]
     """By the other node's id and the link's number."""
     token_wait: int
     """Milliseconds since the token last came. Corosync renews this figure every 1.5 s."""
@@ -125,7 +125,7 @@ def stats(node: Node, deadline: Deadline | None = None) -> Stats:
     totem = {key: int(value) for key, value in _TOTEM.findall(text)}
     try:
         rows = {link: [keys[name] for name in _OF_LINK] for link, keys in link_keys(text).items()}
-        links = {link: Link(bool(connected), *counts) for link, (connected, *counts) in rows.items()}
+        links = {link: LinkStats(bool(connected), *counts) for link, (connected, *counts) in rows.items()}
         wait, lost, retransmits = (totem[name] for name in _OF_TOTEM)
         return Stats(links, wait % _WRAP, lost, retransmits)
     except KeyError as error:

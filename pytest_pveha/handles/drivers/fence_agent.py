@@ -25,7 +25,7 @@ from pytest_pveha.handles.shell import quote
 from pytest_pveha.handles.wire import redaction
 from pytest_pveha.inventory.secrets import SecretRef
 from pytest_pveha.inventory.values import PositiveDuration
-from pytest_pveha.site_commands import Ended, run_command
+from pytest_pveha.site_commands import CommandEnd, run_command
 from pytest_pveha.terms.packages import FENCE_PACKAGE
 
 OFF = 2
@@ -289,7 +289,7 @@ class AgentPower(PowerOnly):
             f"device, and its address and login in nodes.{self._node}.bmc"
         )
 
-    def _run(self, action: str, lines: str, deadline: Deadline) -> Ended:
+    def _run(self, action: str, lines: str, deadline: Deadline) -> CommandEnd:
         try:
             ended = run_command([_installed(self.program) or self.program], deadline, text=lines)
         except OSError as error:

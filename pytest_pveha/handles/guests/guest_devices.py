@@ -28,7 +28,7 @@ WIDEST_TRUNK = 16
 _CLOUD_INIT = re.compile(r"[^:]+:(?:\d+/)?vm-\d+-cloudinit(?:\.\w+)?")
 
 
-class Link(NamedTuple):
+class NicLink(NamedTuple):
     """What a NIC is connected to."""
 
     bridge: str
@@ -38,7 +38,7 @@ class Link(NamedTuple):
         return f"{self.bridge} VLAN {self.vlan}" if self.vlan else self.bridge
 
 
-class Nic(NamedTuple):
+class GuestNic(NamedTuple):
     """A guest's NIC, as its setting describes it."""
 
     model: str
@@ -46,8 +46,8 @@ class Nic(NamedTuple):
     options: Mapping[str, str]
 
     @property
-    def link(self) -> Link:
-        return Link(self.options.get("bridge", ""), _count(self.options, "tag", 0))
+    def link(self) -> NicLink:
+        return NicLink(self.options.get("bridge", ""), _count(self.options, "tag", 0))
 
     @property
     def trunks(self) -> list[range]:
@@ -56,10 +56,10 @@ class Nic(NamedTuple):
         return [range(int(first), int(last or first) + 1) for first, last in named]
 
     @property
-    def links(self) -> list[Link]:
+    def links(self) -> list[NicLink]:
         """Its own link, and the VLANs of its trunks. A wide range, such as 2-4094, doesn't say which are in use."""
         vlans = [vlan for trunk in self.trunks if len(trunk) <= WIDEST_TRUNK for vlan in trunk]
-        return [self.link, *(Link(self.link.bridge, vlan) for vlan in vlans if vlan != _UNTAGGED)]
+        return [self.link, *(NicLink(self.link.bridge, vlan) for vlan in vlans if vlan != _UNTAGGED)]
 
     @property
     def is_connected(self) -> bool:
@@ -140,9 +140,9 @@ class Hardware:
     not_live: tuple[str, ...] = ()
     """The settings, other than devices, with which no VM migrates live (qemu-server 9.2.6, check_local_resources)."""
     vnc_clipboard: bool = False
-    links: Mapping[Link, int] = field(default_factory=dict)
+    links: Mapping[NicLink, int] = field(default_factory=dict)
     """The MTU in each network of a NIC that isn't disconnected. 0 means the bridge's MTU."""
-    nics: tuple[Nic, ...] = field(default=(), compare=False)
+    nics: tuple[GuestNic, ...] = field(default=(), compare=False)
     """Those that are connected to a bridge."""
     gateways: frozenset[tuple[str, str]] = field(default=frozenset(), compare=False)
     """Each gateway that its configuration or its cloud-init names, after the bridge on which it lies."""
@@ -216,13 +216,13 @@ def has_agent(config: Mapping[str, str]) -> bool:
     return _main_value(config.get("agent", ""), "enabled") in ("1", "on", "yes", "true")
 
 
-def nics(config: Mapping[str, str]) -> dict[str, Nic]:
+def nics(config: Mapping[str, str]) -> dict[str, GuestNic]:
     """Return the guest's NICs by their keys."""
     found = {}
     for key in sorted(filter(_CARD.fullmatch, config)):
         options = _options(config[key])
         model = options.get("model") or next(filter(_NIC_MODEL.fullmatch, options), "")
-        found[key] = Nic("veth" if "rootfs" in config else model, options)
+        found[key] = GuestNic("veth" if "rootfs" in config else model, options)
     return found
 
 

@@ -20,7 +20,7 @@ _CLOUD_INIT = re.compile(r"[^:]+:(?:\d+/)?vm-\d+-cloudinit(?:\.\w+)?")
 
 
 @dataclass(frozen=True, slots=True)
-class Volume:
+class ConfiguredVolume:
     """A volume, path or physical drive in a guest's configuration file."""
 
     key: str
@@ -74,7 +74,7 @@ def has_pending(text: str) -> bool:
     return "pending]" in text.lower()
 
 
-def parse(text: str) -> list[Volume]:
+def parse(text: str) -> list[ConfiguredVolume]:
     """Return every volume in the text of a configuration file. Empty CD drives are left out."""
     section, named = "", []
     for line in text.splitlines():
@@ -82,5 +82,5 @@ def parse(text: str) -> list[Volume]:
             section = header[1]
         elif (drive := _DRIVE.fullmatch(line.strip())) and drive[2] != "none":
             volume = re.sub("^(?:file|volume)=", "", drive[2])
-            named.append(Volume(drive[1], volume, section, "media=cdrom" in drive[3]))
+            named.append(ConfiguredVolume(drive[1], volume, section, "media=cdrom" in drive[3]))
     return named

@@ -59,7 +59,7 @@ _PLAIN = re.compile(r"[\w.-]+")
 
 
 @dataclass(frozen=True, slots=True)
-class Nic:
+class NodeNic:
     """A NIC as the kernel and udev have it now."""
 
     name: str
@@ -79,7 +79,7 @@ class Nic:
 
 
 @dataclass(frozen=True, slots=True)
-class Pin:
+class NamingRule:
     """A udev rule or a .link file of the site."""
 
     file: str
@@ -133,7 +133,7 @@ def lost_cards(node: Node, deadline: Deadline) -> NextBoot:
     return found
 
 
-def next_name(nic: Nic, own: list[Pin], present: Collection[str], *, same_scheme: bool = True) -> str:
+def next_name(nic: NodeNic, own: list[NamingRule], present: Collection[str], *, same_scheme: bool = True) -> str:
     """Return the name that the next boot gives the NIC; empty if that is uncertain.
 
     Args:
@@ -155,7 +155,7 @@ def next_name(nic: Nic, own: list[Pin], present: Collection[str], *, same_scheme
     return next((nic.names[policy] for policy in _DEFAULT_POLICY if policy in nic.names), "")
 
 
-def pins(files: Mapping[str, str]) -> list[Pin]:
+def pins(files: Mapping[str, str]) -> list[NamingRule]:
     """Return the site's rules that name NICs, then its .link files, each before those that it overrules.
 
     Args:
@@ -173,20 +173,20 @@ def pins(files: Mapping[str, str]) -> list[Pin]:
     return [*reversed(rules), *links]
 
 
-def _pin(path: str, name: str, conditions: str) -> Pin:
-    return Pin(path, name if _PLAIN.fullmatch(name) else "", frozenset(_ADDRESS.findall(conditions)))
+def _pin(path: str, name: str, conditions: str) -> NamingRule:
+    return NamingRule(path, name if _PLAIN.fullmatch(name) else "", frozenset(_ADDRESS.findall(conditions)))
 
 
-def _nics(text: str) -> Iterator[Nic]:
+def _nics(text: str) -> Iterator[NodeNic]:
     """Yield the links in the output of ``ip -o link show``, without those of guests."""
     for line in text.split("\n"):
         if (found := _LINK.match(line)) and not _NO_NIC.fullmatch(found[1]):
             own = _PERMANENT.search(line) or _OF_LINK.search(line)
             altnames, master = tuple(_OTHER_NAME.findall(line)), "".join(_MASTER.findall(line))
-            yield Nic(found[1], own[1] if own else "", "permaddr" in line, altnames, master)
+            yield NodeNic(found[1], own[1] if own else "", "permaddr" in line, altnames, master)
 
 
-def _ask_udev(node: Node, nics: list[Nic], deadline: Deadline) -> list[Nic]:
+def _ask_udev(node: Node, nics: list[NodeNic], deadline: Deadline) -> list[NodeNic]:
     """Return these NICs with what udev says about them."""
 
     def ask(*words: str) -> list[dict[str, str]]:

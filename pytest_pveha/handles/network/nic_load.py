@@ -8,14 +8,14 @@ from typing import Any
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles.network.ring_cards import Wiring
+from pytest_pveha.handles.network.ring_cards import RingWiring
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell_reading import whatever_printed
 
 _OF_GUESTS = re.compile(r"(?:veth|fwpr|fwln)\d+[ip]\d+")
 
 
-def nics(wired: Wiring, link: str) -> frozenset[str]:
+def nics(wired: RingWiring, link: str) -> frozenset[str]:
     """Return the NICs below that link. Those of a node that is itself a container are veth devices."""
     below = [name for name, row in wired.links.items() if link in (name, row.get("master"))]
     virtual = (name for name in below if wired.kind(name) == "veth" and not _OF_GUESTS.fullmatch(name))

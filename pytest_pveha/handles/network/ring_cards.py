@@ -23,7 +23,7 @@ pair, or a port of Open vSwitch (pve-network, Zones/VlanPlugin.pm and QinQPlugin
 
 
 @dataclass(frozen=True, slots=True)
-class Wiring:
+class RingWiring:
     """What a node's kernel says of each link, by name."""
 
     links: Mapping[str, Mapping[str, Any]]
@@ -124,9 +124,9 @@ class Wiring:
         return [link for below in self._below(name) for link in (below, *self._all_below(below))]
 
 
-def wiring(node: Node, deadline: Deadline | None = None) -> Wiring:
+def wiring(node: Node, deadline: Deadline | None = None) -> RingWiring:
     """Return the node's links."""
-    return Wiring(_links(node, deadline))
+    return RingWiring(_links(node, deadline))
 
 
 def only_card(node: Node, addresses: Iterable[str], deadline: Deadline | None = None) -> str:

@@ -69,7 +69,7 @@ class Embedded:
         host.stop(self)
 
 
-class Host:
+class ProcessHost:
     """Runs each simulated site in a process of its own."""
 
     def launch(self, inventory: InventoryFile, runtime: Path, speed: float | None) -> None:
@@ -116,7 +116,7 @@ class Host:
             waiting.poll(1000 * ENDS)
 
 
-host = Host()
+host = ProcessHost()
 """The project's own tests replace it by one that plays the site in the run's process."""
 
 

@@ -38,7 +38,7 @@ _DEVICE = re.compile(r"[a-z][a-z0-9-]{0,30}")
 
 
 @dataclass(frozen=True, slots=True)
-class Session:
+class IscsiSession:
     """An iSCSI session."""
 
     number: int
@@ -61,7 +61,7 @@ class Path:
     device: str
     """Its disk, such as ``sdb``."""
     works: bool
-    session: Session | None = None
+    session: IscsiSession | None = None
     hba: str = ""
     """Fibre Channel: the WWPN of the node's port. NVMe: its NIC or address."""
     target_port: str = ""
@@ -144,7 +144,7 @@ class San:
     """What one node has of all SANs."""
 
     luns: tuple[Lun, ...] = ()
-    sessions: tuple[Session, ...] = ()
+    sessions: tuple[IscsiSession, ...] = ()
     volumes: tuple[PhysicalVolume, ...] = ()
 
     def of_target(self, target: str) -> tuple[Lun, ...]:
@@ -230,7 +230,7 @@ def _volumes(listed: str, disks: _Disks, luns: list[Lun]) -> Iterator[PhysicalVo
     yield from (PhysicalVolume(group, "", name, lun) for (group, lun), name in direct.items())
 
 
-def _mapped(maps: list[dict[str, Any]], polling: str, sessions: Mapping[str, Session]) -> Iterator[Lun]:
+def _mapped(maps: list[dict[str, Any]], polling: str, sessions: Mapping[str, IscsiSession]) -> Iterator[Lun]:
     for row in maps:
         groups = row.get("path_groups", [])
         # the next request goes to the active group, or else to the first one that has a path
@@ -243,7 +243,7 @@ def _mapped(maps: list[dict[str, Any]], polling: str, sessions: Mapping[str, Ses
             yield Lun(str(row["uuid"]), paths, row["sysfs"], *_queueing(row, polling))
 
 
-def _path(row: dict[str, Any], sessions: Mapping[str, Session], *, in_use: bool) -> Path:
+def _path(row: dict[str, Any], sessions: Mapping[str, IscsiSession], *, in_use: bool) -> Path:
     session = sessions.get(row["dev"])
     works = row["dm_st"] == "active" and row["chk_st"] in _WORKS and (session is None or session.logged_in)
     hba, port = (str(row[key]) if str(row.get(key)).startswith("0x") else "" for key in ("host_wwpn", "target_wwpn"))
@@ -265,7 +265,7 @@ def _queueing(row: dict[str, Any], polling: str) -> tuple[float, str]:
     return (0.0, "no_path_retry fail") if number == "off" else (math.inf, "no_path_retry queue")
 
 
-def _unmapped(disks: _Disks, sessions: Mapping[str, Session], mapped: set[str]) -> Iterator[Lun]:
+def _unmapped(disks: _Disks, sessions: Mapping[str, IscsiSession], mapped: set[str]) -> Iterator[Lun]:
     """Yield the LUNs without a multipath device. Disks with the same WWN are paths to one LUN."""
     found: dict[str, list[Path]] = {}
     for device, (wwn, transport) in disks.whole.items():
@@ -316,7 +316,7 @@ class _Disks:
         return name
 
 
-def _sessions(node: str, result: CommandResult) -> tuple[Session, ...]:
+def _sessions(node: str, result: CommandResult) -> tuple[IscsiSession, ...]:
     """Parse ``iscsiadm -m session -P 3``. It names a target and a portal only before their first session."""
     said: dict[str, str] = {}
     blocks: list[tuple[dict[str, str], list[str]]] = []
@@ -338,12 +338,12 @@ def _sessions(node: str, result: CommandResult) -> tuple[Session, ...]:
         raise ProtocolError(f"node {node}: `iscsiadm -m session -P 3` doesn't tell {error} of a session") from None
 
 
-def _session(fields: Mapping[str, str], disks: list[str]) -> Session:
+def _session(fields: Mapping[str, str], disks: list[str]) -> IscsiSession:
     portal = _PORTAL.fullmatch(fields["Current Portal"]) or _PORTAL.fullmatch(fields["Persistent Portal"])
     if portal is None:
         raise KeyError("Portal")
     ends = (fields.get(key, "").strip("[]") for key in ("Iface Netdev", "Iface IPaddress"))
-    return Session(
+    return IscsiSession(
         int(fields["SID"]),
         fields["Target"].split(" ")[0],
         (portal[1], int(portal[2])),
@@ -368,7 +368,7 @@ _MANAGED = whatever_printed("cat", "/etc/pve/multipath.cfg")
 _EXPECTED = re.compile(r"^wwid: *(\S+)\n(?:[ \t].*\n)*?[ \t]+paths-expected +(\d+)", re.MULTILINE)
 """Source: pve-storage of Proxmox VE 9.3, Multipath/Config.pm. Its maps are multipathd's, like all others."""
 _DISKS = printed("lsblk", "--raw", "--noheadings", "-o", "PATH,KNAME,PKNAME,TYPE,WWN,TRAN,MOUNTPOINT")
-_SESSIONS: Reading[tuple[Session, ...]] = Reading(
+_SESSIONS: Reading[tuple[IscsiSession, ...]] = Reading(
     lambda seconds: one_of(quote("timeout", seconds, "iscsiadm", "-m", "session", "-P", "3"), quote("true")), _sessions
 )
 """iscsiadm fails if there is no session."""

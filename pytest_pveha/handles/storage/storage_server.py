@@ -19,7 +19,7 @@ from pytest_pveha.handles.storage.storages import ISCSI, LVM, NFS, NVME, SERVED,
 
 
 @dataclass(frozen=True, slots=True)
-class Link:
+class StorageLink:
     """The paths to one port of a storage: all of them, or those from one NIC or HBA port."""
 
     port: str

@@ -101,7 +101,7 @@ class Defined:
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class StorageOnNode:
     """A storage's state on one node."""
 
     active: bool
@@ -161,7 +161,7 @@ class Storages:
         rows = some_rows(self._api.get("/storage", deadline=deadline).value, "GET /storage")
         return once(((row.word("storage"), _defined(row)) for row in rows), "GET /storage")
 
-    def found(self, node: str, deadline: Deadline | None = None) -> dict[str, Found]:
+    def found(self, node: str, deadline: Deadline | None = None) -> dict[str, StorageOnNode]:
         """Return the present state of every storage on that node: GET /nodes/{node}/storage.
 
         If an NFS server is silent, the node takes ten seconds or more to answer (pve-storage NFSPlugin.pm). Asks the
@@ -321,8 +321,8 @@ def _defined(row: JsonObject) -> Defined:
     )
 
 
-def _found(row: JsonObject) -> Found:
-    return Found(
+def _found(row: JsonObject) -> StorageOnNode:
+    return StorageOnNode(
         row.truth("active", False),
         row.truth("enabled", True),
         row.count("total", 0),

@@ -32,7 +32,7 @@ _UPTIME = re.compile(r"(\d{1,12}\.\d\d) \S+")
 
 
 @dataclass(frozen=True, slots=True)
-class Stall:
+class ReadStall:
     """The longest time in which a request hung, and how many failed."""
 
     low: float
@@ -66,7 +66,7 @@ def stop(node: Node, deadline: Deadline) -> None:
     node.act(deadline, "rm", "-f", LOG)
 
 
-def stall(node: Node, since: int, deadline: Deadline | None = None) -> Stall:
+def stall(node: Node, since: int, deadline: Deadline | None = None) -> ReadStall:
     """Return what the node's reads have shown since that moment (mono ns). ProtocolError if there are none."""
     result = node.ssh.run(quote("cat", LOG, "/proc/uptime"), deadline=deadline)
     *lines, last = result.stdout.decode(errors="replace").strip().split("\n")
@@ -76,7 +76,7 @@ def stall(node: Node, since: int, deadline: Deadline | None = None) -> Stall:
     return longest(node.name, lines, float(uptime[1]), result.answered_at.mono, since)
 
 
-def longest(node: str, lines: Sequence[str], now: float, ours: int, since: int) -> Stall:
+def longest(node: str, lines: Sequence[str], now: float, ours: int, since: int) -> ReadStall:
     """Return the longest stall in a log that was read at the node's uptime ``now``, which is ``ours`` (mono ns)."""
     first = now - (ours - since) / SECOND
     last: dict[str, float] = {}
@@ -103,7 +103,7 @@ def longest(node: str, lines: Sequence[str], now: float, ours: int, since: int) 
         raise ProtocolError(f"node {node} has read nothing from the storage since the fault")
     begin, end = max(_joined([*waits, *hanging]), key=lambda wait: wait[1] - wait[0])
     span = (ours - round((now - begin) * SECOND), ours - round((now - end) * SECOND))
-    return Stall(max(0.0, surely - SLACK), math.inf if hanging else end - begin + SLACK, span, failed, reads)
+    return ReadStall(max(0.0, surely - SLACK), math.inf if hanging else end - begin + SLACK, span, failed, reads)
 
 
 def _joined(waits: list[tuple[float, float]]) -> list[tuple[float, float]]:

@@ -86,7 +86,7 @@ class Ended(BaseException):
     """The parent no longer waits for an answer. A BaseException, because pyghmi catches Exception."""
 
 
-class Link:
+class PyghmiSession:
     """A pyghmi session, from login to close."""
 
     def __init__(self) -> None:
@@ -198,7 +198,7 @@ def _demand_suite(session_class: Any, cipher: int | None) -> None:
     session_class._open_rmcpplus_request = only
 
 
-def _serve(requests: queue.SimpleQueue[bytes], channel: int, link: Link) -> None:
+def _serve(requests: queue.SimpleQueue[bytes], channel: int, link: PyghmiSession) -> None:
     opened = False
     while True:
         request = json.loads(requests.get())
@@ -271,7 +271,7 @@ def _help(channel: int, parent: int) -> NoReturn:
     threading.Thread(target=_listen, args=(requests, channel, parent), daemon=True).start()
     signal.signal(signal.SIGALRM, _give_up)
     signal.signal(signal.SIGTERM, _leave)
-    link = Link()
+    link = PyghmiSession()
     try:
         _serve(requests, channel, link)
     except Ended:

@@ -41,7 +41,7 @@ _OWN = ("ClearAllForwardings=yes", "RemoteCommand=none", "PermitLocalCommand=no"
 _QUIET = ("-T", "-x", "-a", "-e", "none", *(word for option in _OWN for word in ("-o", option)))
 
 
-class Way(Protocol):
+class RootAccess(Protocol):
     """How a program is started as root on some machine."""
 
     def words(self, program: Sequence[str]) -> list[str]:
@@ -51,7 +51,7 @@ class Way(Protocol):
         """Log out."""
 
 
-class Here:
+class LocalMachine:
     """This machine."""
 
     def words(self, program: Sequence[str]) -> list[str]:
@@ -152,14 +152,14 @@ def _settings(target: str, options: Sequence[str]) -> dict[str, str]:
     return dict(line.partition(" ")[::2] for line in printed.stdout.decode(errors="replace").split("\n"))
 
 
-class Onward:
+class PeerNode:
     """Another node, reached from the first as Proxmox VE's nodes reach each other (pve-cluster, SSHInfo.pm).
 
     Args:
         by_file: whether the node's folder in /etc/pve has its host key. Then no other file counts.
     """
 
-    def __init__(self, first: Way, node: str, address: str, *, by_file: bool) -> None:
+    def __init__(self, first: RootAccess, node: str, address: str, *, by_file: bool) -> None:
         self._first = first
         own = (f"UserKnownHostsFile=/etc/pve/nodes/{node}/ssh_known_hosts", "GlobalKnownHostsFile=none")
         options = (
@@ -192,7 +192,7 @@ class PipedShell(Ssh):
     program: tuple[str, ...] = ("sh",)
     """What reads the commands there."""
 
-    def __init__(self, who: str, way: Way, clock: Clock) -> None:
+    def __init__(self, who: str, way: RootAccess, clock: Clock) -> None:
         self.who, self._way, self._clock = who, way, clock
         self._idle: list[_Session] = []
         self._failure: SiteError | None = None

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final, Protocol
 
 from pytest_pveha.errors import Inconclusive
-from pytest_pveha.judge.intervals import Spell, spells_among, spells_of
+from pytest_pveha.judge.intervals import ValuePeriod, spells_among, spells_of
 from pytest_pveha.judge.measured import Measured, between, counted
 from pytest_pveha.judge.records import SECOND, TestFacts, integer, strings
 from pytest_pveha.judge.registry import UNWATCHED, Definition, Measure
@@ -55,7 +55,7 @@ def judge_unserved(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
     return between(least, max(least, possibly[1] - max(begin, possibly[0])))
 
 
-def _longest_of_one_group(test: TestFacts, outages: list[Spell], begin: int, until: int) -> Measured:
+def _longest_of_one_group(test: TestFacts, outages: list[ValuePeriod], begin: int, until: int) -> Measured:
     """Return the longest time for which one group was inactive. Without a list, any group may have been."""
     lists_with_group: dict[str, set[str]] = defaultdict(set)
     for listed in {seen.new for seen in test.told(INACTIVE_GROUPS)} - {NOT_LISTED}:

@@ -37,14 +37,14 @@ from pytest_pveha.record.kinds import Samples
 from pytest_pveha.terms.changes import OTHERS
 from pytest_pveha.terms.finding import Premise
 from pytest_pveha.terms.placement import Placement, seen_name
-from pytest_pveha.terms.tasks import ASK_TO_MOVE, What
+from pytest_pveha.terms.tasks import ASK_TO_MOVE, ChangeKind
 
 STOPS: Final = 90 * SECOND
 """Time (ns) in which HA stops a guest on request: two rounds, and a minute for its shutdown."""
 
 
 @dataclass(frozen=True, slots=True)
-class Recovery:
+class RecoveryBounds:
     """The first lasting good answer came between these moments (mono ns); ``high`` is None if there was none."""
 
     low: int
@@ -92,7 +92,7 @@ def recovery_time(guests: Iterable[HasSid]) -> Measure:
     return Measure(guests=tuple(guests))
 
 
-def recovery(test: TestFacts, subject: str) -> Recovery:
+def recovery(test: TestFacts, subject: str) -> RecoveryBounds:
     """Return when all probes that time the subject gave lasting good answers again."""
     fault, low, high = effect_of(test)
     begin = begin_of(test)
@@ -100,7 +100,7 @@ def recovery(test: TestFacts, subject: str) -> Recovery:
     shown = max(high, fault.effect_high or high, _fenced(test, subject, begin))
     recoveries = [_probe_recovery(test, name, runs, (begin, low, shown)) for name, runs in probes.items()]
     ends = [recovered.high for recovered in recoveries]
-    return Recovery(
+    return RecoveryBounds(
         low=max(recovered.low for recovered in recoveries),
         high=None if any(end is None for end in ends) else max(end for end in ends if end is not None),
     )
@@ -130,7 +130,9 @@ def _probes(test: TestFacts, subject: str) -> dict[str, list[Samples]]:
     return probes
 
 
-def _probe_recovery(test: TestFacts, probe: str, runs: Sequence[Samples], effect: tuple[int, int, int]) -> Recovery:
+def _probe_recovery(
+    test: TestFacts, probe: str, runs: Sequence[Samples], effect: tuple[int, int, int]
+) -> RecoveryBounds:
     begin, low, high = effect
     answers, limit = known(runs), test.limit(probe)
     _good_before(probe, answers, begin, limit)
@@ -139,7 +141,7 @@ def _probe_recovery(test: TestFacts, probe: str, runs: Sequence[Samples], effect
         return _between_two_questions(test, probe, answers)
     bad, stretch = _lasting_stretch(answers, first_bad, high)
     if not stretch:
-        return Recovery(bad.last, None)
+        return RecoveryBounds(bad.last, None)
     if not kept_asking(runs, bad, stretch[0], limit):
         gap = stretch[0].first - bad.last_end
         raise Inconclusive(f"probe {probe} was not asked for {seconds_up(gap):.1f} s just when it recovered")
@@ -148,11 +150,11 @@ def _probe_recovery(test: TestFacts, probe: str, runs: Sequence[Samples], effect
         raise Inconclusive(f"probe {probe} saw no outage after the fault took effect, only before")
     lost = stretch[-1] is not answers[-1] or _unseen(test, answers[-1], limit)
     if lost and stretch[-1].last - start.first < LASTING:  # it was away again, or out of sight, before it had lasted
-        return Recovery(bad.last, None)
-    return Recovery(bad.last, start.first_end)
+        return RecoveryBounds(bad.last, None)
+    return RecoveryBounds(bad.last, start.first_end)
 
 
-def _between_two_questions(test: TestFacts, probe: str, answers: Sequence[Samples]) -> Recovery:
+def _between_two_questions(test: TestFacts, probe: str, answers: Sequence[Samples]) -> RecoveryBounds:
     """Return when a killed guest recovered, if HA restarted it before its probe noticed the outage.
 
     Only a probe through the guest's node certainly asks that guest. Another machine may answer at an address.
@@ -170,7 +172,7 @@ def _between_two_questions(test: TestFacts, probe: str, answers: Sequence[Sample
     good = _surely_good(probe, since, test.limit(probe))
     # The probe asked again at most one gap after the start, and the guest responded at most one gap later.
     answered = min(good.last_end, started.high + 2 * good.worst_gap)
-    return Recovery(min(seen.low for seen in starts), max(good.first_end, answered))
+    return RecoveryBounds(min(seen.low for seen in starts), max(good.first_end, answered))
 
 
 def _good_before(probe: str, answers: Sequence[Samples], begin: int, limit: int) -> None:
@@ -317,7 +319,7 @@ def _by_people(test: TestFacts, sid: str, outage: Outage) -> bool:
         return True  # the audit `configuration` asks who changed its HA state
     rto = test.scene.guest(sid).rto or 0
     in_time = outage.end_high is not None and outage.end_high - outage.start_low <= rto * SECOND
-    for cause, task in causes(test, sid, What.INTERRUPTED):
+    for cause, task in causes(test, sid, ChangeKind.INTERRUPTED):
         if cause.by not in OTHERS or not task.id or outage.start_high < task.begin:
             continue
         if cause.asked_ha:

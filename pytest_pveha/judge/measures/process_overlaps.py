@@ -13,7 +13,7 @@ from typing import Any
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.deaths import death_if_seen
 from pytest_pveha.judge.incident import cut_of
-from pytest_pveha.judge.intervals import Span, Spell, spells_of
+from pytest_pveha.judge.intervals import Span, ValuePeriod, spells_of
 from pytest_pveha.judge.measured import Measured, counted, seconds_up
 from pytest_pveha.judge.records import TestFacts, strings
 from pytest_pveha.judge.registry import Definition, HasName, HasSid, Measure, names
@@ -83,7 +83,7 @@ def _unseen(test: TestFacts, node: str, begin: int, end: int) -> int:
     return longest
 
 
-def ran_on(test: TestFacts, subject: str, node: str, begin: int, end: int) -> list[Spell]:
+def ran_on(test: TestFacts, subject: str, node: str, begin: int, end: int) -> list[ValuePeriod]:
     """Return when the guest's process ran on that node between those moments; a node's death ends it."""
     starts = test.told(seen_name("process_start", subject, node))
     spells = []
@@ -97,7 +97,7 @@ def ran_on(test: TestFacts, subject: str, node: str, begin: int, end: int) -> li
         if death is not None and last[0] <= death.high <= last[1]:
             last = last[0], death.high
         last = min(end, last[0]), min(end, last[1])
-        spells.append(Spell((max(first[0], spell.begin[0]), min(first[1], spell.begin[1])), last))
+        spells.append(ValuePeriod((max(first[0], spell.begin[0]), min(first[1], spell.begin[1])), last))
     return spells
 
 

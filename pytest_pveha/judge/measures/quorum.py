@@ -12,7 +12,7 @@ from typing import Any
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.deaths import death_if_seen
 from pytest_pveha.judge.incident import cut_of
-from pytest_pveha.judge.intervals import Span, Spell, changes, shared, spells_of
+from pytest_pveha.judge.intervals import Span, ValuePeriod, changes, shared, spells_of
 from pytest_pveha.judge.measured import Measured, between, counted
 from pytest_pveha.judge.records import FaultRecord, TestFacts, strings
 from pytest_pveha.judge.registry import Definition, HasName, Measure, names
@@ -51,7 +51,7 @@ def both_quorate(one: Iterable[HasName], other: Iterable[HasName]) -> Measure:
     return Measure(params={"one": names(one), "other": names(other)})
 
 
-def _quorate(test: TestFacts, node: str, fault: FaultRecord, heal: int) -> list[Spell]:
+def _quorate(test: TestFacts, node: str, fault: FaultRecord, heal: int) -> list[ValuePeriod]:
     """Return when the node called itself quorate between the fault and its heal."""
     begin = 0 if fault.before is None else fault.before
     if not answered_since(test, node, begin):
@@ -64,7 +64,7 @@ def _quorate(test: TestFacts, node: str, fault: FaultRecord, heal: int) -> list[
         starts = max(begin, spell.begin[0]), max(begin, spell.begin[1])
         ends = min(heal, spell.end[0]), min(heal, spell.end[1])
         if ends[1] > starts[0]:
-            clipped.append(Spell(starts, ends))
+            clipped.append(ValuePeriod(starts, ends))
     return clipped
 
 
@@ -218,7 +218,7 @@ def judge_arbiters_apart(test: TestFacts, subject: str, params: Mapping[str, Any
         raise Inconclusive(f"no mon stands on the side that went on ({', '.join(quorate[0])})")
     watched_since(test, *(f"mon:{node}" for node in mons))
     spells = [spell for node in mons for spell in spells_of(test, seen_name("mon", node=node), "in quorum", heal)]
-    whole = [Spell((begin, begin), (heal, heal))]
+    whole = [ValuePeriod((begin, begin), (heal, heal))]
     surely, possibly = shared([spells, whole], surely=True), shared([spells, whole], surely=False)
     measured = between(max(0, heal - begin - possibly), heal - begin - surely)
     return replace(measured, about=f"{', '.join(quorate[0])} went on; its mons: {', '.join(mons)}")

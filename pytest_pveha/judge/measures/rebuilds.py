@@ -44,7 +44,7 @@ _FASTER: Final = "Check the speed of Ceph's cluster network and disks, and what 
 _CLIENTS_FIRST: Final = "Give clients priority over recovery, for example with Ceph's mClock profile high_client_ops"
 
 
-class Work(Protocol):
+class RebuildWork(Protocol):
     """What a rebuild has to copy, by Ceph's maps."""
 
     @property
@@ -54,7 +54,7 @@ class Work(Protocol):
     def receivers(self) -> int: ...
 
 
-class HostWork(Work, Protocol):
+class HostWork(RebuildWork, Protocol):
     """The same for a whole host."""
 
     @property
@@ -64,11 +64,11 @@ class HostWork(Work, Protocol):
     def by_itself(self) -> bool: ...
 
 
-class Loss(Protocol):
+class PredictedLoss(Protocol):
     """What Ceph's maps predict of the loss of an OSD."""
 
     @property
-    def told(self) -> Work: ...
+    def told(self) -> RebuildWork: ...
 
     @property
     def host(self) -> HostWork: ...
@@ -146,7 +146,7 @@ def judge_rebuild_time(test: TestFacts, subject: str, params: Mapping[str, Any])
     remedy=_FASTER,
     disproves=Premise.NOTHING,
 )
-def rebuild_time(loss: Loss) -> Measure:
+def rebuild_time(loss: PredictedLoss) -> Measure:
     """How long Ceph took to rebuild the lost OSD, from its being marked out."""
     if loss.nothing_to_copy:
         return Measure(params={UNWATCHED: loss.nothing_to_copy}, subject="one OSD")
@@ -201,7 +201,7 @@ def judge_estimate(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
     return Measured(seconds, seconds, seconds, "s", about=about)
 
 
-def _estimate(loss: Loss, work: Work, subject: str, **more: bool) -> Measure:
+def _estimate(loss: PredictedLoss, work: RebuildWork, subject: str, **more: bool) -> Measure:
     if loss.nothing_to_copy:
         return Measure(params={UNWATCHED: loss.nothing_to_copy}, subject=subject)
     seen = {"bytes": loss.told.rebuild_bytes, "receivers": loss.told.receivers}
@@ -216,7 +216,7 @@ def _estimate(loss: Loss, work: Work, subject: str, **more: bool) -> Measure:
     remedy=_FASTER,
     level="warning",
 )
-def estimated_rebuild_time(loss: Loss) -> Measure:
+def estimated_rebuild_time(loss: PredictedLoss) -> Measure:
     """How long the rebuild of the lost OSD would have taken if it had gone on as it began."""
     return _estimate(loss, loss.told, "one OSD")
 
@@ -229,7 +229,7 @@ def estimated_rebuild_time(loss: Loss) -> Measure:
     title="estimated rebuild time",
     level="warning",
 )
-def host_rebuild_time(loss: Loss) -> Measure:
+def host_rebuild_time(loss: PredictedLoss) -> Measure:
     """An estimate of how long the rebuild of the host with the most data would take."""
     return _estimate(loss, loss.host, f"host {loss.host.name}", waits=not loss.host.by_itself)
 

@@ -139,14 +139,14 @@ def failed_requests(guests: Iterable[HasSid]) -> Measure:
     return Measure(params={UNWATCHED: "none of the guests it is about is a VM"})
 
 
-class Timed(HasName, Protocol):
+class ReadableStorage(HasName, Protocol):
     """A storage, and whether it has a device or an image that nodes can read."""
 
     @property
     def is_readable(self) -> bool: ...
 
 
-def _unless_timed(storage: Timed) -> dict[str, str]:
+def _unless_timed(storage: ReadableStorage) -> dict[str, str]:
     return {} if storage.is_readable else {UNWATCHED: f"no running guest has an image on {storage.name} to read from"}
 
 
@@ -187,7 +187,7 @@ def judge_storage_stall(test: TestFacts, subject: str, params: Params) -> Measur
     remedy="Check fast_io_fail_tmo in multipath.conf, the noop_out timers in iscsid.conf, and the server's own log",
     disproves=Premise.NOTHING,
 )
-def storage_stall(storage: Timed, *, unaided: bool = True) -> Measure:
+def storage_stall(storage: ReadableStorage, *, unaided: bool = True) -> Measure:
     """The longest time in which a node's request to the storage hung, in seconds. Needs ``run.timed_reads``.
 
     Args:
@@ -213,7 +213,7 @@ def judge_failed_reads(test: TestFacts, subject: str, params: Params) -> Measure
     title="failed reads",
     remedy="Let the nodes wait for the storage: no_path_retry in multipath.conf, or a hard NFS mount",
 )
-def failed_reads(storage: Timed) -> Measure:
+def failed_reads(storage: ReadableStorage) -> Measure:
     """How many of the nodes' own reads of the storage failed. Needs ``run.timed_reads``."""
     return Measure(subject=storage.name, params=_unless_timed(storage))
 

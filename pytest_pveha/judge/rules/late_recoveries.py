@@ -9,7 +9,7 @@ from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge import scene
 from pytest_pveha.judge.guest_history import silences, touches
-from pytest_pveha.judge.intervals import Spell
+from pytest_pveha.judge.intervals import ValuePeriod
 from pytest_pveha.judge.measured import seconds_down, seconds_up
 from pytest_pveha.judge.outages import TIMES_AWAY, is_secondary, timing_probes, unasked
 from pytest_pveha.judge.records import TestFacts
@@ -67,7 +67,7 @@ def late_recoveries(test: TestFacts) -> Iterator[Breach]:
         raise Inconclusive(unsure)
 
 
-def _possible_outages(test: TestFacts, sid: str) -> Iterator[tuple[Spell, int]]:
+def _possible_outages(test: TestFacts, sid: str) -> Iterator[tuple[ValuePeriod, int]]:
     """Yield the guest's outages and the times in which we couldn't ask it, each with its least downtime (ns)."""
     probes = timing_probes(test, sid)
     for probe, runs in probes.items():
@@ -75,4 +75,4 @@ def _possible_outages(test: TestFacts, sid: str) -> Iterator[tuple[Spell, int]]:
         yield from ((outage, history.surely_down(test, probe, outage)) for outage in outages)
         if not is_secondary(test, probe, probes):
             known = [outage.possibly for outage in outages]
-            yield from ((Spell(span, span), 0) for span in unasked(runs) if not touches(span, known))
+            yield from ((ValuePeriod(span, span), 0) for span in unasked(runs) if not touches(span, known))

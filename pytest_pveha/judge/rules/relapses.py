@@ -15,7 +15,7 @@ from pytest_pveha.judge.rules.rule import Breach, rule
 from pytest_pveha.judge.rules.unsteady_vms import unsteady
 from pytest_pveha.record.kinds import NEVER
 from pytest_pveha.terms.finding import Finding, Premise, define
-from pytest_pveha.terms.tasks import What
+from pytest_pveha.terms.tasks import ChangeKind
 
 WHILE_ALIVE: Final = 20 * SECOND
 """If a process's end is known to within this time (ns), its node outlived it: no node boots as fast."""
@@ -117,7 +117,7 @@ def _left_on_request(test: TestFacts, sid: str, since: int, nodes: Sequence[str]
     end = min((end for end in history.ends(test, sid) if end.high >= since), key=lambda end: end.low, default=None)
     if end is None or history.node_of(end) not in nodes or end.high - end.low > WHILE_ALIVE:
         return False
-    return touches((end.low, end.high), history.tasks(test, sid, What.INTERRUPTED))
+    return touches((end.low, end.high), history.tasks(test, sid, ChangeKind.INTERRUPTED))
 
 
 def _beyond(events: Sequence[Span], faults: Sequence[int], first: int) -> int:

@@ -18,7 +18,7 @@ from pytest_pveha.judge.rules.rule import Breach, rule
 from pytest_pveha.terms.finding import Premise, define
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.placement import seen_name
-from pytest_pveha.terms.tasks import What
+from pytest_pveha.terms.tasks import ChangeKind
 
 UNREAD: Final = 120 * SECOND
 """Where a living node's guests ran was not seen if its processes were unread for a longer time (ns)."""
@@ -61,7 +61,7 @@ def runs_on_two_nodes(test: TestFacts) -> Iterator[Breach]:
             node: spans for node, end in seen_until.items() if (spans := _surely_there(test, sid, node, begin, end))
         }
         managed = guest.ha and test.update is None  # an update may take guests out of HA for a while
-        moves = history.moves(test, sid) + ([] if managed else history.tasks(test, sid, What.MOVED))
+        moves = history.moves(test, sid) + ([] if managed else history.tasks(test, sid, ChangeKind.MOVED))
         if test.tasks is not None:
             yield from _unseen_twins(test, sid, stays, moves)
             for node, parties in history.outsiders(test, sid):

@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from pytest_pveha.observe.failover.memory import free_memory, needs, needs_to_move
-from pytest_pveha.observe.failover.mobility import Facts, against_move, against_stop, neighbours
-from pytest_pveha.observe.failover.model import State
-from pytest_pveha.observe.failover.obstacles import Hindrance, left_behind, obstacles
+from pytest_pveha.observe.failover.mobility import MobilityFacts, against_move, against_stop, neighbours
+from pytest_pveha.observe.failover.model import FailoverState
+from pytest_pveha.observe.failover.obstacles import MoveObstacle, left_behind, obstacles
 from pytest_pveha.terms.guest_id import GuestId
 
 Group = tuple[str, ...]
@@ -54,7 +54,7 @@ class _Turn(NamedTuple):
 
 
 def evacuation(
-    facts: Facts,
+    facts: MobilityFacts,
     node: str,
     reserved: Mapping[str, int],
     own: Collection[str] = (),
@@ -104,7 +104,7 @@ def evacuation(
 
 
 def _choices(
-    facts: Facts, leaving: Sequence[str], targets: Sequence[str]
+    facts: MobilityFacts, leaving: Sequence[str], targets: Sequence[str]
 ) -> tuple[dict[str, list[str]], dict[str, str]]:
     """Return the targets of each guest that has any, and why the others have none."""
     open_to, immovable = dict[str, list[str]](), dict[str, str]()
@@ -121,9 +121,9 @@ def _choices(
     return open_to, immovable
 
 
-def _in_words(hindrances: Iterable[Hindrance]) -> str:
+def _in_words(hindrances: Iterable[MoveObstacle]) -> str:
     """Return the first hindrance for each remedy, so that the text doesn't grow with the number of nodes."""
-    first: dict[str, Hindrance] = {}
+    first: dict[str, MoveObstacle] = {}
     for hindrance in hindrances:
         first.setdefault(hindrance.remedy, hindrance)
     return ", and ".join(map(str, first.values()))
@@ -140,7 +140,7 @@ def _groups(sids: Collection[str], company: Callable[[str], frozenset[str]]) -> 
 
 
 def _place(
-    state: State,
+    state: FailoverState,
     choices: Mapping[Group, list[str]],
     needed: Mapping[str, int],
     room: Mapping[str, int],
@@ -173,7 +173,7 @@ def _nodes_of_peers(sids: Collection[str], services: Sequence[Collection[str]], 
     return {nodes[peer] for peer in peers.difference(sids) if peer in nodes}
 
 
-def _stuck(facts: Facts, restarted: Sequence[str], immovable: Mapping[str, str]) -> dict[str, str]:
+def _stuck(facts: MobilityFacts, restarted: Sequence[str], immovable: Mapping[str, str]) -> dict[str, str]:
     """Return the guests that would have to stop but must not, each with the reason."""
     stuck = {sid: f"it is {role}" for sid, role in facts.needed(immovable).items()}
     for sid in (*restarted, *immovable):
@@ -184,7 +184,7 @@ def _stuck(facts: Facts, restarted: Sequence[str], immovable: Mapping[str, str])
     return stuck
 
 
-def _must_stay(facts: Facts, sid: str) -> bool:
+def _must_stay(facts: MobilityFacts, sid: str) -> bool:
     """Return whether the HA guest is stopped, and a recovery could part it from its disks or devices."""
     state = facts.state
     if sid in state.running:

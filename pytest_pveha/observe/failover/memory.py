@@ -39,7 +39,7 @@ Coming = Mapping[str, Collection[str]]
 
 @dataclass(frozen=True, slots=True)
 class Memory:
-    """Some nodes and their guests; the fields are those of ``model.State``."""
+    """Some nodes and their guests; the fields are those of ``model.FailoverState``."""
 
     nodes: Mapping[str, tuple[int, int]]
     guests: Mapping[str, GuestRow]

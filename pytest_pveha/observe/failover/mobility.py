@@ -12,9 +12,9 @@ from typing import Protocol
 from pytest_pveha.handles.cluster.preconditions import Preconditions
 from pytest_pveha.handles.guests import machine_types
 from pytest_pveha.handles.guests.guest_devices import Drive, Hardware
-from pytest_pveha.handles.guests.guest_volumes import Volume
-from pytest_pveha.observe.failover.model import State
-from pytest_pveha.observe.failover.obstacles import EJECT, Hindrance, left_behind, obstacles
+from pytest_pveha.handles.guests.guest_volumes import ConfiguredVolume
+from pytest_pveha.observe.failover.model import FailoverState
+from pytest_pveha.observe.failover.obstacles import EJECT, MoveObstacle, left_behind, obstacles
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.identity import one_way
 
@@ -22,7 +22,7 @@ CLIPBOARD_MIGRATES = (10, 1)
 """The first machine version with which a VM that has ``clipboard=vnc`` migrates live."""
 
 
-class Facts(Protocol):
+class MobilityFacts(Protocol):
     """What the decision asks the site. Each question may raise SiteError."""
 
     returns_updated: bool
@@ -31,13 +31,13 @@ class Facts(Protocol):
     """Whether the nodes that are older than a guest's own are updated before it leaves."""
 
     @property
-    def state(self) -> State:
+    def state(self) -> FailoverState:
         """The cluster's guests, rules and storages."""
 
     def hardware(self, sid: str) -> Hardware:
         """Return the guest's hardware as it runs, without pending changes."""
 
-    def volumes(self, sid: str) -> Sequence[Volume]:
+    def volumes(self, sid: str) -> Sequence[ConfiguredVolume]:
         """Return all volumes that the guest's configuration and its snapshots name."""
 
     def pending(self, sid: str) -> Sequence[str]:
@@ -80,7 +80,7 @@ class Facts(Protocol):
         """Return those of the guests that the nodes or the runner would miss if all were off, each with its role."""
 
 
-def against_move(facts: Facts, sid: str, node: str) -> Iterator[Hindrance]:
+def against_move(facts: MobilityFacts, sid: str, node: str) -> Iterator[MoveObstacle]:
     """Yield why the guest can't spend some time on that node. Local disks are never copied."""
     state, hardware = facts.state, facts.hardware(sid)
     home = state.running[sid]
@@ -90,48 +90,50 @@ def against_move(facts: Facts, sid: str, node: str) -> Iterator[Hindrance]:
     yield from _against_start(facts, sid, node)
 
 
-def against_migration(facts: Facts, sid: str, node: str) -> Iterator[Hindrance]:
+def against_migration(facts: MobilityFacts, sid: str, node: str) -> Iterator[MoveObstacle]:
     """Yield why a migration there and back would be refused or do harm, even if the guest could start there."""
     if GuestId.of(sid).is_vm:
-        yield from (Hindrance(f"it uses the mapped resource {name}") for _, name in sorted(facts.hardware(sid).mapped))
+        yield from (
+            MoveObstacle(f"it uses the mapped resource {name}") for _, name in sorted(facts.hardware(sid).mapped)
+        )
         yield from forbidding_settings(facts, sid)
         yield from _older_qemu(facts, sid, facts.state.running[sid], node)
     yield from against_relocation(facts, sid, node)
     yield from _refused_by_proxmox(facts, sid, node)
 
 
-def against_relocation(facts: Facts, sid: str, node: str) -> Iterator[Hindrance]:
+def against_relocation(facts: MobilityFacts, sid: str, node: str) -> Iterator[MoveObstacle]:
     """Yield the part of that which also holds if the guest restarts there. It comes back live if Proxmox lets it."""
     state, hardware = facts.state, facts.hardware(sid)
     home = state.running[sid]
     if one_way(state.versions(), home, node) and not facts.returns_updated:
         why = f"it can't migrate to {node} and back while the cluster is half upgraded"
-        yield Hindrance(why, "finish the upgrade")
+        yield MoveObstacle(why, "finish the upgrade")
     if hardware.inherited:
         yield from unequal_processors(hardware, {name: facts.features(name) for name in (home, node)})
     yield from idle_volumes(facts, sid)
     for volume in facts.volumes(sid):
         storage = state.storages().get(volume.storage)
         if storage is not None and not storage.on(node):
-            yield Hindrance(f"{volume} is on {storage.name}, which {node} doesn't have")
+            yield MoveObstacle(f"{volume} is on {storage.name}, which {node} doesn't have")
     for bridge in sorted(hardware.bridges & facts.private_bridges(home)):
         if facts.has_port(node, bridge):
-            yield Hindrance(f"its bridge {bridge} is isolated on {home}, but leads to the outside on {node}")
+            yield MoveObstacle(f"its bridge {bridge} is isolated on {home}, but leads to the outside on {node}")
     yield from _lost_gateways(facts, sid, node)
 
 
-def against_stop(facts: Facts, sid: str) -> Iterator[Hindrance]:
+def against_stop(facts: MobilityFacts, sid: str) -> Iterator[MoveObstacle]:
     """Yield why the guest must not be stopped, not even for a restart."""
     if facts.is_runner(sid):
-        yield Hindrance("the tests run in it", "run them from a machine outside the cluster")
+        yield MoveObstacle("the tests run in it", "run them from a machine outside the cluster")
     if pending := facts.pending(sid):
         why = f"it would start again with changes that were never tried: {', '.join(pending)}"
-        yield Hindrance(why, "apply or revert them")
+        yield MoveObstacle(why, "apply or revert them")
     for lack in _against_start(facts, sid, facts.state.running[sid]):
-        yield Hindrance(f"it couldn't start again, because {lack.why}", lack.remedy)
+        yield MoveObstacle(f"it couldn't start again, because {lack.why}", lack.remedy)
 
 
-def neighbours(facts: Facts, sid: str) -> frozenset[str]:
+def neighbours(facts: MobilityFacts, sid: str) -> frozenset[str]:
     """Return the running guests that this guest reaches only while they share a node."""
     running = facts.state.running
     private = facts.hardware(sid).bridges & facts.private_bridges(running[sid])
@@ -141,7 +143,7 @@ def neighbours(facts: Facts, sid: str) -> frozenset[str]:
     return frozenset(other for other in beside if facts.hardware(other).bridges & private)
 
 
-def unequal_processors(hardware: Hardware, features: Mapping[str, frozenset[str]]) -> Iterator[Hindrance]:
+def unequal_processors(hardware: Hardware, features: Mapping[str, frozenset[str]]) -> Iterator[MoveObstacle]:
     """Yield what a VM with its node's CPU would lose between two nodes, given with their CPUs' features.
 
     Both directions count: programs that start on the better CPU use its features, and crash after the way back.
@@ -150,19 +152,19 @@ def unequal_processors(hardware: Hardware, features: Mapping[str, frozenset[str]
     for source, target in ((one, other), (other, one)):
         if lost := sorted(hardware.inherited & features[source] - features[target]):
             why = f"it uses its node's CPU, and {target} lacks features of {source} ({', '.join(lost)})"
-            yield Hindrance(why, "give it a CPU type that all nodes support")
+            yield MoveObstacle(why, "give it a CPU type that all nodes support")
 
 
-def forbidding_settings(facts: Facts, sid: str) -> Iterator[Hindrance]:
+def forbidding_settings(facts: MobilityFacts, sid: str) -> Iterator[MoveObstacle]:
     """Yield the settings with which a VM starts on any node, but can't migrate live."""
     hardware = facts.hardware(sid)
     for setting in hardware.not_live:
-        yield Hindrance(f"Proxmox can't migrate a VM with {setting} live", "remove that setting")
+        yield MoveObstacle(f"Proxmox can't migrate a VM with {setting} live", "remove that setting")
     if hardware.vnc_clipboard and machine_types.version(facts.machine(sid)) < CLIPBOARD_MIGRATES:
-        yield Hindrance("Proxmox can't migrate it live with clipboard=vnc", "choose the default clipboard")
+        yield MoveObstacle("Proxmox can't migrate it live with clipboard=vnc", "choose the default clipboard")
 
 
-def idle_volumes(facts: Facts, sid: str) -> Iterator[Hindrance]:
+def idle_volumes(facts: MobilityFacts, sid: str) -> Iterator[MoveObstacle]:
     """Yield the local volumes that the guest can do without, but that a migration would copy or refuse.
 
     A cloud-init drive is so small that it may be copied.
@@ -171,17 +173,17 @@ def idle_volumes(facts: Facts, sid: str) -> Iterator[Hindrance]:
     return left_behind(volumes, facts.state.storages(), has_replicas=bool(facts.state.replicas(sid)))
 
 
-def _rules(state: State, sid: str, node: str) -> Iterator[Hindrance]:
+def _rules(state: FailoverState, sid: str, node: str) -> Iterator[MoveObstacle]:
     rules = state.ha.rules
     if why := rules.untold().get(sid):
-        yield Hindrance(why)
+        yield MoveObstacle(why)
     if node not in rules.candidates().get(sid, {node}):
-        yield Hindrance(f"a strict HA rule keeps it off {node}", "add another node to the rule")
+        yield MoveObstacle(f"a strict HA rule keeps it off {node}", "add another node to the rule")
     if rival := state.ha.closed_to(sid).get(node):
-        yield Hindrance(f"HA keeps it apart from {rival} on {node}", "disable that rule during the tests")
+        yield MoveObstacle(f"HA keeps it apart from {rival} on {node}", "disable that rule during the tests")
 
 
-def _lost_gateways(facts: Facts, sid: str, node: str) -> Iterator[Hindrance]:
+def _lost_gateways(facts: MobilityFacts, sid: str, node: str) -> Iterator[MoveObstacle]:
     """Yield the gateways that the guest certainly wouldn't reach from that node."""
     home = facts.state.running[sid]
     for bridge, gateway in sorted(facts.hardware(sid).gateways):
@@ -189,10 +191,10 @@ def _lost_gateways(facts: Facts, sid: str, node: str) -> Iterator[Hindrance]:
             continue
         if gateway in facts.addresses(home, bridge) - facts.addresses(node, bridge):
             why = f"its gateway {gateway} on {bridge} is {home} itself"
-            yield Hindrance(why, f"give {bridge} that address and the same routing on another node")
+            yield MoveObstacle(why, f"give {bridge} that address and the same routing on another node")
 
 
-def _older_qemu(facts: Facts, sid: str, home: str, node: str) -> Iterator[Hindrance]:
+def _older_qemu(facts: MobilityFacts, sid: str, home: str, node: str) -> Iterator[MoveObstacle]:
     """A VM keeps the machine type with which it booted, so the target's QEMU must know that type."""
     if facts.targets_updated:
         return
@@ -200,24 +202,24 @@ def _older_qemu(facts: Facts, sid: str, home: str, node: str) -> Iterator[Hindra
     missing = facts.machines(home) - there
     if there and missing and (machine := facts.machine(sid)) in missing:
         why = f"it runs with the machine type {machine}, which the QEMU of {node} doesn't have"
-        yield Hindrance(why, "install the same QEMU on all nodes")
+        yield MoveObstacle(why, "install the same QEMU on all nodes")
 
 
-def _refused_by_proxmox(facts: Facts, sid: str, node: str) -> Iterator[Hindrance]:
+def _refused_by_proxmox(facts: MobilityFacts, sid: str, node: str) -> Iterator[MoveObstacle]:
     answer = facts.preconditions(sid)
     if answer.local_resources:
-        yield Hindrance(f"Proxmox refuses to migrate it with {', '.join(answer.local_resources)}")
+        yield MoveObstacle(f"Proxmox refuses to migrate it with {', '.join(answer.local_resources)}")
     if why := answer.closed.get(node):
-        yield Hindrance(f"Proxmox refuses to migrate it to {node}: {why}")
+        yield MoveObstacle(f"Proxmox refuses to migrate it to {node}: {why}")
     for volume in answer.local_volumes:
         # On a storage that we can see, we have told replicated disks from local ones already.
         if volume.partition(":")[0] not in facts.state.storages():
-            yield Hindrance(f"Proxmox says that {volume} is local")
+            yield MoveObstacle(f"Proxmox says that {volume} is local")
 
 
-def _against_start(facts: Facts, sid: str, node: str) -> Iterator[Hindrance]:
+def _against_start(facts: MobilityFacts, sid: str, node: str) -> Iterator[MoveObstacle]:
     """A live migration starts a QEMU on the target, so it needs all that a start needs."""
     for drive in facts.vanished(sid):
         remedy = EJECT if drive.medium else "make that disk available again"
-        yield Hindrance(f"{drive.volume} in {drive.key} is no longer available", remedy)
-    yield from map(Hindrance, facts.lacks(sid, node))
+        yield MoveObstacle(f"{drive.volume} in {drive.key} is no longer available", remedy)
+    yield from map(MoveObstacle, facts.lacks(sid, node))

@@ -12,7 +12,7 @@ from pytest_pveha.handles.guests.guest_devices import Hardware
 from pytest_pveha.handles.storage.storages import Defined
 from pytest_pveha.observe.failover.memory import Memory
 from pytest_pveha.observe.failover.obstacles import obstacles
-from pytest_pveha.observe.failover.placement import NOWHERE, HaState, Place, options, places
+from pytest_pveha.observe.failover.placement import NOWHERE, HaState, RecoveryTarget, options, places
 from pytest_pveha.terms.guest_id import GuestId
 
 Fate = Literal["restarts", "no-node", "cannot-start", "no-memory", "not-recovered", "not-ha"]
@@ -21,7 +21,7 @@ or something else. ``no-memory``: its new node can't hold it. ``not-recovered``:
 
 
 @dataclass(frozen=True)
-class State:
+class FailoverState:
     """The cluster before the loss. Its functions return None for what is unknown, and are called only if needed."""
 
     ha: HaState
@@ -50,7 +50,7 @@ class State:
 
 
 @dataclass(frozen=True, slots=True)
-class Loss:
+class LostParts:
     """The lost parts."""
 
     nodes: frozenset[str]
@@ -63,7 +63,7 @@ class Loss:
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class GuestOutcome:
     """What becomes of one guest."""
 
     sid: str
@@ -83,14 +83,14 @@ class Outcome:
     """The figures, if it starts only by overcommitting its new node's memory."""
 
 
-def failover(state: State, loss: Loss) -> dict[str, Outcome]:
+def failover(state: FailoverState, loss: LostParts) -> dict[str, GuestOutcome]:
     """Return what becomes of each guest that must leave these nodes: first those that HA moves, in its order."""
     ha, gone = state.ha, loss.nodes | loss.emptied
-    found: dict[str, Outcome] = {}
+    found: dict[str, GuestOutcome] = {}
     if loss.by_operator:
         left = tuple(sorted(ha.nodes.keys() - gone))
         moved = (sid for sid in ha.recovered_from(gone) if sid in state.running)
-        found = {sid: Outcome(sid, state.running[sid], "restarts", nodes=left, options=left) for sid in moved}
+        found = {sid: GuestOutcome(sid, state.running[sid], "restarts", nodes=left, options=left) for sid in moved}
     elif not loss.halts:
         allowed = options(ha, gone)
         found = {
@@ -104,17 +104,19 @@ def failover(state: State, loss: Loss) -> dict[str, Outcome]:
             continue
         if sid in ha.services:
             why = loss.halts or f"HA doesn't recover a guest in the state {ha.services[sid].state}"
-            found[sid] = Outcome(sid, home, "not-recovered", why=why)
+            found[sid] = GuestOutcome(sid, home, "not-recovered", why=why)
         else:
-            found[sid] = Outcome(sid, home, "not-ha", why="not under HA")
+            found[sid] = GuestOutcome(sid, home, "not-ha", why="not under HA")
     return found
 
 
-def _placed(state: State, loss: Loss, sid: str, place: Place, allowed: frozenset[str]) -> Outcome:
+def _placed(
+    state: FailoverState, loss: LostParts, sid: str, place: RecoveryTarget, allowed: frozenset[str]
+) -> GuestOutcome:
     home, nodes, every = state.running[sid], sorted(place.nodes - {NOWHERE}), sorted(allowed - {NOWHERE})
     if not nodes:
-        return Outcome(sid, home, "no-node", why="HA's rules allow no other node")
-    outcome = Outcome(sid, home, "restarts", nodes=tuple(nodes), why_unsure=place.why_unsure, options=tuple(every))
+        return GuestOutcome(sid, home, "no-node", why="HA's rules allow no other node")
+    outcome = GuestOutcome(sid, home, "restarts", nodes=tuple(nodes), why_unsure=place.why_unsure, options=tuple(every))
     # a migration takes the disks along, and leaves the guest running if it fails
     tried = [*nodes, *(node for node in every if node not in nodes)] if home in loss.nodes else []
     tied = {node: why for node in tried if (why := obstacle(state, sid, home, node))}
@@ -128,7 +130,7 @@ def _placed(state: State, loss: Loss, sid: str, place: Place, allowed: frozenset
     return outcome
 
 
-def suitable(state: State, sid: str) -> frozenset[str]:
+def suitable(state: FailoverState, sid: str) -> frozenset[str]:
     """Return the nodes to which a test may migrate an HA guest, as far as its rivals and its needs go.
 
     The nodes that get it after one failure count even if they lack something: that is for the test to find.
@@ -140,7 +142,7 @@ def suitable(state: State, sid: str) -> frozenset[str]:
     return first | {node for node in others if not (obstacle(state, sid, home, node) or state.lacks(sid, node))}
 
 
-def obstacle(state: State, sid: str, home: str, node: str) -> str:
+def obstacle(state: FailoverState, sid: str, home: str, node: str) -> str:
     if (hardware := state.hardware(sid)) is not None:
         found = obstacles(hardware, home, node, state.storages(), lambda: state.replicas(sid))
         return next((one.why for one in found), "")
@@ -148,7 +150,9 @@ def obstacle(state: State, sid: str, home: str, node: str) -> str:
     return f"it has no replica on {node}" if replicas and node not in replicas else ""
 
 
-def _with_memory(state: State, gone: Collection[str], starting: Collection[Outcome]) -> dict[str, Outcome]:
+def _with_memory(
+    state: FailoverState, gone: Collection[str], starting: Collection[GuestOutcome]
+) -> dict[str, GuestOutcome]:
     """Return the outcomes that a lack of memory changes."""
     memory = memory_of(state, gone)
     coming = {one.sid: one.nodes for one in starting if one.sid in state.guests and memory.knows(one.nodes)}
@@ -161,7 +165,7 @@ def _with_memory(state: State, gone: Collection[str], starting: Collection[Outco
     return changed
 
 
-def memory_of(state: State, gone: Collection[str] = ()) -> Memory:
+def memory_of(state: FailoverState, gone: Collection[str] = ()) -> Memory:
     """Return the memory of the other nodes, with the guests that run there."""
     sizes = {node: size for node, size in state.memory.items() if node not in gone}
     return Memory(sizes, state.guests, state.running, state.hardware, state.reserve)

@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from pytest_pveha.handles.guests.guest_devices import Hardware
-from pytest_pveha.handles.guests.guest_volumes import Volume
+from pytest_pveha.handles.guests.guest_volumes import ConfiguredVolume
 from pytest_pveha.handles.storage.storages import Defined
 
 EJECT = "eject the medium"
@@ -19,7 +19,7 @@ _REPLICATE = "replicate that disk"
 
 
 @dataclass(frozen=True, slots=True)
-class Hindrance:
+class MoveObstacle:
     """Why a guest can't move or stop, and what would change that. Both are clauses."""
 
     why: str
@@ -35,7 +35,7 @@ def obstacles(
     node: str,
     storages: Mapping[str, Defined],
     replicas: Callable[[], Collection[str] | None],
-) -> Iterator[Hindrance]:
+) -> Iterator[MoveObstacle]:
     """Yield what the guest wouldn't find on that node. A storage that isn't listed is no obstacle.
 
     Args:
@@ -43,49 +43,53 @@ def obstacles(
     """
     if node == home:
         return
-    yield from (Hindrance(f"it has a device of {home} ({device})", "detach it") for device in hardware.devices)
+    yield from (MoveObstacle(f"it has a device of {home} ({device})", "detach it") for device in hardware.devices)
     for drive in hardware.drives:
         storage = storages.get(drive.storage)
         remedy = EJECT if drive.medium else _SHARE
         if drive.shared:
             continue
         if not drive.storage:
-            yield Hindrance(f"{drive.key} is {drive.volume}, only on {home}", remedy)
+            yield MoveObstacle(f"{drive.key} is {drive.volume}, only on {home}", remedy)
         elif storage is None:
             continue
         elif storage.replicable and not (drive.medium or storage.shared):
             there = replicas()
             if there is not None and not there:
-                yield Hindrance(f"{drive.key} is on the local storage {storage.name}, and has no replica", _REPLICATE)
+                yield MoveObstacle(
+                    f"{drive.key} is on the local storage {storage.name}, and has no replica", _REPLICATE
+                )
             elif not drive.replicated:
-                yield Hindrance(f"{drive.key} is left out of its replication (replicate=0)", _REPLICATE)
+                yield MoveObstacle(f"{drive.key} is left out of its replication (replicate=0)", _REPLICATE)
             elif there is not None and node not in there:
-                yield Hindrance(f"{drive.key} has no replica on {node}", _REPLICATE)
+                yield MoveObstacle(f"{drive.key} has no replica on {node}", _REPLICATE)
         elif not (storage.shared or drive.made_anew):
             lies = "holds an image" if drive.medium else "is"
-            yield Hindrance(f"{drive.key} {lies} on the local storage {storage.name}", remedy)
+            yield MoveObstacle(f"{drive.key} {lies} on the local storage {storage.name}", remedy)
         elif not storage.disabled and not storage.on(node):
-            yield Hindrance(f"{drive.key} is on {storage.name}, which {node} doesn't have", remedy)
+            yield MoveObstacle(f"{drive.key} is on {storage.name}, which {node} doesn't have", remedy)
 
 
-def left_behind(named: Sequence[Volume], defined: Mapping[str, Defined], *, has_replicas: bool) -> Iterator[Hindrance]:
+def left_behind(
+    named: Sequence[ConfiguredVolume], defined: Mapping[str, Defined], *, has_replicas: bool
+) -> Iterator[MoveObstacle]:
     """Yield the volumes that only the guest's node has, except the attached ones, which are ``obstacles``."""
     attached = {volume.id for volume in named if volume.attached}
     for volume in named:
         storage = defined.get(volume.storage)
         if volume.id == "cdrom":
-            yield Hindrance(f"{volume} is the CD drive of its node", _riddance(volume))
+            yield MoveObstacle(f"{volume} is the CD drive of its node", _riddance(volume))
         elif volume.id in attached:
             continue
         elif volume.id.startswith("/"):
-            yield Hindrance(f"{volume} is {volume.id}, a path of its node", _riddance(volume))
+            yield MoveObstacle(f"{volume} is {volume.id}, a path of its node", _riddance(volume))
         elif storage is None or storage.shared or (storage.replicable and has_replicas and not volume.medium):
             continue
         else:
-            yield Hindrance(f"{volume} is on {storage.name}, which is local to each node", _riddance(volume))
+            yield MoveObstacle(f"{volume} is on {storage.name}, which is local to each node", _riddance(volume))
 
 
-def _riddance(volume: Volume) -> str:
+def _riddance(volume: ConfiguredVolume) -> str:
     if volume.pending:
         return "revert that change"
     if volume.section:

@@ -16,7 +16,7 @@ from itertools import combinations
 from typing import Final
 
 from pytest_pveha.handles.cluster import ha_homes
-from pytest_pveha.handles.cluster.cluster import Rules, Service
+from pytest_pveha.handles.cluster.cluster import HaService, Rules
 from pytest_pveha.observe.failover.scheduler import BASIC, DYNAMIC, STATIC, Load, Size, best_nodes
 
 NOWHERE: Final = ""
@@ -40,7 +40,7 @@ class HaState:
 
     nodes: Mapping[str, Load]
     """The nodes that take guests, with their sizes and their real load. Nodes in maintenance take none."""
-    services: Mapping[str, Service]
+    services: Mapping[str, HaService]
     rules: Rules
     sizes: Mapping[str, Size] = field(default_factory=dict)
     """Of guests with and without HA."""
@@ -81,7 +81,7 @@ class HaState:
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class RecoveryTarget:
     """Where a service is recovered."""
 
     nodes: frozenset[str]
@@ -99,7 +99,7 @@ class _Course:
     placed: Mapping[str, str]
 
 
-def places(ha: HaState, lost: Collection[str]) -> dict[str, Place]:
+def places(ha: HaState, lost: Collection[str]) -> dict[str, RecoveryTarget]:
     """Return the place of each service of the lost nodes, in HA's order."""
     sids = ha.recovered_from(lost)
     if not sids:
@@ -109,7 +109,7 @@ def places(ha: HaState, lost: Collection[str]) -> dict[str, Place]:
     hit = sorted({ha.services[sid].node for sid in sids})
     orders = list(_rounds(hit)) if len(hit) <= 3 else [[tuple(hit)]]
     unknown = recovery.unknowable(sids) or (_ORDER if len(hit) > 3 else "")
-    found: dict[str, Place] = {}
+    found: dict[str, RecoveryTarget] = {}
     for rounds in orders:
         order = [sid for nodes in rounds for sid in ha.recovered_from(nodes)]
         for counts_others in versions:
@@ -117,7 +117,7 @@ def places(ha: HaState, lost: Collection[str]) -> dict[str, Place]:
                 first = found.setdefault(sid, place)
                 if not place.nodes <= first.nodes:
                     why = first.why_unsure or (_VERSION if rounds is orders[0] else _ORDER)
-                    found[sid] = Place(first.nodes | place.nodes, first.likely, why)
+                    found[sid] = RecoveryTarget(first.nodes | place.nodes, first.likely, why)
     return found
 
 
@@ -130,7 +130,7 @@ def options(ha: HaState, lost: Collection[str]) -> dict[str, frozenset[str]]:
 
 
 def after_one_failure(
-    rules: Rules, services: Mapping[str, Service], nodes: Collection[str]
+    rules: Rules, services: Mapping[str, HaService], nodes: Collection[str]
 ) -> dict[str, frozenset[str]]:
     """Return each service's node, and those on which HA may start it if only that node fails."""
     ha = HaState(dict.fromkeys(nodes, Load(Size())), services, rules)
@@ -162,7 +162,7 @@ class _Recovery:
             for service in ha.services.values()
         )
 
-    def _must_leave(self, service: Service) -> bool:
+    def _must_leave(self, service: HaService) -> bool:
         """Return whether HA will take the service off its node. A lost node's stay ``started`` for a minute."""
         stranded = service.node not in self._online and service.state not in ("stopped", *_LEFT_ALONE)
         return stranded or service.state in ("fence", "recovery")
@@ -186,15 +186,15 @@ class _Recovery:
             return "the static scheduler needs the sizes of all nodes and guests, and some aren't reported"
         return ""
 
-    def follow(self, order: Sequence[str], *, counts_others: bool, unknown: str) -> dict[str, Place]:
+    def follow(self, order: Sequence[str], *, counts_others: bool, unknown: str) -> dict[str, RecoveryTarget]:
         """Return the places if HA takes the services in this order. The first course is the likely one."""
         courses = [_Course(self._loads(counts_others=counts_others), {})]
-        found: dict[str, Place] = {}
+        found: dict[str, RecoveryTarget] = {}
         for sid in order:
             size = self._ha.sizes.get(sid, Size())
             steps = [(course, node) for course in courses for node in self._choices(sid, size, course)]
             nodes = self._by_rules(sid, found) if unknown else frozenset(node for _, node in steps)
-            found[sid] = Place(nodes, steps[0][1], (unknown or _TIED) if len(nodes) > 1 else "")
+            found[sid] = RecoveryTarget(nodes, steps[0][1], (unknown or _TIED) if len(nodes) > 1 else "")
             if len(steps) > MOST_COURSES:
                 unknown = unknown or _TIED
             courses = [_after(course, sid, size, node) for course, node in (steps[:1] if unknown else steps)]
@@ -233,7 +233,7 @@ class _Recovery:
         allowed = self._allowed(sid, course.placed)
         return best_nodes(self._mode, course.loads, size, allowed) if len(allowed) > 1 else [*allowed] or [NOWHERE]
 
-    def _by_rules(self, sid: str, earlier: Mapping[str, Place]) -> frozenset[str]:
+    def _by_rules(self, sid: str, earlier: Mapping[str, RecoveryTarget]) -> frozenset[str]:
         """Return every node that the service can get, whatever the scheduler prefers."""
         ha = self._ha
         if sid in self._untold:

@@ -5,10 +5,10 @@ Rented servers usually do (Proxmox VE Administration Guide: "Routed Configuratio
 
 from __future__ import annotations
 
-from pytest_pveha.observe.failover.mobility import Facts
+from pytest_pveha.observe.failover.mobility import MobilityFacts
 
 
-def routed_bridges(facts: Facts, sid: str) -> list[str]:
+def routed_bridges(facts: MobilityFacts, sid: str) -> list[str]:
     """Return the guest's bridges on which its node probably routes for it. We don't read routes or NAT rules."""
     home, hardware = facts.state.running[sid], facts.hardware(sid)
     private = facts.private_bridges(home)
@@ -20,7 +20,7 @@ def routed_bridges(facts: Facts, sid: str) -> list[str]:
     return sorted(found)
 
 
-def _has_router(facts: Facts, sid: str, bridge: str) -> bool:
+def _has_router(facts: MobilityFacts, sid: str, bridge: str) -> bool:
     """Return whether another guest of its node joins that bridge to a second one."""
     running = facts.state.running
     beside = (facts.hardware(other).bridges for other in running if other != sid and running[other] == running[sid])

@@ -16,7 +16,7 @@ from pytest_pveha.handles.nodes.zfs_cache import without_cache
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage.replication import Job, Status
 from pytest_pveha.handles.storage.storages import Defined
-from pytest_pveha.observe.failover.model import Loss, Outcome, State, failover
+from pytest_pveha.observe.failover.model import FailoverState, GuestOutcome, LostParts, failover
 from pytest_pveha.observe.failover.placement import HaState
 from pytest_pveha.observe.failover.scheduler import BASIC, STATIC, Load, Size
 from pytest_pveha.observe.site_facts.guest_needs import Needs
@@ -30,7 +30,7 @@ _NO_MAPPINGS = "Resource mappings aren't listed, so we can't tell where guests f
 
 
 @dataclass(frozen=True, slots=True)
-class Votes:
+class VoteCount:
     """Corosync's votes."""
 
     nodes: Mapping[str, int]
@@ -97,14 +97,14 @@ class ClusterState:
         return {sid: row for sid, row in self.site.cluster.guests().items() if not row.template}
 
     @cached_property
-    def state(self) -> State:
+    def state(self) -> FailoverState:
         """What the model needs."""
-        return State(
+        return FailoverState(
             self.ha, self.guests, self.memory, self.hardware, lambda: self.storages, self._synced, self._reserve,
             self._lacks, cache(self.site.versions),
         )  # fmt: skip
 
-    def failover(self, loss: Loss) -> dict[str, Outcome]:
+    def failover(self, loss: LostParts) -> dict[str, GuestOutcome]:
         """Return what becomes of the guests of these nodes."""
         self.read_hardware(self.ha.recovered_from(loss.nodes))
         return failover(self.state, loss)
@@ -260,7 +260,7 @@ class ClusterState:
         return self.site.cluster.quorum_device()
 
     @cached_property
-    def votes(self) -> Votes:
+    def votes(self) -> VoteCount:
         configured = self.site.cluster.votes()
         total, device = sum(configured.values()), self.device
         of_device = 0 if device is None else corosync.device_votes(device.algorithm, total)
@@ -270,7 +270,7 @@ class ClusterState:
             counted = self.over_ssh(corosync.quorum, without)
             needed = needed if counted is None else counted.quorum
         online = {name: votes for name, votes in configured.items() if name in self.online}
-        return Votes(online, of_device if device is not None and device.connected else 0, needed)
+        return VoteCount(online, of_device if device is not None and device.connected else 0, needed)
 
     def over_ssh(self, ask: Callable[..., T], without: str) -> T | None:
         """Return what one online node answers over SSH. If none does, return None and note that sentence."""

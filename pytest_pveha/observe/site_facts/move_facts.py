@@ -9,10 +9,10 @@ from pytest_pveha.errors import ProtocolError, SiteError
 from pytest_pveha.handles.cluster.preconditions import Preconditions
 from pytest_pveha.handles.guests import guest_process, guest_volumes, machine_types
 from pytest_pveha.handles.guests.guest_devices import Drive, Hardware
-from pytest_pveha.handles.guests.guest_volumes import Volume
+from pytest_pveha.handles.guests.guest_volumes import ConfiguredVolume
 from pytest_pveha.handles.network import ring_cards
 from pytest_pveha.handles.site import Site
-from pytest_pveha.observe.failover.model import State
+from pytest_pveha.observe.failover.model import FailoverState
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.guest_needs import Needs
 from pytest_pveha.observe.site_facts.identity import own_marks
@@ -24,7 +24,7 @@ _PATIENCE = 10.0
 
 
 class MoveFacts:
-    """One reading of the site, with the methods of ``mobility.Facts``. Each question is asked once, at first use."""
+    """One reading of the site, with the methods of ``MobilityFacts``. Each question is asked once, at first use."""
 
     def __init__(self, site: Site, *, returns_updated: bool = False, targets_updated: bool = False) -> None:
         self.returns_updated, self.targets_updated = returns_updated, targets_updated
@@ -35,7 +35,7 @@ class MoveFacts:
         self.read_hardware = self._cluster.read_hardware
 
     @property
-    def state(self) -> State:
+    def state(self) -> FailoverState:
         return self._cluster.state
 
     def read_ahead(self, node: str) -> None:
@@ -52,7 +52,7 @@ class MoveFacts:
             raise SiteError(f"the configuration of {sid} couldn't be read")
         return hardware
 
-    def volumes(self, sid: str) -> list[Volume]:
+    def volumes(self, sid: str) -> list[ConfiguredVolume]:
         return guest_volumes.parse(self._file(sid))
 
     def pending(self, sid: str) -> tuple[str, ...]:

@@ -12,7 +12,7 @@ from functools import partial
 
 from pytest_pveha.clock import Instant
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.layout import DEVICE, Ways
+from pytest_pveha.handles.layout import DEVICE, RoomConnections
 from pytest_pveha.handles.network.link_latency import PING_TIMEOUT, Echoes, LinkLatency, echoes, latencies
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.observer import Observer
@@ -98,7 +98,7 @@ class _Survey:
                 self.asked.append(asked)
 
 
-def measure(observer: Observer, ways: Ways) -> None:
+def measure(observer: Observer, ways: RoomConnections) -> None:
     """Measure these ways, and write each in an ``echo`` line: to every corosync address of a node, and to the quorum
     device's machine."""
     site = observer.site

@@ -11,7 +11,7 @@ from pytest_pveha.observe.state.attribution import as_before_faults, as_people_l
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.observe.state.started_at_boot import left_running
 from pytest_pveha.terms.requests import RESOURCE
-from pytest_pveha.terms.tasks import What
+from pytest_pveha.terms.tasks import ChangeKind
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,9 +76,9 @@ def without_trace(found: Snapshot, now: Snapshot, requested: Collection[str] = (
     """Return the changes that only people make. A resource whose settings were read isn't listed for its state, too."""
     changes = snapshot.by_others(found, now, requested)
     if found.settings and now.settings:
-        changes = [change for change in changes if change.what != What.HA_STATE]
+        changes = [change for change in changes if change.what != ChangeKind.HA_STATE]
         changes += settings.by_others(found.settings, now.settings, requested)
-    names = {What.HA_STATE: RESOURCE, What.CONFIGURED: ""}
+    names = {ChangeKind.HA_STATE: RESOURCE, ChangeKind.CONFIGURED: ""}
     return [settings.in_words(replace(one, subject=names.get(one.what, "guest ") + one.subject)) for one in changes]
 
 

@@ -15,11 +15,11 @@ from pytest_pveha.observe.state.healed_run import HealedRun
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.observe.state.traces import read_history, read_power_offs, read_requests, read_tasks
 from pytest_pveha.record.kinds import Note
-from pytest_pveha.terms.changes import SLACK, STAYS, Cause, Change, Traces, who_did
+from pytest_pveha.terms.changes import SLACK, STAYS, Change, ChangeAuthor, ChangeClues, who_did
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.placement import Placement
 from pytest_pveha.terms.requests import PEOPLES_SETTINGS
-from pytest_pveha.terms.tasks import ASK_TO_MOVE, ASK_TO_STOP, BACKUP, STARTS, Task, What
+from pytest_pveha.terms.tasks import ASK_TO_MOVE, ASK_TO_STOP, BACKUP, STARTS, ChangeKind, PveTask
 
 _CAUSES_A_TASK = 3 * READ
 """Seconds after a test's own request in which a task may be the result of that request."""
@@ -28,7 +28,7 @@ _UNCLEAR = "we start or move no guest until we know whether somebody has stopped
 
 
 @dataclass(frozen=True, slots=True)
-class Meant:
+class HealTarget:
     """The state to heal to."""
 
     site: Snapshot
@@ -66,14 +66,14 @@ def keep_places(observer: Observer, note: Note) -> None:
         observer.wanted_by_people[sid] = state, seen
 
 
-def as_people_left_it(observer: Observer, found: Snapshot, now: Snapshot) -> Meant:
+def as_people_left_it(observer: Observer, found: Snapshot, now: Snapshot) -> HealTarget:
     """Return the state to heal to. Guests that people moved, stopped or paused stay as they are.
 
     So do guests whose HA rule or group they changed.
     What was seen once is remembered, because the cluster soon forgets its tasks.
     """
     if not observer.site.cluster.proxmox:
-        return Meant(found)
+        return HealTarget(found)
     before = as_before_faults(observer, found)
     running_again = {sid: found.guests[sid] for sid in started_again(found, before, now)}
     found = replace(before, guests=before.guests | running_again)
@@ -90,7 +90,7 @@ def as_people_left_it(observer: Observer, found: Snapshot, now: Snapshot) -> Mea
     theirs = observer.left_to_others | {change.subject for change in changes if change in observer.explained}
     left = {sid: now.guests[sid] for sid in theirs if sid in found.guests and sid in now.guests}
     services = {sid: now.services[sid] for sid in left if sid in now.services}
-    return Meant(replace(found, guests=found.guests | left, services=found.services | services), unclear, why)
+    return HealTarget(replace(found, guests=found.guests | left, services=found.services | services), unclear, why)
 
 
 def is_retired(observer: Observer, sid: str) -> bool:
@@ -131,7 +131,7 @@ def _is_managed(found: Snapshot, sid: str) -> bool:
     return Placement.of(found.services.get(sid, "ignored")).state != "ignored"
 
 
-def _tasks_of(observer: Observer, run: HealedRun, sid: str, since: float) -> list[Task]:
+def _tasks_of(observer: Observer, run: HealedRun, sid: str, since: float) -> list[PveTask]:
     """Return the guest's tasks on all nodes since then (epoch s), without those that failed."""
     site, number = observer.site, GuestId.of(sid).number
     tasks = [*read_history(site, run, site.cluster.online_nodes()), *read_tasks(site, observer.opened)]
@@ -154,8 +154,8 @@ def _explain(observer: Observer, found: Snapshot, now: Snapshot, changes: Sequen
     for change in changes:
         earlier = read_history(site, run, _nodes_that_know(change, now)) if run else []
         cause = _cause(observer, change, [*earlier, *recent])
-        if cause is None and change.what == What.MOVED and change.subject in ruled():
-            cause = Cause("colleague")
+        if cause is None and change.what == ChangeKind.MOVED and change.subject in ruled():
+            cause = ChangeAuthor("colleague")
         if cause is None:
             observer.explained.pop(change, None)
         else:
@@ -164,7 +164,7 @@ def _explain(observer: Observer, found: Snapshot, now: Snapshot, changes: Sequen
 
 def _nodes_that_know(change: Change, now: Snapshot) -> list[str]:
     """Return the nodes that may have the change's task. That of a migration is on a node which the guest has left."""
-    if change.what == What.MOVED:
+    if change.what == ChangeKind.MOVED:
         return [node for node, state in now.nodes.items() if state != "offline"]
     return [Placement.of(change.after).node]
 
@@ -176,30 +176,35 @@ def _at_rest(found: Snapshot, now: Snapshot) -> Iterator[Change]:
             continue
         managed = _is_managed(found, sid)
         if Placement.of(is_).state == "paused":
-            yield Change(What.PAUSED, sid, "", was, is_, managed)
+            yield Change(ChangeKind.PAUSED, sid, "", was, is_, managed)
         if managed and Placement.of(now.services.get(sid)).state == "started":
-            yield Change(What.MOVED, sid, "", was, is_)
+            yield Change(ChangeKind.MOVED, sid, "", was, is_)
         elif not managed and Placement.of(is_).state == "stopped":
-            yield Change(What.STOPPED, sid, "", was, is_, managed)
+            yield Change(ChangeKind.STOPPED, sid, "", was, is_, managed)
 
 
-def _cause(observer: Observer, change: Change, tasks: Sequence[Task]) -> Cause | None:
+def _cause(observer: Observer, change: Change, tasks: Sequence[PveTask]) -> ChangeAuthor | None:
     """Return why the change stays; None if healing undoes it. Guests of the inventory mustn't stay powered off."""
     run = observer.healed_run
     since = run.found_at if run else observer.opened
-    if change.what == What.MOVED:
+    if change.what == ChangeKind.MOVED:
         since = observer.undisturbed_until.get((change.subject, change.before or ""), since)
         since = max(since, run.faults_began) if run else since
 
-    def staying(*more: Task) -> Cause | None:
+    def staying(*more: PveTask) -> ChangeAuthor | None:
         recent = [task for task in (*tasks, *more) if task.end >= since * SECOND - SLACK]
-        return next((cause for cause in who_did(change, Traces(recent)) if cause.by in STAYS), None)
+        return next((cause for cause in who_did(change, ChangeClues(recent)) if cause.by in STAYS), None)
 
     known = observer.explained.get(change)
     if known is not None and (known.task is None or staying(known.task)):
         return known
     site, sid, node = observer.site, change.subject, Placement.of(change.after).node
-    if (cause := staying()) or change.what != What.STOPPED or sid in site.guests.sids or node not in site.nodes.names:
+    if (
+        (cause := staying())
+        or change.what != ChangeKind.STOPPED
+        or sid in site.guests.sids
+        or node not in site.nodes.names
+    ):
         return cause
     asking = [task for task in tasks if task.type != BACKUP]  # a backup leaves no guest stopped
     return staying(*read_power_offs(site, site.nodes[node], [sid], since, asking, observer.tolerate))
@@ -222,7 +227,7 @@ def settings_as_left(observer: Observer, found: Snapshot, now: Mapping[str, str]
     }
 
 
-def set_by_people(observer: Observer, found: Snapshot, now: Mapping[str, str]) -> dict[Change, Cause]:
+def set_by_people(observer: Observer, found: Snapshot, now: Mapping[str, str]) -> dict[Change, ChangeAuthor]:
     """Return the rules, groups, options and flags that people changed. What was explained once is remembered."""
     changes = [
         change
@@ -231,6 +236,8 @@ def set_by_people(observer: Observer, found: Snapshot, now: Mapping[str, str]) -
     ]
     known = observer.explained
     if new := [change for change in changes if change not in known]:
-        traces = Traces(requests=read_requests(observer.site, found.configured_at)[0] if found.configured_at else ())
+        traces = ChangeClues(
+            requests=read_requests(observer.site, found.configured_at)[0] if found.configured_at else ()
+        )
         known |= {change: cause for change in new if (cause := who_did(change, traces)[0]).by in STAYS}
     return {change: known[change] for change in changes if change in known}

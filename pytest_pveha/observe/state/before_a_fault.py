@@ -14,7 +14,7 @@ from pytest_pveha.observe.state.started_at_boot import left_running, started_by_
 from pytest_pveha.record.kinds import Note
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.placement import Placement
-from pytest_pveha.terms.tasks import What
+from pytest_pveha.terms.tasks import ChangeKind
 
 QUEUED = 3 * ha_timers.ROUND
 """Seconds for which HA may not have begun a migration that somebody has requested."""
@@ -39,7 +39,7 @@ def remember_peoples_changes(observer: Observer, found: Snapshot, guests: Mappin
     if len(unchanged) == len(places) and all(_is_known(before, row) for row in production.values()):
         return
     now = outline(observer)
-    changes = [change for change in by_others(before, now, observer.requested) if change.what != What.STARTED]
+    changes = [change for change in by_others(before, now, observer.requested) if change.what != ChangeKind.STARTED]
     changed = [production[sid] for sid in sorted(production.keys() & {change.subject for change in changes})]
     at_rest = {row.sid for row in changed if _is_at_rest(observer, before, now, row)}
     sids = at_rest | _shown_by_tasks(observer, found, before, now)
@@ -47,7 +47,9 @@ def remember_peoples_changes(observer: Observer, found: Snapshot, guests: Mappin
         rows = ", ".join(f"{sid} is {place}" for sid, place in placed.items())
         text = f"other people have changed guests, and healing keeps that: {rows}"
         wanted = {
-            one.subject: one.after or "" for one in changes if one.what == What.HA_STATE and one.subject in at_rest
+            one.subject: one.after or ""
+            for one in changes
+            if one.what == ChangeKind.HA_STATE and one.subject in at_rest
         }
         note = Note(text, placed=placed, wanted=wanted or None, placed_at=present)
         note.write_to(observer.write)
@@ -100,8 +102,8 @@ def _shown_by_tasks(observer: Observer, found: Snapshot, before: Snapshot, now: 
         is_present = (change.before, change.after) == (before.guests.get(sid), now.guests.get(sid))
         if cause.task is None or not is_present or left.guests.get(sid) != change.after or sid in observer.requested:
             continue
-        has_arrived = change.what == What.MOVED and _runs_where_ha_wants(now, sid)
-        if has_arrived or change.what == What.STOPPED:
+        has_arrived = change.what == ChangeKind.MOVED and _runs_where_ha_wants(now, sid)
+        if has_arrived or change.what == ChangeKind.STOPPED:
             sids.add(sid)
     return sids
 

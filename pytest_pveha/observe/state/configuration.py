@@ -22,11 +22,11 @@ from pytest_pveha.handles.nodes.boot import NETWORK
 from pytest_pveha.observe.ceph_facts.ceph_map import ASK, told_by
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.traces import read_requests, read_tasks
-from pytest_pveha.terms.changes import SLACK, Change, Traces, who_did
+from pytest_pveha.terms.changes import SLACK, Change, ChangeClues, who_did
 from pytest_pveha.terms.finding import Code, Finding, define
 from pytest_pveha.terms.ha_defaults import same_resource
 from pytest_pveha.terms.requests import GUESTS, NODE, NODE_FILES, OPTIONS, POOL, RESOURCES
-from pytest_pveha.terms.tasks import What
+from pytest_pveha.terms.tasks import ChangeKind
 
 Configured = Mapping[str, Mapping[str, str]]
 """Part → its items and their states. A part is ``node pve1``, ``pool rbd``, ``vm:101``, ``HA resources`` or a
@@ -166,14 +166,14 @@ def changes(found: Configured, now: Configured) -> list[Change]:
         no_files = (NODE, POOL, RESOURCES, _RATIOS, *GUESTS)
         parts |= {part for part in found.keys() ^ now.keys() if not part.startswith(no_files)}
         gone = [
-            Change(What.CONFIGURED, part, "", "there", None)
+            Change(ChangeKind.CONFIGURED, part, "", "there", None)
             for part in sorted(found.keys() - now.keys())
             if part.startswith(GUESTS)
         ]
     if any(part.startswith(POOL) for part in now):
         parts |= {part for part in found if part.startswith(POOL)}
     return gone + [
-        Change(What.CONFIGURED, part, item, before.get(item), after.get(item))
+        Change(ChangeKind.CONFIGURED, part, item, before.get(item), after.get(item))
         for part in sorted(parts)
         for before, after in [(found.get(part, {}), now.get(part, {}))]
         for item in sorted({*before, *after})
@@ -221,7 +221,7 @@ def by_whom(observer: Observer, since: float, differing: Iterable[Change]) -> tu
         tasks = read_tasks(site, since - SLACK / SECOND)
     except SiteError:
         tasks, unread = [], [*unread, "the cluster's tasks"]
-    traces, known = Traces(tasks, requests, observer.requested), observer.explained
+    traces, known = ChangeClues(tasks, requests, observer.requested), observer.explained
     known |= {change: causes[0] for change in differing if (causes := who_did(change, traces))}
     return {change: known[change].name for change in differing if change in known}, unread
 

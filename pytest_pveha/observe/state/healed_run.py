@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from pytest_pveha.terms.tasks import Task
+from pytest_pveha.terms.tasks import PveTask
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,5 +18,5 @@ class HealedRun:
     """When the faults of its last test began. They may have undone any earlier migration."""
     requested_at: Mapping[str, float] = field(default_factory=dict)
     """Guest → when a test last asked HA to start, stop or disable it."""
-    tasks: dict[str, list[Task]] = field(default_factory=dict)
+    tasks: dict[str, list[PveTask]] = field(default_factory=dict)
     """Node → its tasks since the run found the site, once they have been read."""

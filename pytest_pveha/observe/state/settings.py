@@ -11,10 +11,10 @@ from pytest_pveha.handles.cluster.cluster import Rules
 from pytest_pveha.handles.nodes import leftovers
 from pytest_pveha.observe.ceph_facts.ceph_map import ASK, settled, told_by
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.terms.changes import STAYS, Change, Traces, done_by, who_did
+from pytest_pveha.terms.changes import STAYS, Change, ChangeClues, done_by, who_did
 from pytest_pveha.terms.ha_defaults import NOT_SET, same_setting, without_defaults
 from pytest_pveha.terms.requests import CEPH_FLAGS, GROUP, OPTION, RESOURCE, RULE
-from pytest_pveha.terms.tasks import What
+from pytest_pveha.terms.tasks import ChangeKind
 
 UNKNOWN = "unknown"
 """The value of a setting that could not be read."""
@@ -169,7 +169,7 @@ def _value(text: str, name: str) -> str:
 
 
 def _changes(found: Mapping[str, str], now: Mapping[str, str], keys: Iterable[str]) -> list[Change]:
-    return [Change(What.CONFIGURED, key, "", found.get(key), now.get(key)) for key in sorted(keys)]
+    return [Change(ChangeKind.CONFIGURED, key, "", found.get(key), now.get(key)) for key in sorted(keys)]
 
 
 def in_words(change: Change) -> str:
@@ -205,7 +205,7 @@ def _differing(found: Mapping[str, str], now: Mapping[str, str]) -> set[str]:
 
 def _by_others(found: Mapping[str, str], now: Mapping[str, str], requested: Collection[str]) -> set[str]:
     differing = _differing(found, now)
-    traces = Traces(requested=requested)
+    traces = ChangeClues(requested=requested)
     theirs = {
         key
         for key in differing
@@ -230,12 +230,12 @@ def _of_resource(key: str, found: Mapping[str, str], now: Mapping[str, str]) -> 
     """
     before, after = found.get(key), now.get(key)
     if before is None or after is None:
-        return [Change(What.EXISTS, key)]
+        return [Change(ChangeKind.EXISTS, key)]
     names = {word.partition("=")[0] for word in without_defaults(key, before) ^ without_defaults(key, after)}
     group = f"{GROUP}{_value(before, 'group')}"
     if group not in now and _value(found.get(group, ""), "nofailback") == "1" and _value(after, "failback") == "0":
         names.discard("failback")
-    return [Change(What.CONFIGURED, key, name) for name in sorted(names)]
+    return [Change(ChangeKind.CONFIGURED, key, name) for name in sorted(names)]
 
 
 def _rule_without(sids: Collection[str], text: str | None) -> str | None:

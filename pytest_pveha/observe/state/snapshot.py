@@ -19,9 +19,9 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import configuration, settings
 from pytest_pveha.observe.storages import at_hand
 from pytest_pveha.passes import as_of, one_pass
-from pytest_pveha.terms.changes import STAYS, Change, Traces, done_by, who_did
+from pytest_pveha.terms.changes import STAYS, Change, ChangeClues, done_by, who_did
 from pytest_pveha.terms.placement import Placement
-from pytest_pveha.terms.tasks import What
+from pytest_pveha.terms.tasks import ChangeKind
 
 RETRY_FOR = 60.0
 """Seconds for which a site that answered before is asked again."""
@@ -193,8 +193,8 @@ def by_others(found: Snapshot, now: Snapshot, requested: Collection[str] = ()) -
         changes += [Change(_what(was, is_), sid, "", was, is_, managed)] if was != is_ else []
     for sid in sorted({*found.wanted, *now.wanted}):
         was, is_ = found.wanted.get(sid), now.wanted.get(sid)
-        changes += [Change(What.HA_STATE, sid, "", was, is_)] if was != is_ else []
-    traces = Traces(requested=requested)
+        changes += [Change(ChangeKind.HA_STATE, sid, "", was, is_)] if was != is_ else []
+    traces = ChangeClues(requested=requested)
     return [change for change in changes if done_by(who_did(change, traces), STAYS)]
 
 
@@ -202,14 +202,14 @@ def _all_gone(found: Mapping[str, str], now: Mapping[str, str]) -> bool:
     return bool(found) and not found.keys() & now.keys()
 
 
-def _what(was: str | None, now: str | None) -> What:
+def _what(was: str | None, now: str | None) -> ChangeKind:
     """Return what happened to a guest that had one ``status@node`` and has another."""
     if was is None or now is None:
-        return What.EXISTS
+        return ChangeKind.EXISTS
     before, after = Placement.of(was).state, Placement.of(now).state
     if before == after:
-        return What.MOVED
-    return What.STARTED if (before, after) == ("stopped", "running") else What.INTERRUPTED
+        return ChangeKind.MOVED
+    return ChangeKind.STARTED if (before, after) == ("stopped", "running") else ChangeKind.INTERRUPTED
 
 
 def differences(found: Snapshot, now: Snapshot, requested: Collection[str] = ()) -> list[str]:

@@ -16,7 +16,7 @@ from pytest_pveha.observe.second_try import with_second_try
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.terms.changes import SLACK
 from pytest_pveha.terms.placement import Placement
-from pytest_pveha.terms.tasks import BACKUP, What, task_type
+from pytest_pveha.terms.tasks import BACKUP, ChangeKind, task_type
 
 
 def without_ha(found: Snapshot) -> dict[str, Placement]:
@@ -80,11 +80,11 @@ def _since_it_was_stopped(
 
 
 def _is_start(task: RecentTask) -> bool:
-    return What.STARTED in task_type(task.type).does and task.type != BACKUP
+    return ChangeKind.STARTED in task_type(task.type).does and task.type != BACKUP
 
 
 def _is_shutdown(task: RecentTask, of_the_node: Collection[str]) -> bool:
-    return What.STOPPED in task_type(task.type).does and task.upid not in of_the_node
+    return ChangeKind.STOPPED in task_type(task.type).does and task.upid not in of_the_node
 
 
 def left_running(observer: Observer, found: Snapshot, now: Snapshot) -> list[str]:

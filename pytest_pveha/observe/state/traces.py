@@ -16,21 +16,21 @@ from pytest_pveha.observe.state.healed_run import HealedRun
 from pytest_pveha.terms.changes import SLACK, own_power_offs
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.requests import ChangeRequest
-from pytest_pveha.terms.tasks import Task, was_refused
+from pytest_pveha.terms.tasks import PveTask, was_refused
 
 LOGS = 20.0
 """Seconds for reading one node's logs."""
 
 
-def as_task(task: RecentTask, running_until: float) -> Task:
+def as_task(task: RecentTask, running_until: float) -> PveTask:
     """Return the task with its moments in epoch ns. One that still runs ends at that time (epoch s)."""
     end = max(task.began, running_until) if task.took is None else task.began + task.took
     failed = bool(task.error)
     refused = was_refused(task.type, failed=failed, took=task.took)
-    return Task(task.type, task.id, task.node, task.began * SECOND, round(end * SECOND), task.user, failed, refused)
+    return PveTask(task.type, task.id, task.node, task.began * SECOND, round(end * SECOND), task.user, failed, refused)
 
 
-def read_tasks(site: Site, since: float) -> list[Task]:
+def read_tasks(site: Site, since: float) -> list[PveTask]:
     """Return the tasks since then (epoch s) that the cluster still lists.
 
     Raises:
@@ -40,7 +40,7 @@ def read_tasks(site: Site, since: float) -> list[Task]:
     return [as_task(task, site.clock.now().utc / SECOND) for task in recent]
 
 
-def read_history(site: Site, run: HealedRun, nodes: Iterable[str]) -> list[Task]:
+def read_history(site: Site, run: HealedRun, nodes: Iterable[str]) -> list[PveTask]:
     """Return the tasks of these nodes since the run found the site. Asks each node only once.
 
     Raises:
@@ -56,8 +56,13 @@ def read_history(site: Site, run: HealedRun, nodes: Iterable[str]) -> list[Task]
 
 
 def read_power_offs(
-    site: Site, node: Node, sids: Collection[str], since: float, tasks: Sequence[Task], tolerate: Tolerate = unrecorded
-) -> list[Task]:
+    site: Site,
+    node: Node,
+    sids: Collection[str],
+    since: float,
+    tasks: Sequence[PveTask],
+    tolerate: Tolerate = unrecorded,
+) -> list[PveTask]:
     """Return when these guests are known to have powered themselves off on the node, unasked by these tasks."""
     outcome = f"we can't tell whether guests have powered themselves off on {node.name}"
     offs = with_second_try(lambda: power_offs(node, since), tolerate, outcome) or []

@@ -65,7 +65,7 @@ class CanaryWrites:
         self._run = run
         self._readers: dict[str, Reader] = {}
         self._tasks: list[Task] = []
-        self._pace = Pace()
+        self._pace = ReadRate()
 
     def start(self, guests: Iterable[Guest]) -> bool:
         """Write into the canaries among these guests, and read them back, until ``stop``. Return whether any is new."""
@@ -170,7 +170,7 @@ class CanaryWrites:
         """Remove our program and its files from all canaries. Return the guests where that failed, with the reason."""
         left = {sid: trouble for sid, reader in self._readers.items() if (trouble := reader.clear())}
         self._readers.clear()
-        self._pace = Pace()
+        self._pace = ReadRate()
         return left
 
     def look_into(self, sid: str, copy: str, node: str) -> None:
@@ -186,7 +186,7 @@ class CanaryWrites:
 
 
 @dataclass(slots=True)
-class Pace:
+class ReadRate:
     """How often all readers read."""
 
     until: int | None = 0
@@ -206,7 +206,7 @@ class Pace:
 class Reader:
     """Reads one canary."""
 
-    def __init__(self, observer: Observer, guest: Guest, run: str, pace: Pace) -> None:
+    def __init__(self, observer: Observer, guest: Guest, run: str, pace: ReadRate) -> None:
         self._observer = observer
         self._site = observer.site
         self._clock = observer.site.clock

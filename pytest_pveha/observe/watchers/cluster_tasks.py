@@ -15,7 +15,7 @@ from pytest_pveha.observe.state.traces import as_task, read_power_offs
 from pytest_pveha.record.kinds import TaskRecord, TasksLine
 from pytest_pveha.terms.changes import SHUTS_DOWN, SLACK
 from pytest_pveha.terms.guest_id import GuestId
-from pytest_pveha.terms.tasks import MIGRATIONS, Task, What, starts_or_moves, task_type
+from pytest_pveha.terms.tasks import MIGRATIONS, ChangeKind, PveTask, starts_or_moves, task_type
 
 EVERY = 60
 """Seconds between two readings. A node lists only 25 tasks (pve-common, RESTEnvironment.pm, active_workers)."""
@@ -40,7 +40,7 @@ class ClusterTasks:
         self._observer = observer
         self.in_update = False
         self._since = self._read_at = self._now()
-        self._tasks: dict[tuple[str, str, str, int], tuple[RecentTask, Task]] = {}
+        self._tasks: dict[tuple[str, str, str, int], tuple[RecentTask, PveTask]] = {}
         """Each task as it was seen last, and with its moments. One that still ran lasts until the next reading."""
 
     def __call__(self, view: View) -> None:
@@ -117,7 +117,7 @@ def first_failure(observer: Observer, sid: str, since: float) -> str:
 def _why(observer: Observer, task: RecentTask) -> str:
     """Return the task's error. That of a migration is only ``migration aborted``, and its log has the cause."""
     site = observer.site
-    if What.MOVED in task_type(task.type).does:
+    if ChangeKind.MOVED in task_type(task.type).does:
         with suppress(SiteError):
             log = site.copies.log(task.upid, task.node)
             return next((line for line in log if _TROUBLE.search(line)), task.error)[:QUOTED]

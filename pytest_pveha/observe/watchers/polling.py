@@ -20,7 +20,7 @@ SILENT = 10 * SECOND
 """Nanoseconds until a node that did not answer is asked again."""
 
 
-class Turns:
+class NodePoller:
     """Asks the nodes in turn until ``stop``. Each one's answers go to ``streaks``, under its name with ``prefix``.
 
     They are asked whenever the run looks at the site. While it is held up, as by an API that hangs or by dead nodes, a

@@ -13,7 +13,7 @@ from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import PROCESSES, Node, Processes
 from pytest_pveha.observe.observer import Observer, View
-from pytest_pveha.observe.watchers.polling import EVERY, Turns
+from pytest_pveha.observe.watchers.polling import EVERY, NodePoller
 from pytest_pveha.observe.watchers.streaks import Streaks
 from pytest_pveha.observe.watchers.watchdog_log import WatchdogLog
 from pytest_pveha.terms.placement import seen_name
@@ -36,7 +36,7 @@ class Witness:
         self._logs: dict[str, WatchdogLog] = {}
         observer.afresh("process/", *map(seen_name, ("quorate", "members", "votes", "device")))
         self._streaks.expect("api")
-        self._turns = Turns(observer, nodes, self._ask, self._streaks)
+        self._turns = NodePoller(observer, nodes, self._ask, self._streaks)
 
     def __call__(self, view: View) -> None:
         """Ask the nodes whose turn it is; ``view`` is what the API said."""

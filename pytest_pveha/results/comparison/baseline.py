@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from pytest_pveha.errors import UsageError
-from pytest_pveha.results.history.entry import Entry
+from pytest_pveha.results.history.entry import HistoryEntry
 from pytest_pveha.whole_files import write_whole
 
 NONE: Final = "none"
@@ -19,8 +19,8 @@ _PIN: Final = "baseline"
 
 
 def choose(
-    site: Path, entries: Sequence[Entry], wanted: str | None, *, destructive: bool = False, watched: bool = False
-) -> Entry | None:
+    site: Path, entries: Sequence[HistoryEntry], wanted: str | None, *, destructive: bool = False, watched: bool = False
+) -> HistoryEntry | None:
     """Return the run to compare with; None if there is none.
 
     Args:
@@ -51,7 +51,7 @@ def choose(
     raise UsageError(f"baseline {wanted}: no run of this site with an unchanged folder has this name{how}")
 
 
-def up_to(baseline: Entry, entries: Sequence[Entry]) -> list[Entry]:
+def up_to(baseline: HistoryEntry, entries: Sequence[HistoryEntry]) -> list[HistoryEntry]:
     """Return the runs whose samples show the usual range: the baseline, and the accepted runs before it."""
     alike = [entry for entry in entries if entry.watched == baseline.watched]
     return [entry for entry in alike if entry.folder < baseline.folder and entry.is_accepted] + [baseline]

@@ -10,7 +10,7 @@ from typing import Any
 from pytest_pveha.results.comparison.baseline import up_to
 from pytest_pveha.results.comparison.changes import changes, opening
 from pytest_pveha.results.comparison.noise import ROUNDS, Compared, compare
-from pytest_pveha.results.history.entry import Entry
+from pytest_pveha.results.history.entry import HistoryEntry
 from pytest_pveha.results.history.samples import Sample
 
 
@@ -18,7 +18,7 @@ from pytest_pveha.results.history.samples import Sample
 class Comparison:
     """A run compared with an earlier one."""
 
-    baseline: Entry
+    baseline: HistoryEntry
     runs: int
     """How many earlier runs showed the usual range, with the baseline."""
     rows: tuple[Compared, ...]
@@ -43,7 +43,7 @@ class Comparison:
         }
 
 
-def compared(folder: Path, entry: Entry, baseline: Entry, earlier: Sequence[Entry]) -> Comparison:
+def compared(folder: Path, entry: HistoryEntry, baseline: HistoryEntry, earlier: Sequence[HistoryEntry]) -> Comparison:
     """Compare a run with its baseline.
 
     Args:
@@ -53,13 +53,15 @@ def compared(folder: Path, entry: Entry, baseline: Entry, earlier: Sequence[Entr
     return between(folder, entry, folder.parent / baseline.folder, baseline, earlier)
 
 
-def between(new: Path, entry: Entry, old: Path, baseline: Entry, earlier: Sequence[Entry]) -> Comparison:
+def between(
+    new: Path, entry: HistoryEntry, old: Path, baseline: HistoryEntry, earlier: Sequence[HistoryEntry]
+) -> Comparison:
     """Compare two runs whose folders may lie anywhere. Earlier runs are those before both."""
     usual = up_to(baseline, [run for run in earlier if run.folder < entry.folder])
     rows = compare([sample for run in usual for sample in _samples(run)], _samples(entry))
     return Comparison(baseline, len(usual), tuple(rows), tuple(changes(opening(old), opening(new))))
 
 
-def _samples(run: Entry) -> list[Sample]:
+def _samples(run: HistoryEntry) -> list[Sample]:
     """Return the run's samples, with one name for all test guests. They are alike, and their nodes take turns."""
     return [replace(one, subject="test guest") if one.subject in run.test_guests else one for one in run.samples]

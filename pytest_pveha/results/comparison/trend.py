@@ -9,13 +9,13 @@ from pathlib import Path
 from typing import Any, Final
 
 from pytest_pveha.results.comparison.changes import updates
-from pytest_pveha.results.history.entry import Entry
+from pytest_pveha.results.history.entry import HistoryEntry
 from pytest_pveha.results.report.key_figures import figures
 
 _RUNS: Final = 10
 
 
-def trend(site: Path, earlier: Sequence[Entry], now: Entry) -> list[dict[str, Any]]:
+def trend(site: Path, earlier: Sequence[HistoryEntry], now: HistoryEntry) -> list[dict[str, Any]]:
     """Return the last runs that measured something, oldest first, and this one, each as an object for reports.
 
     ``figures`` has the headline figures; this run's are in its verdict. ``updates`` says what software changed since

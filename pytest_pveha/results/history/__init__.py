@@ -3,8 +3,8 @@
 It may import ``record`` and ``judge``.
 """
 
-from pytest_pveha.results.history.entry import Entry, Past, plain
+from pytest_pveha.results.history.entry import HistoryEntry, PastRun, plain
 from pytest_pveha.results.history.history import History, history
 from pytest_pveha.results.history.runs import Runs, read_runs, remember
 
-__all__ = ["Entry", "History", "Past", "Runs", "history", "plain", "read_runs", "remember"]
+__all__ = ["History", "HistoryEntry", "PastRun", "Runs", "history", "plain", "read_runs", "remember"]

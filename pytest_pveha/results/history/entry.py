@@ -10,7 +10,7 @@ from typing import Any
 from pytest_pveha.clock import SECOND
 from pytest_pveha.judge import recovery_times
 from pytest_pveha.judge.coverage import Cell, Proof, proofs
-from pytest_pveha.judge.records import Facts, TestFacts, dicts, gather, integer, mapping, strings, text
+from pytest_pveha.judge.records import RunFacts, TestFacts, dicts, gather, integer, mapping, strings, text
 from pytest_pveha.judge.tested_nodes import node_verdicts
 from pytest_pveha.record.journal import Line, of_kind
 from pytest_pveha.record.kinds import EventLine, Note, RecoveryTimes, TestClose, TestOpen
@@ -26,7 +26,7 @@ _STOPS = ("StopAsked", "Interrupted", "KeyboardInterrupt", "Unrecorded")
 
 
 @dataclass(frozen=True, slots=True)
-class Past:
+class PastRun:
     """An earlier run that counts."""
 
     run: str
@@ -43,7 +43,7 @@ class Past:
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class HistoryEntry:
     """The summary of a run folder."""
 
     folder: str
@@ -51,7 +51,7 @@ class Entry:
     site: str
     cluster: str
     simulated: bool
-    past: Past
+    past: PastRun
     inventory: str = ""
     """The SHA-256 of the inventory file."""
     proven: int = 0
@@ -94,7 +94,7 @@ class Entry:
     appended: int = 0
     """The number of lines that a heal has appended to its journal after the seal. They don't count."""
 
-    def without(self, sids: Collection[str]) -> Entry:
+    def without(self, sids: Collection[str]) -> HistoryEntry:
         """Return the entry without the proofs and the boots of these guests."""
         boots = {sid: boot for sid, boot in self.times.boots.items() if sid not in sids}
         return replace(
@@ -140,7 +140,7 @@ class Entry:
         }
 
     @classmethod
-    def from_json(cls, content: Mapping[str, Any]) -> Entry:
+    def from_json(cls, content: Mapping[str, Any]) -> HistoryEntry:
         """Return the entry that ``to_json`` described.
 
         Raises:
@@ -152,7 +152,7 @@ class Entry:
             site=content["site"],
             cluster=content["cluster"],
             simulated=content["simulated"],
-            past=Past(past["run"], past["at"], past["verdict"], past["pve"], past["whole"]),
+            past=PastRun(past["run"], past["at"], past["verdict"], past["pve"], past["whole"]),
             inventory=content["inventory"],
             proven=content["coverage"][0],
             provable=content["coverage"][1],
@@ -191,7 +191,7 @@ def plain(test: str) -> str:
     return _STEP.sub("", test).removesuffix("[]")
 
 
-def entry(folder: str, lines: list[Line], verdict: Mapping[str, Any]) -> Entry:
+def entry(folder: str, lines: list[Line], verdict: Mapping[str, Any]) -> HistoryEntry:
     """Return the run's summary.
 
     Args:
@@ -203,7 +203,7 @@ def entry(folder: str, lines: list[Line], verdict: Mapping[str, Any]) -> Entry:
     opened = facts.opened
     tests = [_Judged(text(row.get("id")), text(row.get("verdict"))) for row in dicts(verdict.get("tests"))]
     coverage = mapping(verdict.get("coverage"))
-    return Entry(
+    return HistoryEntry(
         folder=folder,
         site=opened.site,
         cluster=opened.cluster,
@@ -240,7 +240,7 @@ def _failed(tests: Iterable[Mapping[str, Any]]) -> dict[str, tuple[Finding, ...]
     return failed
 
 
-def _identities(facts: Facts) -> dict[str, str]:
+def _identities(facts: RunFacts) -> dict[str, str]:
     guests = facts.outlook.guests if facts.outlook else {}
     return {sid: guest.identity for sid, guest in guests.items() if guest.identity}
 
@@ -250,7 +250,7 @@ def _targets(test: TestFacts) -> list[str]:
     return sorted({subject for fault in injected for subject in fault.of})
 
 
-def _forecasts(facts: Facts, tests: Iterable[Mapping[str, Any]]) -> tuple[bool, ...]:
+def _forecasts(facts: RunFacts, tests: Iterable[Mapping[str, Any]]) -> tuple[bool, ...]:
     """Return whether each checked forecast held. One that several tests share counts once."""
     results = {
         (test.event or test.id, text(forecast.get("fault"))): forecast.get("result")
@@ -273,7 +273,7 @@ def _postponed(lines: list[Line]) -> set[str | None]:
     return {line.test for line, note in of_kind(lines, Note) if note.postponed}
 
 
-def _past(facts: Facts, verdict: Mapping[str, Any], tests: Iterable[_Judged]) -> Past:
+def _past(facts: RunFacts, verdict: Mapping[str, Any], tests: Iterable[_Judged]) -> PastRun:
     opened = facts.opened
     counted = [
         test for test in tests if test.verdict not in UNCOUNTED and test.id != GATE and not _LOOKS_ONLY.search(test.id)
@@ -287,7 +287,7 @@ def _past(facts: Facts, verdict: Mapping[str, Any], tests: Iterable[_Judged]) ->
         and all(test.verdict == "accepted" for test in counted)
     )
     run, finish, word = (text(verdict.get(key)) for key in ("run", "finished", "verdict"))
-    return Past(run, finish, word, dict(opened.pve), whole)
+    return PastRun(run, finish, word, dict(opened.pve), whole)
 
 
 def _seconds(lines: list[Line], tests: Iterable[_Judged]) -> dict[str, float]:

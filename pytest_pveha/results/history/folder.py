@@ -16,7 +16,7 @@ from pytest_pveha.judge.verdict import dump, judge
 from pytest_pveha.record.evidence.manifest import MANIFEST, SIGNATURE, check_manifest, extended_by_heal, is_plain_file
 from pytest_pveha.record.evidence.verify import verify_run
 from pytest_pveha.record.journal import Line, being_written, read
-from pytest_pveha.results.history.entry import Entry, entry
+from pytest_pveha.results.history.entry import HistoryEntry, entry
 
 
 def stamp(folder: Path) -> str:
@@ -46,7 +46,7 @@ def _files(folder: str, prefix: str) -> Iterator[tuple[str, int, int, int, int]]
                 yield prefix + file.name, about.st_mode, about.st_size, about.st_mtime_ns, about.st_ctime_ns
 
 
-def read_folder(folder: Path) -> Entry:
+def read_folder(folder: Path) -> HistoryEntry:
     """Return the run's summary, after verifying its seal, its journal's chain and its verdict.
 
     The verdict is the sealed one: today's rules may ask for lines that the run couldn't write yet.
@@ -77,7 +77,7 @@ def read_folder(folder: Path) -> Entry:
     return replace(entry(folder.name, journals[0], verdict), appended=extended.appended if extended else 0)
 
 
-def read_killed(folder: Path) -> Entry | None:
+def read_killed(folder: Path) -> HistoryEntry | None:
     """Return the summary of a run that was killed before its seal, up to the last test that it finished.
 
     The journal's chain is verified, and today's rules judge it. None for any other folder.

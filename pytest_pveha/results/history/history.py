@@ -12,7 +12,7 @@ from typing import Any
 from pytest_pveha.judge.coverage import Proof
 from pytest_pveha.judge.recovery_times import updated
 from pytest_pveha.record.kinds import RecoveryTimes
-from pytest_pveha.results.history.entry import Entry, Past
+from pytest_pveha.results.history.entry import HistoryEntry, PastRun
 from pytest_pveha.results.history.runs import Tell, read_runs
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.found_guests import Found, found_from_json
@@ -22,7 +22,7 @@ from pytest_pveha.terms.found_guests import Found, found_from_json
 class History:
     """What the earlier runs of a site proved."""
 
-    runs: tuple[Past, ...] = ()
+    runs: tuple[PastRun, ...] = ()
     """Oldest first."""
     proofs: tuple[Proof, ...] = ()
     """The newest proof of each cell by each test."""
@@ -32,9 +32,9 @@ class History:
     """Test → the end of the last run that accepted it (UTC)."""
     uncounted: tuple[tuple[str, str], ...] = ()
     """Folders that don't count, each with the reason."""
-    entries: tuple[Entry, ...] = ()
+    entries: tuple[HistoryEntry, ...] = ()
     """Everything that is known of the sealed runs, oldest first."""
-    killed: tuple[Entry, ...] = ()
+    killed: tuple[HistoryEntry, ...] = ()
     """The same of killed runs. Their finished tests count, but they have no verdict or report."""
     tried: Mapping[str, str] = field(default_factory=dict)
     """Test → the end of the last run in which it had its turn (UTC)."""
@@ -52,7 +52,7 @@ class History:
         return _summed([*self.entries, *self.killed], self.uncounted, identities)
 
     @property
-    def oldest_first(self) -> list[Entry]:
+    def oldest_first(self) -> list[HistoryEntry]:
         """All runs, also the killed ones."""
         return sorted((*self.entries, *self.killed), key=lambda run: run.folder)
 
@@ -62,7 +62,7 @@ class History:
         return max((datetime.fromisoformat(run.at).timestamp() for run in self.runs), default=0.0)
 
     @property
-    def proven(self) -> Past | None:
+    def proven(self) -> PastRun | None:
         """Return the last run that proved everything."""
         return max((run for run in self.runs if run.whole), key=lambda run: run.at, default=None)
 
@@ -95,7 +95,7 @@ def history(reports: Path, site: str, cluster: str, *, simulated: bool, tell: Te
     """
     known = read_runs(reports / site, tell)
     uncounted = list(known.uncounted)
-    entries: list[Entry] = []
+    entries: list[HistoryEntry] = []
     for entry in (*known.entries, *known.killed):
         if reason := _another(entry, site, cluster, simulated=simulated):
             uncounted.append((entry.folder, reason))
@@ -104,7 +104,9 @@ def history(reports: Path, site: str, cluster: str, *, simulated: bool, tell: Te
     return _summed(entries, uncounted, {})
 
 
-def _summed(entries: Sequence[Entry], uncounted: Iterable[tuple[str, str]], present: Mapping[str, str]) -> History:
+def _summed(
+    entries: Sequence[HistoryEntry], uncounted: Iterable[tuple[str, str]], present: Mapping[str, str]
+) -> History:
     entries = _without_former_guests(entries, present)
     newest: dict[object, Proof] = {}
     seconds: dict[str, float] = {}
@@ -135,7 +137,7 @@ def _summed(entries: Sequence[Entry], uncounted: Iterable[tuple[str, str]], pres
     )
 
 
-def _without_former_guests(entries: Sequence[Entry], present: Mapping[str, str]) -> list[Entry]:
+def _without_former_guests(entries: Sequence[HistoryEntry], present: Mapping[str, str]) -> list[HistoryEntry]:
     """Return the entries, oldest first. If a run saw another guest under a number, so did all runs before it."""
     kept, later, former = [], dict(present), set[str]()
     for entry in sorted(entries, key=lambda entry: entry.folder, reverse=True):
@@ -149,7 +151,7 @@ def _replaced(before: Mapping[str, str], now: Mapping[str, str]) -> set[str]:
     return {sid for sid in before.keys() & now.keys() if before[sid] != now[sid]}
 
 
-def _another(entry: Entry, site: str, cluster: str, *, simulated: bool) -> str:
+def _another(entry: HistoryEntry, site: str, cluster: str, *, simulated: bool) -> str:
     """Return why the run says nothing about this site; empty if it does."""
     if (entry.site, entry.cluster) != (site, cluster):
         return "a run of another site, or of a cluster with another name"

@@ -10,9 +10,9 @@ from typing import Final
 from pytest_pveha.errors import EvidenceError
 from pytest_pveha.record.evidence.manifest import INCIDENTS, RECORDS, RENDERED
 from pytest_pveha.record.later_heals import HEALS
-from pytest_pveha.results.history.entry import Entry
+from pytest_pveha.results.history.entry import HistoryEntry
 from pytest_pveha.results.history.folder import read_folder, read_killed, stamp
-from pytest_pveha.results.history.store import Store
+from pytest_pveha.results.history.store import HistoryStore
 
 _AT_ONCE: Final = 20
 """Number of folders after which the store is written, so that a killed process keeps its progress."""
@@ -25,19 +25,19 @@ Tell = Callable[[int, int], None]
 class Runs:
     """The runs of a site."""
 
-    entries: tuple[Entry, ...] = ()
+    entries: tuple[HistoryEntry, ...] = ()
     """The sealed runs, oldest first."""
     uncounted: tuple[tuple[str, str], ...] = ()
     """Folders that changed since they were sealed, or never were, each with the reason."""
-    killed: tuple[Entry, ...] = ()
+    killed: tuple[HistoryEntry, ...] = ()
     """Runs that were killed after they had finished a test, oldest first."""
 
 
 def read_runs(site: Path, tell: Tell = lambda done, of: None) -> Runs:
     """Return the runs in ``reports/SITE``. Folders that the store doesn't know as they are now are read, and stored."""
-    store = Store(site)
+    store = HistoryStore(site)
     known = store.load()
-    entries: dict[str, Entry] = {}
+    entries: dict[str, HistoryEntry] = {}
     uncounted: list[tuple[str, str]] = []
     unknown: list[Path] = []
     for folder in _folders(site):
@@ -46,7 +46,7 @@ def read_runs(site: Path, tell: Tell = lambda done, of: None) -> Runs:
             entries[folder.name] = stored[1]
         else:
             unknown.append(folder)
-    new: dict[str, tuple[str, Entry]] = {}
+    new: dict[str, tuple[str, HistoryEntry]] = {}
     for number, folder in enumerate(unknown):
         tell(number, len(unknown))
         before = _stamp(folder)
@@ -78,7 +78,7 @@ def remember(folder: Path) -> None:
     except EvidenceError:
         return  # the next run says why
     if before and _stamp(folder) == before:
-        Store(folder.parent).save({folder.name: (before, entry)})
+        HistoryStore(folder.parent).save({folder.name: (before, entry)})
 
 
 def _folders(site: Path) -> list[Path]:

@@ -15,7 +15,7 @@ from pytest_pveha.judge.deaths import death_of
 from pytest_pveha.judge.incident import begin_of
 from pytest_pveha.judge.measures.durations import recovery
 from pytest_pveha.judge.phases import first_start, phases
-from pytest_pveha.judge.records import SECOND, Facts, TestFacts, dicts, real, text
+from pytest_pveha.judge.records import SECOND, RunFacts, TestFacts, dicts, real, text
 from pytest_pveha.judge.watched_update import reboots
 from pytest_pveha.record.journal import Line, of_kind
 from pytest_pveha.record.kinds import Seen, TasksLine
@@ -68,7 +68,7 @@ class Sample:
         return [self.of, self.subject, self.event, self.fault, *numbers, self.unit, self.more_is_better]
 
 
-def samples(facts: Facts, lines: Iterable[Line], tests: Sequence[Mapping[str, Any]]) -> list[Sample]:
+def samples(facts: RunFacts, lines: Iterable[Line], tests: Sequence[Mapping[str, Any]]) -> list[Sample]:
     """Return all samples of a run.
 
     Args:
@@ -111,7 +111,7 @@ def _kind(test: TestFacts) -> str:
     return "" if fault is None else fault.proves
 
 
-def _measures(facts: Facts, tests: Sequence[Mapping[str, Any]]) -> Iterator[Sample]:
+def _measures(facts: RunFacts, tests: Sequence[Mapping[str, Any]]) -> Iterator[Sample]:
     for row in tests:
         test = facts.tests.get(text(row.get("id")))
         for claim in dicts(row.get("claims")):

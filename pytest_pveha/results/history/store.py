@@ -14,7 +14,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
-from pytest_pveha.results.history.entry import Entry
+from pytest_pveha.results.history.entry import HistoryEntry
 
 NAME: Final = ".history.sqlite"
 FORMAT: Final = 7
@@ -25,15 +25,15 @@ _PATIENCE: Final = 5.0
 _CREATE: Final = "CREATE TABLE IF NOT EXISTS runs (folder TEXT PRIMARY KEY, stamp TEXT, entry TEXT, sum TEXT)"
 
 
-class Store:
+class HistoryStore:
     """The stored runs of one site. None of its methods raises an error, because the folders have everything."""
 
     def __init__(self, site: Path) -> None:
         self._path = site / NAME
 
-    def load(self) -> dict[str, tuple[str, Entry]]:
+    def load(self) -> dict[str, tuple[str, HistoryEntry]]:
         """Return folder name → the folder's stamp when it was read, and its entry. Damaged rows are left out."""
-        entries: dict[str, tuple[str, Entry]] = {}
+        entries: dict[str, tuple[str, HistoryEntry]] = {}
         if not self._path.is_file():
             return entries
         with contextlib.suppress(sqlite3.Error, OSError), self._open("ro") as database:
@@ -42,10 +42,10 @@ class Store:
             for folder, stamp, content, checksum in database.execute("SELECT folder, stamp, entry, sum FROM runs"):
                 with contextlib.suppress(ValueError, KeyError, TypeError, AttributeError, IndexError, RecursionError):
                     if checksum == _sum(folder, stamp, content):
-                        entries[folder] = (stamp, Entry.from_json(json.loads(content)))
+                        entries[folder] = (stamp, HistoryEntry.from_json(json.loads(content)))
         return entries
 
-    def save(self, entries: Mapping[str, tuple[str, Entry]]) -> None:
+    def save(self, entries: Mapping[str, tuple[str, HistoryEntry]]) -> None:
         """Add or replace these entries, if the file can be written. A damaged file is replaced."""
         rows = []
         for folder, (stamp, entry) in entries.items():

@@ -6,11 +6,11 @@ from collections.abc import Collection
 from typing import NamedTuple
 
 from pytest_pveha.judge.tested_nodes import UNTESTED
-from pytest_pveha.results.history.entry import Entry
+from pytest_pveha.results.history.entry import HistoryEntry
 from pytest_pveha.results.history.history import History
 
 
-def last_proven(history: History) -> dict[str, Entry]:
+def last_proven(history: History) -> dict[str, HistoryEntry]:
     """Return for each node the newest run that proved its loss.
 
     A node is missing if no run has tested it, or if its last test wasn't accepted.
@@ -49,6 +49,6 @@ def node_turns(history: History, nodes: Collection[str]) -> dict[str, int]:
     return {node: queue.index(standing(node)) for node in nodes}
 
 
-def _last_tested(history: History) -> dict[str, Entry]:
+def _last_tested(history: History) -> dict[str, HistoryEntry]:
     runs = history.oldest_first
     return {node: run for run in runs for node, verdict in run.nodes.items() if verdict != UNTESTED}

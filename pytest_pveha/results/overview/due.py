@@ -19,7 +19,7 @@ _MOST_NAMED: Final = 4
 
 
 @dataclass(frozen=True, slots=True)
-class State:
+class SiteState:
     """A site's software and configuration, as a run found them."""
 
     software: Mapping[str, str] = field(default_factory=dict)
@@ -35,11 +35,11 @@ class Proven:
     fault: str
     run: str
     at: datetime
-    state: State
+    state: SiteState
 
 
 @dataclass(frozen=True, slots=True)
-class Due:
+class DueFaults:
     """Faults that must be tested again, all at the same time and for the same reason."""
 
     faults: tuple[str, ...]
@@ -56,8 +56,8 @@ class Due:
 
 
 def due(
-    proven: Sequence[Proven], missed: Mapping[str, str], seen: State, at: datetime, every: float | None
-) -> list[Due]:
+    proven: Sequence[Proven], missed: Mapping[str, str], seen: SiteState, at: datetime, every: float | None
+) -> list[DueFaults]:
     """Return what must be tested again, the most urgent first.
 
     Args:
@@ -80,12 +80,12 @@ def due(
             why = f"the last proof is run {proof.run}, and the promised interval is {every / 86400:g} days"
             grouped.setdefault((proof.at + timedelta(seconds=every), why), []).append(proof.fault)
     return [
-        Due(tuple(dict.fromkeys(faults)), moment.isoformat(), why)
+        DueFaults(tuple(dict.fromkeys(faults)), moment.isoformat(), why)
         for (moment, why), faults in sorted(grouped.items(), key=lambda item: item[0])
     ]
 
 
-def differences(then: State, now: State) -> list[str]:
+def differences(then: SiteState, now: SiteState) -> list[str]:
     """Return what was updated or configured in another way, in words. What wasn't read both times isn't compared."""
     unread = {part for state in (then, now) for part, version in state.software.items() if "unknown" in version}
     old, new = (
@@ -102,7 +102,7 @@ def differences(then: State, now: State) -> list[str]:
     return [*updates(old, new), *configured, *(f"{name} {_how(name, then, now)}" for name in rules)]
 
 
-def _how(name: str, then: State, now: State) -> str:
+def _how(name: str, then: SiteState, now: SiteState) -> str:
     return "is new" if name not in then.settings else "is gone" if name not in now.settings else "differs"
 
 

@@ -14,9 +14,9 @@ from typing import Any, Final
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.records import dicts, integer, mapping, text
 from pytest_pveha.results.comparison.changes import opening
-from pytest_pveha.results.history import Past, history
+from pytest_pveha.results.history import PastRun, history
 from pytest_pveha.results.history.software import software_of
-from pytest_pveha.results.overview.due import Due, Proven, State, due
+from pytest_pveha.results.overview.due import DueFaults, Proven, SiteState, due
 from pytest_pveha.results.report import coverage
 from pytest_pveha.results.report.compared import since
 from pytest_pveha.results.report.files import environment_of
@@ -80,7 +80,7 @@ class SiteStatus:
     """When the run began that gave the newest proof (ISO 8601, UTC)."""
     proven: int = 0
     provable: int = 0
-    due: tuple[Due, ...] = ()
+    due: tuple[DueFaults, ...] = ()
     """What must be tested again, the most urgent first. Empty if nothing was ever tested."""
     uncounted: int = 0
     """Number of run folders that don't count, because they were changed or never sealed."""
@@ -115,7 +115,7 @@ class SiteStatus:
             declared=DeclaredSite(**data["declared"]),
             latest=None if data["latest"] is None else RunSummary(**data["latest"]),
             tested=tuple(RunSummary(**row) for row in data["tested"]),
-            due=tuple(Due(tuple(row["faults"]), row["at"], row["why"]) for row in data["due"]),
+            due=tuple(DueFaults(tuple(row["faults"]), row["at"], row["why"]) for row in data["due"]),
             **{name: data[name] for name in ("proof", "proven", "provable", "uncounted")},
             extended=data.get("extended", 0),
         )
@@ -167,7 +167,7 @@ class IntactRun:
     """An intact run folder. Its files are read when they are needed."""
 
     path: Path
-    past: Past
+    past: PastRun
 
     @property
     def began(self) -> datetime:
@@ -200,10 +200,10 @@ class IntactRun:
         return {**opening(self.path), **mapping(self.verdict.get("updated_software"))}
 
     @cached_property
-    def state(self) -> State:
+    def state(self) -> SiteState:
         """The site as the run found it."""
         site = mapping(self.opened.get("site"))
-        return State(software_of(self.opened), mapping(site.get("configuration")), mapping(site.get("settings")))
+        return SiteState(software_of(self.opened), mapping(site.get("configuration")), mapping(site.get("settings")))
 
     def in_short(self, *, whole: bool = False) -> RunSummary:
         """Return the run for the overview; with ``whole``, also the answers of its page one."""

@@ -20,7 +20,7 @@ _TEST_ID: Final = re.compile(r"[\w/.:]+\[(others?-\d+|crm-master|all(-\d+)?)\]")
 
 
 @dataclass(frozen=True, slots=True)
-class Names:
+class GuestNames:
     """What page one calls the guests."""
 
     guests: Mapping[str, str]
@@ -41,7 +41,7 @@ class Names:
 
 
 @dataclass(frozen=True, slots=True)
-class Cause:
+class VerdictReason:
     """One reason for which tests or steps have their verdict."""
 
     verdict: str
@@ -61,7 +61,7 @@ class Cause:
         return f"{first} (and {len(self.entries) - 1} more): " if len(self.entries) > 1 else f"{first}: "
 
 
-def causes(tests: Iterable[Json], names: Names) -> list[Cause]:
+def causes(tests: Iterable[Json], names: GuestNames) -> list[VerdictReason]:
     """Return the causes: the worst verdict first, then the readiness checks, then the most frequent one."""
     groups: dict[tuple[object, ...], list[tuple[Json, Json]]] = {}
     for test in tests:
@@ -86,7 +86,7 @@ def _decisive(test: Json) -> list[Json]:
     return list(by_topic.values())
 
 
-def _cause(group: Sequence[tuple[Json, Json]], names: Names) -> Cause:
+def _cause(group: Sequence[tuple[Json, Json]], names: GuestNames) -> VerdictReason:
     first = group[0][1]
     findings = [one for test, _ in group for one in test.get("findings", ()) if one["verdict"] == first["verdict"]]
     alike = [one for one in findings if words.alike(one) == words.alike(first)]
@@ -97,7 +97,7 @@ def _cause(group: Sequence[tuple[Json, Json]], names: Names) -> Cause:
         shown["details"] and words.sentence(words.short(words.capital(shown["details"]), _LONGEST)),
         f"It also concerns {words.listed(others)}." if others else "",
     )
-    return Cause(
+    return VerdictReason(
         first["verdict"],
         tuple(sorted(dict.fromkeys(test["id"] for test, _ in group), key=_classic_first)),
         words.short(names.sentence(shown["headline"]), _LONGEST),

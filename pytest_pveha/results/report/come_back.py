@@ -9,7 +9,7 @@ from pytest_pveha.judge.caveats import IN_PART, NOT_SHOWN
 from pytest_pveha.judge.shown_on_nodes import FAILED, PASSED, UNSEEN
 from pytest_pveha.record.kinds import RecoveryTimes, Timed
 from pytest_pveha.results.report import results, words
-from pytest_pveha.terms.completeness import GUEST, Requirement
+from pytest_pveha.terms.completeness import GUEST, AcceptanceCriterion
 from pytest_pveha.terms.durations import length, limit, span
 
 Json = Mapping[str, Any]
@@ -30,7 +30,7 @@ _FAILOVERS: Final = {
 }
 
 
-class Row(NamedTuple):
+class ComeBackRow(NamedTuple):
     """The cells of ``COLUMNS``. Further lines of a cell explain its first one."""
 
     guest: str
@@ -45,7 +45,7 @@ class Row(NamedTuple):
         return self.result == results.PROVEN
 
 
-def rows(answers: Json, known: Mapping[str, str] | None = None) -> list[Row]:
+def rows(answers: Json, known: Mapping[str, str] | None = None) -> list[ComeBackRow]:
     """Return a row for each guest of the object ``come_back``, the worst first. ``known`` words replace its own."""
     guests = sorted(answers["guests"], key=lambda guest: _WORST_FIRST.index(guest["result"]))
     return [_row(guest, (known or {}).get(guest["guest"]) or word(guest)) for guest in guests]
@@ -57,12 +57,12 @@ def names(answers: Json | None) -> dict[str, str]:
     return {guest["guest"]: guest["name"] for guest in guests if guest["name"] != guest["guest"]}
 
 
-def words_of(needs: Iterable[Requirement]) -> dict[str, str]:
+def words_of(needs: Iterable[AcceptanceCriterion]) -> dict[str, str]:
     """Return the word for each guest among these requirements, which page one counts."""
     return {one.id: results.word(one.state) for one in needs if one.kind == GUEST}
 
 
-def section(verdict: Json, known: Mapping[str, str], needs: Iterable[Requirement]) -> dict[str, Any] | None:
+def section(verdict: Json, known: Mapping[str, str], needs: Iterable[AcceptanceCriterion]) -> dict[str, Any] | None:
     """Return the report's section; None if the run has no answers. ``known`` are the guests' names."""
     if not (answers := verdict.get("come_back")):
         return None
@@ -81,17 +81,17 @@ def word(guest: Json) -> str:
     return results.PROVEN if only_agent else results.word(guest["result"])
 
 
-def _row(guest: Json, said: str) -> Row:
+def _row(guest: Json, said: str) -> ComeBackRow:
     if not guest["ha"]:
-        return Row(
+        return ComeBackRow(
             guest["guest"], f"{results.NO_RESULT}\nIt isn't under HA, so it stays down with its node.", "none", "", ""
         )
     by_earlier_runs = said == results.PROVEN != word(guest)
     result = "\n".join([said, *(["Earlier runs have proven the rest."] if by_earlier_runs else _reasons(guest))])
     nodes = " or ".join(guest["nodes"]) or "none"
     if not guest["expected"]:
-        return Row(guest["guest"], result, nodes, "", "")
-    return Row(guest["guest"], result, nodes, "\n".join(_shown(guest)), "\n".join(_expected(guest)))
+        return ComeBackRow(guest["guest"], result, nodes, "", "")
+    return ComeBackRow(guest["guest"], result, nodes, "\n".join(_shown(guest)), "\n".join(_expected(guest)))
 
 
 def _reasons(guest: Json) -> Iterator[str]:

@@ -15,7 +15,7 @@ _CHANGE: Final = 90
 
 
 @dataclass(frozen=True, slots=True)
-class Since:
+class RunComparison:
     """The comparison with an earlier run."""
 
     state: str
@@ -25,7 +25,7 @@ class Since:
     """What changed on the site between the runs; empty if nothing did, or if nothing differs in the results."""
 
 
-def since(comparison: Mapping[str, Any] | None, verdict: str) -> Since | None:
+def since(comparison: Mapping[str, Any] | None, verdict: str) -> RunComparison | None:
     """Return the comparison of environment.json in words; None without one.
 
     Only an accepted run is called better or no worse: what failed in another one often has no figure to compare.
@@ -58,7 +58,7 @@ def since(comparison: Mapping[str, Any] | None, verdict: str) -> Since | None:
     told = (
         f"Changed since then: {_some(changes, _CHANGES)}" if changes else "Nothing is known to have changed since then"
     )
-    return Since(state, sentence, "" if state == "same" and accepted else told)
+    return RunComparison(state, sentence, "" if state == "same" and accepted else told)
 
 
 def table(comparison: Mapping[str, Any] | None) -> dict[str, Any] | None:

@@ -10,7 +10,7 @@ DAY = 86400
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class CoverageRow:
     """The row of a fault in a role."""
 
     fault: str
@@ -31,13 +31,13 @@ def name(fault: str, role: str) -> str:
     return f"{fault} as {role}" if role else fault
 
 
-def rows(coverage: Mapping[str, Any]) -> list[Row]:
+def rows(coverage: Mapping[str, Any]) -> list[CoverageRow]:
     """Return the rows of verdict.json's ``coverage`` in its order."""
     groups: dict[tuple[str, str], list[Mapping[str, Any]]] = {}
     for cell in coverage["cells"]:
         groups.setdefault((cell["fault"], cell["role"]), []).append(cell)
     return [
-        Row(
+        CoverageRow(
             fault,
             role,
             tuple(f"{cell['subject']} {age(cell)}" for cell in cells if cell["proven"] is not None),

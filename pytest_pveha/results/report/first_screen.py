@@ -11,7 +11,7 @@ from typing import Any
 from markupsafe import Markup
 
 from pytest_pveha.results.report.key_figures import KeyFigure
-from pytest_pveha.results.report.power_cut import Stage
+from pytest_pveha.results.report.power_cut import TimelineBar
 from pytest_pveha.terms.figures import quantity
 
 _TREND_WIDTH, _TREND_HEIGHT, _EDGE = 120.0, 20.0, 4.0
@@ -29,7 +29,7 @@ def bar(claim: Mapping[str, Any] | None) -> Markup:
     return _bar(0.0, 1.0 if end is None else end / reach, claim["verdict"], claim["objective"] / reach)
 
 
-def stage(one: Stage, rto: float | None) -> Markup:
+def stage(one: TimelineBar, rto: float | None) -> Markup:
     """Return a bar of the power cut's timeline."""
     return _bar(one.begin, one.end, one.look, rto)
 

@@ -23,7 +23,7 @@ _OTHER_NODE: Final = re.compile(r"others?-\d")
 
 
 @dataclass(frozen=True, slots=True)
-class Point:
+class TrendPoint:
     """A key figure in one of the last runs."""
 
     value: float | None
@@ -46,7 +46,7 @@ class KeyFigure:
     change: str = ""
     """How it differs from the run that this one is compared with; empty if there is none, or it didn't measure this."""
     measure: str = ""
-    trend: tuple[Point, ...] = ()
+    trend: tuple[TrendPoint, ...] = ()
     """The figure in the last runs and this one, oldest first; empty if fewer than two measured it."""
 
 
@@ -89,7 +89,7 @@ def _with_past(figure: KeyFigure, comparison: Mapping[str, Any]) -> KeyFigure:
     baseline = comparison.get("baseline") or {}
     before = next((run["figures"].get(figure.name) for run in runs if run["run"] == baseline.get("run")), None)
     points = [
-        Point(
+        TrendPoint(
             value=figure.value if run is runs[-1] else run["figures"].get(figure.name),
             about="; ".join([day(run["finished"]), *run["updates"]]),
             updated=bool(run["updates"]),

@@ -26,7 +26,7 @@ Refusals = Mapping[str, Sequence[str]]
 Row = Mapping[str, Any]
 
 
-class Trouble(Protocol):
+class RunObstacle(Protocol):
     """A reason against the run besides the consent. Its text is one line."""
 
     @property
@@ -42,7 +42,7 @@ class Trouble(Protocol):
         """Whether it rejects the run, although it refuses no test."""
 
 
-class Decided(Protocol):
+class PlanDecision(Protocol):
     """What is known about a test before it begins."""
 
     @property
@@ -62,7 +62,7 @@ class Decided(Protocol):
         """Why it will skip itself."""
 
 
-Decisions = Mapping[str, Decided]
+Decisions = Mapping[str, PlanDecision]
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +79,7 @@ class PlanPage:
     """The estimated duration in words."""
     seconds: Mapping[str, float] | None = None
     """Id of an event or test → its estimate, for those that will run. Default: all, as declared."""
-    trouble: Sequence[Trouble] = ()
+    trouble: Sequence[RunObstacle] = ()
     """Other reasons why tests would be refused or something would remain unproven."""
     decisions: Decisions = field(default_factory=dict)
     """Test id → what the site's state and configuration say about it."""
@@ -379,7 +379,7 @@ def _with_the_rest(lines: Sequence[str], total: int) -> list[str]:
     return [*lines[:-1], f"{lines[-1]} (and {total - len(lines)} more)"]
 
 
-def _word_for(reason: Trouble) -> str:
+def _word_for(reason: RunObstacle) -> str:
     if reason.rejects:
         return "will reject the run"
     if reason.blocks:
@@ -464,7 +464,7 @@ def _conclusion(
     decisions: Decisions,
     approval: str | None,
     running: int,
-    trouble: Sequence[Trouble],
+    trouble: Sequence[RunObstacle],
 ) -> str:
     count = sum(test["destructive"] for test in document["tests"])
     if not count:

@@ -19,7 +19,7 @@ _RESPONSE: Final = "Guests respond again"
 
 
 @dataclass(frozen=True, slots=True)
-class Stage:
+class TimelineBar:
     """A bar of the timeline. ``begin`` and ``end`` are shares of its width."""
 
     name: str
@@ -32,16 +32,16 @@ class Stage:
 
 
 @dataclass(frozen=True, slots=True)
-class Timeline:
+class LossTimeline:
     """What happened after a node was lost."""
 
     title: str
-    stages: tuple[Stage, ...]
+    stages: tuple[TimelineBar, ...]
     rto: float | None
     """Its place, as a share of the width."""
 
 
-def timeline(row: Mapping[str, Any]) -> Timeline | None:
+def timeline(row: Mapping[str, Any]) -> LossTimeline | None:
     """Return the timeline of the classic test's row; None if the cluster wasn't seen to miss a node."""
     phases = {phase["name"]: phase["start"] for phase in row["phases"] if phase["start"] is not None}
     if "membership lost" not in phases or row["verdict"] == "stale":
@@ -60,15 +60,15 @@ def timeline(row: Mapping[str, Any]) -> Timeline | None:
     width = max(*ends.values(), responded or 0.0, rto or 0.0, 1.0) * 1.02
     stages, begin = [], 0.0
     for name, at in ends.items():
-        stages.append(Stage(name, durations.length(at), begin, at / width))
+        stages.append(TimelineBar(name, durations.length(at), begin, at / width))
         begin = at / width
     if claim is None or responded is None:
-        stages.append(Stage(_RESPONSE, "not seen", 0.0, 0.0))
+        stages.append(TimelineBar(_RESPONSE, "not seen", 0.0, 0.0))
     elif claim["high"] is None:
-        stages.append(Stage(_RESPONSE, f"not within {durations.length(responded)}", begin, 1.0, claim["verdict"]))
+        stages.append(TimelineBar(_RESPONSE, f"not within {durations.length(responded)}", begin, 1.0, claim["verdict"]))
     else:
-        stages.append(Stage(_RESPONSE, figures.figure(claim), begin, responded / width, claim["verdict"]))
+        stages.append(TimelineBar(_RESPONSE, figures.figure(claim), begin, responded / width, claim["verdict"]))
     if rto:
-        stages.append(Stage("Time allowed (RTO)", durations.limit(rto), 0.0, rto / width, "allowed"))
+        stages.append(TimelineBar("Time allowed (RTO)", durations.limit(rto), 0.0, rto / width, "allowed"))
     title = "After a node was isolated" if row["isolated"] else "After a node lost power"
-    return Timeline(title, tuple(stages), rto / width if rto else None)
+    return LossTimeline(title, tuple(stages), rto / width if rto else None)

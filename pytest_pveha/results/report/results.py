@@ -57,7 +57,7 @@ ONLY_A_WARNING: Final = "It didn't meet its objective, which is only a warning h
 
 
 @dataclass(frozen=True, slots=True)
-class Result:
+class ResultRow:
     """A test, a step or a classic test with its result."""
 
     name: str
@@ -126,14 +126,14 @@ def with_target(entry: str) -> str:
     return f"{words.scenario(entry)} ({which})" if which else words.scenario(entry)
 
 
-def of_test(test: Json) -> Result:
+def of_test(test: Json) -> ResultRow:
     """Return the result of a test or step in verdict.json."""
     lacking, claim = caveat(test), _main_claim(test)
     felt = classic.longest_downtime([test], claim) if claim and claim["measure"] == "time_after_return" else None
     return _result(with_target(test["id"]), word_of(test["verdict"], lacking), claim, felt, lacking)
 
 
-def classic_row(result: classic.Result) -> dict[str, Any]:
+def classic_row(result: classic.ClassicOutcome) -> dict[str, Any]:
     """Return a classic test as the acceptance record stores it."""
     measured = [test for test in result.tests if any(claim is result.claim for claim in test["claims"])]
     timed = next((test for test in (*measured, *result.tests) if test.get("phases")), {})
@@ -156,7 +156,7 @@ def word_of_classic(row: Json) -> str:
     return PROVEN if is_only_late else word(row["shown"])
 
 
-def of_classic(row: Json) -> Result:
+def of_classic(row: Json) -> ResultRow:
     """Return the result of such a row. Why it failed is told elsewhere, among the causes."""
     said, claim = word_of_classic(row), row["claim"]
     note = row["note"] if row["verdict"] in ("accepted", "stale", "waived") else ""
@@ -169,15 +169,15 @@ def of_classic(row: Json) -> Result:
     return _result(row["name"], said, claim, row["felt"], note)
 
 
-def _result(title: str, said: str, claim: Json | None, felt: Json | None, note: str) -> Result:
+def _result(title: str, said: str, claim: Json | None, felt: Json | None, note: str) -> ResultRow:
     if claim is None:
-        return Result(title, said, note=note)
+        return ResultRow(title, said, note=note)
     objective = "" if claim["objective"] is None else figures.objective(claim)
     if claim["measure"] == "time_after_return" and felt:  # users feel the whole reboot, which has no objective
         after = f"Guests responded {figures.figure(claim)} after their node was back"
         after += f" (objective: {objective})." if objective else "."
-        return Result(title, said, _figure(felt), note=words.joined(note, after))
-    return Result(title, said, _figure(claim), objective, note, claim)
+        return ResultRow(title, said, _figure(felt), note=words.joined(note, after))
+    return ResultRow(title, said, _figure(claim), objective, note, claim)
 
 
 def _figure(claim: Json) -> str:

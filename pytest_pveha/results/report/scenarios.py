@@ -87,7 +87,7 @@ class Option:
 
 
 @dataclass(frozen=True, slots=True)
-class Table:
+class ScenarioTable:
     """The scenarios with the choices of the filter."""
 
     scenarios: tuple[ScenarioRows, ...]
@@ -116,7 +116,7 @@ def table(
     timelines: Mapping[str, TestTimeline],
     anchors: Mapping[str, str],
     names: Mapping[str, str],
-) -> Table:
+) -> ScenarioTable:
     """Return the table of these tests.
 
     Args:
@@ -145,7 +145,7 @@ def table(
             )
         )
     verdicts = {shown.css: shown for shown in (of_test(test) for test in tests)}
-    return Table(
+    return ScenarioTable(
         tuple(scenarios),
         tuple(Option(f"v-{css}", shown.text) for css, shown in verdicts.items()),
         tuple(Option(classes[node], node) for node in nodes),

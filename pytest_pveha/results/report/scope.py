@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 from pytest_pveha.results.report import come_back, results, stalls, words
 from pytest_pveha.results.report.downtime import length, middle
 from pytest_pveha.terms import completeness as states
-from pytest_pveha.terms.completeness import GUEST, NODE, Completeness, Requirement
+from pytest_pveha.terms.completeness import GUEST, NODE, AcceptanceCriterion, Completeness
 
 Json = Mapping[str, Any]
 
@@ -27,7 +27,7 @@ class Fact(NamedTuple):
 
 
 def facts(
-    tests: Sequence[str], classics: int, needs: Sequence[Requirement], source: Json, names: Mapping[str, str]
+    tests: Sequence[str], classics: int, needs: Sequence[AcceptanceCriterion], source: Json, names: Mapping[str, str]
 ) -> Iterator[Fact]:
     """Yield the lines that have something to say.
 
@@ -54,7 +54,7 @@ def facts(
         yield _production(source, names)
 
 
-def requirements(verdict: Json, environment: Json) -> Sequence[Requirement]:
+def requirements(verdict: Json, environment: Json) -> Sequence[AcceptanceCriterion]:
     """Return the nodes and guests with their states after this run; by itself, if the site's others aren't known."""
     if stored := environment.get("completeness"):
         return Completeness.from_json(stored).requirements
@@ -64,10 +64,12 @@ def requirements(verdict: Json, environment: Json) -> Sequence[Requirement]:
     rows = [(NODE, node, node, word) for node, word in nodes.items()]
     guests = (verdict.get("come_back") or {}).get("guests", ())
     rows += [(GUEST, guest["guest"], guest["name"], come_back.word(guest)) for guest in guests if guest["ha"]]
-    return [Requirement(kind, key, name, _STATES.get(word, states.MISSING), "") for kind, key, name, word in rows]
+    return [
+        AcceptanceCriterion(kind, key, name, _STATES.get(word, states.MISSING), "") for kind, key, name, word in rows
+    ]
 
 
-def _not_proven(needs: Sequence[Requirement]) -> str:
+def _not_proven(needs: Sequence[AcceptanceCriterion]) -> str:
     named = {state: [one.name for one in needs if one.state == state] for state in _NOT_PROVEN}
     return " ".join(f"{state.capitalize()}: {words.listed(names)}." for state, names in named.items() if names)
 

@@ -13,7 +13,7 @@ from markupsafe import Markup
 from pytest_pveha.judge.timeline import ProbeTimeline, TestTimeline
 from pytest_pveha.results.report import badges, forecasts, margins, means, rebuild, results, svg, words
 from pytest_pveha.results.report.paths import matrix
-from pytest_pveha.results.report.timeline import Gap, gaps, worst_probes
+from pytest_pveha.results.report.timeline import AnswerGap, gaps, worst_probes
 from pytest_pveha.terms import durations, figures
 
 _ANSWERING: Final = "application"
@@ -119,7 +119,7 @@ class _Test:
                 for claim in claims
             )
             rows = [
-                svg.Bar(
+                svg.ValueBar(
                     self._name(claim["subject"]),
                     claim["value"],
                     claim["low"],
@@ -244,7 +244,7 @@ def _only_reported(claim: Mapping[str, Any]) -> bool:
     return claim["verdict"] == "accepted" and claim["objective"] is None and claim.get("op") != "none"
 
 
-def _gap_text(gap: Gap) -> str:
+def _gap_text(gap: AnswerGap) -> str:
     kind = "no good response" if gap.known else "unknown"
     end = f"to {durations.duration(gap.end)}" if gap.end is not None else "and not back while watched"
     return f"{kind} from {durations.duration(gap.start)} {end}"

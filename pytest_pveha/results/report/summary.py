@@ -13,12 +13,12 @@ from typing import Any, Final
 from pytest_pveha.judge import classic, endings
 from pytest_pveha.judge.verdict import NOT_RUN
 from pytest_pveha.results.report import badges, come_back, power_cut, results, scope, watched_update, words
-from pytest_pveha.results.report.causes import Cause, Names, causes
+from pytest_pveha.results.report.causes import GuestNames, VerdictReason, causes
 from pytest_pveha.results.report.compared import since
 from pytest_pveha.results.report.key_figures import key_figures
 from pytest_pveha.results.report.warnings import main_warnings, warnings
 from pytest_pveha.terms import durations
-from pytest_pveha.terms.completeness import Step
+from pytest_pveha.terms.completeness import NextStep
 from pytest_pveha.terms.levels import chosen_by_site
 from pytest_pveha.terms.pasting import shell_word
 from pytest_pveha.terms.production import never_crashes
@@ -66,14 +66,14 @@ class Summary:
     sentence: str
     """What passed, or the main cause."""
     scope: tuple[scope.Fact, ...]
-    results: tuple[results.Result, ...]
+    results: tuple[results.ResultRow, ...]
     """The classic tests, or the figures of a watched update."""
     left_out: str
     """Names the classic tests that aren't among them."""
-    timeline: power_cut.Timeline | None
-    causes: tuple[Cause, ...]
+    timeline: power_cut.LossTimeline | None
+    causes: tuple[VerdictReason, ...]
     """The main one first. Their remedies come before the steps."""
-    steps: tuple[Step, ...]
+    steps: tuple[NextStep, ...]
     notes: tuple[str, ...]
     """What else the reader must know, such as the main warnings."""
     facts: Mapping[str, str]
@@ -121,7 +121,7 @@ def summarise(verdict: Json, environment: Json) -> Summary:
     verdict = {**verdict, "tests": [{"findings": [], **test} for test in verdict["tests"]]}
     production, watched = verdict.get("production") or {}, verdict["scope"] == WATCH
     guests = come_back.names(verdict.get("come_back")) | (environment.get("guests") or {})
-    names = Names(guests, production.get("test_guests", ()))
+    names = GuestNames(guests, production.get("test_guests", ()))
     entries = [test for test in verdict["tests"] if test["verdict"] not in UNCOUNTED]
     tests = [] if watched else [results.of_test(test).word for test in entries if is_test(test["id"])]
     rows = [] if watched else [results.classic_row(one) for one in classic.results(verdict["tests"])]
@@ -162,7 +162,7 @@ def classics_passed(rows: Sequence[Json], nodes: Sequence[str], *, test_guests: 
     return _passed(which, proven, len(applying), nodes, test_guests=test_guests)
 
 
-def what_failed(main: Cause, entries: Sequence[Json], which: str = "") -> str:
+def what_failed(main: VerdictReason, entries: Sequence[Json], which: str = "") -> str:
     """Return which tests have the main cause's verdict, and that cause."""
     first = main.entries[0] if main.entries else ""
     which = which or _which(first, main.verdict, entries)
@@ -186,7 +186,7 @@ def left_out(rows: Sequence[Json]) -> str:
     return " ".join(f"{text}: {'; '.join(names)}." for text, names in named.items() if names)
 
 
-def timeline(rows: Sequence[Json]) -> power_cut.Timeline | None:
+def timeline(rows: Sequence[Json]) -> power_cut.LossTimeline | None:
     return next((power_cut.timeline(row) for row in rows if row["id"] == "power-cut"), None)
 
 
@@ -229,7 +229,7 @@ def _measured_test_guests(verdict: Json) -> bool:
     return any(claim["subject"] in production["test_guests"] for test in verdict["tests"] for claim in test["claims"])
 
 
-def _not_accepted(verdict: Json, entries: Sequence[Json], found: Sequence[Cause]) -> str:
+def _not_accepted(verdict: Json, entries: Sequence[Json], found: Sequence[VerdictReason]) -> str:
     word, gate = verdict["verdict"], verdict["gate"]["verdict"]
     tests = [test for test in entries if is_test(test["id"])]
     is_update = verdict["scope"] == WATCH or is_steered(verdict)
@@ -244,7 +244,7 @@ def _not_accepted(verdict: Json, entries: Sequence[Json], found: Sequence[Cause]
     return what_failed(found[0], entries, "the update" if is_update else "")
 
 
-def _causes(verdict: Json, entries: Sequence[Json], names: Names) -> list[Cause]:
+def _causes(verdict: Json, entries: Sequence[Json], names: GuestNames) -> list[VerdictReason]:
     """Return the causes of the tests, and before them what concerns the whole run, if that decides its verdict."""
     unfinished = [test for test in entries if (words.cause(test) or {}).get("code") in _UNFINISHED]
     found = causes([test for test in entries if test not in unfinished], names)
@@ -259,7 +259,7 @@ def _causes(verdict: Json, entries: Sequence[Json], names: Names) -> list[Cause]
         )
         details = words.sentence(words.named("; ".join(differences), names.guests)) if differences[1:] else ""
         others = [cause for cause in found if cause.sentence != first]
-        return [Cause("dirty", (), first, words.sentence(endings.HEAL), details), *others]
+        return [VerdictReason("dirty", (), first, words.sentence(endings.HEAL), details), *others]
     if verdict["verdict"] == "not proven":
         ranked = [*whole, *found]
     else:
@@ -267,33 +267,33 @@ def _causes(verdict: Json, entries: Sequence[Json], names: Names) -> list[Cause]
     return ranked or causes(unfinished, names)
 
 
-def _repeats(cause: Cause, others: Sequence[Cause]) -> bool:
+def _repeats(cause: VerdictReason, others: Sequence[VerdictReason]) -> bool:
     """Return whether it only says that the run ended for one of the other causes."""
     return any(other.sentence.rstrip(".…").lower() in cause.sentence.lower() for other in others)
 
 
-def _of_whole_run(item: Json, names: Names) -> Cause:
+def _of_whole_run(item: Json, names: GuestNames) -> VerdictReason:
     finding = item.get("finding", {"verdict": "not proven", "remedy": ""})
-    return Cause(finding["verdict"], (), names.sentence(item["reason"]), names.remedy(finding["remedy"]))
+    return VerdictReason(finding["verdict"], (), names.sentence(item["reason"]), names.remedy(finding["remedy"]))
 
 
 # --- the rest of the page
 
 
-def _steps(environment: Json, *, signable: bool) -> tuple[Step, ...]:
+def _steps(environment: Json, *, signable: bool) -> tuple[NextStep, ...]:
     """Return the steps that the run has stored. Runs of earlier versions have none."""
     if "next" not in environment and signable:
         command = f"pveha acceptance {shell_word(environment.get('inventory') or 'INVENTORY')}"
-        return (Step("See what the site's acceptance still needs:", (command,)),)
-    return tuple(Step(step["text"], tuple(step["commands"])) for step in environment.get("next") or ())
+        return (NextStep("See what the site's acceptance still needs:", (command,)),)
+    return tuple(NextStep(step["text"], tuple(step["commands"])) for step in environment.get("next") or ())
 
 
-def _watched(verdict: Json, environment: Json) -> Iterator[results.Result]:
+def _watched(verdict: Json, environment: Json) -> Iterator[results.ResultRow]:
     for one in key_figures(verdict, environment):
-        yield results.Result(one.name, results.word(one.verdict), one.figure, one.objective, f"Guests: {one.about}.")
+        yield results.ResultRow(one.name, results.word(one.verdict), one.figure, one.objective, f"Guests: {one.about}.")
 
 
-def _notes(verdict: Json, environment: Json, names: Names) -> Iterator[str]:
+def _notes(verdict: Json, environment: Json, names: GuestNames) -> Iterator[str]:
     compared = since(environment.get("comparison"), verdict["verdict"])
     if compared is not None and compared.state == "worse":
         yield words.joined(f"{compared.sentence}.", compared.changes and f"{compared.changes}.")

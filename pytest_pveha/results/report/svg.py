@@ -52,7 +52,7 @@ _PAINT = {
 
 
 @dataclass(frozen=True, slots=True)
-class Bar:
+class ValueBar:
     """A measured value with its bounds and its objective. ``high`` is None if the end was never seen."""
 
     label: str
@@ -114,7 +114,7 @@ class Curve:
     logarithmic: bool = False
 
 
-def bars(ident: str, title: str, description: str, rows: Sequence[Bar]) -> Markup:
+def bars(ident: str, title: str, description: str, rows: Sequence[ValueBar]) -> Markup:
     """Draw measured values as bars with error whiskers, each with a tick at its objective."""
     edges = [edge for row in rows for edge in (row.low, row.high, row.objective) if edge is not None]
     scale = _Scale(min([0.0, *edges]), max([0.0, *edges]) * 1.04, _LABELS, WIDTH - _FIGURES)
@@ -280,7 +280,7 @@ def _all_of(ticks: Sequence[float], size: int) -> bool:
     return any(ticks) and all(tick % size == 0 for tick in ticks)
 
 
-def _bar(scale: _Scale, row: Bar, y: float) -> Markup:
+def _bar(scale: _Scale, row: ValueBar, y: float) -> Markup:
     reach = row.value if row.value is not None else row.low
     parts = [
         _label(row.label, y),

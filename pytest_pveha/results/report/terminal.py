@@ -18,7 +18,7 @@ from pytest_pveha.results.report import (
     watched_update,
     words,
 )
-from pytest_pveha.results.report.causes import Cause
+from pytest_pveha.results.report.causes import VerdictReason
 from pytest_pveha.results.report.compared import since
 from pytest_pveha.results.report.gaps import gaps
 from pytest_pveha.results.report.statements import statements
@@ -97,7 +97,7 @@ def page_one(summary: Summary) -> list[Styled]:
     return _on_one_line(lines)
 
 
-def _label(cause: Cause) -> str:
+def _label(cause: VerdictReason) -> str:
     """The terminal also names a readiness check, so that people can select it."""
     if len(cause.entries) == 1 and words.is_readiness_check(cause.entries[0]):
         return f"Readiness check {words.role(cause.entries[0]) or words.scenario(cause.entries[0])}: "

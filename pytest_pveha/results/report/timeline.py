@@ -9,7 +9,7 @@ from pytest_pveha.judge.timeline import ChartedAnswers, ProbeTimeline
 
 
 @dataclass(frozen=True, slots=True)
-class Gap:
+class AnswerGap:
     """A time without good answers, in seconds after the fault.
 
     ``start`` is the first question without a good answer, ``end`` the next question with one; None if there was none.
@@ -24,7 +24,7 @@ class Gap:
     saw: str
 
 
-def gaps(probe: ProbeTimeline) -> Iterator[Gap]:
+def gaps(probe: ProbeTimeline) -> Iterator[AnswerGap]:
     """Yield the probe's times without good answers in order, without merging any."""
     waiting: list[ChartedAnswers] = []
     for segment in probe.segments:
@@ -54,7 +54,7 @@ def _silence(probe: ProbeTimeline) -> tuple[float, float]:
     )
 
 
-def _gap(waiting: list[ChartedAnswers], end: float | None) -> Gap:
+def _gap(waiting: list[ChartedAnswers], end: float | None) -> AnswerGap:
     bad = [segment for segment in waiting if segment.answer == "bad"]
     shown = bad or waiting
-    return Gap(bool(bad), shown[0].start, end, waiting[-1].end, shown[0].saw)
+    return AnswerGap(bool(bad), shown[0].start, end, waiting[-1].end, shown[0].saw)

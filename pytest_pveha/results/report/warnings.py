@@ -15,7 +15,7 @@ _SAME_ADVICE = {"stopped_by_policy": "shutdown-policy"}
 
 
 @dataclass(frozen=True, slots=True)
-class Warned:
+class WarningGroup:
     """The warnings with one code."""
 
     code: str
@@ -35,7 +35,7 @@ class Warned:
         return words.short(self.texts[0], 200) + (f" (and {more} more like it)" if more else "")
 
 
-def warnings(verdict: Mapping[str, Any], names: Mapping[str, str]) -> list[Warned]:
+def warnings(verdict: Mapping[str, Any], names: Mapping[str, str]) -> list[WarningGroup]:
     """Return the warnings in verdict.json by their codes, the most telling first."""
     by_code: dict[str, list[tuple[str, Mapping[str, Any]]]] = {}
     found = [(test["id"], finding) for test in verdict["tests"] for finding in test.get("findings", ())]
@@ -45,7 +45,7 @@ def warnings(verdict: Mapping[str, Any], names: Mapping[str, str]) -> list[Warne
     return [_warned(code, same, names) for code, same in by_code.items()]
 
 
-def main_warnings(warned: Sequence[Warned]) -> list[Warned]:
+def main_warnings(warned: Sequence[WarningGroup]) -> list[WarningGroup]:
     """Return all warnings about what happened in the run, and advice on the configuration until there are three."""
     happened = [one for one in warned if not all(map(_only_reads, one.tests))]
     repeated = {_SAME_ADVICE.get(one.code) for one in happened}
@@ -62,9 +62,9 @@ def _rank(finding: Mapping[str, Any]) -> tuple[bool, bool]:
     return finding["code"] == "not-in-inventory", finding["verdict"] != "rejected"
 
 
-def _warned(code: str, same: list[tuple[str, Mapping[str, Any]]], names: Mapping[str, str]) -> Warned:
+def _warned(code: str, same: list[tuple[str, Mapping[str, Any]]], names: Mapping[str, str]) -> WarningGroup:
     latest = list({(one["subject"] or one["headline"], one["verdict"]): one for _, one in same}.values())
-    return Warned(
+    return WarningGroup(
         code,
         tuple(words.named(words.told(one), names) for one in latest),
         words.capital(latest[0]["remedy"]),

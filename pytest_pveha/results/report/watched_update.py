@@ -15,7 +15,7 @@ _HOW: Final = {CLEAN: "rebooted", RESET: "was reset"}
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class UpdateStep:
     """A reboot or a move, with the time of day (UTC) at which it began."""
 
     at: str
@@ -79,12 +79,12 @@ def _versions(before: Mapping[str, str], after: Mapping[str, str] | None) -> tup
     return tuple(map(told, sorted(before, key=lambda part: part not in MAIN_PARTS)))
 
 
-def steps(verdict: Mapping[str, Any], names: Mapping[str, str]) -> tuple[Step, ...]:
+def steps(verdict: Mapping[str, Any], names: Mapping[str, str]) -> tuple[UpdateStep, ...]:
     """Return the update's reboots and moves in their order; none if the run watched no update."""
     update = verdict.get("update") or {"reboots": [], "moves": []}
     told = [(row["at"] or "", _reboot(row)) for row in update["reboots"]]
     told += [(row["at"] or "", words.named(_move(row), names)) for row in update["moves"]]
-    return tuple(Step(at.partition("T")[2].removesuffix("Z"), text) for at, text in sorted(told))
+    return tuple(UpdateStep(at.partition("T")[2].removesuffix("Z"), text) for at, text in sorted(told))
 
 
 def _reboot(row: Mapping[str, Any]) -> str:

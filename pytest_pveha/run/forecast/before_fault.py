@@ -10,13 +10,13 @@ from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.passes import one_pass
 from pytest_pveha.record.kinds import ForecastGuest, ForecastLine
 from pytest_pveha.run.forecast.node_loss import outcomes
-from pytest_pveha.run.forecast.timing import Measured
+from pytest_pveha.run.forecast.timing import MeasuredTimes
 
 
 class Forecaster:
     """Makes the forecasts of one run. It reads each guest's configuration only once."""
 
-    def __init__(self, site: Site, measured: Measured) -> None:
+    def __init__(self, site: Site, measured: MeasuredTimes) -> None:
         self._site = site
         self._measured = measured
         self._hardware: dict[str, Hardware] = {}
@@ -35,7 +35,7 @@ class Forecaster:
         Raises:
             SiteError: the cluster's state can't be read.
         """
-        measured = self._measured if alone and len(lost) == 1 else Measured(start=self._measured.start)
+        measured = self._measured if alone and len(lost) == 1 else MeasuredTimes(start=self._measured.start)
         with one_pass(self._site.clock):
             found = outcomes(ClusterState(self._site, self._hardware, gone), lost, measured, lives_on)
         guests = {

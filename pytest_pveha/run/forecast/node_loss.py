@@ -11,7 +11,7 @@ from pytest_pveha.observe.failover import model
 from pytest_pveha.observe.replication import worst_lag
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.run.forecast import timing
-from pytest_pveha.run.forecast.timing import Measured, Span
+from pytest_pveha.run.forecast.timing import MeasuredTimes, Span
 from pytest_pveha.terms.guest_id import GuestId
 
 Fate = model.Fate | Literal["may-stay-down", "stops"]
@@ -19,7 +19,7 @@ Fate = model.Fate | Literal["may-stay-down", "stops"]
 
 
 @dataclass(frozen=True, slots=True)
-class Outcome:
+class TimedOutcome:
     """What becomes of one guest. Times are seconds since the failure."""
 
     sid: str
@@ -56,7 +56,9 @@ def keeps_quorum(state: ClusterState, lost: Collection[str]) -> bool:
     return state.votes.left(lost) >= state.votes.needed
 
 
-def outcomes(state: ClusterState, lost: Collection[str], measured: Measured, lives_on: float = 0.0) -> list[Outcome]:
+def outcomes(
+    state: ClusterState, lost: Collection[str], measured: MeasuredTimes, lives_on: float = 0.0
+) -> list[TimedOutcome]:
     """Return what becomes of each running guest of the lost nodes.
 
     Args:
@@ -64,28 +66,30 @@ def outcomes(state: ClusterState, lost: Collection[str], measured: Measured, liv
     """
     halts = "HA is disarmed" if state.manager.disarmed else "" if keeps_quorum(state, lost) else "quorum is lost"
     restarts = _Restarts(state, lost, measured, lives_on)
-    found = {sid: restarts.next(one) for sid, one in state.failover(model.Loss(frozenset(lost), halts=halts)).items()}
+    found = {
+        sid: restarts.next(one) for sid, one in state.failover(model.LostParts(frozenset(lost), halts=halts)).items()
+    }
     return [found[sid] for sid in state.running if sid in found]
 
 
 class _Restarts:
     """The starts on the remaining nodes, in HA's order. Each takes a worker."""
 
-    def __init__(self, state: ClusterState, lost: Collection[str], measured: Measured, lives_on: float) -> None:
+    def __init__(self, state: ClusterState, lost: Collection[str], measured: MeasuredTimes, lives_on: float) -> None:
         self._state = state
         self._lost = lost
         self._measured = measured
         self._lives_on = lives_on
         self._ahead: dict[str, list[float]] = {}
 
-    def next(self, one: model.Outcome) -> Outcome:
+    def next(self, one: model.GuestOutcome) -> TimedOutcome:
         fate: Fate = one.fate if one.certain else "may-stay-down"
-        outcome = Outcome(one.sid, self._state.names[one.sid], fate, one.why, one.nodes, one.why_unsure)
+        outcome = TimedOutcome(one.sid, self._state.names[one.sid], fate, one.why, one.nodes, one.why_unsure)
         if fate not in ("restarts", "may-stay-down"):
             return outcome
         return self._timed(replace(outcome, overfills=" or ".join(one.nodes) if one.overcommits else ""))
 
-    def _timed(self, outcome: Outcome) -> Outcome:
+    def _timed(self, outcome: TimedOutcome) -> TimedOutcome:
         state, manager, nodes = self._state, self._state.manager, outcome.nodes
         master = manager.master in self._lost if manager.master in state.online else None
         fence = timing.fenced(master=master, noticed=state.ring.settles, lives_on=self._lives_on)
@@ -104,7 +108,7 @@ class _Restarts:
         )
 
 
-def with_data_loss(state: ClusterState, outcome: Outcome) -> Outcome:
+def with_data_loss(state: ClusterState, outcome: TimedOutcome) -> TimedOutcome:
     """Add how old the replica can be from which the guest starts. A job that fails leaves an older one."""
     jobs = state.replicas(outcome.sid, state.running[outcome.sid]) if outcome.starts else None
     jobs = [job for job in jobs or () if job.target in outcome.nodes and job.last_sync]

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.record.kinds import GuestOutlook, OutlookLine, RecoveryTimes
 from pytest_pveha.run.forecast.node_loss import outcomes
-from pytest_pveha.run.forecast.timing import Measured
+from pytest_pveha.run.forecast.timing import MeasuredTimes
 
 
 def outlook(
@@ -22,7 +22,7 @@ def outlook(
     serving = {guest.sid for guest in state.site.guests if guest.probes or guest.served_slowly}
     disks = set(test_guests.items())
     for node in state.online:
-        lost = outcomes(state, [node], Measured())
+        lost = outcomes(state, [node], MeasuredTimes())
         first = min((one.starts[1] for one in lost if one.starts), default=0.0)
         for one in lost:
             hardware = state.hardware(one.sid)

@@ -25,7 +25,7 @@ SLACK: Final = 5.0
 
 
 @dataclass(frozen=True, slots=True)
-class Measured:
+class MeasuredTimes:
     """What earlier runs measured on this site."""
 
     boots: Mapping[str, Span] = field(default_factory=dict)
@@ -54,7 +54,9 @@ def start_task(vmid: str, took: Mapping[str, int]) -> float:
     return max(QUICKEST, took.get(vmid, statistics.median(took.values())) + 2)  # tasks have whole seconds
 
 
-def started(fence: Span, *, idle: bool, task: float, ahead: Sequence[float], workers: int, measured: Measured) -> Span:
+def started(
+    fence: Span, *, idle: bool, task: float, ahead: Sequence[float], workers: int, measured: MeasuredTimes
+) -> Span:
     """Return when the guest's process runs.
 
     Args:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-from pytest_pveha.results.history import Entry, History
+from pytest_pveha.results.history import History, HistoryEntry
 from pytest_pveha.results.history.samples import FENCING, GUEST_START, START_BY_HA, Sample
-from pytest_pveha.run.forecast.timing import Measured
+from pytest_pveha.run.forecast.timing import MeasuredTimes
 
 RECENT: Final = 5
 """How many of the newest measurements of a boot or start count."""
@@ -33,7 +33,7 @@ class TrackRecord:
         return f"Of the last {self.checked} forecasts, {self.held} held."
 
 
-def _runs(history: History) -> list[Entry]:
+def _runs(history: History) -> list[HistoryEntry]:
     return sorted((*history.entries, *history.killed), key=lambda entry: entry.folder)
 
 
@@ -42,7 +42,7 @@ def track_record(history: History) -> TrackRecord:
     return TrackRecord(sum(results), len(results))
 
 
-def measured(history: History) -> Measured:
+def measured(history: History) -> MeasuredTimes:
     """Return the times of the newest recoveries after a fence. A start in a migration or reboot is no such boot."""
     boots: dict[str, list[Sample]] = {}
     starts: list[float] = []
@@ -53,7 +53,7 @@ def measured(history: History) -> Measured:
                 boots.setdefault(sample.subject, []).append(sample)
             elif sample.of == START_BY_HA:
                 starts.append(sample.high)
-    return Measured(
+    return MeasuredTimes(
         {
             sid: (min(sample.low for sample in samples[-RECENT:]), max(sample.high for sample in samples[-RECENT:]))
             for sid, samples in boots.items()

@@ -12,8 +12,8 @@ from pytest_pveha.handles.storage.storages import Defined
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.run.forecast import node_loss
 from pytest_pveha.run.forecast.ceph_loss import CEPH_TYPES, HostLoss, host_losses
-from pytest_pveha.run.forecast.node_loss import Outcome
-from pytest_pveha.run.forecast.timing import Measured
+from pytest_pveha.run.forecast.node_loss import TimedOutcome
+from pytest_pveha.run.forecast.timing import MeasuredTimes
 from pytest_pveha.run.forecast.topology import Topology, topology
 from pytest_pveha.run.forecast.words import about, listed, sentences
 from pytest_pveha.terms.durations import length
@@ -21,11 +21,11 @@ from pytest_pveha.terms.durations import length
 Kind = Literal["node", "link", "storage", "ceph-host", "quorum-device"]
 
 _STAYS_DOWN = ("no-memory", "cannot-start", "no-node", "not-recovered", "stops")
-_UNMEASURED = Measured()
+_UNMEASURED = MeasuredTimes()
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class FailureRow:
     """One failure."""
 
     kind: Kind
@@ -36,7 +36,7 @@ class Row:
     sentences: tuple[str, ...]
     single_point: bool = False
     """Whether this failure alone stops the cluster, a shared storage, or a guest that HA should protect."""
-    guests: tuple[Outcome, ...] = ()
+    guests: tuple[TimedOutcome, ...] = ()
     """Every guest that is hit. The sentences may name only some."""
 
 
@@ -44,7 +44,7 @@ class Row:
 class WhatIf:
     """The forecast for each single failure."""
 
-    rows: tuple[Row, ...]
+    rows: tuple[FailureRow, ...]
     topology: Topology
     unknown: tuple[str, ...] = ()
     """Sentences about what the given access couldn't show."""
@@ -67,7 +67,7 @@ class WhatIf:
         return data
 
 
-def what_if(site: Site, measured: Measured = _UNMEASURED, rto: Mapping[str, float] | None = None) -> WhatIf:
+def what_if(site: Site, measured: MeasuredTimes = _UNMEASURED, rto: Mapping[str, float] | None = None) -> WhatIf:
     """Read the cluster, and forecast each single failure. A token with the role PVEAuditor suffices.
 
     In the pass of the readiness checks it asks little that they haven't read.
@@ -93,10 +93,12 @@ def what_if(site: Site, measured: Measured = _UNMEASURED, rto: Mapping[str, floa
     return WhatIf(tuple(rows), layout, tuple(state.unknown))
 
 
-def _node(state: ClusterState, node: str, ceph: HostLoss | None, measured: Measured, rto: Mapping[str, float]) -> Row:
+def _node(
+    state: ClusterState, node: str, ceph: HostLoss | None, measured: MeasuredTimes, rto: Mapping[str, float]
+) -> FailureRow:
     title = f"{node} fails"
     if node not in state.online:
-        return Row("node", node, title, (f"{node} is offline already.",))
+        return FailureRow("node", node, title, (f"{node} is offline already.",))
     guests = [node_loss.with_data_loss(state, guest) for guest in node_loss.outcomes(state, [node], measured)]
     said, stopped = [], []
     if not (quorate := node_loss.keeps_quorum(state, [node])):
@@ -113,15 +115,15 @@ def _node(state: ClusterState, node: str, ceph: HostLoss | None, measured: Measu
     said += sentences(guests)
     unprotected = bool(guests) and not state.manager.services
     single = not quorate or unprotected or any(guest.fate in _STAYS_DOWN for guest in guests)
-    return Row("node", node, title, tuple(said or ["No guest runs there."]), single, tuple(guests))
+    return FailureRow("node", node, title, tuple(said or ["No guest runs there."]), single, tuple(guests))
 
 
 def _on(state: ClusterState, nodes: Collection[str]) -> set[str]:
     return {sid for sid, node in state.running.items() if node in nodes}
 
 
-def _stopped(state: ClusterState, sids: Collection[str], why: str) -> list[Outcome]:
-    return [Outcome(sid, state.names[sid], "stops", why) for sid in state.running if sid in sids]
+def _stopped(state: ClusterState, sids: Collection[str], why: str) -> list[TimedOutcome]:
+    return [TimedOutcome(sid, state.names[sid], "stops", why) for sid in state.running if sid in sids]
 
 
 def _resets(state: ClusterState, nodes: Sequence[str]) -> Iterator[str]:
@@ -136,7 +138,7 @@ def _resets(state: ClusterState, nodes: Sequence[str]) -> Iterator[str]:
         yield f"Guests on {listed(rest)} keep running, but none can be started or changed."
 
 
-def _links(state: ClusterState, links: Mapping[int, Mapping[str, str]]) -> Iterator[Row]:
+def _links(state: ClusterState, links: Mapping[int, Mapping[str, str]]) -> Iterator[FailureRow]:
     reached = None
     if len(links) > 1:
         without = "Only SSH shows whether each corosync link is up; the forecast assumes that it is."
@@ -147,7 +149,7 @@ def _links(state: ClusterState, links: Mapping[int, Mapping[str, str]]) -> Itera
         title, others = f"link {link} fails", [str(other) for other in links if other != link]
         if working := [other for other in others if int(other) not in down]:
             said = f"Corosync continues on link {listed(working, 'or')}, and no guest is affected."
-            yield Row("link", str(link), title, (said,))
+            yield FailureRow("link", str(link), title, (said,))
             continue
         cause = f"link {listed(others)} doesn't reach all nodes" if others else "there is no second link"
         if others:
@@ -160,21 +162,25 @@ def _links(state: ClusterState, links: Mapping[int, Mapping[str, str]]) -> Itera
         else:
             hit = _stopped(state, _on(state, state.resetting(state.online)), "its node resets itself")
             effect = list(_resets(state, state.online))
-            yield Row("link", str(link), title, (f"The cluster loses quorum: {cause}.", *effect), True, tuple(hit))
+            yield FailureRow(
+                "link", str(link), title, (f"The cluster loses quorum: {cause}.", *effect), True, tuple(hit)
+            )
             continue
-        yield Row("link", str(link), title, (f"The cluster splits: {cause}.", *effect), single_point=True)
+        yield FailureRow("link", str(link), title, (f"The cluster splits: {cause}.", *effect), single_point=True)
 
 
-def _storage(state: ClusterState, storage: Defined, ceph: Mapping[str, HostLoss]) -> Row:
+def _storage(state: ClusterState, storage: Defined, ceph: Mapping[str, HostLoss]) -> FailureRow:
     name = storage.name
     users = _stopped(state, {sid for sid in state.running if name in state.storages_of(sid)}, f"a disk is on {name}")
     title = f"storage {name} fails" if storage.shared else f"storage {name} fails on a node"
     names = [guest.name for guest in users]
     if not users:
-        return Row("storage", name, title, ("No running guest has a disk on it.",))
+        return FailureRow("storage", name, title, ("No running guest has a disk on it.",))
     if not storage.shared:
         said = about(names, "{guests} stops if that is its node.", "Of {guests}, those on that node stop.")
-        return Row("storage", name, title, (said, "HA moves no guest, because the node lives."), guests=tuple(users))
+        return FailureRow(
+            "storage", name, title, (said, "HA moves no guest, because the node lives."), guests=tuple(users)
+        )
     said = about(names, "{guests} stops, and HA can't help.", "{guests} stop, and HA can't help.")
     single, server = False, state.storages.get(storage.base, storage)
     if storage.type in CEPH_TYPES:
@@ -189,7 +195,7 @@ def _storage(state: ClusterState, storage: Defined, ceph: Mapping[str, HostLoss]
         single = True
         why = f"It depends on {f'the server {server.server}' if server.server else 'one storage system'}; "
         why += "Proxmox VE can't see whether that is redundant."
-    return Row("storage", name, title, (said, why), single, tuple(users))
+    return FailureRow("storage", name, title, (said, why), single, tuple(users))
 
 
 def _on_ceph(state: ClusterState, loss: HostLoss) -> set[str]:
@@ -202,7 +208,7 @@ def _on_ceph(state: ClusterState, loss: HostLoss) -> set[str]:
     return {sid for sid in state.running if stopped & state.storages_of(sid)} if stopped else set()
 
 
-def _ceph_host(state: ClusterState, host: str, loss: HostLoss) -> Row:
+def _ceph_host(state: ClusterState, host: str, loss: HostLoss) -> FailureRow:
     said = []
     if not loss.has_quorum:
         said.append(f"Ceph stops: only {loss.mons_left} of {loss.mons} monitors are left.")
@@ -222,10 +228,10 @@ def _ceph_host(state: ClusterState, host: str, loss: HostLoss) -> Row:
     if hung:
         said.append(about([guest.name for guest in hung], "{guests} hangs.", "{guests} hang."))
     single = not loss.has_quorum or bool(loss.blocked)
-    return Row("ceph-host", host, f"Ceph on {host} fails", tuple(said), single, tuple(hung))
+    return FailureRow("ceph-host", host, f"Ceph on {host} fails", tuple(said), single, tuple(hung))
 
 
-def _quorum_device(state: ClusterState) -> Iterator[Row]:
+def _quorum_device(state: ClusterState) -> Iterator[FailureRow]:
     device, votes = state.device, state.votes
     if device is None:
         return
@@ -233,11 +239,11 @@ def _quorum_device(state: ClusterState) -> Iterator[Row]:
     if left < votes.needed:
         hit = _stopped(state, _on(state, state.resetting(state.online)), "its node resets itself")
         lost = f"The cluster loses quorum: it needs {votes.needed} votes and keeps {left}."
-        yield Row("quorum-device", device.host, title, (lost, *_resets(state, state.online)), True, tuple(hit))
+        yield FailureRow("quorum-device", device.host, title, (lost, *_resets(state, state.online)), True, tuple(hit))
         return
     said = ["No guest is affected." if device.connected else "It doesn't vote now, so nothing changes."]
     if left - max(votes.nodes.values()) < votes.needed:
         said.append("Until it is back, the loss of one node costs the cluster its quorum.")
     else:
         said.append(f"Until it is back, the loss of a node stalls quorum for up to {length(corosync.DEVICE_WAIT)}.")
-    yield Row("quorum-device", device.host, title, tuple(said))
+    yield FailureRow("quorum-device", device.host, title, tuple(said))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from typing import Final
 
-from pytest_pveha.run.forecast.node_loss import Outcome
+from pytest_pveha.run.forecast.node_loss import TimedOutcome
 from pytest_pveha.terms.durations import length, span
 
 MOST_NAMES: Final = 5
@@ -41,23 +41,23 @@ def about(names: Sequence[str], one: str, several: str, **fields: str) -> str:
     return (one if len(names) == 1 else several).format(guests=listed(names), nodes=listed(names), **fields)
 
 
-def sentences(outcomes: Sequence[Outcome]) -> list[str]:
+def sentences(outcomes: Sequence[TimedOutcome]) -> list[str]:
     """Return what happens to the guests of a lost node."""
     return [*_restarts(outcomes), *_data_loss(outcomes), *_down(outcomes), *_objectives(outcomes)]
 
 
-def _groups(outcomes: Iterable[Outcome], key: Callable[[Outcome], Hashable]) -> list[list[Outcome]]:
-    groups: dict[Hashable, list[Outcome]] = {}
+def _groups(outcomes: Iterable[TimedOutcome], key: Callable[[TimedOutcome], Hashable]) -> list[list[TimedOutcome]]:
+    groups: dict[Hashable, list[TimedOutcome]] = {}
     for outcome in outcomes:
         groups.setdefault(key(outcome), []).append(outcome)
     return list(groups.values())
 
 
-def _names(outcomes: Iterable[Outcome]) -> list[str]:
+def _names(outcomes: Iterable[TimedOutcome]) -> list[str]:
     return [outcome.name for outcome in outcomes]
 
 
-def _restarts(outcomes: Sequence[Outcome]) -> Iterator[str]:
+def _restarts(outcomes: Sequence[TimedOutcome]) -> Iterator[str]:
     restarting = [outcome for outcome in outcomes if outcome.fate == "restarts"]
     groups = _groups(restarting, lambda outcome: (outcome.nodes, outcome.responds is None))
     spread = len(groups) > MOST_SENTENCES
@@ -85,8 +85,8 @@ def _restarts(outcomes: Sequence[Outcome]) -> Iterator[str]:
         )
 
 
-def _data_loss(outcomes: Sequence[Outcome]) -> Iterator[str]:
-    def late(outcome: Outcome) -> bool:
+def _data_loss(outcomes: Sequence[TimedOutcome]) -> Iterator[str]:
+    def late(outcome: TimedOutcome) -> bool:
         return outcome.replicated_every is None or (outcome.loses or 0) > 2 * outcome.replicated_every + 60
 
     losing = [outcome for outcome in outcomes if outcome.loses is not None]
@@ -104,7 +104,7 @@ def _data_loss(outcomes: Sequence[Outcome]) -> Iterator[str]:
         )
 
 
-def _down(outcomes: Sequence[Outcome]) -> Iterator[str]:
+def _down(outcomes: Sequence[TimedOutcome]) -> Iterator[str]:
     for fate, (one, several) in _DOWN.items():
         groups = _groups((outcome for outcome in outcomes if outcome.fate == fate), lambda outcome: outcome.why)
         shown = groups if len(groups) <= MOST_SENTENCES else groups[: MOST_SENTENCES - 1]
@@ -114,7 +114,7 @@ def _down(outcomes: Sequence[Outcome]) -> Iterator[str]:
             yield f"The same goes for {listed(_names(rest))}, for similar reasons."
 
 
-def _objectives(outcomes: Sequence[Outcome]) -> Iterator[str]:
+def _objectives(outcomes: Sequence[TimedOutcome]) -> Iterator[str]:
     for group in _groups((outcome for outcome in outcomes if outcome.misses_rto), lambda outcome: outcome.rto):
         one, several = "{guests} misses its RTO of {rto}.", "{guests} miss their RTO of {rto}."
         yield about(_names(group), one, several, rto=length(group[0].rto or 0))
@@ -124,6 +124,6 @@ def _objectives(outcomes: Sequence[Outcome]) -> Iterator[str]:
         yield about(_names(group), one, several, rto=length(group[0].rto or 0))
 
 
-def _may_be_late(outcome: Outcome) -> bool:
+def _may_be_late(outcome: TimedOutcome) -> bool:
     times = outcome.responds or outcome.starts
     return outcome.rto is not None and times is not None and times[1] > outcome.rto

@@ -10,7 +10,7 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.findings import meant
 from pytest_pveha.observe.answer import Answer, yes
 from pytest_pveha.run.planning.answer import PreflightAnswer, answer_to
-from pytest_pveha.terms.alerts import Names
+from pytest_pveha.terms.alerts import NameFinder
 from pytest_pveha.terms.finding import some
 
 
@@ -30,7 +30,7 @@ def ask_alerts(site: Site) -> Iterator[PreflightAnswer]:
         return
 
     def read() -> Answer:
-        alerts, names = monitoring.source.read(), Names(monitoring.names)
+        alerts, names = monitoring.source.read(), NameFinder(monitoring.names)
         ours = [f"{one.name} ({', '.join(named)})" for one in alerts if (named := names.subjects_in(one.text))]
         about = f"; these name parts of this site, and won't count for a fault: {some(ours)}" if ours else ""
         return yes(f"{monitoring.source} lists {len(alerts)} open alert{'s' * (len(alerts) != 1)}{about}")

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from pytest_pveha.errors import AuthRefused, SiteError
-from pytest_pveha.faults.safety.objections.codes import Cause, cause_of
+from pytest_pveha.faults.safety.objections.codes import ObjectionKind, cause_of
 from pytest_pveha.observe.answer import Answer, Verdict, cant_tell, no
 from pytest_pveha.terms.finding import Finding
 
@@ -39,11 +39,11 @@ class PreflightAnswer:
     def of(cls, what: str, finding: Finding, *, blocks: bool = True, only: tuple[str, ...] = ()) -> PreflightAnswer:
         """Return the answer that tells this finding and its remedy."""
         cause = cause_of(finding)
-        unknown = finding.verdict == "inconclusive" or cause is Cause.UNKNOWN
+        unknown = finding.verdict == "inconclusive" or cause is ObjectionKind.UNKNOWN
         text = finding.details if finding.details and what in finding.headline else finding.text  # not the title twice
         saw = f"{text}. {finding.remedy}" if finding.remedy else text
         verdict: Verdict = "cant_tell" if unknown else "no"
-        passes = cause is Cause.PASSING
+        passes = cause is ObjectionKind.PASSING
         return cls(verdict, what, saw, blocks and finding.counts, only, not finding.counts, passes, finding=finding)
 
     def __str__(self) -> str:

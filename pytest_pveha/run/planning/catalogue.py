@@ -19,7 +19,7 @@ from pytest_pveha.terms.durations import length
 
 
 @dataclass(frozen=True, slots=True)
-class ListedTest:
+class CatalogueTest:
     """A test of the suites, without its targets."""
 
     id: str
@@ -50,7 +50,7 @@ class ListedTest:
         return footprint_of(self.declared, self.params).risk
 
 
-def tests() -> list[ListedTest]:
+def tests() -> list[CatalogueTest]:
     """Return the tests, those that risk least first."""
     import_module("pytest_pveha.hooks.events")
     return sorted(_tests(), key=lambda test: test.risk)
@@ -61,7 +61,7 @@ def checks() -> list[Check]:
     return [check for part in PARTS for check in checks_about(part)]
 
 
-def _tests() -> Iterator[ListedTest]:
+def _tests() -> Iterator[CatalogueTest]:
     for file in sorted(SUITES.glob("*/test_*.py")):
         module = runpy.run_path(str(file))
         for name, function in module.items():
@@ -69,7 +69,7 @@ def _tests() -> Iterator[ListedTest]:
                 yield _listed(f"suites/{file.relative_to(SUITES).as_posix()}::{name}", function, module)
 
 
-def _listed(test: str, function: Callable[..., Any], module: Mapping[str, Any]) -> ListedTest:
+def _listed(test: str, function: Callable[..., Any], module: Mapping[str, Any]) -> CatalogueTest:
     fixtures = dict.fromkeys(inspect.signature(function).parameters, "")
     of_file = module.get("pytestmark", [])
     marks = [*getattr(function, "pytestmark", []), *(of_file if isinstance(of_file, list) else [of_file])]
@@ -77,5 +77,5 @@ def _listed(test: str, function: Callable[..., Any], module: Mapping[str, Any]) 
     event = next((EVENTS[name] for name in fixtures if name in EVENTS), None)
     promise = (inspect.getdoc(function) or "").partition("\n")[0]
     if event is None:
-        return ListedTest(test, promise, declared, params=fixtures)
-    return ListedTest(test, promise, event.declared, event.name, dict.fromkeys(event.fixtures, ""))
+        return CatalogueTest(test, promise, declared, params=fixtures)
+    return CatalogueTest(test, promise, event.declared, event.name, dict.fromkeys(event.fixtures, ""))

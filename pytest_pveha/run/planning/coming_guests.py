@@ -7,9 +7,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from pytest_pveha.handles.site import Site
-from pytest_pveha.run.plan import PlanScene, Resident
+from pytest_pveha.run.plan import PlacedGuest, PlanScene
 from pytest_pveha.scenario import target_needs as needs
-from pytest_pveha.scenario.target_needs import Asked, Need
+from pytest_pveha.scenario.target_needs import Need, TargetSurvey
 from pytest_pveha.staging.provision.layout import OwnGuest
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.left_out import NOT_APPLICABLE
@@ -20,12 +20,12 @@ def scene_with(scene: PlanScene, own: Sequence[OwnGuest]) -> PlanScene:
     """Return the scene with these test guests. Nobody knows which node an idle cluster will make CRM master."""
     if not own:
         return scene
-    guests = (*scene.guests, *(Resident(guest.sid, guest.name, guest.node, ha=True) for guest in own))
+    guests = (*scene.guests, *(PlacedGuest(guest.sid, guest.name, guest.node, ha=True) for guest in own))
     busy = Counter(scene.busy) + Counter(guest.node for guest in own)
     return replace(scene, guests=guests, busy=busy, master=scene.master if scene.busy else None)
 
 
-def lacked(asked: Asked, own: Sequence[OwnGuest], need: Need, target: str) -> Finding | None:
+def lacked(asked: TargetSurvey, own: Sequence[OwnGuest], need: Need, target: str) -> Finding | None:
     """Return why the target won't have what is needed once these test guests run; None if it will."""
     here = [guest for guest in own if guest.node == target]
     if need is needs.no_ha_guests and here:

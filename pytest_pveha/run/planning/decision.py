@@ -8,18 +8,18 @@ from functools import cache
 from itertools import chain, filterfalse
 
 from pytest_pveha.faults.fault import Reach
-from pytest_pveha.faults.safety.objections.codes import Cause, cause_of
+from pytest_pveha.faults.safety.objections.codes import ObjectionKind, cause_of
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.record.kinds import Foreseen
 from pytest_pveha.results.history import History
 from pytest_pveha.run.gate import Gate
 from pytest_pveha.run.plan import PlanScene, permitted, rooms_of
-from pytest_pveha.run.planning.predictions import Prediction, prediction_for
+from pytest_pveha.run.planning.predictions import PredictedFailure, prediction_for
 from pytest_pveha.run.planning.reaches import OsdsOn, Way, touched, ways
 from pytest_pveha.run.planning.watchdogs import tried_before
 from pytest_pveha.run.selection.granted import granted
 from pytest_pveha.run.selection.hazards import (
-    Result,
+    EarlierResult,
     Sharing,
     hazards,
     restore_required,
@@ -75,7 +75,7 @@ class Decision:
 
 
 @dataclass(frozen=True, slots=True)
-class Knowledge:
+class DecisionFacts:
     """What decisions rest on."""
 
     inventory: InventoryFile
@@ -84,7 +84,7 @@ class Knowledge:
     gate: Gate = field(default_factory=Gate)
     objections: Callable[[Reach], Sequence[Finding]] = lambda reach: ()
     osds_on: OsdsOn = lambda node: ()
-    predicts: Callable[[Prediction], Sequence[Finding]] = lambda prediction: ()
+    predicts: Callable[[PredictedFailure], Sequence[Finding]] = lambda prediction: ()
     lacks: Callable[[Need, str], Finding | None] = lambda need, target: None
     """Says why that target doesn't have what is needed."""
     preflights: Callable[[SuiteTest, str], Sequence[Finding]] = lambda test, target: ()
@@ -96,7 +96,7 @@ class Knowledge:
     keep_going: bool = False
     """Whether riskier tests run after a failure."""
 
-    def decide(self, test: SuiteTest, targets: Sequence[str], earlier: Sequence[Result]) -> Decision:
+    def decide(self, test: SuiteTest, targets: Sequence[str], earlier: Sequence[EarlierResult]) -> Decision:
         """Decide about a destructive test.
 
         Args:
@@ -175,13 +175,13 @@ class Knowledge:
     def foresee(self, tests: Iterable[tuple[SuiteTest, Sequence[str]]]) -> dict[str, Decision]:
         """Decide about these tests and their targets in their order, as if all that may run were accepted."""
         decisions: dict[str, Decision] = {}
-        earlier: list[Result] = []
+        earlier: list[EarlierResult] = []
         for test, targets in tests:
             decision = decisions[test.id] = self.decide(test, targets, earlier)
-            earlier.append(Result(test, decision.verdict, nodes=targets))
+            earlier.append(EarlierResult(test, decision.verdict, nodes=targets))
         return decisions
 
-    def stops(self, test: SuiteTest, earlier: Sequence[Result]) -> tuple[Finding, ...]:
+    def stops(self, test: SuiteTest, earlier: Sequence[EarlierResult]) -> tuple[Finding, ...]:
         """Return why earlier results stop the test. A reason about a guest or node stops it only there."""
         results = [*earlier, *still_failed(earlier, self.history)]
         found = [] if self.keep_going else hazards(test, results, self.sharing)
@@ -196,12 +196,12 @@ class Knowledge:
         """Return whether the test needs watchdogs that work, because it leaves production's guests to them."""
         return test.footprint.waits_for_watchdog and not test.pin.emptied and not self.keep_going
 
-    def _watchdogs_unproven(self, earlier: Sequence[Result], stops: Sequence[Finding]) -> list[Finding]:
+    def _watchdogs_unproven(self, earlier: Sequence[EarlierResult], stops: Sequence[Finding]) -> list[Finding]:
         """Return the watchdogs that no test may rely on. A plan counts on no test of them that the consent lacks."""
         tests = [one for one in earlier if one.test.footprint.tries_watchdog and granted(one.test, self.inventory)]
         return watchdogs_unproven(tests, stops, self._homes, tried_before(self.history)) if tests else []
 
-    def _watchdogs_failed(self, test: SuiteTest, earlier: Sequence[Result]) -> list[Finding]:
+    def _watchdogs_failed(self, test: SuiteTest, earlier: Sequence[EarlierResult]) -> list[Finding]:
         """Return the watchdogs that earlier runs have disproved, where production depends on them without a waiver."""
         if not self._guards_watchdogs(test):
             return []
@@ -240,7 +240,7 @@ def _rules_out(finding: Finding) -> bool:
 
 
 def _lasts(finding: Finding) -> bool:
-    return cause_of(finding) is not Cause.PASSING
+    return cause_of(finding) is not ObjectionKind.PASSING
 
 
 def _each_once(findings: Iterable[Finding]) -> tuple[Finding, ...]:

@@ -15,7 +15,7 @@ from pytest_pveha.observe.failover.evacuation import Evacuation
 from pytest_pveha.results.history import plain
 from pytest_pveha.results.history.turns import node_turns
 from pytest_pveha.run.evacuations import DOWNTIME_NOT_GRANTED, NOT_GRANTED, STOPS_NOT_GRANTED, Evacuations
-from pytest_pveha.run.planning.decision import Knowledge
+from pytest_pveha.run.planning.decision import DecisionFacts
 from pytest_pveha.run.read_only import visited
 from pytest_pveha.run.selection.covering import EVENT, takes_every_node
 from pytest_pveha.run.selection.suite_test import Pin, SuiteTest
@@ -157,7 +157,7 @@ class Pins:
     losses, the watchdog's test, and roles such as ``other-2`` need further nodes.
     """
 
-    known: Knowledge
+    known: DecisionFacts
     evacuations: Evacuations
     homes_on: Callable[[str], list[str]]
     """Returns the nodes that have a test guest on that storage."""

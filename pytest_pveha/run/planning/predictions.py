@@ -36,7 +36,7 @@ def _rare_replication(inventory: InventoryFile, observer: Observer) -> Sequence[
 
 
 @dataclass(frozen=True, slots=True)
-class Prediction:
+class PredictedFailure:
     """A setting that makes a test fail."""
 
     of: str
@@ -54,11 +54,11 @@ class Prediction:
 
 
 PREDICTIONS = (
-    Prediction("the migration before a reboot", guests_to_migrate, _no_migration),
-    Prediction("the failover to a replica", replicas, _rare_replication),
+    PredictedFailure("the migration before a reboot", guests_to_migrate, _no_migration),
+    PredictedFailure("the failover to a replica", replicas, _rare_replication),
 )
 
 
-def prediction_for(test: SuiteTest) -> Prediction | None:
+def prediction_for(test: SuiteTest) -> PredictedFailure | None:
     """Return the setting that can decide this test, if there is one."""
     return next((prediction for prediction in PREDICTIONS if prediction.need in test.needs), None)

@@ -40,7 +40,7 @@ Make = Callable[[Faults, str, Any], AbstractContextManager[object]]
 
 
 @dataclass(frozen=True, slots=True)
-class Maker:
+class FaultFactory:
     """How a kind of fault is made."""
 
     make: Make
@@ -51,8 +51,8 @@ class Maker:
     """Reads from the test's marks and parameters what else the verb takes; None if they don't tell."""
 
 
-def _on_node(verb: str) -> Maker:
-    return Maker(lambda faults, node, _: getattr(faults, verb)(faults.run.site.nodes[node]), "node")
+def _on_node(verb: str) -> FaultFactory:
+    return FaultFactory(lambda faults, node, _: getattr(faults, verb)(faults.run.site.nodes[node]), "node")
 
 
 def _guest(faults: Faults, sid: str) -> Guest:
@@ -106,27 +106,31 @@ def _parameter(name: str) -> Callable[[SuiteTest], object]:
     return lambda test: test.params.get(name)
 
 
-MAKERS: Mapping[str, Maker] = {
-    "guest-restored": Maker(
+MAKERS: Mapping[str, FaultFactory] = {
+    "guest-restored": FaultFactory(
         lambda faults, sid, live: faults.guest_restored(_guest(faults, sid), live=live),
         "guest",
         lambda test: test.marked("live_restore"),
     ),
-    "bridge-down": Maker(lambda faults, sid, _: faults.bridge_down(_guest(faults, sid)), "guest"),
-    "storage-cut": Maker(_storage, "storage", lambda test: (disks_of_one_node in test.needs, test.pin.node)),
-    "storage-path-loss": Maker(_paths, "storage", lambda test: paths_of_one_node in test.needs),
-    "storage-failover": Maker(lambda faults, name, _: faults.storage_failover(_served(faults, name)[0]), "storage"),
-    "slow-network": Maker(_slow, "cluster", lambda test: bool(test.role) or "node" in test.params),
-    "saturation": Maker(
+    "bridge-down": FaultFactory(lambda faults, sid, _: faults.bridge_down(_guest(faults, sid)), "guest"),
+    "storage-cut": FaultFactory(_storage, "storage", lambda test: (disks_of_one_node in test.needs, test.pin.node)),
+    "storage-path-loss": FaultFactory(_paths, "storage", lambda test: paths_of_one_node in test.needs),
+    "storage-failover": FaultFactory(
+        lambda faults, name, _: faults.storage_failover(_served(faults, name)[0]), "storage"
+    ),
+    "slow-network": FaultFactory(_slow, "cluster", lambda test: bool(test.role) or "node" in test.params),
+    "saturation": FaultFactory(
         lambda faults, _, network: faults.saturation(network),
         "cluster",
         lambda test: "storage" if test.marked("storage_network") else "migration",
     ),
-    "switch-pulled": Maker(lambda faults, _, switch: faults.switch_pulled(switch), "cluster", _parameter("switch")),
-    "switch-loss": Maker(lambda faults, _, switch: faults.switch_loss(switch), "cluster", _parameter("switch")),
-    "bond-member-loss": Maker(_bond_members, "node"),
-    "ceph-network-cut": Maker(_ceph_network, "node", _parameter("network")),
-    "link-loss": Maker(_link, "node", _parameter("link")),
+    "switch-pulled": FaultFactory(
+        lambda faults, _, switch: faults.switch_pulled(switch), "cluster", _parameter("switch")
+    ),
+    "switch-loss": FaultFactory(lambda faults, _, switch: faults.switch_loss(switch), "cluster", _parameter("switch")),
+    "bond-member-loss": FaultFactory(_bond_members, "node"),
+    "ceph-network-cut": FaultFactory(_ceph_network, "node", _parameter("network")),
+    "link-loss": FaultFactory(_link, "node", _parameter("link")),
     **dict.fromkeys(
         ("power-cut", "power-cut-by-peer", "clean-power-off", "room-power-cut", "isolation"), _on_node("power_cut")
     ),

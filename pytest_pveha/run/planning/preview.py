@@ -49,8 +49,8 @@ from pytest_pveha.run.found_guests import unmatched
 from pytest_pveha.run.gate import Gate, site_terms
 from pytest_pveha.run.plan import (
     Document,
+    PlannedTest,
     PlanScene,
-    Subject,
     canonical,
     declared_scene,
     digest,
@@ -65,7 +65,7 @@ from pytest_pveha.run.planning import watchdogs
 from pytest_pveha.run.planning.answer import PreflightAnswer
 from pytest_pveha.run.planning.coming_guests import armed_watchdogs, lacked, remaining, scene_with
 from pytest_pveha.run.planning.consent_block import consent_block, families_asked, lacks_stops
-from pytest_pveha.run.planning.decision import GUESTS_NOT_GRANTED, Decision, Knowledge
+from pytest_pveha.run.planning.decision import GUESTS_NOT_GRANTED, Decision, DecisionFacts
 from pytest_pveha.run.planning.documents import ask_papers
 from pytest_pveha.run.planning.losses import with_failovers
 from pytest_pveha.run.planning.next_steps import NextSteps
@@ -88,7 +88,7 @@ from pytest_pveha.run.stop_requests import WINDOW_END
 from pytest_pveha.scenario.ceph import osds_on, outlook, read_osd_map
 from pytest_pveha.scenario.footprint import loses_a_node
 from pytest_pveha.scenario.roles import NO_TURNS, Fits, Turns, any_node, is_single
-from pytest_pveha.scenario.target_needs import Asked, ha_guests, no_ha_guests
+from pytest_pveha.scenario.target_needs import TargetSurvey, ha_guests, no_ha_guests
 from pytest_pveha.staging.moves.signs import unseen
 from pytest_pveha.staging.provision.layout import OwnGuest
 from pytest_pveha.terms.durations import length
@@ -329,7 +329,7 @@ class Preview:
         self._inventory = inventory
 
     def document(
-        self, asked: Plan, tests: Sequence[SuiteTest], scene: PlanScene, known: Knowledge | None = None
+        self, asked: Plan, tests: Sequence[SuiteTest], scene: PlanScene, known: DecisionFacts | None = None
     ) -> Document:
         """Return the plan of these tests for a site in that state.
 
@@ -340,7 +340,7 @@ class Preview:
             self._inventory,
             scene,
             asked.scope,
-            _subjects(tests, known or Knowledge(self._inventory, asked.history, scene)),
+            _subjects(tests, known or DecisionFacts(self._inventory, asked.history, scene)),
             not_selected=asked.not_selected,
             not_applicable=asked.not_applicable,
             waived=asked.waived,
@@ -353,7 +353,7 @@ class Preview:
         self,
         document: Document,
         tests: Sequence[SuiteTest],
-        known: Knowledge,
+        known: DecisionFacts,
         pace: Pace,
         decisions: Mapping[str, Decision],
         staging: Staging,
@@ -518,7 +518,7 @@ class Preview:
         consent = self._inventory.model.consent
         if consent is None or consent.max_downtime is None:
             return None
-        known = Knowledge(self._inventory, asked.history, seen.scene)
+        known = DecisionFacts(self._inventory, asked.history, seen.scene)
         document = self.priced(seen.document, tests, known, seen.pace, {}, asked.staging)
         return price_refusal(self._inventory, document.get("price", {}))
 
@@ -567,7 +567,7 @@ class Preview:
         if self._config.getoption("--pveha-no-connect"):
             scene = declared_scene(inventory)
             document = self.document(asked, tests, scene)
-            known = Knowledge(inventory, asked.history, scene)
+            known = DecisionFacts(inventory, asked.history, scene)
             decisions = _decide(known, document, tests)
             document = self.priced(document, tests, known, Pace(), decisions, asked.staging)
             unknown = [UNSTAGED] if inventory.model.test_guests else []
@@ -681,7 +681,7 @@ def also_approved(
         yield "The approval also covers a run without the watchdog's test, in which HA guests can run twice."
 
 
-def _avoided(known: Knowledge, document: Document, tests: Sequence[SuiteTest]) -> Iterator[str]:
+def _avoided(known: DecisionFacts, document: Document, tests: Sequence[SuiteTest]) -> Iterator[str]:
     """Yield why tests take other nodes instead of one, with what to do about it."""
     targets = _targets(document)
     choosing = [test for test in tests if is_single(test.role) and not test.pin.node and _applies(test, known.scene)]
@@ -701,11 +701,11 @@ def _learn(
     gate: Gate,
     terms: Terms | None = None,
     unborn: Sequence[OwnGuest] = (),
-) -> Knowledge:
+) -> DecisionFacts:
     """Return knowledge that asks the site each question once. ``unborn`` are the test guests that don't exist yet."""
     objections = DryRun(observer, terms or site_terms(inventory, gate)).objections
-    asked, preflights = Asked(inventory.model, observer), Preflights(observer, objections)
-    return Knowledge(
+    asked, preflights = TargetSurvey(inventory.model, observer), Preflights(observer, objections)
+    return DecisionFacts(
         inventory,
         history,
         scene,
@@ -720,7 +720,9 @@ def _learn(
 
 
 @contextmanager
-def studied(inventory: InventoryFile, history: History, own: Sequence[OwnGuest]) -> Iterator[tuple[Site, Knowledge]]:
+def studied(
+    inventory: InventoryFile, history: History, own: Sequence[OwnGuest]
+) -> Iterator[tuple[Site, DecisionFacts]]:
     """While open, the site can be asked what will suit tests once it has these test guests."""
     with visited(inventory) as site:
         observer, scene = Observer(site, lambda kind, data: None), scene_with(live_scene(site), own)
@@ -779,7 +781,7 @@ def _unrecorded(run: Run) -> Observer:
     return observer
 
 
-def before_a_test(run: Run) -> Knowledge:
+def before_a_test(run: Run) -> DecisionFacts:
     """Return what decides about the test that is about to begin."""
     observer, scene = _unrecorded(run), found_scene(run.declared, run.found_by_test)
     known = _learn(run.declared, run.asked.history, observer, scene, run.guard.gate, run.guard.terms)
@@ -813,7 +815,7 @@ def _targets(document: Document) -> dict[str, tuple[str, ...]]:
     return {row["id"]: tuple(target["name"] for target in row["targets"]) for row in document["tests"]}
 
 
-def _decide(known: Knowledge, document: Document, tests: Sequence[SuiteTest]) -> dict[str, Decision]:
+def _decide(known: DecisionFacts, document: Document, tests: Sequence[SuiteTest]) -> dict[str, Decision]:
     """Decide about each destructive test that has something to do on the site as it is now."""
     targets = _targets(document)
     breaking = (test for test in tests if _applies(test, known.scene))
@@ -833,21 +835,21 @@ def judging_with(test: SuiteTest, tests: Iterable[SuiteTest]) -> list[SuiteTest]
     return [test, *(other for other in tests if other is not test and test.event and other.event == test.event)]
 
 
-def turns_for(tests: Sequence[SuiteTest], known: Knowledge) -> Turns:
+def turns_for(tests: Sequence[SuiteTest], known: DecisionFacts) -> Turns:
     """Return the nodes' turns for tests without a pin. A run that has other roles than ``other-1`` needs none."""
     if any(test.role not in ("", "other-1") for test in tests):
         return NO_TURNS
     return node_turns(known.history, known.inventory.model.nodes)
 
 
-def _subjects(tests: Sequence[SuiteTest], known: Knowledge) -> list[Subject]:
+def _subjects(tests: Sequence[SuiteTest], known: DecisionFacts) -> list[PlannedTest]:
     turns = turns_for(tests, known)
     return [subject_of(test, known.fits(judging_with(test, tests)) if test.role else any_node, turns) for test in tests]
 
 
-def subject_of(test: SuiteTest, fit: Fits = any_node, turns: Turns = NO_TURNS) -> Subject:
+def subject_of(test: SuiteTest, fit: Fits = any_node, turns: Turns = NO_TURNS) -> PlannedTest:
     """Return the test as a plan lists it."""
-    return Subject(
+    return PlannedTest(
         test.id,
         test.title,
         test.declared,

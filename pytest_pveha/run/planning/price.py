@@ -14,7 +14,7 @@ from operator import or_
 from pytest_pveha.faults.fault import Effect
 from pytest_pveha.observe.failover.evacuation import Evacuation
 from pytest_pveha.observe.site_facts.boots import USUAL
-from pytest_pveha.run.plan import Document, PlanScene, Resident
+from pytest_pveha.run.plan import Document, PlacedGuest, PlanScene
 from pytest_pveha.run.planning.strikes import Strike
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.guest_id import GuestId
@@ -69,7 +69,7 @@ class Rates:
     node_boots: Mapping[str, float]
     guest_boots: Mapping[str, float]
 
-    def of_node_fault(self, guest: Resident, effects: Collection[Effect]) -> Cost:
+    def of_node_fault(self, guest: PlacedGuest, effects: Collection[Effect]) -> Cost:
         """Return the cost of faults with these effects on the guest's node, including its way home."""
         cost = Cost()
         if self._leaves(guest) and Effect.MOVE in effects:
@@ -86,7 +86,7 @@ class Rates:
             cost += Cost(crashes=1) + self._without_node(guest, FAILOVER)
         return cost
 
-    def of_guest_fault(self, guest: Resident, strike: Strike) -> Cost:
+    def of_guest_fault(self, guest: PlacedGuest, strike: Strike) -> Cost:
         """Return the cost of the faults that are aimed at the guest itself."""
         cost = Cost()
         if Effect.CRASH in strike.taken.on_guests:
@@ -99,7 +99,7 @@ class Rates:
             cost += Cost(downtime=round(strike.seconds))
         return cost
 
-    def _shutdown(self, guest: Resident, effect: Effect, handling: Handling) -> Cost:
+    def _shutdown(self, guest: PlacedGuest, effect: Effect, handling: Handling) -> Cost:
         """Return the cost of a node's clean shutdown."""
         waits_for_node = handling is Handling.FROZEN or not self._leaves(guest)
         if handling is Handling.MIGRATED and not waits_for_node:
@@ -108,36 +108,36 @@ class Rates:
             return Cost(restarts=1) + self._down(guest, self._node_boot(guest))
         return Cost(restarts=1) + self._without_node(guest, FAILOVER, frozen=waits_for_node)
 
-    def _without_node(self, guest: Resident, away: float, *, frozen: bool = False) -> Cost:
+    def _without_node(self, guest: PlacedGuest, away: float, *, frozen: bool = False) -> Cost:
         """Return the cost of a node's absence: HA recovers the guest and it moves home, or it waits for the boot."""
         if self._leaves(guest) and not frozen:
             return self._down(guest, away) + self._move(guest)
         return self._down(guest, away + self._node_boot(guest))
 
-    def of_site_reset(self, guest: Resident) -> Cost:
+    def of_site_reset(self, guest: PlacedGuest) -> Cost:
         """Return the cost if all nodes reset, so that HA can't act until they have booted."""
         waits = self._down(guest, FAILOVER + self._node_boot(guest))
         return Cost(crashes=1) + waits + (self._move(guest) if self._leaves(guest) else Cost())
 
-    def of_evacuation(self, guest: Resident, evacuation: Evacuation, seconds: float) -> Cost:
+    def of_evacuation(self, guest: PlacedGuest, evacuation: Evacuation, seconds: float) -> Cost:
         """Return the cost of keeping the guest off its node, or shut down, for tests that take so long."""
         if guest.id in evacuation.shutdowns:
             return Cost(restarts=1) + self._down(guest, seconds)
         return self._move(guest) + self._move(guest) if guest.id in evacuation.moves else Cost()
 
-    def _move(self, guest: Resident) -> Cost:
+    def _move(self, guest: PlacedGuest) -> Cost:
         return Cost(migrations=1) if GuestId.of(guest.id).is_vm else self._restart(guest)
 
-    def _restart(self, guest: Resident) -> Cost:
+    def _restart(self, guest: PlacedGuest) -> Cost:
         return Cost(restarts=1) + self._down(guest, ha_timers.ROUND)
 
-    def _down(self, guest: Resident, until_start: float) -> Cost:
+    def _down(self, guest: PlacedGuest, until_start: float) -> Cost:
         return Cost(downtime=round(until_start + self.guest_boots.get(guest.id, GUEST_BOOT)))
 
-    def _node_boot(self, guest: Resident) -> float:
+    def _node_boot(self, guest: PlacedGuest) -> float:
         return self.node_boots.get(guest.node or "", USUAL)
 
-    def _leaves(self, guest: Resident) -> bool:
+    def _leaves(self, guest: PlacedGuest) -> bool:
         return guest.ha and guest.id not in self.scene.stay_down
 
 

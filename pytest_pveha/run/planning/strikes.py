@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from pytest_pveha.faults.fault import Effect
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.inventory.rooms import third_room
-from pytest_pveha.run.plan import PlanScene, Subject, candidates, permitted, rooms_of
+from pytest_pveha.run.plan import PlannedTest, PlanScene, candidates, permitted, rooms_of
 from pytest_pveha.run.selection.granted import granted
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.footprint import Footprint
@@ -42,7 +42,7 @@ class Strikes:
     new_consent: bool = False
     """Whether a consent will be written that grants all but ``never_touch``."""
 
-    def of(self, tests: Iterable[tuple[SuiteTest, Subject]]) -> Iterator[Strike]:
+    def of(self, tests: Iterable[tuple[SuiteTest, PlannedTest]]) -> Iterator[Strike]:
         """Yield the strikes of these tests, which are in the run's order and judge different events.
 
         A test's roles ``other-2``, ``other-3``, … go to nodes that it hasn't had (``roles.cast``), so they join the
@@ -70,7 +70,7 @@ class Strikes:
                 in_turn[test.of_all_roles] = strike
         yield from in_turn.values()
 
-    def _strike(self, test: SuiteTest, subject: Subject) -> Strike:
+    def _strike(self, test: SuiteTest, subject: PlannedTest) -> Strike:
         assert test.declared is not None
         taken = test.footprint
         nodes, count = self._nodes(test, subject) if taken.on_nodes else ([], 0)
@@ -88,7 +88,7 @@ class Strikes:
             stalls=count if taken.on_nodes - {Effect.MOVE} else taken.stalls,
         )
 
-    def _nodes(self, test: SuiteTest, subject: Subject) -> tuple[list[str], int]:
+    def _nodes(self, test: SuiteTest, subject: PlannedTest) -> tuple[list[str], int]:
         """Return the nodes that the test may choose, and how many of them it hits at most."""
         nodes, rooms = list(self.inventory.model.nodes), rooms_of(self.inventory)
         if test.footprint.losses > 1:

@@ -13,7 +13,7 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.guest_systems import guest_systems
 from pytest_pveha.passes import in_parallel, one_pass
 from pytest_pveha.run.read_only import visited
-from pytest_pveha.scenario.target_needs import Asked, Need
+from pytest_pveha.scenario.target_needs import Need, TargetSurvey
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.system import System
 
@@ -40,8 +40,8 @@ class Targets:
         return site
 
     @cached_property
-    def _asked(self) -> Asked:
-        return Asked(self._inventory.model, Observer(self._site, lambda kind, data: None))
+    def _asked(self) -> TargetSurvey:
+        return TargetSurvey(self._inventory.model, Observer(self._site, lambda kind, data: None))
 
 
 @contextmanager

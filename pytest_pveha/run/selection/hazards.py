@@ -66,7 +66,7 @@ Sharing = Callable[[str], Collection[str]]
 
 
 @dataclass(frozen=True, slots=True)
-class Result:
+class EarlierResult:
     """An earlier test of the run."""
 
     test: SuiteTest
@@ -83,7 +83,7 @@ class Result:
         return self.verdict in ("inconclusive", "invalid", "not proven")
 
 
-def hazards(test: SuiteTest, earlier: Sequence[Result], sharing: Sharing) -> list[Finding]:
+def hazards(test: SuiteTest, earlier: Sequence[EarlierResult], sharing: Sharing) -> list[Finding]:
     """Return why earlier results cancel this test: the first reason for the site, and for each guest.
 
     A reason whose subject is a guest stops only the faults that take this guest down.
@@ -96,10 +96,10 @@ def hazards(test: SuiteTest, earlier: Sequence[Result], sharing: Sharing) -> lis
     return list(found.values())
 
 
-def still_failed(earlier: Sequence[Result], history: History) -> list[Result]:
+def still_failed(earlier: Sequence[EarlierResult], history: History) -> list[EarlierResult]:
     """Return the last failure of each test that this run has repeated without a result. What it disproved stands."""
     failures = [(result.test, history.failed.get(plain(result.test.id))) for result in earlier if result.is_open]
-    return [Result(test, _in_an_earlier_run(findings[0]), findings) for test, findings in failures if findings]
+    return [EarlierResult(test, _in_an_earlier_run(findings[0]), findings) for test, findings in failures if findings]
 
 
 def _in_an_earlier_run(finding: Finding) -> str:
@@ -115,13 +115,13 @@ def to_repeat(tests: Sequence[SuiteTest], history: History, *, requires_restore:
             return False
         if requires_restore and test.footprint.risk is Risk.RESTORE:
             return any(other.footprint.risk >= Risk.NODE for other in tests)
-        earlier = [Result(test, "rejected", findings)]
+        earlier = [EarlierResult(test, "rejected", findings)]
         return any(hazards(other, earlier, lambda guest: ()) for other in tests if other is not test)
 
     return list(filter(cancels_another, tests))
 
 
-def _against(test: SuiteTest, result: Result, sharing: Sharing) -> Iterator[Finding]:
+def _against(test: SuiteTest, result: EarlierResult, sharing: Sharing) -> Iterator[Finding]:
     before, later = result.test.footprint, test.footprint
     relied = later.relies_on
     if test.pin.emptied:  # production's guests migrate for it, whatever its fault is
@@ -171,7 +171,7 @@ def _guest_of(finding: Finding) -> str:
 
 
 def watchdogs_unproven(
-    earlier: Sequence[Result], stops: Sequence[Finding], homes: Mapping[str, str], proven: Collection[str]
+    earlier: Sequence[EarlierResult], stops: Sequence[Finding], homes: Mapping[str, str], proven: Collection[str]
 ) -> list[Finding]:
     """Return a finding for each untried watchdog, if a test can't have the tried one that its plan has counted on.
 
@@ -196,7 +196,7 @@ def watchdogs_unproven(
     return [WATCHDOG_UNPROVEN(node, test=test, verdict=verdict) for node in sorted(untried)]
 
 
-def watchdogs_failed(test: SuiteTest, earlier: Sequence[Result], history: History) -> list[Finding]:
+def watchdogs_failed(test: SuiteTest, earlier: Sequence[EarlierResult], history: History) -> list[Finding]:
     """Return a finding for each node whose watchdog has failed in an earlier run, and hasn't been seen to work since.
 
     The hang or cut that found it may be repeated, because the quick preset has no other test of a watchdog.
@@ -238,7 +238,7 @@ def restore_required(inventory: InventoryFile) -> bool:
     return backup is not None and backup.restore is not None and backup.restore.required
 
 
-def restore_unproven(test: SuiteTest, earlier: Sequence[Result], history: History) -> Finding | None:
+def restore_unproven(test: SuiteTest, earlier: Sequence[EarlierResult], history: History) -> Finding | None:
     """Return why the test may not take a node down on a site that requires a proven restore. None if it may run.
 
     All restores of this run must be accepted. A run without any needs an earlier one that was, and no failure since.

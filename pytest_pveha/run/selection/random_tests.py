@@ -14,7 +14,7 @@ import pytest
 
 
 @dataclass(frozen=True, slots=True)
-class Draw:
+class DrawRequest:
     """How many tests to draw with which seed."""
 
     scenarios: int
@@ -23,7 +23,7 @@ class Draw:
     """The number of the only step to run; None for all."""
 
     @classmethod
-    def asked_for(cls, config: pytest.Config) -> Draw | None:
+    def asked_for(cls, config: pytest.Config) -> DrawRequest | None:
         """Return what the command line asks for; None if it asks for no campaign.
 
         Raises:

@@ -15,7 +15,7 @@ from pytest_pveha.passes import in_parallel
 
 
 @dataclass(frozen=True, slots=True)
-class Present:
+class NodeSoftware:
     """A node's software before its turn."""
 
     software: routes.Software
@@ -24,22 +24,22 @@ class Present:
     boots_another_kernel: bool = True
 
 
-def read(site: Site) -> dict[str, Present]:
+def read(site: Site) -> dict[str, NodeSoftware]:
     """Ask every node. One that doesn't respond counts as due, and the readiness checks say what is wrong with it."""
 
-    def ask(name: str) -> Present:
+    def ask(name: str) -> NodeSoftware:
         node, packages, pending = site.nodes[name], {}, None
         with suppress(SiteError):
             packages = dict(routes.software(site, name))
             pending = software.pending_packages(node)
             running, next_kernel = boot.kernels(node, site.clock.deadline(READ))
-            return Present(packages, pending, running != next_kernel)
-        return Present(packages, pending)
+            return NodeSoftware(packages, pending, running != next_kernel)
+        return NodeSoftware(packages, pending)
 
     return in_parallel(site.nodes.names, ask)
 
 
-def is_due(node: str, nodes: Mapping[str, Present]) -> bool:
+def is_due(node: str, nodes: Mapping[str, NodeSoftware]) -> bool:
     """Return whether the node may need an update. One that is behind another does, whatever its package lists say."""
     present = nodes[node]
     is_behind = any(routes.age(other.software) > routes.age(present.software) for other in nodes.values())

@@ -10,7 +10,7 @@ from pytest_pveha.handles.digests import Digest
 from pytest_pveha.handles.nodes.boot import NETWORK
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import configuration
-from pytest_pveha.terms.changes import Cause, Change
+from pytest_pveha.terms.changes import Change, ChangeAuthor
 from pytest_pveha.terms.requests import NODE
 
 _NEEDED = re.compile(
@@ -20,7 +20,7 @@ _NEEDED = re.compile(
 )
 """Units on which the cluster, its guests or their networks and storages depend. No update retires one of them."""
 
-_COMMAND = Cause("colleague", "the update's command")
+_COMMAND = ChangeAuthor("colleague", "the update's command")
 
 
 def is_retirement(change: Change) -> bool:

@@ -20,7 +20,7 @@ from pytest_pveha.passes import one_pass
 from pytest_pveha.readiness.check import PARTS, REGISTERED
 from pytest_pveha.record.kinds import NodeBefore
 from pytest_pveha.run.update.meant_changes import is_retirement
-from pytest_pveha.scenario.returned_nodes import Size, read_sizes
+from pytest_pveha.scenario.returned_nodes import NodeSize, read_sizes
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.levels import Levels
 from pytest_pveha.terms.requests import NODE
@@ -51,7 +51,7 @@ def losses(observer: Observer, before: NodeBefore, failing: Collection[str] | No
         failing: the readiness findings of the baseline; None if those aren't known.
     """
     node = before.node
-    lost = [f"it has {missing}" for missing in _size(observer, node).lacks(Size(before.memory, before.cpus))]
+    lost = [f"it has {missing}" for missing in _size(observer, node).lacks(NodeSize(before.memory, before.cpus))]
     lost += _lost_storages(observer, before)
     lost += _lost_configuration(observer, before)
     if failing is not None:
@@ -60,7 +60,7 @@ def losses(observer: Observer, before: NodeBefore, failing: Collection[str] | No
     return lost
 
 
-def _size(observer: Observer, node: str) -> Size:
+def _size(observer: Observer, node: str) -> NodeSize:
     if (size := read_sizes(observer).get(node)) is None:
         raise SiteError(f"the cluster doesn't report the memory and CPUs of {node}")
     return size

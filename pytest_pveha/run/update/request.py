@@ -14,7 +14,7 @@ from pytest_pveha.terms.updates import FIRST, WAIT
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class UpdateRequest:
     """The options, and the record of the update that the run continues."""
 
     earlier: UpdateRecord = field(default_factory=UpdateRecord)
@@ -26,7 +26,7 @@ class Request:
     """Seconds for which production is watched on the update's first node."""
 
     @classmethod
-    def of(cls, config: pytest.Config, inventory: InventoryFile) -> Request | None:
+    def of(cls, config: pytest.Config, inventory: InventoryFile) -> UpdateRequest | None:
         """Return None unless the session is that of ``pveha update``. Raises UsageError and EvidenceError."""
         option = config.option
         if option.pveha_update is None:

@@ -11,11 +11,11 @@ from pytest_pveha.errors import UnsafeTarget
 from pytest_pveha.inventory import grants
 from pytest_pveha.observe.site_facts import routes
 from pytest_pveha.run.assignment import Staging
-from pytest_pveha.run.planning.decision import Knowledge
+from pytest_pveha.run.planning.decision import DecisionFacts
 from pytest_pveha.run.selection.granted import granted
 from pytest_pveha.run.selection.suite_test import SuiteTest
-from pytest_pveha.run.update.due import Present, is_due
-from pytest_pveha.run.update.request import Request
+from pytest_pveha.run.update.due import NodeSoftware, is_due
+from pytest_pveha.run.update.request import UpdateRequest
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.identity import SINCE, keeps_identity, numbers
 from pytest_pveha.terms.production import GUEST_TRIALS
@@ -68,7 +68,9 @@ def require_trials(staging: Staging) -> None:
         )
 
 
-def decide(known: Knowledge, present: Mapping[str, Present], request: Request, *, new_consent: bool) -> Turns:
+def decide(
+    known: DecisionFacts, present: Mapping[str, NodeSoftware], request: UpdateRequest, *, new_consent: bool
+) -> Turns:
     """Return which nodes this run updates, the least important first. Raises UnsafeTarget if that can't work."""
     inventory, earlier = known.inventory, request.earlier
     allowed = [node for node in inventory.model.nodes if node not in inventory.never_touch]
@@ -91,13 +93,13 @@ def decide(known: Knowledge, present: Mapping[str, Present], request: Request, *
     return Turns(tuple(nodes), tuple(current), tuple(node for node in unfinished if node not in asked))
 
 
-def _needs_turn(node: str, present: Mapping[str, Present], request: Request) -> bool:
+def _needs_turn(node: str, present: Mapping[str, NodeSoftware], request: UpdateRequest) -> bool:
     earlier = request.earlier
     is_emptied = earlier.left is not None and earlier.left.node == node
     return is_emptied or earlier.state(node) in TO_REPAIR or is_due(node, present)
 
 
-def _turn(node: str, known: Knowledge, present: Mapping[str, Present], request: Request) -> _Turn:
+def _turn(node: str, known: DecisionFacts, present: Mapping[str, NodeSoftware], request: UpdateRequest) -> _Turn:
     model, earlier = known.inventory.model, request.earlier
     there = _production_on(node, known)
     rtos = [model.objectives.tiers[guest.tier].rto for guest in model.guests if guest.tier and guest.id in there]
@@ -111,11 +113,11 @@ def _turn(node: str, known: Knowledge, present: Mapping[str, Present], request: 
     )
 
 
-def _production_on(node: str, known: Knowledge) -> set[str]:
+def _production_on(node: str, known: DecisionFacts) -> set[str]:
     return {guest.id for guest in known.scene.guests if guest.node == node} - known.inventory.own_ids
 
 
-def _require_targets(nodes: Sequence[str], known: Knowledge, present: Mapping[str, Present]) -> None:
+def _require_targets(nodes: Sequence[str], known: DecisionFacts, present: Mapping[str, NodeSoftware]) -> None:
     """Raise UnsafeTarget if the first node's guests could only leave for older software."""
     if not nodes or not _production_on(first := nodes[0], known):
         return
@@ -129,7 +131,7 @@ def _require_targets(nodes: Sequence[str], known: Knowledge, present: Mapping[st
 
 
 def with_nodes(
-    tests: Sequence[SuiteTest], nodes: Sequence[str], known: Knowledge, request: Request, *, new_consent: bool
+    tests: Sequence[SuiteTest], nodes: Sequence[str], known: DecisionFacts, request: UpdateRequest, *, new_consent: bool
 ) -> dict[SuiteTest, str]:
     """Return the tests in their order, each with its node: its update, and its power loss if that is wanted."""
     updates = {test.params["node"]: test for test in tests if is_update(test)}
@@ -152,7 +154,7 @@ def refuse_together(tests: Sequence[SuiteTest]) -> None:
         test.pin = replace(test.pin, refused=reasons or test.pin.refused)
 
 
-def wait_after_first(turns: Turns, request: Request) -> float:
+def wait_after_first(turns: Turns, request: UpdateRequest) -> float:
     """Return the seconds for which this run watches production on the update's first node that has guests."""
     earlier = request.earlier
     has_second = len(turns.nodes) + len(turns.later) > 1 or earlier.has_done_a_node
@@ -161,8 +163,8 @@ def wait_after_first(turns: Turns, request: Request) -> float:
 
 def announcement(
     turns: Turns,
-    present: Mapping[str, Present],
-    request: Request,
+    present: Mapping[str, NodeSoftware],
+    request: UpdateRequest,
     fenced: Sequence[str] = (),
     *,
     rebalances: bool = False,
@@ -190,7 +192,7 @@ def announcement(
         yield f"If the update brings pve-manager {SINCE} or newer, Proxmox allows guests no way back to an older node."
 
 
-def _pending(nodes: Sequence[str], present: Mapping[str, Present]) -> str:
+def _pending(nodes: Sequence[str], present: Mapping[str, NodeSoftware]) -> str:
     counts = {node: "unknown" if present[node].pending is None else str(present[node].pending) for node in nodes}
     if len(nodes) > 1 and len({*counts.values()}) == 1:
         return f"{counts[nodes[0]]} on each node"

@@ -10,7 +10,7 @@ from pytest_pveha.sim.defects.definition import Catch, defect
 if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
     from pytest_pveha.sim.world.model import Guest
-    from pytest_pveha.sim.world.pbs import Snapshot
+    from pytest_pveha.sim.world.pbs import BackupSnapshot
 
 
 def _newest_is(site: Site, **changes: Any) -> None:
@@ -91,7 +91,7 @@ def backup_corrupt(site: Site) -> None:
     ],
 )
 def backup_too_old(site: Site) -> None:
-    def age(backup: Snapshot, newer: int) -> Snapshot:
+    def age(backup: BackupSnapshot, newer: int) -> BackupSnapshot:
         spec = site.world.pbs.spec
         assert spec is not None
         return replace(backup, time=backup.time + round(spec.age_hours * 3600) - 60 * 3600)
@@ -255,7 +255,7 @@ def restored_guest_does_not_boot(site: Site) -> None:
     ],
 )
 def restored_content_differs(site: Site) -> None:
-    def neighbours(backup: Snapshot, newer: int) -> Snapshot:
+    def neighbours(backup: BackupSnapshot, newer: int) -> BackupSnapshot:
         vmids = list(site.world.guests)
         return replace(backup, content=site.guests[vmids.index(backup.vmid) - 1].sid)
 

@@ -10,7 +10,7 @@ from pytest_pveha.sim.spec import GIB
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
-    from pytest_pveha.sim.world.pbs import Snapshot
+    from pytest_pveha.sim.world.pbs import BackupSnapshot
 
 _DRILL = "suites/backup/test_standby.py::test_tier_taken_over[gold]"
 
@@ -52,7 +52,7 @@ def standby_lacks_the_key(site: Site) -> None:
     site="standby",
 )
 def standby_lacks_a_bridge(site: Site) -> None:
-    def moved(backup: Snapshot, newer: int) -> Snapshot:
+    def moved(backup: BackupSnapshot, newer: int) -> BackupSnapshot:
         card = backup.config["net0"].replace("vmbr0", "vmbr7")
         return replace(backup, config=backup.config | {"net0": card}) if backup.kind == "vm" else backup
 

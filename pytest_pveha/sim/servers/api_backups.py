@@ -9,7 +9,7 @@ from typing import Any
 
 from pytest_pveha.sim.servers.api_registry import ApiError, Call, route
 from pytest_pveha.sim.servers.facts import digest
-from pytest_pveha.sim.world.pbs import KEY, OWNER, TOTAL, Pbs, Snapshot, whole
+from pytest_pveha.sim.world.pbs import KEY, OWNER, TOTAL, BackupSnapshot, Pbs, whole
 
 _PACKED = 4
 """How many times smaller a vzdump file is than its disks."""
@@ -108,7 +108,7 @@ def check_access(call: Call, storage: str, vmid: int) -> None:
         call.must("VM.Backup", f"/vms/{vmid}")
 
 
-def _snapshot(call: Call, volume: str) -> Snapshot:
+def _snapshot(call: Call, volume: str) -> BackupSnapshot:
     storage, _, rest = volume.partition(":")
     pbs = call.world.pbs
     if not is_it(call, storage):
@@ -121,7 +121,7 @@ def _snapshot(call: Call, volume: str) -> Snapshot:
     return snapshot
 
 
-def _backup(pbs: Pbs, storage: str, snapshot: Snapshot) -> dict[str, Any]:
+def _backup(pbs: Pbs, storage: str, snapshot: BackupSnapshot) -> dict[str, Any]:
     entry: dict[str, Any] = {
         "volid": f"{storage}:{pbs.volume(snapshot)}",
         "content": "backup",

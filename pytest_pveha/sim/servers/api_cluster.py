@@ -9,7 +9,7 @@ from typing import Any
 
 from pytest_pveha.sim.servers.api_registry import AUDIT, PARAMETERS, ApiError, Call, route
 from pytest_pveha.sim.servers.api_tasks import task_entry
-from pytest_pveha.sim.servers.facts import CPUS, REPOSITORY_ID, Facts
+from pytest_pveha.sim.servers.facts import CPUS, REPOSITORY_ID, NodeFacts
 from pytest_pveha.sim.servers.node_memory import used
 from pytest_pveha.sim.world import versions
 from pytest_pveha.sim.world.corosync import TOKEN
@@ -43,7 +43,7 @@ def cluster_status(call: Call) -> list[dict[str, Any]]:
     return [head, *(_status_entry(facts, node) for node in facts.world.nodes.values())]
 
 
-def _status_entry(facts: Facts, node: Node) -> dict[str, Any]:
+def _status_entry(facts: NodeFacts, node: Node) -> dict[str, Any]:
     return {
         "id": f"node/{node.name}",
         "ip": facts.address(node),
@@ -84,7 +84,7 @@ def _labels(call: Call, guest: Guest) -> dict[str, str]:
     return labels
 
 
-def _guest_resource(facts: Facts, guest: Guest) -> dict[str, Any]:
+def _guest_resource(facts: NodeFacts, guest: Guest) -> dict[str, Any]:
     running, uptime = facts.guest_shown(guest)
     kind = "qemu" if guest.kind == "vm" else "lxc"
     entry = {
@@ -132,12 +132,12 @@ def _seen(call: Call, row: dict[str, Any]) -> dict[str, Any]:
     return {key: value for key, value in row.items() if key not in _FIGURES}
 
 
-def _node_resource(facts: Facts, node: Node) -> dict[str, Any]:
+def _node_resource(facts: NodeFacts, node: Node) -> dict[str, Any]:
     state = facts.ha_status["manager_status"]["node_status"].get(node.name)
     return {"cgroup-mode": 2, **({"hastate": state} if state else {}), **node_entry(facts, node)}
 
 
-def node_entry(facts: Facts, node: Node) -> dict[str, Any]:
+def node_entry(facts: NodeFacts, node: Node) -> dict[str, Any]:
     """Return a node's entry in ``/nodes`` and ``/cluster/resources``."""
     status = facts.node_shown(node)
     entry: dict[str, Any] = {
@@ -155,7 +155,7 @@ def node_entry(facts: Facts, node: Node) -> dict[str, Any]:
     return entry
 
 
-def guest_memory(facts: Facts, guest: Guest, *, running: bool) -> dict[str, int]:
+def guest_memory(facts: NodeFacts, guest: Guest, *, running: bool) -> dict[str, int]:
     """Return the guest's use of memory, by its own count and by its node's. A container has only the first."""
     uses = guest.spec.uses if running else 0
     if not versions.has(facts.world.spec.version, versions.HOST_MEMORY):
@@ -163,7 +163,7 @@ def guest_memory(facts: Facts, guest: Guest, *, running: bool) -> dict[str, int]
     return {"mem": uses, "memhost": uses if guest.kind == "vm" else 0}
 
 
-def _storage_resource(facts: Facts, node: Node) -> dict[str, Any]:
+def _storage_resource(facts: NodeFacts, node: Node) -> dict[str, Any]:
     online = facts.node_shown(node) == "online"
     return {
         "content": "images,vztmpl,snippets,backup,rootdir,iso",

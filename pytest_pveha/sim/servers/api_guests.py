@@ -10,7 +10,7 @@ from typing import Any
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.servers.api_cluster import guest_memory
 from pytest_pveha.sim.servers.api_registry import PARAMETERS, ApiError, Call, asked, route
-from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.storage_facts import configured
 from pytest_pveha.sim.world import migratable, versions
 from pytest_pveha.sim.world.configs import digest_of
@@ -188,7 +188,7 @@ def guest_at(call: Call, kind: str, vmid: str) -> Guest:
     return guest
 
 
-def _guest_entry(facts: Facts, guest: Guest) -> dict[str, Any]:
+def _guest_entry(facts: NodeFacts, guest: Guest) -> dict[str, Any]:
     uptime = facts.process_uptime(guest)
     entry: dict[str, Any] = {
         "cpu": 0,

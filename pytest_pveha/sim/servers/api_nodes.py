@@ -9,7 +9,7 @@ from typing import Any
 
 from pytest_pveha.sim.servers.api_cluster import DISK, node_entry
 from pytest_pveha.sim.servers.api_registry import AUDIT, PARAMETERS, ApiError, Call, route
-from pytest_pveha.sim.servers.facts import CPUS, DESCRIPTIONS, KERNEL, KERNEL_BUILD, Facts, clock_text, digest
+from pytest_pveha.sim.servers.facts import CPUS, DESCRIPTIONS, KERNEL, KERNEL_BUILD, NodeFacts, clock_text, digest
 from pytest_pveha.sim.servers.node_memory import cache_size, used
 from pytest_pveha.sim.world import migratable
 
@@ -104,7 +104,7 @@ def service_state(call: Call, node: str, service: str) -> dict[str, str]:
     return _service(call.facts, service)
 
 
-def _service(facts: Facts, unit: str) -> dict[str, str]:
+def _service(facts: NodeFacts, unit: str) -> dict[str, str]:
     state = facts.unit(unit)
     return {
         "active-state": state.active,

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from functools import lru_cache, wraps
 from typing import Any
 
-from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.world import versions
 from pytest_pveha.sim.world.access import AccessControl
 from pytest_pveha.sim.world.model import Guest, Node, Refused
@@ -40,7 +40,7 @@ class ApiError(Exception):
 class Call:
     """One request at the node that executes it."""
 
-    facts: Facts
+    facts: NodeFacts
     user: str
     """The user's name in tasks: user@realm!tokenid."""
     params: Mapping[str, str] = field(default_factory=dict)

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from pytest_pveha.sim.servers.api_registry import PARAMETERS, ApiError, Call, Listing, route
-from pytest_pveha.sim.world.model import Node, Task
+from pytest_pveha.sim.world.model import Node, PveTask
 
 _UPID = re.compile(r"UPID:[^:]+:[0-9A-F]{8}:[0-9A-F]{8,9}:[0-9A-F]{8}:[^:\s]+:[^:\s]*:[^:\s]+:")
 
@@ -58,7 +58,7 @@ def listed(node: Node, params: Mapping[str, str], owner: str | None = None) -> L
     return Listing(chosen[start : start + limit], len(chosen))
 
 
-def task_entry(task: Task) -> dict[str, Any]:
+def task_entry(task: PveTask) -> dict[str, Any]:
     """Return a task's entry in lists, with its token apart from its user."""
     user, _, token = task.user.partition("!")
     entry: dict[str, Any] = {
@@ -73,13 +73,13 @@ def task_entry(task: Task) -> dict[str, Any]:
     return entry if task.endtime is None else {**entry, "endtime": task.endtime, "status": task.exitstatus}
 
 
-def _running(task: Task) -> dict[str, Any]:
+def _running(task: PveTask) -> dict[str, Any]:
     """Return a running task's entry in the node's list, as in the file of active tasks."""
     entry = {key: value for key, value in task_entry(task).items() if key != "tokenid"}
     return {**entry, **_process(task), "user": task.user, "saved": "0", "status": "RUNNING"}
 
 
-def _process(task: Task) -> dict[str, int]:
+def _process(task: PveTask) -> dict[str, int]:
     return {"pid": task.pid, "pstart": task.pstart}
 
 
@@ -99,7 +99,7 @@ def _sees(owner: str, row: Mapping[str, Any]) -> bool:
     return owner in (row["user"], row["user"] + token)
 
 
-def _task(call: Call, upid: str) -> Task:
+def _task(call: Call, upid: str) -> PveTask:
     if not _UPID.fullmatch(upid):
         raise ApiError(400, PARAMETERS, {"upid": f"unable to parse worker upid '{upid}'"})
     for task in call.node.tasks:

@@ -10,7 +10,7 @@ from typing import Any, Protocol
 from uuid import UUID
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.sim.gate import Gate
+from pytest_pveha.sim.gate import WorldGate
 from pytest_pveha.sim.spec import BmcSpec
 
 POWER_UNIT, WATCHDOG_2 = 0x09, 0x23
@@ -87,7 +87,7 @@ class NodeBmc:
 
     ip = "127.0.0.1"
 
-    def __init__(self, node: str, gate: Gate) -> None:
+    def __init__(self, node: str, gate: WorldGate) -> None:
         self._gate = gate
         self._machine = gate.world.behind_bmc(node)
         self.spec: BmcSpec = gate.world.bmc_spec(node)

@@ -73,7 +73,7 @@ def digest(*parts: object) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Unit:
+class UnitStatus:
     """A systemd unit as ``systemctl`` shows it. ``since`` is epoch seconds, 0 if it never ran."""
 
     name: str
@@ -90,7 +90,7 @@ class Unit:
         return self.enabled != "not-found"
 
 
-class Facts:
+class NodeFacts:
     """The world as ``node`` sees it at this moment; valid within one ``acting``."""
 
     def __init__(self, world: World, node: Node) -> None:
@@ -133,19 +133,19 @@ class Facts:
         """Return the node's address on that link of the cluster network."""
         return self.world.network.address(node, link)
 
-    def unit(self, name: str) -> Unit:
+    def unit(self, name: str) -> UnitStatus:
         """Return a unit's state. Units that the world doesn't simulate run as long as the node."""
         name = name.removesuffix(".service")
         description = ceph_description(name) if kind_of(name) else DESCRIPTIONS.get(name, f"{name}.service")
         state = self.node.units.get(name)
         if name in _ABSENT or (state is None and name not in DESCRIPTIONS):
-            return Unit(name, description, enabled="not-found")
+            return UnitStatus(name, description, enabled="not-found")
         enabled = "static" if name in _STATIC else self._enabled(name)
         pid, since = self.main_process(name)
         if state is not None and not state.active:
             word, sub = ("failed", "failed") if state.failed else ("inactive", "dead")
-            return Unit(name, description, word, sub, enabled, since=since)
-        return Unit(name, description, "active", "running", enabled, pid, since)
+            return UnitStatus(name, description, word, sub, enabled, since=since)
+        return UnitStatus(name, description, "active", "running", enabled, pid, since)
 
     def main_process(self, name: str) -> tuple[int, float]:
         """Return an existing unit's main process, 0 if it has none, and since when (epoch s) it is in its state."""

@@ -9,7 +9,7 @@ from functools import partial
 
 from pytest_pveha.sim.servers import mounts
 from pytest_pveha.sim.servers.accounts import FILES as ACCOUNTS
-from pytest_pveha.sim.servers.facts import CPUS, KERNEL, KERNEL_BUILD, Facts, digest
+from pytest_pveha.sim.servers.facts import CPUS, KERNEL, KERNEL_BUILD, NodeFacts, digest
 from pytest_pveha.sim.servers.links import FOLDER, bonding
 from pytest_pveha.sim.servers.luns import FABRICS, fabrics
 from pytest_pveha.sim.servers.node_memory import ARCSTATS, arcstats
@@ -53,7 +53,7 @@ _FOLDERS = frozenset(
 )  # fmt: skip
 
 
-def content(facts: Facts, path: str) -> str | None:
+def content(facts: NodeFacts, path: str) -> str | None:
     """Return a file's text, or None if there is no such file."""
     return facts.world.points.ask("file", _written(facts, path), facts.node, path)
 
@@ -62,7 +62,7 @@ def _settings(config: dict[str, str]) -> str:
     return "".join(f"{key}: {value}\n" for key, value in sorted(config.items()))
 
 
-def _written(facts: Facts, path: str) -> str | None:
+def _written(facts: NodeFacts, path: str) -> str | None:
     name = facts.node.name
     if match := re.fullmatch(r"/etc/pve/(?:nodes/([^/]+)/|local/)?(qemu-server|lxc)/(\d+)\.conf", path):
         guest = facts.world.guests.get(int(match[3]))
@@ -107,7 +107,7 @@ def _written(facts: Facts, path: str) -> str | None:
     return files[path]() if path in files else None
 
 
-def _process_status(facts: Facts, pid: int) -> str | None:
+def _process_status(facts: NodeFacts, pid: int) -> str | None:
     """Return the lines about memory for a guest's process (proc_pid_status(5))."""
     for guest in facts.world.guests.values():
         process = guest.processes.get(facts.node.name)
@@ -116,7 +116,7 @@ def _process_status(facts: Facts, pid: int) -> str | None:
     return None
 
 
-def _always(facts: Facts) -> dict[str, Callable[[], str]]:
+def _always(facts: NodeFacts) -> dict[str, Callable[[], str]]:
     """Return what generates each file that every node has."""
     name = facts.node.name
     ask = facts.world.points.ask
@@ -164,12 +164,12 @@ def _always(facts: Facts) -> dict[str, Callable[[], str]]:
     }
 
 
-def known_at(facts: Facts, node: Node) -> str:
+def known_at(facts: NodeFacts, node: Node) -> str:
     """Return the address at which this node finds the other node's name."""
     return facts.world.points.ask("address_in_hosts", facts.world.network.management(node), facts.node, node)
 
 
-def _network(facts: Facts) -> str:
+def _network(facts: NodeFacts) -> str:
     bonds = facts.world.bonds.specs
     port = next((bond.name for bond in bonds if "guest" in bond.carries), "eno1")
     links = {bond.name: f"bond-slaves {' '.join(bond.members)}\n\tbond-mode {bond.mode}" for bond in bonds}
@@ -178,7 +178,7 @@ def _network(facts: Facts) -> str:
     return f"auto lo\niface lo inet loopback\n{stanzas}"
 
 
-def _hosts(facts: Facts) -> str:
+def _hosts(facts: NodeFacts) -> str:
     rows = "".join(f"{known_at(facts, node)} {node.name}\n" for node in facts.world.nodes.values())
     spec = facts.world.spec
     servers = {spec.qdevice_name: spec.qdevice_host} | {one.server_name: one.server for one in spec.storages}
@@ -186,7 +186,7 @@ def _hosts(facts: Facts) -> str:
     return f"127.0.0.1 localhost.localdomain localhost\n{rows}"
 
 
-def is_folder(facts: Facts, path: str) -> bool:
+def is_folder(facts: NodeFacts, path: str) -> bool:
     path = path.rstrip("/") or "/"
     if path == "/run/watchdog-mux.active":
         return facts.node.watchdog_active
@@ -196,7 +196,7 @@ def is_folder(facts: Facts, path: str) -> bool:
     return path in _FOLDERS or path in nodes
 
 
-def names(facts: Facts, path: str) -> list[str]:
+def names(facts: NodeFacts, path: str) -> list[str]:
     """Return the generated files in the folder, sorted."""
     if path == _JOURNAL_IN_MEMORY:
         return [] if facts.world.points.ask("journal_on_disk", True, facts.node) else [f"{facts.node.nodeid:032x}"]
@@ -205,34 +205,34 @@ def names(facts: Facts, path: str) -> list[str]:
     return sorted({name.removeprefix(within).partition("/")[0] for name in there if name.startswith(within)} - {""})
 
 
-def guest_files(facts: Facts) -> list[str]:
+def guest_files(facts: NodeFacts) -> list[str]:
     """The paths of the guests' configurations, as this node sees them."""
     kinds = {vmid: "lxc" if guest.kind == "ct" else "qemu-server" for vmid, guest in facts.world.guests.items()}
     places = facts.view.config_nodes
     return [f"/etc/pve/nodes/{places[vmid]}/{kind}/{vmid}.conf" for vmid, kind in kinds.items() if vmid in places]
 
 
-def _datacenter_cfg(facts: Facts) -> str:
+def _datacenter_cfg(facts: NodeFacts) -> str:
     def text(value: object) -> str:
         return ",".join(f"{key}={item}" for key, item in value.items()) if isinstance(value, dict) else str(value)
 
     return "".join(f"{key}: {text(value)}\n" for key, value in sorted(facts.view.options.items()))
 
 
-def _vzdump_cron(facts: Facts) -> str:
+def _vzdump_cron(facts: NodeFacts) -> str:
     """Return the file without jobs. pve-cluster creates it with a misprint that is gone once it is rewritten (seen)."""
     how = "Automatically" if facts.world.restores.purged else "Atomatically"
     return f'# {how} generated file - do not edit\n\nPATH="/usr/sbin:/usr/bin:/sbin:/bin"\n'
 
 
-def _storage_cfg(facts: Facts) -> str:
+def _storage_cfg(facts: NodeFacts) -> str:
     return "\n".join(
         f"{TYPES[storage.kind].type}: {storage.name}\n\tcontent {TYPES[storage.kind].content}\n"
         for storage in facts.world.storages
     )
 
 
-def _replication_cfg(facts: Facts) -> str:
+def _replication_cfg(facts: NodeFacts) -> str:
     replication = facts.world.replication
     jobs = {job.id: sorted(replication.configured(job).items()) for job in replication.jobs.values()}
     return "\n".join(
@@ -240,7 +240,7 @@ def _replication_cfg(facts: Facts) -> str:
     )
 
 
-def _corosync_conf(facts: Facts) -> str:
+def _corosync_conf(facts: NodeFacts) -> str:
     spec = facts.world.spec
     nodes = "".join(
         f"  node {{\n    name: {node.name}\n    nodeid: {node.nodeid}\n    quorum_votes: 1\n"
@@ -261,7 +261,7 @@ def _corosync_conf(facts: Facts) -> str:
     )
 
 
-def _device(facts: Facts) -> str:
+def _device(facts: NodeFacts) -> str:
     """Return corosync.conf's section for the quorum device, as `pvecm qdevice setup` writes it."""
     spec, device = facts.world.spec, facts.world.corosync.device
     if not device.algorithm:
@@ -273,7 +273,7 @@ def _device(facts: Facts) -> str:
     )
 
 
-def _members(facts: Facts) -> str:
+def _members(facts: NodeFacts) -> str:
     """Return the member list as pmxcfs writes it (seen on PVE 9.2)."""
     here = facts.view.members
     rows = ",\n".join(
@@ -289,7 +289,7 @@ def _members(facts: Facts) -> str:
     )
 
 
-def _cluster_log(facts: Facts) -> str:
+def _cluster_log(facts: NodeFacts) -> str:
     """Return the last 50 messages that name a user, the newest first (pve-cluster, logger.c, clog_dump_json)."""
     rows = [
         {
@@ -309,13 +309,13 @@ def _cluster_log(facts: Facts) -> str:
     return json.dumps({"data": sorted(rows, key=lambda row: row["time"], reverse=True)[:50]})
 
 
-def _ha_manager_default(facts: Facts) -> str:
+def _ha_manager_default(facts: NodeFacts) -> str:
     driver = facts.node.spec.watchdog_driver
     chosen = "#WATCHDOG_MODULE=" if driver == "softdog" else f"WATCHDOG_MODULE={driver}"
     return f"# select watchdog module (default is softdog)\n{chosen}\n"
 
 
-def _resources_cfg(facts: Facts) -> str:
+def _resources_cfg(facts: NodeFacts) -> str:
     return "\n".join(
         f"{resource['type']}: {resource['sid'].partition(':')[2]}\n\tstate {resource['state']}\n"
         for resource in facts.ha_resources

@@ -8,7 +8,7 @@ import threading
 from collections.abc import Callable
 from http import HTTPStatus
 
-from pytest_pveha.sim.servers.ports import State, TcpPort
+from pytest_pveha.sim.servers.ports import PortState, TcpPort
 
 _HANDSHAKE_SECONDS = 5.0
 """Real seconds for which a TLS client may keep the port's only thread waiting."""
@@ -36,7 +36,7 @@ class GuestPort(TcpPort):
         vmid: int,
         *,
         host: str = "127.0.0.1",
-        state: State = State.OPEN,
+        state: PortState = PortState.OPEN,
         status: Callable[[], HTTPStatus] = lambda: HTTPStatus.OK,
         page: Callable[[], str] = lambda: "",
         tls: Callable[[], ssl.SSLContext] | None = None,

@@ -16,11 +16,11 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from urllib.parse import unquote
 
-from pytest_pveha.sim.gate import Gate, Gone
+from pytest_pveha.sim.gate import Gone, WorldGate
 from pytest_pveha.sim.servers.api_registry import CertificateFiles
 from pytest_pveha.sim.servers.api_routes import ApiError, Call, Listing, Route, find
-from pytest_pveha.sim.servers.facts import Facts
-from pytest_pveha.sim.servers.https_server import HttpsServer, Reply, Request, Tls
+from pytest_pveha.sim.servers.facts import NodeFacts
+from pytest_pveha.sim.servers.https_server import HttpRequest, HttpsServer, Reply, Tls
 from pytest_pveha.sim.servers.ports import Silence, TcpPort
 from pytest_pveha.sim.world import versions
 from pytest_pveha.sim.world.files import FileTrouble
@@ -73,7 +73,7 @@ class ApiServer:
     def __init__(
         self,
         node_name: str,
-        gate: Gate,
+        gate: WorldGate,
         tls: Tls,
         token_id: str,
         secret: str,
@@ -101,7 +101,7 @@ class ApiServer:
         """Close the port and reset its connections."""
         self.port.close()
 
-    def answer(self, request: Request) -> Reply:
+    def answer(self, request: HttpRequest) -> Reply:
         """Return the reply to one request, after the time it takes. Raises Silence if the node died meanwhile."""
         reads = request.method == "GET" or request.path.endswith("/agent/ping")
         with self._gate.acting(request.sock, reads=reads) as world:
@@ -128,7 +128,7 @@ class ApiServer:
 
     # --- before it is executed -----------------------------------------------------------------------------------
 
-    def _authorised(self, world: World, request: Request) -> tuple[Route, dict[str, str]]:
+    def _authorised(self, world: World, request: HttpRequest) -> tuple[Route, dict[str, str]]:
         if not request.path.startswith(BASE):
             raise ApiError(501, f"Method '{request.method} {request.path}' not implemented")
         scheme, _, token = request.authorization.partition("=")
@@ -194,7 +194,7 @@ class ApiServer:
         if self._boot(world) != boot:
             raise Silence
 
-    def _wait(self, seconds: float, request: Request, boot: str) -> None:
+    def _wait(self, seconds: float, request: HttpRequest, boot: str) -> None:
         """Wait for seconds of site time, if the node still lives and the client still waits."""
         try:
             self._gate.park(seconds)
@@ -205,7 +205,7 @@ class ApiServer:
         with self._gate.acting(request.sock) as world:
             self._still(world, boot)
 
-    def _wait_for_sync(self, request: Request, boot: str) -> None:
+    def _wait_for_sync(self, request: HttpRequest, boot: str) -> None:
         waited = 0.0
         while waited < SYNC_SECONDS:
             with self._gate.acting(request.sock) as world:
@@ -217,7 +217,9 @@ class ApiServer:
 
     # --- executing -----------------------------------------------------------------------------------------------
 
-    def _execute(self, world: World, target: Node, route: Route, parts: Mapping[str, str], request: Request) -> Reply:
+    def _execute(
+        self, world: World, target: Node, route: Route, parts: Mapping[str, str], request: HttpRequest
+    ) -> Reply:
         """Carry the request out and return the reply, unless a planted defect loses one of them."""
         lost = world.points.ask("api_call_loses", "", request.method, request.path.removeprefix(BASE))
         if not lost:
@@ -226,8 +228,10 @@ class ApiServer:
             self._reply(world, target, route, parts, request)
         return _unreachable("Broken pipe", 596)
 
-    def _reply(self, world: World, target: Node, route: Route, parts: Mapping[str, str], request: Request) -> Reply:
-        call = Call(Facts(world, target), self._token_id, request.params, self._fingerprints, self._certificate_files)
+    def _reply(self, world: World, target: Node, route: Route, parts: Mapping[str, str], request: HttpRequest) -> Reply:
+        call = Call(
+            NodeFacts(world, target), self._token_id, request.params, self._fingerprints, self._certificate_files
+        )
         try:
             data = route.function(call, **parts)
         except ApiError as error:
@@ -238,7 +242,7 @@ class ApiServer:
             return Reply.of({"data": data.data, "total": data.total})
         return Reply.of({"data": data})
 
-    def _log(self, world: World, request: Request) -> None:
+    def _log(self, world: World, request: HttpRequest) -> None:
         """Write the request to this node's access log (pve-http-server, AnyEvent.pm, log_request).
 
         Requests that only read are left out, and so are pings of an agent: each new line copies the whole log.

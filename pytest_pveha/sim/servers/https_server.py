@@ -19,7 +19,7 @@ from typing import Any, cast
 from urllib.parse import parse_qsl, urlsplit
 
 from pytest_pveha.sim.gate import Gone
-from pytest_pveha.sim.servers.ports import Silence, State, TcpPort
+from pytest_pveha.sim.servers.ports import PortState, Silence, TcpPort
 
 log = getLogger(__name__)
 
@@ -29,7 +29,7 @@ _LONGEST_LINE = 1 << 16
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class HttpRequest:
     """One HTTP request."""
 
     method: str
@@ -59,7 +59,7 @@ class Reply:
         return cls(status, reason, json.dumps(document, separators=(",", ":")).encode())
 
 
-Answer = Callable[[Request], Reply]
+Answer = Callable[[HttpRequest], Reply]
 
 
 Tls = ssl.SSLContext | Callable[[], ssl.SSLContext]
@@ -104,7 +104,7 @@ class HttpsServer:
             log.debug("%s: connection ended: %s", self.name, error)
         except Exception:
             log.exception("%s: a connection's thread failed", self.name)
-        if silenced or self.port.state is State.SILENT:
+        if silenced or self.port.state is PortState.SILENT:
             # closing would send a FIN, and a dead machine sends nothing
             self.port.abandon(sock)
         else:
@@ -178,7 +178,7 @@ class _Handler(BaseHTTPRequestHandler):
         self.close_connection = self._headers.get("connection", "").lower() == "close"
         return True
 
-    def _request(self) -> Request:
+    def _request(self) -> HttpRequest:
         url = urlsplit(self.path)
         params = dict(parse_qsl(url.query, keep_blank_values=True))
         length = min(int(self._headers.get("content-length") or 0), _LARGEST_BODY)
@@ -193,7 +193,7 @@ class _Handler(BaseHTTPRequestHandler):
                     params[key] = f"{params[key]}\0{value}" if key in params else value
         token = self._headers.get("x-auth-token", "")
         cookie, authorization = self._headers.get("cookie", ""), self._headers.get("authorization", "")
-        return Request(self.command, url.path, params, authorization, self._sock, token, cookie)
+        return HttpRequest(self.command, url.path, params, authorization, self._sock, token, cookie)
 
     def _send(self, reply: Reply) -> None:
         self.send_response_only(reply.status, reply.reason.encode().decode("latin-1"))  # a guest may say anything

@@ -14,7 +14,7 @@ import threading
 from pytest_pveha.sim.gate import Gone
 from pytest_pveha.sim.servers import ipmi_session as wire
 from pytest_pveha.sim.servers.bmc import BmcBackend, SelEntry
-from pytest_pveha.sim.servers.ipmi_commands import GUID_ORDERS, Commands
+from pytest_pveha.sim.servers.ipmi_commands import GUID_ORDERS, IpmiCommands
 
 __all__ = ["BmcBackend", "BmcServer", "SelEntry"]
 
@@ -62,7 +62,7 @@ class BmcServer:
         self._drops_asked = 0
         self._drops_done = 0
         self._sessions = wire.SessionTable(user, password, guid, suites=offered, limit=max_sessions, privilege=level)
-        self.commands = Commands(
+        self.commands = IpmiCommands(
             backend,
             user,
             guid=guid,
@@ -159,7 +159,7 @@ class BmcServer:
 
     def _ipmi(self, data: bytes, now: float) -> bytes | None:
         if data[0] == wire.AUTH_NONE:
-            request = wire.Request.parse(wire.plain_parse(data))
+            request = wire.IpmiRequest.parse(wire.plain_parse(data))
             return wire.plain_build(self.commands.answer(request, None))
         if data[0] != wire.AUTH_RMCPP:
             return None
@@ -170,7 +170,7 @@ class BmcServer:
             return None
         if datagram.payload_type == wire.PAYLOAD_IPMI:
             # ipmitool asks for the cipher suites so, before it opens a session
-            request = wire.Request.parse(datagram.payload)
+            request = wire.IpmiRequest.parse(datagram.payload)
             return wire.rmcpp_build(wire.PAYLOAD_IPMI, self.commands.answer(request, None))
         if datagram.payload_type == wire.PAYLOAD_OPEN_REQUEST:
             answer: bytes | None = self._sessions.open(datagram.payload, now)
@@ -187,7 +187,7 @@ class BmcServer:
         session, message = self._sessions.receive(datagram, now)
         # the same message again means that our answer was lost: answer again, act once (IPMI 2.0 §6.13)
         if message != session.last_request:
-            request = wire.Request.parse(message)
+            request = wire.IpmiRequest.parse(message)
             session.last_reply = self.commands.answer(request, session)
             session.last_request = message
         return wire.rmcpp_build(wire.PAYLOAD_IPMI, session.last_reply, session)

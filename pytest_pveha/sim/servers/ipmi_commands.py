@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from uuid import UUID, uuid5
 
 from pytest_pveha.sim.servers.bmc import BmcBackend
-from pytest_pveha.sim.servers.ipmi_session import ADMINISTRATOR, OPERATOR, USER, Request, Session, Suite
+from pytest_pveha.sim.servers.ipmi_session import ADMINISTRATOR, OPERATOR, USER, IpmiRequest, Session, Suite
 
 CHASSIS, APPLICATION, STORAGE, TRANSPORT = 0x00, 0x06, 0x0A, 0x0C
 
@@ -54,7 +54,7 @@ def _u32(value: float) -> bytes:
     return struct.pack("<I", int(value))
 
 
-class Commands:
+class IpmiCommands:
     """The command table of one BMC."""
 
     def __init__(
@@ -111,12 +111,12 @@ class Commands:
             (TRANSPORT, 0x02): _Command(OPERATOR, self._lan_parameter),
         }
 
-    def answer(self, request: Request, session: Session | None) -> bytes:
+    def answer(self, request: IpmiRequest, session: Session | None) -> bytes:
         """Return the response message; outside a session only commands that need no privilege are executed."""
         code, data = self._dispatch(request, session)
         return request.reply(code, data)
 
-    def _dispatch(self, request: Request, session: Session | None) -> Answer:
+    def _dispatch(self, request: IpmiRequest, session: Session | None) -> Answer:
         known = self._table.get((request.netfn, request.command))
         has = 0 if session is None else session.privilege
         # outside a session everything unknown is "not allowed", so that nobody can list commands without a password

@@ -185,7 +185,7 @@ def checksum(data: bytes) -> int:
 
 
 @dataclass(frozen=True, slots=True)
-class Request:
+class IpmiRequest:
     """One IPMI message from a console."""
 
     target: int
@@ -198,7 +198,7 @@ class Request:
     data: bytes
 
     @classmethod
-    def parse(cls, raw: bytes) -> Request:
+    def parse(cls, raw: bytes) -> IpmiRequest:
         """Return the message, with both checksums verified."""
         if len(raw) < 7 or checksum(raw[:2]) != raw[2] or checksum(raw[3:-1]) != raw[-1]:
             raise Malformed

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.spec import BondSpec
 from pytest_pveha.sim.world import sans
 from pytest_pveha.sim.world.ceph.wires import CARDS
@@ -27,7 +27,7 @@ MTU = 1500
 _SWITCH = "00:23:04:ee:be:01"
 
 
-def links(facts: Facts) -> list[dict[str, Any]]:
+def links(facts: NodeFacts) -> list[dict[str, Any]]:
     """Return every link of the node."""
     names = ["lo"]
     rows = [{"ifindex": 1, "ifname": "lo", "flags": ["LOOPBACK", "UP", "LOWER_UP"], "operstate": "UNKNOWN"}]
@@ -61,7 +61,7 @@ def links(facts: Facts) -> list[dict[str, Any]]:
     return rows
 
 
-def links_with_addresses(facts: Facts) -> list[dict[str, Any]]:
+def links_with_addresses(facts: NodeFacts) -> list[dict[str, Any]]:
     """Every link that exists for the cluster's sake, with its addresses.
 
     Each corosync link and each network of Ceph has a NIC of its own, and so has the guests' bridge.
@@ -103,7 +103,7 @@ def links_with_addresses(facts: Facts) -> list[dict[str, Any]]:
     return [{"mtu": MTU, **link} for link in rows.values()]
 
 
-def further_links(facts: Facts) -> dict[str, dict[str, Any]]:
+def further_links(facts: NodeFacts) -> dict[str, dict[str, Any]]:
     """Return the bridges for NAT, and the links of SDN's VLAN zone (pve-network, Zones/VlanPlugin.pm)."""
     spec, bridge, veth = facts.world.spec, {"linkinfo": {"info_kind": "bridge"}}, {"linkinfo": {"info_kind": "veth"}}
     port = next((bond.name for bond in facts.world.bonds.specs if "guest" in bond.carries), "eno1")
@@ -124,7 +124,7 @@ def further_links(facts: Facts) -> dict[str, dict[str, Any]]:
     return found
 
 
-def link_to(facts: Facts, address: str) -> str:
+def link_to(facts: NodeFacts, address: str) -> str:
     """Return the link in whose network the address lies, or else the bridge, which has the default route."""
     network = address.rpartition(".")[0]
     for link in links_with_addresses(facts):
@@ -133,7 +133,7 @@ def link_to(facts: Facts, address: str) -> str:
     return "vmbr0"
 
 
-def nic_below(facts: Facts, name: str) -> str:
+def nic_below(facts: NodeFacts, name: str) -> str:
     """Return the NIC over which a bridge, VLAN or bond sends."""
     rows = [row for row in links_with_addresses(facts) if "UP" in row["flags"]]
     below = [row["link"] for row in rows if row["ifname"] == name and "link" in row]
@@ -141,17 +141,17 @@ def nic_below(facts: Facts, name: str) -> str:
     return nic_below(facts, below[0]) if below else name
 
 
-def bonding(facts: Facts, path: str) -> str | None:
+def bonding(facts: NodeFacts, path: str) -> str | None:
     """Return the kernel's file about a bond; None if there is no such bond."""
     named = next((bond for bond in facts.world.bonds.specs if path == f"{FOLDER}{bond.name}"), None)
     return None if named is None else _told(facts, named)
 
 
-def _mode(facts: Facts, bond: BondSpec) -> str:
+def _mode(facts: NodeFacts, bond: BondSpec) -> str:
     return facts.world.points.ask("bond_mode", bond.mode, bond)
 
 
-def _told(facts: Facts, bond: BondSpec) -> str:
+def _told(facts: NodeFacts, bond: BondSpec) -> str:
     up = [member for member in bond.members if facts.world.bonds.up(facts.node, member)]
     lacp = _mode(facts, bond) == "802.3ad"
     head = f"Ethernet Channel Bonding Driver: v6.17.2-1-pve\n\nBonding Mode: {_MODES[_mode(facts, bond)]}\n"
@@ -175,7 +175,7 @@ def _told(facts: Facts, bond: BondSpec) -> str:
     return head + "".join(f"\n{_slave(facts, bond, member, lacp=lacp)}" for member in bond.members)
 
 
-def _slave(facts: Facts, bond: BondSpec, member: str, *, lacp: bool) -> str:
+def _slave(facts: NodeFacts, bond: BondSpec, member: str, *, lacp: bool) -> str:
     up = facts.world.bonds.up(facts.node, member)
     speed = f"{facts.world.spec.link_mbit or SPEED} Mbps" if up else "Unknown"
     text = (
@@ -195,6 +195,6 @@ def _slave(facts: Facts, bond: BondSpec, member: str, *, lacp: bool) -> str:
     return text
 
 
-def _hardware(facts: Facts, bond: BondSpec, member: str) -> str:
+def _hardware(facts: NodeFacts, bond: BondSpec, member: str) -> str:
     place = [name for other in facts.world.bonds.specs for name in other.members].index(member)
     return f"3c:ec:ef:00:{facts.node.nodeid:02x}:{place:02x}"

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from itertools import count
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.world.files import FileTrouble
 from pytest_pveha.sim.world.sans import RECOVERY, SanPath, disk_name
 from pytest_pveha.sim.world.storages import Storage
@@ -20,7 +20,7 @@ READS = "/run/pveha-reads"
 
 
 @dataclass(frozen=True, slots=True)
-class Disk:
+class LunPath:
     """One path to a LUN. ``number`` counts the node's paths, and is that of its iSCSI session."""
 
     number: int
@@ -47,23 +47,23 @@ class Lun:
     wwid: str
     device: str
     """Its multipath device; empty if it has none."""
-    disks: tuple[Disk, ...]
+    disks: tuple[LunPath, ...]
 
 
-def luns(facts: Facts) -> list[Lun]:
+def luns(facts: NodeFacts) -> list[Lun]:
     """Return the node's LUNs, one for each storage on iSCSI or Fibre Channel."""
     world, node, numbers, found = facts.world, facts.node, count(1), []
     for at, storage in enumerate(one for one in world.storages if one.kind in ("iscsi", "san") and not one.spec.nvme):
         wwid, san = f"36001405{at + 1:025x}", storage.san
         if san is None:
             reached = world.storages.reaches(node, storage)
-            disk = Disk(
+            disk = LunPath(
                 next(numbers), storage, storage.spec.server, facts.address(node), storage.gives_up or 0, reached
             )
             found.append(Lun(storage, wwid, "", (disk,)))
         elif world.points.ask("lun_mapped", True, node):
             disks = tuple(
-                Disk(
+                LunPath(
                     next(numbers),
                     storage,
                     "" if storage.spec.fibre else path.portal,
@@ -79,7 +79,7 @@ def luns(facts: Facts) -> list[Lun]:
     return found
 
 
-def fabrics(facts: Facts) -> dict[str, str]:
+def fabrics(facts: NodeFacts) -> dict[str, str]:
     """Return the files of the node's NVMe controllers, one for each path, connected as Proxmox VE 9.3 does."""
     node, numbers, files = facts.node, count(), {}
     for at, storage in enumerate(facts.world.storages):
@@ -99,12 +99,12 @@ def fabrics(facts: Facts) -> dict[str, str]:
     return files
 
 
-def sessions(facts: Facts) -> list[Disk]:
+def sessions(facts: NodeFacts) -> list[LunPath]:
     """Return the paths over iSCSI."""
     return [disk for lun in luns(facts) for disk in lun.disks if disk.portal]
 
 
-def storage_at(facts: Facts, file: str) -> Storage | None:
+def storage_at(facts: NodeFacts, file: str) -> Storage | None:
     """Return the storage that this device or image file is on."""
     for lun in luns(facts):
         if file.removeprefix("/dev/") in (lun.device, *(disk.name for disk in lun.disks)):
@@ -112,7 +112,7 @@ def storage_at(facts: Facts, file: str) -> Storage | None:
     return next((one for one in facts.world.storages if file.startswith(f"/mnt/pve/{one.name}/")), None)
 
 
-def read_log(facts: Facts) -> str | None:
+def read_log(facts: NodeFacts) -> str | None:
     """Return what the reading program has logged by now; None if it doesn't run."""
     try:
         started = json.loads(facts.world.files[facts.node.name].read(READS))
@@ -125,7 +125,9 @@ def read_log(facts: Facts) -> str | None:
     )
 
 
-def _reads(facts: Facts, storage: str, at: float, pause: float, *, once: bool) -> Iterator[tuple[float, float, str]]:
+def _reads(
+    facts: NodeFacts, storage: str, at: float, pause: float, *, once: bool
+) -> Iterator[tuple[float, float, str]]:
     """Yield the reads of one device since that uptime. With ``once``, the first that fails is the last."""
     now = facts.uptime()
 

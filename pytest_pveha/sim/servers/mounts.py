@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.luns import READS, read_log, sessions
 from pytest_pveha.sim.servers.storage_facts import EXPORT
 
@@ -27,7 +27,7 @@ class Mount:
         return f"{self.source} {self.target} {self.kind} {self.options} 0 0\n"
 
 
-def mounts(facts: Facts) -> list[Mount]:
+def mounts(facts: NodeFacts) -> list[Mount]:
     """Return the mounts."""
     mounted = [Mount("/dev/mapper/pve-root", "/", "ext4", "rw,relatime,errors=remount-ro")]
     for storage in facts.world.storages:
@@ -43,7 +43,7 @@ def mounts(facts: Facts) -> list[Mount]:
     return mounted
 
 
-def content(facts: Facts, path: str) -> str | None:
+def content(facts: NodeFacts, path: str) -> str | None:
     """Return the content of a kernel file about mounts and sessions, or None."""
     if path in ("/proc/mounts", "/proc/self/mounts", "/etc/mtab"):
         return "".join(mount.line for mount in mounts(facts))

@@ -8,13 +8,13 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 
-from pytest_pveha.sim.world.network import IN, OUT, Chain, Rule, Table
+from pytest_pveha.sim.world.network import IN, OUT, Chain, FirewallRule, FirewallTable
 
 FAMILIES = ("inet", "ip", "ip6")
 _PRIORITIES = {"raw": -300, "mangle": -150, "filter": 0, "security": 50}
 _TOKEN = re.compile(r'"[^"\n]*"|[{};,\n]|[^\s{};,"]+')
 _NOT_THERE = "Could not process rule: No such file or directory"
-Tables = dict[str, Table]
+Tables = dict[str, FirewallTable]
 
 
 class NftTrouble(Exception):
@@ -30,10 +30,10 @@ def apply(text: str, tables: Tables) -> Tables:
     return changed
 
 
-def _copied(table: Table) -> Table:
+def _copied(table: FirewallTable) -> FirewallTable:
     """Return a copy of the table with the same rule objects, so that their counters continue."""
     chains = {n: Chain(c.name, c.hook, c.priority, c.policy, list(c.rules)) for n, c in table.chains.items()}
-    return Table(table.name, table.comment, chains)
+    return FirewallTable(table.name, table.comment, chains)
 
 
 class _Reader:
@@ -103,7 +103,7 @@ def _table_name(reader: _Reader) -> str:
     return f"{family} {reader.name()}"
 
 
-def _existing(reader: _Reader, tables: Tables) -> Table:
+def _existing(reader: _Reader, tables: Tables) -> FirewallTable:
     name = _table_name(reader)
     if name not in tables:
         raise NftTrouble(_NOT_THERE)
@@ -112,7 +112,7 @@ def _existing(reader: _Reader, tables: Tables) -> Table:
 
 def _add_table(reader: _Reader, tables: Tables) -> None:
     name = _table_name(reader)
-    tables.setdefault(name, Table(name))
+    tables.setdefault(name, FirewallTable(name))
     if reader.peek() == "{":
         _table_body(reader, tables[name])
 
@@ -156,7 +156,7 @@ _STATEMENTS: dict[tuple[str, str], Callable[[_Reader, Tables], None]] = {
 }
 
 
-def _table_body(reader: _Reader, table: Table) -> None:
+def _table_body(reader: _Reader, table: FirewallTable) -> None:
     reader.expect("{")
     while True:
         reader.skip_ends()
@@ -175,7 +175,7 @@ def _table_body(reader: _Reader, table: Table) -> None:
             raise NftTrouble(f"syntax error, unexpected {word or 'end of file'}")
 
 
-def _chain_body(reader: _Reader, table: Table, chain: Chain) -> None:
+def _chain_body(reader: _Reader, table: FirewallTable, chain: Chain) -> None:
     reader.expect("{")
     while True:
         reader.skip_ends()
@@ -207,8 +207,8 @@ def _base(reader: _Reader, chain: Chain) -> None:
     chain.hook, chain.priority = hook, _PRIORITIES[text] if text in _PRIORITIES else int(text)
 
 
-def _rule(reader: _Reader, table: Table) -> Rule:
-    rule = Rule("")
+def _rule(reader: _Reader, table: FirewallTable) -> FirewallRule:
+    rule = FirewallRule("")
     words: list[str] = []
     while reader.peek() not in (";", "}", ""):
         words.append(_expression(reader, table, rule))
@@ -218,7 +218,7 @@ def _rule(reader: _Reader, table: Table) -> Rule:
     return rule
 
 
-def _expression(reader: _Reader, table: Table, rule: Rule) -> str:
+def _expression(reader: _Reader, table: FirewallTable, rule: FirewallRule) -> str:
     """Parse a match or a statement into the rule; return its text as nft lists it."""
     word = reader.take()
     if word in ("ip", "ip6"):
@@ -278,7 +278,7 @@ def _set(values: list[str]) -> str:
     return values[0] if len(values) == 1 else "{ " + ", ".join(values) + " }"
 
 
-def listed(table: Table, counts: Callable[[Rule], tuple[int, int]]) -> str:
+def listed(table: FirewallTable, counts: Callable[[FirewallRule], tuple[int, int]]) -> str:
     """Return the table as ``nft list table`` prints it. ``counts`` returns packets and bytes that a rule has
     counted."""
     names = {number: name for name, number in _PRIORITIES.items()}

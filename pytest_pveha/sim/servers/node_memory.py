@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.world.model import Node
 
 ARCSTATS = "/proc/spl/kstat/zfs/arcstats"
@@ -10,12 +10,12 @@ _SYSTEM = 2 << 30
 _KEPT_FREE = 1 << 30
 
 
-def used(facts: Facts, node: Node) -> int:
+def used(facts: NodeFacts, node: Node) -> int:
     """Return the bytes of memory that the node's system, its running guests and ZFS's cache use."""
     return min(_needed(facts, node) + cache_size(facts, node), _total(facts, node))
 
 
-def arcstats(facts: Facts) -> str | None:
+def arcstats(facts: NodeFacts) -> str | None:
     """Return the kernel's file about ZFS's cache; None without ZFS."""
     if not (most := facts.world.spec.arc_max_bytes):
         return None
@@ -24,19 +24,19 @@ def arcstats(facts: Facts) -> str | None:
     return f"9 1 0x01 147 39984 3415917207 86400000000000\n{'name':<32}type data\n{rows}"
 
 
-def _total(facts: Facts, node: Node) -> int:
+def _total(facts: NodeFacts, node: Node) -> int:
     return facts.world.points.ask("node_memory", node.spec.memory_bytes, node)
 
 
-def _needed(facts: Facts, node: Node) -> int:
+def _needed(facts: NodeFacts, node: Node) -> int:
     return _SYSTEM + sum(guest.spec.uses for guest in facts.world.guests.values() if node.name in guest.processes)
 
 
-def _least(facts: Facts, node: Node) -> int:
+def _least(facts: NodeFacts, node: Node) -> int:
     return min(facts.world.spec.arc_max_bytes, _total(facts, node) // 32)
 
 
-def cache_size(facts: Facts, node: Node) -> int:
+def cache_size(facts: NodeFacts, node: Node) -> int:
     if not (most := facts.world.spec.arc_max_bytes):
         return 0
     unused = _total(facts, node) - _needed(facts, node) - _KEPT_FREE

@@ -17,10 +17,10 @@ from http.cookies import SimpleCookie
 from typing import Any
 from urllib.parse import unquote
 
-from pytest_pveha.sim.gate import Gate
-from pytest_pveha.sim.servers.https_server import HttpsServer, Reply, Request
+from pytest_pveha.sim.gate import WorldGate
+from pytest_pveha.sim.servers.https_server import HttpRequest, HttpsServer, Reply
 from pytest_pveha.sim.servers.ports import Silence, TcpPort
-from pytest_pveha.sim.world.pbs import TOTAL, Pbs, Snapshot, whole
+from pytest_pveha.sim.world.pbs import TOTAL, BackupSnapshot, Pbs, whole
 from pytest_pveha.sim.world.world import World
 
 BASE = "/api2/json"
@@ -45,7 +45,7 @@ class PbsServer:
     """The backup server's API on a port of its own."""
 
     def __init__(
-        self, gate: Gate, tls: ssl.SSLContext, token_id: str, secret: str, *, port: TcpPort | None = None
+        self, gate: WorldGate, tls: ssl.SSLContext, token_id: str, secret: str, *, port: TcpPort | None = None
     ) -> None:
         self.port = port or TcpPort()
         self._gate = gate
@@ -58,7 +58,7 @@ class PbsServer:
         """Start to answer requests."""
         self.https.start()
 
-    def answer(self, request: Request) -> Reply:
+    def answer(self, request: HttpRequest) -> Reply:
         """Return the reply to one request. Raises Silence if the server is gone."""
         with self._gate.acting(request.sock) as world:
             if not world.pbs.answering:
@@ -71,7 +71,7 @@ class PbsServer:
             self._gate.park(REFUSAL_SECONDS)
         return reply
 
-    def _told(self, world: World, request: Request) -> Any:
+    def _told(self, world: World, request: HttpRequest) -> Any:
         path = request.path.removeprefix(BASE)
         if path == "/access/ticket" and request.method == "POST":
             return self._login(world, request)
@@ -83,7 +83,7 @@ class PbsServer:
                 return act(world, request.params, *parts)
         raise _Refused(404, f"Path '{request.path}' not found.")
 
-    def _login(self, world: World, request: Request) -> dict[str, str]:
+    def _login(self, world: World, request: HttpRequest) -> dict[str, str]:
         """Return a ticket for the only user, whose password is the token's secret."""
         user = self._token_id.partition("!")[0]
         given = request.params.get("username", ""), request.params.get("password", "")
@@ -93,7 +93,7 @@ class PbsServer:
         self._tickets[ticket] = world.timeline.now + round(TICKET_SECONDS * 1e9)
         return {"ticket": ticket, "CSRFPreventionToken": f"{len(self._tickets):08X}:csrf", "username": user}
 
-    def _known(self, world: World, request: Request) -> None:
+    def _known(self, world: World, request: HttpRequest) -> None:
         cookie = SimpleCookie(request.cookie).get("PBSAuthCookie")
         if cookie is not None and self._tickets.get(unquote(cookie.value), -1) > world.timeline.now:
             return
@@ -158,7 +158,7 @@ def _namespaces(world: World, params: dict[str, str], store: str) -> list[dict[s
     return [{"ns": ""}, *([{"ns": spec.namespace}] if spec.namespace else [])]
 
 
-def _chosen(world: World, params: dict[str, str]) -> list[Snapshot]:
+def _chosen(world: World, params: dict[str, str]) -> list[BackupSnapshot]:
     """Return the namespace's snapshots that the token may see: all with Datastore.Audit, else its own, so none."""
     spec = world.pbs.spec
     assert spec is not None
@@ -183,7 +183,7 @@ def _snapshots(world: World, params: dict[str, str], store: str) -> list[dict[st
 
 
 def _groups(world: World, params: dict[str, str], store: str) -> list[dict[str, Any]]:
-    groups: dict[tuple[str, int], list[Snapshot]] = {}
+    groups: dict[tuple[str, int], list[BackupSnapshot]] = {}
     for snapshot in _chosen(world, params):
         groups.setdefault((snapshot.kind, snapshot.vmid), []).append(snapshot)
     return [
@@ -203,7 +203,7 @@ def _tasks(world: World, params: dict[str, str]) -> list[dict[str, Any]]:
     return []
 
 
-def _entry(snapshot: Snapshot) -> dict[str, Any]:
+def _entry(snapshot: BackupSnapshot) -> dict[str, Any]:
     mode = "encrypt" if snapshot.fingerprint else "none"
     entry: dict[str, Any] = {
         "backup-type": snapshot.kind,

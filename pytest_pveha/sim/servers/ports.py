@@ -38,7 +38,7 @@ class Silence(Gone):
     """The machine died while it answered: the connection stays open without a word until it boots again."""
 
 
-class State(Enum):
+class PortState(Enum):
     """What a client meets at a port."""
 
     OPEN = "open"
@@ -97,7 +97,7 @@ class TcpPort:
     """
 
     def __init__(
-        self, host: str = "127.0.0.1", *, defer_accept: bool = False, port: int = 0, state: State = State.OPEN
+        self, host: str = "127.0.0.1", *, defer_accept: bool = False, port: int = 0, state: PortState = PortState.OPEN
     ) -> None:
         self.host = host
         self._defer_accept = defer_accept
@@ -109,10 +109,10 @@ class TcpPort:
         # keeps the port ours while nobody listens, so that no client of this machine is given it
         self._reserve = self._bound(port)
         self.port: int = self._reserve.getsockname()[1]
-        self.state = State.REFUSING
-        if state is not State.REFUSING:
+        self.state = PortState.REFUSING
+        if state is not PortState.REFUSING:
             self.revive()
-        if state is State.SILENT:
+        if state is PortState.SILENT:
             self.silence()
 
     @property
@@ -123,22 +123,22 @@ class TcpPort:
     def silence(self) -> None:
         """Drop everything that arrives, on the listener and on all accepted connections."""
         with self._changed:
-            if self.state in (State.CLOSED, State.SILENT):
+            if self.state in (PortState.CLOSED, PortState.SILENT):
                 return
             # a SYN must be lost, not refused: a listener has to stand behind the filter
             listener = self._listener or self._listen(muted=True)
             mute(listener)
             for sock in self._alive():
                 mute(sock)
-            self.state = State.SILENT
+            self.state = PortState.SILENT
             self._changed.notify_all()
 
     def revive(self) -> None:
         """Open the port, as after a boot: accept new connections, and reset the old ones."""
         with self._changed:
-            if self.state is State.CLOSED:
+            if self.state is PortState.CLOSED:
                 return
-            was_silent = self.state is State.SILENT
+            was_silent = self.state is PortState.SILENT
             if was_silent:
                 self._reset_accepted()
             if self._listener is None:
@@ -146,7 +146,7 @@ class TcpPort:
             elif was_silent:
                 self._drop_backlog(self._listener)
                 unmute(self._listener)
-            self.state = State.OPEN
+            self.state = PortState.OPEN
             self._changed.notify_all()
 
     def refuse(self, *, keep: bool = False) -> None:
@@ -155,34 +155,34 @@ class TcpPort:
         Connections from before the machine's death are reset in any case.
         """
         with self._changed:
-            if self.state is State.CLOSED:
+            if self.state is PortState.CLOSED:
                 return
-            if self.state is State.SILENT or not keep:
+            if self.state is PortState.SILENT or not keep:
                 self._reset_accepted()
             self._stop_listening()
-            self.state = State.REFUSING
+            self.state = PortState.REFUSING
             self._changed.notify_all()
 
     def close(self) -> None:
         """Close the port; a thread in ``accept`` gets None."""
         with self._changed:
-            if self.state is State.CLOSED:
+            if self.state is PortState.CLOSED:
                 return
             self._reset_accepted()
             self._stop_listening()
             self._reserve.close()
-            self.state = State.CLOSED
+            self.state = PortState.CLOSED
             self._changed.notify_all()
 
     def move(self, host: str) -> None:
         """Listen on another address from now on, in the same state. The old one refuses connections."""
         with self._changed:
-            if self.state is State.CLOSED:
+            if self.state is PortState.CLOSED:
                 return
             self.host = host
             if self._listener is not None:
                 self._stop_listening()
-                self._listen(muted=self.state is State.SILENT)
+                self._listen(muted=self.state is PortState.SILENT)
             self._changed.notify_all()
 
     def track(self, sock: socket.socket) -> None:
@@ -190,9 +190,9 @@ class TcpPort:
         with self._lock:
             self._alive()
             self._accepted.add(sock)
-            if self.state is State.SILENT:
+            if self.state is PortState.SILENT:
                 mute(sock)
-            elif self.state is not State.OPEN:
+            elif self.state is not PortState.OPEN:
                 reset(sock)
 
     def forget(self, sock: socket.socket) -> None:
@@ -204,7 +204,7 @@ class TcpPort:
         """Stop serving ``sock`` without closing it: it stays silent until the port resets it."""
         with self._lock:
             self._accepted.discard(sock)
-            if self.state is State.CLOSED:
+            if self.state is PortState.CLOSED:
                 sock.close()
             elif sock.fileno() != -1:
                 self._abandoned.add(sock)
@@ -218,7 +218,7 @@ class TcpPort:
         while True:
             with self._changed:
                 while self._listener is None:
-                    if self.state is State.CLOSED:
+                    if self.state is PortState.CLOSED:
                         return None
                     self._changed.wait()
                 listener = self._listener
@@ -299,7 +299,7 @@ class UdpPort:
         self.host = host
         self.sock, self._reserve = _udp_and_tcp(host)
         self.port: int = self.sock.getsockname()[1]
-        self.state = State.OPEN
+        self.state = PortState.OPEN
 
     @property
     def address(self) -> tuple[str, int]:
@@ -308,16 +308,16 @@ class UdpPort:
 
     def silence(self) -> None:
         """Drop datagrams, including those not yet read."""
-        if self.state is State.OPEN:
+        if self.state is PortState.OPEN:
             mute(self.sock)
             self.drain()
-            self.state = State.SILENT
+            self.state = PortState.SILENT
 
     def revive(self) -> None:
         """Receive datagrams again."""
-        if self.state is State.SILENT:
+        if self.state is PortState.SILENT:
             unmute(self.sock)
-            self.state = State.OPEN
+            self.state = PortState.OPEN
 
     def drain(self) -> None:
         """Discard what arrived and wasn't read."""
@@ -327,8 +327,8 @@ class UdpPort:
 
     def close(self) -> None:
         """Close the port; a thread in ``recvfrom`` wakes."""
-        if self.state is not State.CLOSED:
-            self.state = State.CLOSED
+        if self.state is not PortState.CLOSED:
+            self.state = PortState.CLOSED
             with contextlib.suppress(OSError):
                 self.sock.shutdown(socket.SHUT_RDWR)
             self.sock.close()

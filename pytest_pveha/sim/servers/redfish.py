@@ -19,7 +19,7 @@ from uuid import UUID
 
 from pytest_pveha.sim.gate import Gone
 from pytest_pveha.sim.servers.bmc import POWER_UNIT, WATCHDOG_2, BmcBackend, SelEntry
-from pytest_pveha.sim.servers.https_server import HttpsServer, Reply, Request
+from pytest_pveha.sim.servers.https_server import HttpRequest, HttpsServer, Reply
 from pytest_pveha.sim.servers.ports import TcpPort
 from pytest_pveha.sim.servers.redfish_vendors import Vendor
 
@@ -109,7 +109,7 @@ class RedfishServer:
         """End all sessions; never waits."""
         self._sessions.clear()
 
-    def answer(self, request: Request) -> Reply:
+    def answer(self, request: HttpRequest) -> Reply:
         """Return the reply to one request, after the time it takes."""
         if self._hung:
             self._pause(FOR_EVER, request)
@@ -123,7 +123,7 @@ class RedfishServer:
             self._pause(self._answer_seconds, request)
         return reply
 
-    def _pause(self, seconds: float, request: Request) -> None:
+    def _pause(self, seconds: float, request: HttpRequest) -> None:
         try:
             self._backend.pause(seconds)
         except Gone:
@@ -135,7 +135,7 @@ class RedfishServer:
 
     # --- who may ---------------------------------------------------------------------------------------------------
 
-    def _dispatch(self, request: Request) -> Reply:
+    def _dispatch(self, request: HttpRequest) -> Reply:
         path = request.path.rstrip("/")
         if request.method == "GET" and path in ("/redfish", ROOT):
             return self._json({"v1": f"{ROOT}/"} if path == "/redfish" else self._root())
@@ -153,7 +153,7 @@ class RedfishServer:
             return self._close_session(path.rpartition("/")[2])
         raise _Refused(405, "ActionNotSupported", "The HTTP method is not allowed on this resource.")
 
-    def _authenticate(self, request: Request) -> None:
+    def _authenticate(self, request: HttpRequest) -> None:
         now = self._backend.now()
         self._expire(now)
         if request.token in self._sessions:
@@ -175,7 +175,7 @@ class RedfishServer:
             token: session for token, session in self._sessions.items() if now - session[1] <= IDLE_SECONDS
         }
 
-    def _open_session(self, request: Request) -> Reply:
+    def _open_session(self, request: HttpRequest) -> Reply:
         now = self._backend.now()
         self._expire(now)
         if not self._is_ours(request.params.get("UserName", ""), request.params.get("Password", "")):
@@ -309,7 +309,7 @@ class RedfishServer:
             Actions={"#ComputerSystem.Reset": reset},
         )
 
-    def _reset(self, request: Request) -> Reply:
+    def _reset(self, request: HttpRequest) -> Reply:
         if "ConfigureComponents" not in _PRIVILEGES[self._role]:
             raise _Refused(403, "InsufficientPrivilege", "There are insufficient privileges for the account.")
         wanted = request.params.get("ResetType", "")
@@ -416,7 +416,7 @@ class RedfishServer:
             Message=words,
         )
 
-    def _entries(self, request: Request) -> dict[str, Any]:
+    def _entries(self, request: HttpRequest) -> dict[str, Any]:
         at = f"{self._log}/{self._vendor.log}/Entries"
         everything = self._listed()
         skip = int(request.params.get("$skip", "0")) if request.params.get("$skip", "0").isdecimal() else 0

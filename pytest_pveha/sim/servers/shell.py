@@ -14,9 +14,9 @@ from functools import partial
 from itertools import dropwhile
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.sim.gate import Gate, Gone
+from pytest_pveha.sim.gate import Gone, WorldGate
 from pytest_pveha.sim.servers import generated_files
-from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.ports import Silence
 from pytest_pveha.sim.servers.shell_syntax import Redirection, Simple, SyntaxFailure, parse
 from pytest_pveha.sim.world.files import FileTrouble, Stalled
@@ -85,7 +85,7 @@ class Stdin:
 class Invocation:
     """One command with its arguments, at the node's present moment."""
 
-    facts: Facts
+    facts: NodeFacts
     args: list[str]
     stdin: Stdin = field(default_factory=Stdin)
     names: Mapping[str, Command] | frozenset[str] = frozenset()
@@ -227,8 +227,8 @@ class Process:
     # commands
 
     @property
-    def _facts(self) -> Facts:
-        return Facts(self._world, self._node)
+    def _facts(self) -> NodeFacts:
+        return NodeFacts(self._world, self._node)
 
     def _words(self, words: list[str], stdin: Stdin, env: Mapping[str, str], depth: int) -> Steps:
         name, args = words[0], words[1:]
@@ -326,7 +326,7 @@ class Shell:
 
     def __init__(
         self,
-        gate: Gate,
+        gate: WorldGate,
         node_name: str,
         commands: Mapping[str, Command],
         sock: socket.socket | None,

@@ -22,7 +22,7 @@ import asyncssh
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 
-from pytest_pveha.sim.gate import Gate, Gone
+from pytest_pveha.sim.gate import Gone, WorldGate
 from pytest_pveha.sim.servers.commands import COMMANDS
 from pytest_pveha.sim.servers.ports import TcpPort
 from pytest_pveha.sim.servers.shell import Result, Shell
@@ -54,7 +54,7 @@ class SshServers:
 
     def __init__(
         self,
-        gate: Gate,
+        gate: WorldGate,
         ports: Mapping[str, TcpPort],
         host_keys: Mapping[str, Ed25519PrivateKey],
         authorized: Ed25519PublicKey,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.world.configs import DISK, config_of
 from pytest_pveha.sim.world.model import Guest
 from pytest_pveha.sim.world.storages import Storage
@@ -36,13 +36,13 @@ TYPES = {
 }
 
 
-def configured(facts: Facts, guest: Guest) -> dict[str, str]:
+def configured(facts: NodeFacts, guest: Guest) -> dict[str, str]:
     """Return the guest's configuration, its drives as they are."""
     config = config_of(facts.world, guest)
     return config if guest.content or guest.created or not guest.spec.disk_bytes else config | drives(facts, guest)
 
 
-def entry(facts: Facts, storage: Storage) -> dict[str, Any]:
+def entry(facts: NodeFacts, storage: Storage) -> dict[str, Any]:
     """Return the storage's state on the node. An iSCSI storage has no figures (ISCSIPlugin.pm, status)."""
     given = not storage.nodes or facts.node.name in storage.nodes
     active = given and facts.world.storages.active(facts.node, storage)
@@ -84,7 +84,7 @@ def volume(storage: Storage, guest: Guest, number: int = 0) -> str:
     return f"{storage.name}:0.0.{guest.vmid % 100}.lun-{disk}" if storage.kind == "iscsi" else f"{storage.name}:{disk}"
 
 
-def drives(facts: Facts, guest: Guest) -> dict[str, str]:
+def drives(facts: NodeFacts, guest: Guest) -> dict[str, str]:
     """Return the drives and devices of a guest's configuration."""
     world = facts.world
     storage = world.storages.of(guest)
@@ -116,7 +116,7 @@ def _listed(storage: Storage, guest: Guest, volid: str) -> dict[str, Any]:
     }
 
 
-def volumes(facts: Facts, storage: Storage) -> list[dict[str, Any]]:
+def volumes(facts: NodeFacts, storage: Storage) -> list[dict[str, Any]]:
     """Return the volumes on the storage as the node lists them: of a local storage only its own."""
     world, node = facts.world, facts.node
     volumes: list[dict[str, Any]] = []

@@ -9,9 +9,9 @@ from pytest_pveha.sim.world.model import (
     GuestProcess,
     JournalLine,
     Node,
+    PveTask,
     Refused,
     Report,
-    Task,
     UnitState,
 )
 from pytest_pveha.sim.world.view import ClusterView
@@ -24,9 +24,9 @@ __all__ = [
     "GuestProcess",
     "JournalLine",
     "Node",
+    "PveTask",
     "Refused",
     "Report",
-    "Task",
     "UnitState",
     "World",
 ]

@@ -31,7 +31,7 @@ _LONG_AGO: Final = 1_000_000_000
 
 
 @dataclass(slots=True)
-class Row:
+class CanaryLine:
     """One line in a guest's file."""
 
     text: str
@@ -41,7 +41,7 @@ class Row:
 
 
 @dataclass(slots=True)
-class Writer:
+class CanaryWriter:
     """The running program."""
 
     process: GuestProcess
@@ -54,20 +54,20 @@ class Writer:
     hash: str
     acknowledged: str = "-"
     begin: str = "\n"
-    hanging: Row | None = None
+    hanging: CanaryLine | None = None
     ended: int | None = None
     clean: bool = False
     count: int = 0
 
 
 @dataclass(slots=True)
-class Disk:
+class CanaryFolder:
     """The program's folder in one guest."""
 
     tag: str
     created: int
-    rows: list[Row] = field(default_factory=list)
-    writers: list[Writer] = field(default_factory=list)
+    rows: list[CanaryLine] = field(default_factory=list)
+    writers: list[CanaryWriter] = field(default_factory=list)
     hidden: int = 0
     """How many losses of the storage were already taken off."""
 
@@ -79,7 +79,7 @@ class Canaries:
         self._world = world
         self._storages = storages
         self._senders = senders
-        self._disks: dict[int, Disk] = {}
+        self._disks: dict[int, CanaryFolder] = {}
         self._results: dict[tuple[int, int], tuple[int, str, str]] = {}
         self._pid = 700
 
@@ -168,25 +168,25 @@ class Canaries:
 
     # the file
 
-    def _writers(self, guest: Guest) -> list[Writer]:
+    def _writers(self, guest: Guest) -> list[CanaryWriter]:
         disk = self._disks.get(guest.vmid)
         return disk.writers if disk else []
 
-    def _writing(self, disk: Disk, process: GuestProcess) -> bool:
+    def _writing(self, disk: CanaryFolder, process: GuestProcess) -> bool:
         return any(writer.process is process and writer.ended is None for writer in disk.writers)
 
     def _begin(
-        self, guest: Guest, process: GuestProcess, disk: Disk | None, tag: str, lease: int, pause: float
+        self, guest: Guest, process: GuestProcess, disk: CanaryFolder | None, tag: str, lease: int, pause: float
     ) -> None:
         now = self._world.timeline.now
         if disk is None:
-            disk = self._disks[guest.vmid] = Disk(tag, now, hidden=len(self._storages.losses(guest)))
+            disk = self._disks[guest.vmid] = CanaryFolder(tag, now, hidden=len(self._storages.losses(guest)))
         if self._writing(disk, process):
             return
         last = disk.rows[-1].text.split() if disk.rows else ["0", "0"]
         every = round(pause * SECOND)
         disk.writers.append(
-            Writer(
+            CanaryWriter(
                 process,
                 self._incarnation(guest, process),
                 every,
@@ -217,7 +217,7 @@ class Canaries:
                 return
         self._lose(guest, disk)
 
-    def _due(self, guest: Guest, writer: Writer, now: int) -> int | None:
+    def _due(self, guest: Guest, writer: CanaryWriter, now: int) -> int | None:
         """Return when the next line begins; None if that isn't before now."""
         if writer.hanging is not None:
             done = self._done(guest, writer, writer.hanging.begun)
@@ -227,13 +227,13 @@ class Canaries:
         end = min(now, writer.until, now if writer.ended is None else writer.ended)
         return writer.next if writer.next < end else None
 
-    def _write(self, guest: Guest, disk: Disk, writer: Writer) -> None:
+    def _write(self, guest: Guest, disk: CanaryFolder, writer: CanaryWriter) -> None:
         process, begun = writer.process, writer.next
         wall = int(self._world.spec.epoch_utc + begun // SECOND)
         writer.number += 1
         body = f"{writer.number} {writer.incarnation} {self._uptime(process, begun)} {wall} {writer.acknowledged}"
         writer.hash = hashlib.sha256(f"{writer.hash} {body}".encode()).hexdigest()
-        row = Row(f"{writer.begin}{body} {writer.hash}\n", begun, None)
+        row = CanaryLine(f"{writer.begin}{body} {writer.hash}\n", begun, None)
         writer.begin, writer.count = "", writer.count + 1
         disk.rows.append(row)
         writer.hanging = row
@@ -241,7 +241,7 @@ class Canaries:
         if done is not None and done <= self._world.timeline.now:
             self._acknowledge(writer, done)
 
-    def _acknowledge(self, writer: Writer, done: int) -> None:
+    def _acknowledge(self, writer: CanaryWriter, done: int) -> None:
         assert writer.hanging is not None
         if writer.ended is None or done <= writer.ended:
             writer.hanging.acknowledged = done
@@ -249,7 +249,7 @@ class Canaries:
         writer.acknowledged = self._uptime(writer.process, done)
         writer.next = done + writer.pause
 
-    def _done(self, guest: Guest, writer: Writer, begun: int) -> int | None:
+    def _done(self, guest: Guest, writer: CanaryWriter, begun: int) -> int | None:
         """Return when a write that began then is acknowledged; None while it hangs."""
         if self._world.points.ask("guest_disk_error", "", guest):
             return None
@@ -267,7 +267,7 @@ class Canaries:
             done = max(done, until + takes)
         return done
 
-    def _lose(self, guest: Guest, disk: Disk) -> None:
+    def _lose(self, guest: Guest, disk: CanaryFolder) -> None:
         """Remove what never reached the disk, or isn't on this copy of it."""
         for writer in disk.writers:
             if writer.ended is not None and writer.hanging is not None:
@@ -290,7 +290,7 @@ class Canaries:
         disk.hidden = len(losses)
 
 
-def _cut(disk: Disk, kept: int, end: int, of: str = "") -> None:
+def _cut(disk: CanaryFolder, kept: int, end: int, of: str = "") -> None:
     """Remove what was acknowledged after ``kept`` and begun before ``end``."""
     disk.rows = [
         row
@@ -301,5 +301,5 @@ def _cut(disk: Disk, kept: int, end: int, of: str = "") -> None:
     ]
 
 
-def _text(disk: Disk) -> str:
+def _text(disk: CanaryFolder) -> str:
     return "".join([row.text for row in disk.rows])

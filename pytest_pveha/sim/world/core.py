@@ -14,17 +14,17 @@ from random import Random
 from typing import Any, Protocol
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.sim.points import Observer, Points
+from pytest_pveha.sim.points import DefectRecorder, Points
 from pytest_pveha.sim.spec import GuestSpec, SiteSpec
-from pytest_pveha.sim.timeline import Event, Timeline
+from pytest_pveha.sim.timeline import ScheduledEvent, Timeline
 from pytest_pveha.sim.world import access
 from pytest_pveha.sim.world.journal import UNIT_OF
-from pytest_pveha.sim.world.model import Guest, JournalLine, Node, Task, UnitState
+from pytest_pveha.sim.world.model import Guest, JournalLine, Node, PveTask, UnitState
 from pytest_pveha.sim.world.watchdog import Watchdog
 
 
-class Recorder(Observer, Protocol):
-    """What the parts of the world tell its ``Witness``, which explains these methods."""
+class Recorder(DefectRecorder, Protocol):
+    """What the parts of the world tell its ``TruthRecorder``, which explains these methods."""
 
     def tell(self, kind: str, facts: dict[str, Any]) -> None: ...
 
@@ -32,9 +32,9 @@ class Recorder(Observer, Protocol):
 
     def setting(self, name: str, old: object, new: object) -> None: ...
 
-    def task_begins(self, task: Task) -> None: ...
+    def task_begins(self, task: PveTask) -> None: ...
 
-    def task_is_cut(self, task: Task) -> None: ...
+    def task_is_cut(self, task: PveTask) -> None: ...
 
     def look_at(self, guest: Guest) -> None: ...
 
@@ -104,7 +104,7 @@ class Core(ABC):
         """Return the epoch seconds of a moment, by the node's own clock if one is given."""
         return self.spec.epoch_utc + t_ns / SECOND + (node.clock_offset if node else 0.0)
 
-    def on(self, node: Node, seconds: float, act: Callable[[], None], what: str) -> Event:
+    def on(self, node: Node, seconds: float, act: Callable[[], None], what: str) -> ScheduledEvent:
         """Enter an event that happens only if the node has not died by then."""
         life = node.life
 
@@ -175,17 +175,17 @@ class Core(ABC):
         """Start a unit's daemon, with a new pid."""
         node.units[unit] = UnitState(unit, True, self.new_pid(node), self.timeline.now)
 
-    def open_task(self, node: Node, kind: str, subject: str, user: str) -> Task:
+    def open_task(self, node: Node, kind: str, subject: str, user: str) -> PveTask:
         """Start a task on the node."""
         pid, start = self.new_pid(node), int(self.utc(node))
         pstart = (self.timeline.now - (node.booted_at or 0)) * 100 // SECOND
         upid = f"UPID:{node.name}:{pid:08X}:{pstart:08X}:{start:08X}:{kind}:{subject}:{user}:"
-        task = Task(upid, node.name, pid, pstart, start, kind, subject, user)
+        task = PveTask(upid, node.name, pid, pstart, start, kind, subject, user)
         node.tasks.append(task)
         self.witness.task_begins(task)
         return task
 
-    def close_task(self, task: Task, status: str) -> None:
+    def close_task(self, task: PveTask, status: str) -> None:
         """End a task with that exit status."""
         task.endtime = int(self.utc(self.nodes[task.node]))
         task.exitstatus = status

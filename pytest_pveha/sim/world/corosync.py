@@ -13,7 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.sim.timeline import Event
+from pytest_pveha.sim.timeline import ScheduledEvent
 from pytest_pveha.sim.world.model import Node
 from pytest_pveha.sim.world.qdevice import Qdevice
 from pytest_pveha.sim.world.torn_mesh import AGREES, passes_token, torn_pairs
@@ -41,13 +41,13 @@ class Corosync:
         self._rng = world.rng("corosync")
         self._luck = world.rng("corosync loses packets")
         self._ring = 4 * self._rng.randint(5, 60)
-        self._pending: Event | None = None
+        self._pending: ScheduledEvent | None = None
         self._lost_at = 0
         self._missed: dict[str, frozenset[int]] = {}
         self._down: set[tuple[int, int, int]] = set()
         self._called_down: set[tuple[int, int, int]] = set()
         """Links that are down, and those that a daemon has noticed, each as its node, the other node and the link."""
-        self._waiting: dict[frozenset[int], Event] = {}
+        self._waiting: dict[frozenset[int], ScheduledEvent] = {}
         """Rings that have formed and wait for the quorum device, by their members."""
         self.device = Qdevice(world, network, self.reachable, self.say_quorum)
         count = len(world.spec.nodes)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pytest_pveha.sim.timeline import Event
+from pytest_pveha.sim.timeline import ScheduledEvent
 from pytest_pveha.sim.world import versions
 from pytest_pveha.sim.world.daemon import Daemon
 from pytest_pveha.sim.world.master import Master
@@ -37,7 +37,7 @@ class Crm(Daemon):
         self._found_free = False
         self._idle_rounds = 0
         self._disarmed = False
-        self._neglect: Event | None = None
+        self._neglect: ScheduledEvent | None = None
         self._manager: Master | None = Master(world, node, self._say) if state == "master" else None
 
     def round(self) -> None:

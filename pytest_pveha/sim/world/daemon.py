@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.sim.timeline import Event
+from pytest_pveha.sim.timeline import ScheduledEvent
 from pytest_pveha.sim.world.model import Node
 
 if TYPE_CHECKING:
@@ -29,7 +29,7 @@ class Daemon:
         self._world = world
         self._node = node
         self._rng = world.rng(f"{self.ident} {node.name}")
-        self._next: Event | None = None
+        self._next: ScheduledEvent | None = None
         self._then: list[Then] = []
         self.pid = pid
         self.state = state

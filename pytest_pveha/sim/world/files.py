@@ -13,7 +13,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.sim.world.model import Entry
+from pytest_pveha.sim.world.model import FileEntry
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.world.core import Core
@@ -56,10 +56,10 @@ class Stalled(Exception):
 class Tree:
     """Paths and their entries. ``entries`` is the store itself, changed in place."""
 
-    def __init__(self, entries: dict[str, Entry]) -> None:
+    def __init__(self, entries: dict[str, FileEntry]) -> None:
         self.entries = entries
 
-    def find(self, path: str) -> Entry | None:
+    def find(self, path: str) -> FileEntry | None:
         """Return the entry at the path, following links; None if there is none, or a link leads nowhere."""
         for _ in range(8):
             entry = self.entries.get(path)
@@ -73,7 +73,7 @@ class Tree:
         within = path.rstrip("/") + "/"
         return sorted(p[len(within) :] for p in self.entries if p.startswith(within) and "/" not in p[len(within) :])
 
-    def put(self, path: str, entry: Entry) -> None:
+    def put(self, path: str, entry: FileEntry) -> None:
         """Put an entry at the path; its folder must exist."""
         parent = self.find(_parent(path))
         if parent is None:
@@ -105,12 +105,12 @@ class Disk(Tree):
     """A tree that survives power losses, except for the changes of the last seconds."""
 
     def __init__(self, world: Core) -> None:
-        super().__init__({path: Entry() for path in _ON_DISK})
+        super().__init__({path: FileEntry() for path in _ON_DISK})
         self._world = world
         self._safe = dict(self.entries)
         self._changed: dict[str, int] = {}
 
-    def put(self, path: str, entry: Entry) -> None:
+    def put(self, path: str, entry: FileEntry) -> None:
         """See Tree; the change isn't yet safe from a power loss."""
         super().put(path, entry)
         self._changed[path] = self._world.timeline.now
@@ -144,7 +144,7 @@ class Disk(Tree):
         if entry is None or entry.content is None or path not in self._changed:
             self._keep(path)
         elif path not in self._safe:
-            self._safe[path] = Entry("", entry.mode)  # the name is on the disk, the content isn't yet
+            self._safe[path] = FileEntry("", entry.mode)  # the name is on the disk, the content isn't yet
 
     def sync_all(self) -> None:
         """Make everything survive a power loss."""
@@ -187,7 +187,7 @@ def _above(path: str) -> list[str]:
 class NodeFiles:
     """All files that one node sees below ``/``, as far as someone wrote them."""
 
-    def __init__(self, world: Core, shared: dict[str, Entry], name: str) -> None:
+    def __init__(self, world: Core, shared: dict[str, FileEntry], name: str) -> None:
         self._world = world
         self._shared = shared
         self._name = name
@@ -201,9 +201,9 @@ class NodeFiles:
 
     def boot(self) -> None:
         """Clear what lived in memory."""
-        self._memory = Tree({path: Entry() for path in _IN_MEMORY})
+        self._memory = Tree({path: FileEntry() for path in _IN_MEMORY})
 
-    def find(self, path: str) -> Entry | None:
+    def find(self, path: str) -> FileEntry | None:
         """Return the entry at the path; None if there is none."""
         return self._tree(path).find(_plain(path))
 
@@ -241,7 +241,7 @@ class NodeFiles:
         if old is not None and old.is_folder:
             raise FileTrouble(IS_FOLDER)
         before = (old.content or "") if old else ""
-        self._writable(path).put(_plain(path), Entry((before if append else "") + text, old.mode if old else mode))
+        self._writable(path).put(_plain(path), FileEntry((before if append else "") + text, old.mode if old else mode))
 
     def change_mode(self, path: str, mode: int) -> None:
         """Set the permissions of the entry at the path."""
@@ -252,7 +252,7 @@ class NodeFiles:
 
     def link(self, path: str, target: str) -> None:
         """Make a symbolic link to ``target``."""
-        self._writable(path).put(_plain(path), Entry(link=target))
+        self._writable(path).put(_plain(path), FileEntry(link=target))
 
     def make_folder(self, path: str, mode: int = 0o755, *, parents: bool = False) -> None:
         """Make the folder; with ``parents`` also those above it, and without an error if it exists."""
@@ -260,10 +260,10 @@ class NodeFiles:
         if parents:
             for folder in reversed(_above(path)):
                 if self.find(folder) is None:
-                    self._writable(folder).put(folder, Entry())
+                    self._writable(folder).put(folder, FileEntry())
         old = self.find(path)
         if old is None:
-            self._writable(path).put(path, Entry(mode=mode))
+            self._writable(path).put(path, FileEntry(mode=mode))
         elif not (parents and old.is_folder):
             raise FileTrouble(EXISTS)
 
@@ -317,10 +317,10 @@ class NodeFiles:
         path = _plain(path)
         if _in_cluster(path):
             if self._node.cfs_started is None:
-                return Tree({"/etc/pve": Entry()})  # not mounted
+                return Tree({"/etc/pve": FileEntry()})  # not mounted
             seen = self._node.frozen
             shared = self._shared if seen is None else seen.files
-            return Tree(shared | {folder: Entry() for folder in _CLUSTER})
+            return Tree(shared | {folder: FileEntry() for folder in _CLUSTER})
         if any(path == top or path.startswith(f"{top}/") for top in ("/run", "/tmp")):
             return self._memory
         return self.disk
@@ -343,7 +343,7 @@ class NodeFiles:
             if not self._world.points.ask("cluster_files_writable", self._world.quorate(self._node), self._node):
                 raise FileTrouble(DENIED)
             for folder in _CLUSTER:
-                self._shared.setdefault(folder, Entry())
+                self._shared.setdefault(folder, FileEntry())
             return Tree(self._shared)
         tree = self._tree(path)
         if tree is self.disk and not self._world.points.ask("disk_writable", True, self._node, path):

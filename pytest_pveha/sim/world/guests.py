@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.world import identities, migratable
 from pytest_pveha.sim.world.configs import config_of
-from pytest_pveha.sim.world.model import Guest, GuestProcess, Node, Report, Task
+from pytest_pveha.sim.world.model import Guest, GuestProcess, Node, PveTask, Report
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.world.canaries import Canaries
@@ -51,7 +51,7 @@ class _Move:
     guest: Guest
     node: Node
     target: str
-    task: Task
+    task: PveTask
     ended: Ended
     by: By
     began: int
@@ -68,10 +68,10 @@ class GuestActs:
         self.start_refused: Callable[[Guest], str | None] = lambda guest: None
         """Returns why a guest that is being restored can't start; the restores set it."""
         self._rng = world.rng("guests")
-        self._sending: dict[str, list[tuple[Task, float]]] = {}
+        self._sending: dict[str, list[tuple[PveTask, float]]] = {}
         """Node → its migrations, each with the second at which the NIC has sent its data."""
 
-    def start(self, guest: Guest, node: Node, user: str, ended: Ended, by: By) -> Task:
+    def start(self, guest: Guest, node: Node, user: str, ended: Ended, by: By) -> PveTask:
         """Start the guest on the node; call ``ended`` with whether that worked."""
         self._world.witness.request(guest.sid, "started")
         task = self._world.open_task(node, "qmstart" if guest.kind == "vm" else "vzstart", str(guest.vmid), user)
@@ -82,7 +82,7 @@ class GuestActs:
         self._world.on(node, seconds, lambda: self._started(guest, node, task, ended, by), f"{guest.sid} starts")
         return task
 
-    def _started(self, guest: Guest, node: Node, task: Task, ended: Ended, by: By) -> None:
+    def _started(self, guest: Guest, node: Node, task: PveTask, ended: Ended, by: By) -> None:
         refusal = self._why_not(guest, node)
         if refusal is None:
             process = self.run(guest, node)
@@ -191,17 +191,17 @@ class GuestActs:
 
         self._world.on(node, guest.spec.shutdown_seconds, off, f"{guest.sid} powers itself off")
 
-    def stop(self, guest: Guest, node: Node, user: str, ended: Ended, by: By) -> Task:
+    def stop(self, guest: Guest, node: Node, user: str, ended: Ended, by: By) -> PveTask:
         """Kill the guest's process on the node; then call ``ended``."""
         return self._halt(guest, node, user, ended, by, "stop", self._rng.uniform(0.3, 1.0))
 
-    def shut_down(self, guest: Guest, node: Node, user: str, ended: Ended, by: By, timeout: float) -> Task:
+    def shut_down(self, guest: Guest, node: Node, user: str, ended: Ended, by: By, timeout: float) -> PveTask:
         """Ask the guest to power off, and kill it after the timeout (seconds); then call ``ended``."""
         obeys = guest.spec.acpi and guest.answering
         seconds = min(timeout, guest.spec.shutdown_seconds * self._rng.uniform(0.8, 1.2)) if obeys else timeout
         return self._halt(guest, node, user, ended, by, "shutdown", seconds)
 
-    def ask_off(self, guest: Guest, node: Node, user: str, by: By, timeout: float) -> Task:
+    def ask_off(self, guest: Guest, node: Node, user: str, by: By, timeout: float) -> PveTask:
         """Ask the guest to power off. If it ignores that, the task fails (qemu-server 9.2.6, QemuServer.pm)."""
         if guest.spec.acpi and guest.answering:
             return self.shut_down(guest, node, user, lambda good: None, by, timeout)
@@ -211,7 +211,7 @@ class GuestActs:
         self._world.on(node, timeout, lambda: self._end(node, task, error, by), f"{guest.sid} runs on")
         return task
 
-    def _halt(self, guest: Guest, node: Node, user: str, ended: Ended, by: By, how: str, seconds: float) -> Task:
+    def _halt(self, guest: Guest, node: Node, user: str, ended: Ended, by: By, how: str, seconds: float) -> PveTask:
         self._world.witness.request(guest.sid, "stopped")
         kind = "qm" if guest.kind == "vm" else "vz"
         task = self._world.open_task(node, kind + how, str(guest.vmid), user)
@@ -227,7 +227,7 @@ class GuestActs:
         self._world.on(node, seconds, stopped, f"{guest.sid} stops")
         return task
 
-    def migrate(self, guest: Guest, node: Node, target: str, user: str, ended: Ended, by: By) -> Task:
+    def migrate(self, guest: Guest, node: Node, target: str, user: str, ended: Ended, by: By) -> PveTask:
         """Move the guest's process and configuration; call ``ended`` with whether that worked."""
         self._world.witness.request(guest.sid, target)
         task = self._world.open_task(node, "qmigrate" if guest.kind == "vm" else "vzmigrate", str(guest.vmid), user)
@@ -440,7 +440,7 @@ class GuestActs:
                 seen = Report(node.name, process is not None, self._world.timeline.now, started)
                 self._world.pmxcfs.store.reports[guest.vmid] = seen
 
-    def _end(self, node: Node, task: Task, status: str, by: By) -> None:
+    def _end(self, node: Node, task: PveTask, status: str, by: By) -> None:
         self._world.close_task(task, status)
         self._say(node, by, f"<{task.user}> end task {task.upid} {status}")
 

@@ -49,7 +49,7 @@ class JournalLine:
 
 
 @dataclass(slots=True)
-class Task:
+class PveTask:
     """A PVE task. Times: epoch seconds of its node's clock; ``endtime`` and ``exitstatus`` are None while it runs."""
 
     upid: str
@@ -175,7 +175,7 @@ class Report:
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class FileEntry:
     """A file, a folder (``content`` is None) or a symbolic link (``link`` is where it leads)."""
 
     content: str | None = None
@@ -214,7 +214,7 @@ class Store:
     commands: list[str] = field(default_factory=list)
     """Commands that wait for the CRM, such as ``migrate vm:101 pve2``."""
     locks: dict[str, Lock] = field(default_factory=dict)
-    files: dict[str, Entry] = field(default_factory=dict)
+    files: dict[str, FileEntry] = field(default_factory=dict)
     """Files that someone wrote below /etc/pve, by their full path."""
     places: dict[int, str] = field(default_factory=dict)
     """Where each guest's configuration was; only in snapshots."""
@@ -253,7 +253,7 @@ class Node:
     """How often it died; events planned in an earlier life don't happen."""
     units: dict[str, UnitState] = field(default_factory=dict)
     journal: list[JournalLine] = field(default_factory=list)
-    tasks: list[Task] = field(default_factory=list)
+    tasks: list[PveTask] = field(default_factory=list)
     next_pid: int = 1000
     corosync_up: bool = False
     link_up: bool = True

@@ -43,7 +43,7 @@ class Packet:
 
 
 @dataclass(eq=False, slots=True)
-class Rule:
+class FirewallRule:
     """One line of a chain: what it matches, and what happens to the packet. An empty match matches everything.
 
     ``verdict``: drop, accept, reject, ``jump CHAIN``, or empty. ``text`` is the rule as its tool prints it.
@@ -79,11 +79,11 @@ class Chain:
     hook: str = ""
     priority: int = 0
     policy: str = "accept"
-    rules: list[Rule] = field(default_factory=list)
+    rules: list[FirewallRule] = field(default_factory=list)
 
 
 @dataclass(slots=True)
-class Table:
+class FirewallTable:
     """A named set of chains, added and deleted as one."""
 
     name: str
@@ -126,7 +126,7 @@ class Network:
         """Seconds between two packets with which corosync looks for a node it misses; corosync sets it."""
         self.device_up = bool(world.spec.qdevice)
         """Whether the quorum device's machine runs."""
-        self._tables: dict[str, dict[str, Table]] = {name: {} for name in world.nodes}
+        self._tables: dict[str, dict[str, FirewallTable]] = {name: {} for name in world.nodes}
         self.traffic = Traffic(world, self)
 
     @staticmethod
@@ -158,7 +158,7 @@ class Network:
 
     # filters
 
-    def tables(self, node: Node) -> dict[str, Table]:
+    def tables(self, node: Node) -> dict[str, FirewallTable]:
         """Return the node's tables by name, such as ``inet pveha``. Call ``changed`` after you change them."""
         return self._tables[node.name]
 
@@ -178,7 +178,7 @@ class Network:
         self._tables[node.name].clear()
         self.traffic.forget(node)
 
-    def count(self, node: Node, rule: Rule) -> int:
+    def count(self, node: Node, rule: FirewallRule) -> int:
         """Return how many packets the rule has counted: corosync keeps looking for nodes that it misses."""
         now = self._world.timeline.now
         senders = sum(self._meets(node, rule, other) for other in self._world.nodes.values() if other is not node)
@@ -191,13 +191,13 @@ class Network:
         """Return the size of that many counted packets."""
         return packets * _PACKET_BYTES
 
-    def _start(self, node: Node, rule: Rule) -> None:
+    def _start(self, node: Node, rule: FirewallRule) -> None:
         if not rule.counted_at:
             rule.counted_at = self._world.timeline.now
         else:
             self.count(node, rule)
 
-    def _meets(self, node: Node, rule: Rule, other: Node) -> int:
+    def _meets(self, node: Node, rule: FirewallRule, other: Node) -> int:
         """Return how many streams of heartbeats between the two nodes pass the rule."""
         if not (node.corosync_up and other.corosync_up):
             return 0

@@ -27,7 +27,7 @@ TOTAL = 4000 * GIB
 
 
 @dataclass(slots=True)
-class Snapshot:
+class BackupSnapshot:
     """One backup of one guest."""
 
     kind: str
@@ -82,7 +82,7 @@ class Pbs:
         self.up = True
         self.address = "10.99.7.7"
         self.clock_offset = world.rng("clock pbs").uniform(-0.05, 0.05)
-        self.snapshots: list[Snapshot] = []
+        self.snapshots: list[BackupSnapshot] = []
 
     @property
     def there(self) -> bool:
@@ -143,7 +143,7 @@ class Pbs:
         self, guest: Guest, config: dict[str, str], time: int, newer: int = 0, verification: str | None = "ok"
     ) -> None:
         """Store a backup of the guest, which has so many newer ones."""
-        snapshot = Snapshot(
+        snapshot = BackupSnapshot(
             guest.kind,
             guest.vmid,
             time,
@@ -166,7 +166,7 @@ class Pbs:
         """The cluster's storages for backups."""
         return [] if self.spec is None else [*self.spec.others, self.spec.storage]
 
-    def on(self, storage: str) -> list[Snapshot]:
+    def on(self, storage: str) -> list[BackupSnapshot]:
         """Return the backups on that storage."""
         return [snapshot for snapshot in self.snapshots if self._storage_of(snapshot) == storage]
 
@@ -175,14 +175,14 @@ class Pbs:
             return "nfs"
         return "dir" if self.files else "pbs"
 
-    def is_file(self, snapshot: Snapshot) -> bool:
+    def is_file(self, snapshot: BackupSnapshot) -> bool:
         return self.type_of(self._storage_of(snapshot)) != "pbs"
 
-    def _storage_of(self, snapshot: Snapshot) -> str:
+    def _storage_of(self, snapshot: BackupSnapshot) -> str:
         assert self.spec is not None
         return next((name for name, vmids in self.spec.others.items() if snapshot.vmid in vmids), self.spec.storage)
 
-    def volume(self, snapshot: Snapshot) -> str:
+    def volume(self, snapshot: BackupSnapshot) -> str:
         """Return the backup's name on its storage (pve-storage 9.1.7: PBSPlugin.pm; Storage.pm, archive_info)."""
         if not self.is_file(snapshot):
             return f"backup/{snapshot.name}"
@@ -190,11 +190,11 @@ class Pbs:
         taken = datetime.fromtimestamp(snapshot.time, UTC)
         return f"backup/vzdump-{kind}-{snapshot.vmid}-{taken:%Y_%m_%d-%H_%M_%S}.{ending}"
 
-    def find(self, volume: str) -> Snapshot | None:
+    def find(self, volume: str) -> BackupSnapshot | None:
         """Return the backup with that name on its storage."""
         return next((snapshot for snapshot in self.snapshots if self.volume(snapshot) == volume), None)
 
-    def cannot_open(self, snapshot: Snapshot) -> str:
+    def cannot_open(self, snapshot: BackupSnapshot) -> str:
         """Return the error with which the cluster fails to open that backup; empty if it can."""
         client = "proxmox-backup-client failed: Error:"
         if snapshot.owner != OWNER:

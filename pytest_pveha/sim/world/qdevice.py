@@ -20,7 +20,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.sim.timeline import Event
+from pytest_pveha.sim.timeline import ScheduledEvent
 from pytest_pveha.sim.world.model import Node
 
 if TYPE_CHECKING:
@@ -58,7 +58,7 @@ class Qdevice:
         self.votes = 0 if not self.algorithm else 1 if self.algorithm == "ffsplit" else count - 1
         self._connected: set[str] = set()
         self._cast: dict[str, int] = {}
-        self._changes: dict[str, Event] = {}
+        self._changes: dict[str, ScheduledEvent] = {}
         self._missed: dict[str, tuple[int, int]] = {}
         """When a broken connection is noticed (ns): by the node, and by qnetd."""
         self._new: set[str] = set()

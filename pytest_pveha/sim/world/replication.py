@@ -30,7 +30,7 @@ _FAR = 86400
 
 
 @dataclass(slots=True)
-class State:
+class JobState:
     """What a node knows of one job, in epoch seconds by its own clock."""
 
     last_sync: int = 0
@@ -53,7 +53,7 @@ class Job:
     seconds: float
     disable: bool = False
     remove: str = ""
-    states: dict[tuple[str, str], State] = field(default_factory=dict)
+    states: dict[tuple[str, str], JobState] = field(default_factory=dict)
     """(node, target) → its state there."""
     log: list[str] = field(default_factory=list)
 
@@ -62,9 +62,9 @@ class Job:
         """As PVE calls it, such as ``101-0``."""
         return f"{self.guest.vmid}-{self.number}"
 
-    def state(self, node: str) -> State:
+    def state(self, node: str) -> JobState:
         """Return what the node knows of the job with its present target."""
-        return self.states.setdefault((node, self.target), State())
+        return self.states.setdefault((node, self.target), JobState())
 
 
 @dataclass(frozen=True, slots=True)
@@ -304,7 +304,7 @@ class Replication:
             if job.guest is guest and job.target == target:
                 known = job.state(source)
                 job.target, job.source = source, target
-                job.states[target, source] = State(now, now, 0, known.duration)
+                job.states[target, source] = JobState(now, now, 0, known.duration)
                 self.copies[guest.vmid, source] = Replica(self._world.timeline.now, now)
             elif job.guest is guest:
                 job.states[target, job.target] = replace(job.state(source), pid=0)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.world import identities
 from pytest_pveha.sim.world.guests import By
-from pytest_pveha.sim.world.model import Guest, Node, Refused, Task
+from pytest_pveha.sim.world.model import Guest, Node, PveTask, Refused
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.world.hosting import Hosting
@@ -88,7 +88,7 @@ class Requests:
         return guest, node
 
     def _quick(self, node: Node, kind: str, guest: Guest, user: str, text: str) -> str:
-        task: Task = self._world.open_task(node, kind, str(guest.vmid), user)
+        task: PveTask = self._world.open_task(node, kind, str(guest.vmid), user)
         task.log.append(text)
         self._world.close_task(task, "OK")
         return task.upid

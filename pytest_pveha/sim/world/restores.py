@@ -20,8 +20,8 @@ from pytest_pveha.sim.spec import GuestSpec
 from pytest_pveha.sim.world import identities, restore_access
 from pytest_pveha.sim.world.configs import CREATE, DISK, NETWORK, STUB, config_of, new_mac, new_uuid, with_new_mac
 from pytest_pveha.sim.world.guests import By
-from pytest_pveha.sim.world.model import Guest, Node, Refused, Task
-from pytest_pveha.sim.world.pbs import OWNER, Pbs, Snapshot
+from pytest_pveha.sim.world.model import Guest, Node, PveTask, Refused
+from pytest_pveha.sim.world.pbs import OWNER, BackupSnapshot, Pbs
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.world.hosting import Hosting
@@ -55,9 +55,9 @@ class Restore:
 
     guest: Guest
     node: Node
-    snapshot: Snapshot
+    snapshot: BackupSnapshot
     storage: str
-    task: Task
+    task: PveTask
     options: Mapping[str, str]
     by: By
     step: int = 0
@@ -116,7 +116,7 @@ class Restores:
         world.on(node, 1.0, partial(self._open, restore), f"{guest.sid} is restored")
         return task.upid
 
-    def snapshot(self, archive: str) -> Snapshot:
+    def snapshot(self, archive: str) -> BackupSnapshot:
         """Return the snapshot with that volume id. Raises Refused if there is none, or the server is silent."""
         pbs = self._pbs
         storage, _, rest = archive.partition(":")
@@ -304,7 +304,7 @@ class Restores:
             del self._world.guests[guest.vmid]
             self._world.truth("guest_destroyed", {"vmid": guest.vmid, "node": task.node})
 
-    def kill(self, task: Task) -> None:
+    def kill(self, task: PveTask) -> None:
         """Kill the task's worker before it has cleaned up; its lock and its disks stay."""
         restore = self._running.get(task.upid)
         if restore is not None and task.endtime is None:
@@ -369,7 +369,7 @@ class Restores:
         world.on(node, _DESTROY, partial(self._destroyed, guest, task, unreferenced), f"{guest.sid} is destroyed")
         return task.upid
 
-    def _destroyed(self, guest: Guest, task: Task, unreferenced: bool) -> None:
+    def _destroyed(self, guest: Guest, task: PveTask, unreferenced: bool) -> None:
         world = self._world
         config = config_of(world, guest)
         named = {value.partition(",")[0] for key, value in config.items() if DISK.fullmatch(key)}

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.sim.timeline import Event
+from pytest_pveha.sim.timeline import ScheduledEvent
 from pytest_pveha.sim.world.daemons import Condition, Daemons, done
 from pytest_pveha.sim.world.files import FileTrouble
 from pytest_pveha.sim.world.unitfiles import FOLDER, BadUnit, UnitFile, parse
@@ -32,7 +32,7 @@ NOT_LOADED = 5
 """Exit status of systemctl for a unit that does not exist."""
 
 
-class Outcome(Protocol):
+class ProgramEnd(Protocol):
     """How a program ended."""
 
     @property
@@ -48,7 +48,7 @@ class Outcome(Protocol):
         """What it printed to stderr."""
 
 
-Program = Generator[float | None, str, Outcome]
+Program = Generator[float | None, str, ProgramEnd]
 """A running program: it yields the seconds it sleeps, or None when it wants input, and returns its outcome."""
 
 
@@ -84,7 +84,7 @@ class Unit:
     """Exit status of a service's last run."""
     collected: bool = False
     """Whether systemd unloads it even after a failure (systemd-run --collect)."""
-    event: Event | None = field(default=None, repr=False)
+    event: ScheduledEvent | None = field(default=None, repr=False)
 
     @property
     def is_timer(self) -> bool:

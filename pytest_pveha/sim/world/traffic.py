@@ -60,7 +60,7 @@ class Filter:
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Stream:
+class TrafficStream:
     """A process that sends as fast as it can."""
 
     pid: int
@@ -81,8 +81,8 @@ class Kernel:
     devices: dict[str, Netem | None] = field(default_factory=dict)
     clsact: set[str] = field(default_factory=set)
     filters: list[Filter] = field(default_factory=list)
-    streams: list[Stream] = field(default_factory=list)
-    arriving: list[Stream] = field(default_factory=list)
+    streams: list[TrafficStream] = field(default_factory=list)
+    arriving: list[TrafficStream] = field(default_factory=list)
     """The other nodes' streams to this one."""
     received: dict[str, float] = field(default_factory=dict)
     """NIC → bytes."""
@@ -135,7 +135,7 @@ class Traffic:
             self._remove(stream)
         self.kernels[node.name] = Kernel()
 
-    def start(self, stream: Stream, seconds: float) -> None:
+    def start(self, stream: TrafficStream, seconds: float) -> None:
         """Let the stream run for so many seconds."""
         self.settle()
         self.kernels[stream.sender.name].streams.append(stream)
@@ -143,14 +143,14 @@ class Traffic:
         self._world.on(stream.sender, seconds, partial(self.stop, stream), "a stream ends")
         self.changed(stream.sender)
 
-    def stop(self, stream: Stream) -> None:
+    def stop(self, stream: TrafficStream) -> None:
         """End the stream if it still runs."""
         if stream in self.kernels[stream.sender.name].streams:
             self.settle()
             self._remove(stream)
             self.changed(stream.sender)
 
-    def _remove(self, stream: Stream) -> None:
+    def _remove(self, stream: TrafficStream) -> None:
         self.kernels[stream.sender.name].streams.remove(stream)
         self.kernels[stream.receiver.name].arriving.remove(stream)
 

@@ -7,7 +7,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.sim.world.model import Facts, Node, Report, Task
+from pytest_pveha.sim.world.model import Facts, Node, PveTask, Report
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.world.cluster import Cluster
@@ -105,7 +105,7 @@ class ClusterView:
         return {node.name: self._shown(node) for node in self._world.nodes.values()}
 
     @cached_property
-    def tasks(self) -> tuple[Task, ...]:
+    def tasks(self) -> tuple[PveTask, ...]:
         """Recent tasks of all nodes, newest first."""
         tasks = [task for node in self._world.nodes.values() for task in node.tasks]
         return tuple(sorted(tasks, key=lambda task: (-task.starttime, task.upid)))

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.sim.timeline import Event
+from pytest_pveha.sim.timeline import ScheduledEvent
 from pytest_pveha.sim.world import versions
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ class Watchdog:
         self._gone = False
         self._halted = False
         self._late = False
-        self._look_event: Event | None = None
+        self._look_event: ScheduledEvent | None = None
 
     @property
     def _node(self) -> Node:
@@ -84,7 +84,7 @@ class Watchdog:
         self._give_up(f"{self._named(client)} did not stop watchdog")
         self._starve()
 
-    def neglect(self, client: int) -> Event:
+    def neglect(self, client: int) -> ScheduledEvent:
         """Reset the node in 70 s, as the client no longer feeds, unless the returned event is cancelled by then."""
 
         def expire() -> None:

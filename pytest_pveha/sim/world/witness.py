@@ -12,7 +12,7 @@ from copy import deepcopy
 from typing import TYPE_CHECKING, Any
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.sim.world.model import Facts, Guest, Node, Task
+from pytest_pveha.sim.world.model import Facts, Guest, Node, PveTask
 from pytest_pveha.sim.world.settings import settings_of, silent_sources
 
 if TYPE_CHECKING:
@@ -28,8 +28,8 @@ _REPEATS = 30 * SECOND
 """A defect that goes on changing the same answer gets another line after this time."""
 
 
-class Witness:
-    """The witness of one world."""
+class TruthRecorder:
+    """Records what really happens in one world."""
 
     def __init__(self, world: Cluster, write: Truth, responds: Callable[[int], bool]) -> None:
         """``responds`` tells by a guest's number whether clients reach its application."""
@@ -102,13 +102,13 @@ class Witness:
         if old != new:
             self._say("setting", {"name": name, "old": old, "new": new})
 
-    def task_begins(self, task: Task) -> None:
+    def task_begins(self, task: PveTask) -> None:
         """Remember who began the task, and when."""
         self._tasks[task.upid] = self.actor, self._world.timeline.now
         if task.type == "qmpause":
             self.request(f"vm:{task.id}", "paused")
 
-    def task_is_cut(self, task: Task) -> None:
+    def task_is_cut(self, task: PveTask) -> None:
         """Record that the task has died with its node."""
         owner, began = self._tasks.get(task.upid, ("", 0))
         self._say("task_cut", {"node": task.node, "type": task.type, "owner": owner, "began": began})

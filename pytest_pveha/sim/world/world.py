@@ -49,7 +49,7 @@ from pytest_pveha.sim.world.storages import Storages
 from pytest_pveha.sim.world.switches import Switches
 from pytest_pveha.sim.world.systemd import Program, Systemd
 from pytest_pveha.sim.world.view import ClusterView
-from pytest_pveha.sim.world.witness import Truth, Witness
+from pytest_pveha.sim.world.witness import Truth, TruthRecorder
 
 Run = Callable[["World", Node, Sequence[str]], Program]
 """Returns the program that a command starts on a node, not yet begun."""
@@ -61,11 +61,11 @@ class World(Hosting):
     ``run`` runs the commands of units; without it they fail.
     """
 
-    witness: Witness
+    witness: TruthRecorder
 
     def __init__(self, spec: SiteSpec, timeline: Timeline, truth: Truth, run: Run | None = None) -> None:
         super().__init__(spec, timeline)
-        self.witness = Witness(self, truth, self._responds)
+        self.witness = TruthRecorder(self, truth, self._responds)
         planted = plant(spec.defects, Site(self))
         self.pmxcfs = Pmxcfs(self)
         self.files = {name: NodeFiles(self, self.pmxcfs.store.files, name) for name in self.nodes}

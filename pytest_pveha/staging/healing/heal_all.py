@@ -15,12 +15,12 @@ from urllib.parse import quote
 from pytest_pveha.clock import Clock, LiveClock
 from pytest_pveha.errors import EvidenceError, HealFailed, PvehaError, SiteBusy, SiteError
 from pytest_pveha.extensions import load_usable
-from pytest_pveha.faults.safety.dead_man import STORE, DeadMen, Kept, remembered
+from pytest_pveha.faults.safety.dead_man import STORE, DeadMen, RunOnNodes, remembered
 from pytest_pveha.handles.cluster.cluster_lease import (
     HALF_MADE,
     RUNS_FOR,
     UNKNOWN,
-    Holder,
+    LeaseHolder,
     break_lease,
     lease_holder,
     seconds_left,
@@ -37,7 +37,7 @@ from pytest_pveha.record.journal import Journal, read
 from pytest_pveha.record.kinds import ChangeLine, FaultPlan, Note, RunOpen, SnapshotLine, StageLine
 from pytest_pveha.record.lease import Lease
 from pytest_pveha.record.open_runs import OpenRuns, open_runs, state_home
-from pytest_pveha.record.operator_questions import Desk
+from pytest_pveha.record.operator_questions import OperatorInbox
 from pytest_pveha.staging.healing.heal_run import heal, run_id
 
 Tell = Callable[[str], None]
@@ -220,9 +220,9 @@ def _heal_run(
     tell(f"{path}: healed, the site is as it {'is meant to be' if accept else 'was found'}")
 
 
-def _recalled(kept: Kept, tell: Tell) -> None:
+def _recalled(kept: RunOnNodes, tell: Tell) -> None:
     """Copy the run's questions to its operators to this machine, and report those that aren't settled."""
-    desk = Desk(kept.run)
+    desk = OperatorInbox(kept.run)
     for step, asked in sorted(kept.asked.items()):
         desk.recall(step, asked.text, asked.who, asked.settled, asked.said)
         if asked.settled:
@@ -269,7 +269,7 @@ def _refuse_living(site: Site, ours: set[str]) -> None:
         )
 
 
-def may_live(site: Site, holder: Holder) -> int:
+def may_live(site: Site, holder: LeaseHolder) -> int:
     """Return the seconds left on the lease of a run that may be alive; 0 if the run is dead or lost its lease."""
     left = seconds_left(holder, site.lease_on, site.clock)
     if left <= 0:
@@ -302,7 +302,7 @@ def _age(pid: int) -> float:
         return float("inf")
 
 
-def _rebuilt(declared: InventoryFile, site: Site, kept: Kept, by: str) -> Path:
+def _rebuilt(declared: InventoryFile, site: Site, kept: RunOnNodes, by: str) -> Path:
     """Create a run folder from the nodes' copies, with enough of a journal to heal from."""
     folder = state_home(os.environ) / "elsewhere" / quote(declared.name, safe="").replace(".", "%2E") / kept.run
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)

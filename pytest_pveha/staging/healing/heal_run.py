@@ -21,7 +21,7 @@ from pytest_pveha.record.journal import Line, of_kind
 from pytest_pveha.record.kinds import ChangeLine, FaultPlan, Note, RunOpen, SnapshotLine, StageLine
 from pytest_pveha.record.later_heals import open_for_healing, read_with_heals
 from pytest_pveha.record.open_runs import OpenFault, OpenRuns, awaited_node, open_changes, open_faults
-from pytest_pveha.record.operator_questions import Desk
+from pytest_pveha.record.operator_questions import OperatorInbox
 from pytest_pveha.staging.healing.direct_undos import open_undos, undo_all
 from pytest_pveha.staging.healing.failure_message import failure_message
 from pytest_pveha.staging.healing.since_the_run import recall
@@ -74,7 +74,7 @@ def heal(
             site,
             lambda kind, data: record(kind, data, test),
             _once(tell),
-            contact=Contact(Desk(dead_men.run), keep=dead_men.asked),
+            contact=Contact(OperatorInbox(dead_men.run), keep=dead_men.asked),
             requested=_requested(lines),
         )
         for _, plan in of_kind(lines, FaultPlan):

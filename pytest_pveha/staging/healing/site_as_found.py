@@ -24,7 +24,7 @@ from pytest_pveha.observe.quorum import divided
 from pytest_pveha.observe.site_facts import routes
 from pytest_pveha.observe.site_facts.agent_locks import cannot_start
 from pytest_pveha.observe.state import configuration
-from pytest_pveha.observe.state.attribution import Meant, as_before_faults, as_people_left_it, settings_as_left
+from pytest_pveha.observe.state.attribution import HealTarget, as_before_faults, as_people_left_it, settings_as_left
 from pytest_pveha.observe.state.settings import (
     BETWEEN,
     NOTHING,
@@ -103,7 +103,7 @@ def heal_site(
     others = without_ha or GuestsWithoutHa(observer, found)
 
     def ask(observer: Observer) -> Answer:
-        left = Meant(as_before_faults(observer, found))
+        left = HealTarget(as_before_faults(observer, found))
         try:
             now = outline(observer)
             rows = differences(left.site, now, requested)
@@ -222,7 +222,7 @@ def accepted(observer: Observer, found: Snapshot, within: float) -> tuple[Snapsh
 
 def _request(
     observer: Observer,
-    meant: Meant,
+    meant: HealTarget,
     now: Snapshot,
     asked: dict[str, tuple[int, int]],
     repairs: Repairs,

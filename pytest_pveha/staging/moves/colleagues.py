@@ -13,11 +13,17 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.traces import as_task, read_power_offs
 from pytest_pveha.staging.moves.changes import Moved, Stopped
-from pytest_pveha.terms.tasks import BACKUP, REMOVALS, STARTS, What, task_type
+from pytest_pveha.terms.tasks import BACKUP, REMOVALS, STARTS, ChangeKind, task_type
 
 
 def interrupted_on_purpose(
-    site: Site, sid: str, node: str, since: float, but: Collection[str] = (), *, how: What = What.INTERRUPTED
+    site: Site,
+    sid: str,
+    node: str,
+    since: float,
+    but: Collection[str] = (),
+    *,
+    how: ChangeKind = ChangeKind.INTERRUPTED,
 ) -> bool:
     """Return whether a task, a backup or the guest itself has stopped, paused or moved it on that node since then.
 
@@ -42,7 +48,7 @@ def placed_by_others(site: Site, move: Moved, row: GuestRow) -> bool:
     """Return whether somebody has moved the guest on, or has given its number to a new guest. Raises SiteError."""
     if row.node == move.target:
         return _was_removed(site, move.sid, move.target, move.since)
-    return not row.ha_state or interrupted_on_purpose(site, move.sid, move.target, move.since, how=What.DOWN)
+    return not row.ha_state or interrupted_on_purpose(site, move.sid, move.target, move.since, how=ChangeKind.DOWN)
 
 
 def stopped_by_others(observer: Observer, stop: Stopped, row: GuestRow) -> bool:
@@ -62,7 +68,7 @@ def stopped_by_others(observer: Observer, stop: Stopped, row: GuestRow) -> bool:
         return False
     tasks = [task for task in site.cluster.guest_tasks(row.sid, row.node, stop.since) if not task.error]
     last_start = max((task.began for task in tasks if task.type in STARTS), default=None)
-    stops = [task.began for task in tasks if What.STOPPED in task_type(task.type).does]
+    stops = [task.began for task in tasks if ChangeKind.STOPPED in task_type(task.type).does]
     return last_start is not None and any(began > last_start for began in stops)
 
 

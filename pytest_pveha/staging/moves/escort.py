@@ -10,7 +10,7 @@ from pytest_pveha.staging.moves.colleagues import interrupted_on_purpose
 from pytest_pveha.staging.moves.trips import Trip
 from pytest_pveha.terms.finding import Code, Finding
 from pytest_pveha.terms.move_harm import CRASHED, NOT_BACK, SILENCED
-from pytest_pveha.terms.tasks import MIGRATIONS, What
+from pytest_pveha.terms.tasks import MIGRATIONS, ChangeKind
 
 SILENCE = 45.0
 """Seconds for which a VM may not respond after a live migration. A switch port with spanning tree needs 30."""
@@ -115,7 +115,7 @@ class Escort:
         is_another = self._pids.setdefault(row.node, state.pid) != state.pid
         ended = state.status == "stopped" or is_another or state.uptime < stay * (1 - DRIFT) - SLACK
         if ended and self._site.cluster.guests().get(row.sid, row).node == row.node:
-            self._suffers(CRASHED, f"its process ended on {row.node}", how=What.DOWN | What.ASKED_OFF)
+            self._suffers(CRASHED, f"its process ended on {row.node}", how=ChangeKind.DOWN | ChangeKind.ASKED_OFF)
         return None if ended else state
 
     def _check_signs(
@@ -135,13 +135,13 @@ class Escort:
     def _judge_silence(self, row: GuestRow, trouble: str) -> None:
         """A stop or a pause lasts. A snapshot, a backup or a reboot only explains a silence that ends."""
         may_be_silent = self._long_patience is not None and not self._long_patience.expired()
-        lasting = What.DOWN | What.PAUSED
+        lasting = ChangeKind.DOWN | ChangeKind.PAUSED
         if row.lock in _SAVING:
             if not may_be_silent:
                 self.unseen = f"we can't tell whether {row.sid} works on {row.node}: {trouble} during its {row.lock}"
         elif self._is_asked_for(lasting):
             self.theirs = True
-        elif not (may_be_silent and (self._has_worked or self._is_asked_for(What.SILENT))):
+        elif not (may_be_silent and (self._has_worked or self._is_asked_for(ChangeKind.SILENT))):
             self._suffers(NOT_BACK if self.trip.source == self.trip.target else SILENCED, trouble, how=lasting)
 
     def _trouble(self, state: GuestState) -> str:
@@ -176,12 +176,14 @@ class Escort:
                 return counts.page_faults or 0
         return 0
 
-    def _is_asked_for(self, how: What, *, left: bool = False) -> bool:
+    def _is_asked_for(self, how: ChangeKind, *, left: bool = False) -> bool:
         # after our own arrival only others migrate it; HA also does if it can't start the guest
         ours = () if left and self.works else MIGRATIONS
         return interrupted_on_purpose(self._site, self.trip.sid, self.node, self._began, but=ours, how=how)
 
-    def _suffers(self, code: Code, details: str, *, left: bool = False, how: What = What.INTERRUPTED) -> None:
+    def _suffers(
+        self, code: Code, details: str, *, left: bool = False, how: ChangeKind = ChangeKind.INTERRUPTED
+    ) -> None:
         """Note the harm, unless somebody has asked for it with a task that does one of these things."""
         trip = self.trip
         if self._is_asked_for(how, left=left):

@@ -21,7 +21,7 @@ from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.move_harm import CRASHED, SILENCED
-from pytest_pveha.terms.tasks import STARTS, What
+from pytest_pveha.terms.tasks import STARTS, ChangeKind
 
 UNASKED = 60.0
 """Seconds for which we try again if a guest can't be asked."""
@@ -221,15 +221,18 @@ class LaterWatch:
     def _is_on_purpose(self, guest: _Guest, sight: _Sight) -> bool:
         """A stop or a pause lasts, so an old task explains it. A snapshot only explains a silence, and not for long."""
 
-        def by_task(how: What, since: float) -> bool:
+        def by_task(how: ChangeKind, since: float) -> bool:
             return interrupted_on_purpose(self._site, guest.trip.sid, guest.node, max(since, guest.arrived), how=how)
 
         if sight.state is _Is.ENDED:
             # a backup in the mode `stop` asks the guest to power off, and starts it again
-            return by_task(What.DOWN | What.ASKED_OFF if sight.runs_anew else What.DOWN, guest.last_good - EXPLAINS)
-        if sight.state is _Is.PAUSED and by_task(What.PAUSED, guest.arrived):
+            return by_task(
+                ChangeKind.DOWN | ChangeKind.ASKED_OFF if sight.runs_anew else ChangeKind.DOWN,
+                guest.last_good - EXPLAINS,
+            )
+        if sight.state is _Is.PAUSED and by_task(ChangeKind.PAUSED, guest.arrived):
             return True
-        return by_task(What.INTERRUPTED, self._now - EXPLAINS)
+        return by_task(ChangeKind.INTERRUPTED, self._now - EXPLAINS)
 
     def _harm(self, guest: _Guest, sight: _Sight) -> LateHarm:
         code, trip = CRASHED if sight.state is _Is.ENDED else SILENCED, guest.trip

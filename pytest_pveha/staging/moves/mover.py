@@ -10,7 +10,7 @@ from pytest_pveha.clock import READ, SECOND, Deadline, heed_interrupt
 from pytest_pveha.errors import CantTell, NotMet, ProtocolError, SiteError, Unreachable
 from pytest_pveha.faults.ha_requests import request
 from pytest_pveha.faults.safety.dead_man import DeadMen
-from pytest_pveha.handles.cluster.cluster import GuestRow, Manager, Service
+from pytest_pveha.handles.cluster.cluster import GuestRow, HaService, Manager
 from pytest_pveha.observe import progress
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
@@ -134,7 +134,7 @@ class Mover:
     def _runs(self, row: GuestRow) -> bool:
         return self._cluster.guest_status(row.sid, row.node) != "stopped"
 
-    def _with_ha(self, row: GuestRow, goal: Goal, service: Service, manager: Manager) -> str:
+    def _with_ha(self, row: GuestRow, goal: Goal, service: HaService, manager: Manager) -> str:
         if service.state == "error" and goal.state == "running":
             return self._request(row, "leaves HA's state error", goal)
         if service.state not in ("started", "stopped") or service.node != row.node:

@@ -31,7 +31,7 @@ from pytest_pveha.staging.moves.signs import learn
 from pytest_pveha.staging.provision.removal import remove
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.startup import start_delay, start_order
-from pytest_pveha.terms.tasks import MIGRATIONS, What
+from pytest_pveha.terms.tasks import MIGRATIONS, ChangeKind
 
 SHOWS = 3 * ha_timers.ROUND
 """Seconds after which a request shows on the site. Until then a guest may look as if it had never left."""
@@ -255,7 +255,7 @@ def _follow(changes: OpenChanges, move: Moved) -> None:
         changes.close(move, state=ChangeLine.THEIRS)
     elif not is_ours_to_start and row.node == move.target and _is_down(site, row):
         stopped = Stopped(row.sid, row.node, site.clock.now().utc / SECOND)
-        if interrupted_on_purpose(site, move.sid, move.target, move.since, how=What.DOWN):
+        if interrupted_on_purpose(site, move.sid, move.target, move.since, how=ChangeKind.DOWN):
             changes.close(stopped, state=ChangeLine.THEIRS)
         else:
             changes.open(stopped)
@@ -389,7 +389,9 @@ def _hear_silent(changes: OpenChanges) -> None:
 
 
 def _is_retired(site: Site, row: GuestRow, since: float) -> bool:
-    return _is_down(site, row) and interrupted_on_purpose(site, row.sid, row.node, since, but=MIGRATIONS, how=What.DOWN)
+    return _is_down(site, row) and interrupted_on_purpose(
+        site, row.sid, row.node, since, but=MIGRATIONS, how=ChangeKind.DOWN
+    )
 
 
 def _release_settings(changes: OpenChanges) -> None:

@@ -43,7 +43,7 @@ def patience(guests: Sequence[OwnGuest]) -> float:
 
 
 @dataclass(frozen=True, slots=True)
-class State:
+class BatchState:
     """How far a batch is."""
 
     running: bool
@@ -88,24 +88,24 @@ class Batch:
     def folder(self) -> str:
         return f"{FOLDERS}/{self.name}"
 
-    def start(self, site: Site, commands: Sequence[Command]) -> State:
+    def start(self, site: Site, commands: Sequence[Command]) -> BatchState:
         """Begin to run the commands in their order, until one fails."""
         return self._ask(site, "start", json.dumps(commands))
 
-    def state(self, site: Site) -> State:
+    def state(self, site: Site) -> BatchState:
         return self._ask(site, "state")
 
-    def cancel(self, site: Site) -> State:
+    def cancel(self, site: Site) -> BatchState:
         """Let the present command end, and begin no other."""
         return self._ask(site, "cancel")
 
-    def _ask(self, site: Site, verb: str, *more: str) -> State:
+    def _ask(self, site: Site, verb: str, *more: str) -> BatchState:
         words = ("perl", "-", verb, self.folder, *more)
         text = site.nodes[self.node].act(site.clock.deadline(ASKING), *words, input=programs.text("batch.pl"))
         try:
             told = json.loads(text)
             cut = tuple(map(tuple, told["cut"]))
-            return State(told["running"], told["done"], tuple(told["command"]), cut, told["logged"], told["log"])
+            return BatchState(told["running"], told["done"], tuple(told["command"]), cut, told["logged"], told["log"])
         except (ValueError, KeyError, TypeError):
             raise ProtocolError(f"node {self.node}: the state of {self.folder} is {text[:100]!r}") from None
 
@@ -118,13 +118,13 @@ def run_all(
     at_once: int = AT_ONCE,
     may_fail: bool = False,
     may_stall: bool = False,
-) -> dict[Batch, State]:
+) -> dict[Batch, BatchState]:
     """Run the batches side by side, for as long as they progress, and return how each has ended.
 
     Raises NotMet if one fails without ``may_fail``, or stalls without ``may_stall``; or CantTell.
     """
     site, waiting, running = observer.site, [batch for batch in work if work[batch]], list[Batch]()
-    states: dict[Batch, State] = {}
+    states: dict[Batch, BatchState] = {}
 
     def advance(_: Observer) -> Answer:
         for batch in list(running):

@@ -21,7 +21,7 @@ _IN_A_PACKAGE: Final = re.compile(r"(\S+) \(package ([a-z0-9][a-z0-9+.-]+)\)")
 
 
 @dataclass(frozen=True, slots=True)
-class Means:
+class NodeCapabilities:
     """What a node has for building and running a test guest."""
 
     lacks: tuple[str, ...]
@@ -37,7 +37,7 @@ class Means:
         return [Program(match[1], match[2]) for text in self.lacks if (match := _IN_A_PACKAGE.fullmatch(text))]
 
 
-def means(node: Node) -> Means:
+def means(node: Node) -> NodeCapabilities:
     """Ask the node. That changes nothing there."""
     line = quote("perl", "-", "check")
     result = node.ssh.run(line, deadline=None, reads=True, input=programs.text(_BUILDER).encode())
@@ -47,7 +47,7 @@ def means(node: Node) -> Means:
         return tuple(text.removeprefix(word) for text in lines if text.startswith(word))
 
     machine = "".join(after("machine ")).replace("aarch64", "arm64")
-    return Means(after("lacks "), "kvm" in lines, after("without "), machine)
+    return NodeCapabilities(after("lacks "), "kvm" in lines, after("without "), machine)
 
 
 def send_programs(node: Node, folder: str, deadline: Deadline) -> None:

@@ -15,7 +15,7 @@ from pytest_pveha.handles.guests import machine_types
 from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.handles.nodes.processor_types import LEVELS
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.storage.storages import Defined, Found
+from pytest_pveha.handles.storage.storages import Defined, StorageOnNode
 from pytest_pveha.inventory.own_guests import OwnGuests
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
 from pytest_pveha.passes import in_parallel, one_pass
@@ -49,7 +49,7 @@ _BOOTABLE = {"lsi53c810": "lsi"}
 _BUS = re.compile(r"(scsi|virtio|sata|ide)\d+")
 _CACHE = re.compile(r",cache=(\w+)")
 
-States = Mapping[str, Mapping[str, Found]]
+States = Mapping[str, Mapping[str, StorageOnNode]]
 """Node → storage → its state there."""
 
 
@@ -231,7 +231,7 @@ def _buildable(site: Site, guests: Sequence[OwnGuest]) -> list[OwnGuest]:
     return [replace(guest, kvm=all(means[node].kvm for node in guest.only_on or means)) for guest in guests]
 
 
-def require_means(guests: Sequence[OwnGuest], means: Mapping[str, disk_image.Means]) -> None:
+def require_means(guests: Sequence[OwnGuest], means: Mapping[str, disk_image.NodeCapabilities]) -> None:
     for guest in guests:
         if other := means[guest.node].other_architecture:
             raise refusal(NOT_AMD64, f"test guests need amd64, but {guest.node} is {other}")

@@ -22,7 +22,7 @@ backup there, somebody would have to create a guest with one of our numbers, bac
 
 
 @dataclass(frozen=True, slots=True)
-class Volume:
+class StoredVolume:
     """A disk or backup, with a node that sees it."""
 
     id: str
@@ -34,16 +34,16 @@ class Volume:
         return ":backup/" in self.id
 
 
-def volumes_at(site: Site, storage: str, node: str) -> list[Volume]:
+def volumes_at(site: Site, storage: str, node: str) -> list[StoredVolume]:
     """Return the guests' volumes that the node sees on that storage."""
     listed = owners(site.nodes[node], storage, site.clock.deadline(LISTING))
-    return [Volume(volume, node, owner) for volume, owner in listed.items()]
+    return [StoredVolume(volume, node, owner) for volume, owner in listed.items()]
 
 
-def volumes_on(site: Site, wanted: Callable[[Defined], object]) -> tuple[list[Volume], dict[str, SiteError]]:
+def volumes_on(site: Site, wanted: Callable[[Defined], object]) -> tuple[list[StoredVolume], dict[str, SiteError]]:
     """Return the guests' volumes on the wanted storages, and the error of each storage that gave no list."""
 
-    def attempt(place: tuple[str, str]) -> list[Volume] | SiteError:
+    def attempt(place: tuple[str, str]) -> list[StoredVolume] | SiteError:
         try:
             return volumes_at(site, *place)
         except SiteError as error:
@@ -54,7 +54,7 @@ def volumes_on(site: Site, wanted: Callable[[Defined], object]) -> tuple[list[Vo
     return [volume for answer in lists.values() if isinstance(answer, list) for volume in answer], unread
 
 
-def has_mark(site: Site, backup: Volume, mark: str) -> bool:
+def has_mark(site: Site, backup: StoredVolume, mark: str) -> bool:
     """Return whether the guest in that backup has the mark in its description."""
     return mark in site.nodes[backup.node].command(site.clock.deadline(LISTING), "pvesm", "extractconfig", backup.id)
 
@@ -72,7 +72,7 @@ def free_numbers(site: Site, numbers: Collection[int], storages: Collection[str]
     trusted_until = site.clock.deadline(TRUSTED)
 
     @cache
-    def on_the_others() -> tuple[list[Volume], dict[str, SiteError]]:
+    def on_the_others() -> tuple[list[StoredVolume], dict[str, SiteError]]:
         return volumes_on(site, lambda storage: storage.name not in storages and _holds_volumes(storage))
 
     def owns_volume(number: int) -> bool:
@@ -94,10 +94,10 @@ def _holds_volumes(storage: Defined) -> bool:
     return storage.takes_backups or bool(storage.content & HOLDS_GUESTS)
 
 
-def _owns_any(site: Site, number: int, volumes: Iterable[Volume]) -> bool:
+def _owns_any(site: Site, number: int, volumes: Iterable[StoredVolume]) -> bool:
     """Return whether the number owns one of these volumes, apart from backups of earlier test guests."""
 
-    def counts(volume: Volume) -> bool:
+    def counts(volume: StoredVolume) -> bool:
         try:
             return not (volume.is_backup and has_mark(site, volume, MARK))
         except SiteError:

@@ -23,9 +23,9 @@ from pytest_pveha.observe.answer import Answer, never, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import no_pass, one_pass
-from pytest_pveha.staging.provision.batches import ASKING, AT_ONCE, FOLDERS, Batch, Command, State, patience
+from pytest_pveha.staging.provision.batches import ASKING, AT_ONCE, FOLDERS, Batch, BatchState, Command, patience
 from pytest_pveha.staging.provision.own_guest import OwnGuest, volumes_in
-from pytest_pveha.staging.provision.ownership import LISTING, Volume, has_mark, volumes_at, volumes_on
+from pytest_pveha.staging.provision.ownership import LISTING, StoredVolume, has_mark, volumes_at, volumes_on
 from pytest_pveha.terms.finding import some
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.identity import without_identity
@@ -102,12 +102,12 @@ class _Removal:
     def __init__(self, site: Site, guests: Sequence[OwnGuest], run_id: str) -> None:
         self._site, self._guests, self._run_id = site, guests, run_id
         self._unasked = list(site.nodes.names)
-        self._states: dict[Batch, State] = {}
+        self._states: dict[Batch, BatchState] = {}
         """Every batch that has a folder on its node."""
         self._taken = Counter[_Step]()
         self._awaited: dict[str, RecentTask] = {}
         self._crm_rounds: set[float] = set()
-        self._listed: dict[tuple[str, str | None], list[Volume]] = {}
+        self._listed: dict[tuple[str, str | None], list[StoredVolume]] = {}
         """The volumes that this round has listed, by storage and node. A shared storage has no node."""
         self._sending = progress.Replications()
         self._doomed: set[str] = set()
@@ -289,7 +289,7 @@ class _Removal:
         The guests of one round share a list as long as it shows none. Only a new list can have a disk deleted.
         """
 
-        def among(volumes: Iterable[Volume]) -> list[str]:
+        def among(volumes: Iterable[StoredVolume]) -> list[str]:
             owned = [volume.id for volume in volumes if str(volume.owner) == guest.number]
             return [volume for volume in owned if _created(guest, volume) and volume not in attached]
 
@@ -330,7 +330,7 @@ class _Removal:
                 yield f"The volume {volume.id} on {volume.node} was left: nothing shows that this run created it."
 
 
-def _delete_backup(site: Site, backup: Volume, mark: str) -> list[str]:
+def _delete_backup(site: Site, backup: StoredVolume, mark: str) -> list[str]:
     """Delete the backup if its guest has that mark. Return a sentence if it may be ours, and stays."""
     try:
         if not has_mark(site, backup, mark):
@@ -340,7 +340,7 @@ def _delete_backup(site: Site, backup: Volume, mark: str) -> list[str]:
     return _free(site, backup, "backup")
 
 
-def _free(site: Site, volume: Volume, kind: str) -> list[str]:
+def _free(site: Site, volume: StoredVolume, kind: str) -> list[str]:
     """Delete a test guest's disk or backup. Return a sentence if it stays."""
     try:
         site.nodes[volume.node].act(site.clock.deadline(LISTING), "pvesm", "free", volume.id)

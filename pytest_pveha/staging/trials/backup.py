@@ -15,15 +15,15 @@ from pytest_pveha.record.kinds import Trial
 from pytest_pveha.staging.provision import creation
 from pytest_pveha.staging.provision.batches import ASKING, Command, flags
 from pytest_pveha.staging.provision.own_guest import CONTENT_FILE
-from pytest_pveha.staging.provision.ownership import Volume, has_mark, volumes_at
+from pytest_pveha.staging.provision.ownership import StoredVolume, has_mark, volumes_at
 from pytest_pveha.staging.trials import twins
 from pytest_pveha.staging.trials.baseline import passed_on
 from pytest_pveha.staging.trials.bench import Bench
 from pytest_pveha.staging.trials.hardware_kinds import Kind, VmKind, fewest
-from pytest_pveha.staging.trials.originals import Original, has_storages, kinds_in_use, originals
-from pytest_pveha.staging.trials.survey import Survey
+from pytest_pveha.staging.trials.originals import ProductionGuest, has_storages, kinds_in_use, originals
+from pytest_pveha.staging.trials.survey import TrialSurvey
 from pytest_pveha.staging.trials.trial import PlannedTrial
-from pytest_pveha.staging.trials.twins import PASSED, Result, Twin
+from pytest_pveha.staging.trials.twins import PASSED, StepResult, Twin
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.production import GUEST_TRIALS
 
@@ -49,12 +49,12 @@ class BackupTrial(PlannedTrial):
     rank = 3
 
     storage: str
-    originals: tuple[Original, ...]
+    originals: tuple[ProductionGuest, ...]
     nodes: frozenset[str]
     """Those on which that storage is active."""
 
     @classmethod
-    def plan(cls, survey: Survey) -> Self | None:
+    def plan(cls, survey: TrialSurvey) -> Self | None:
         if survey.site.backups is None:
             return None
         found, _ = originals(survey, survey.production)
@@ -97,13 +97,15 @@ class BackupTrial(PlannedTrial):
                 bench.clear()
                 before = self._listed(bench, node)
 
-    def _try(self, bench: Bench, group: Mapping[Twin, Kind], before: set[Volume]) -> Iterator[tuple[Twin, Result]]:
+    def _try(
+        self, bench: Bench, group: Mapping[Twin, Kind], before: set[StoredVolume]
+    ) -> Iterator[tuple[Twin, StepResult]]:
         absent = bench.create([twin.guest for twin in group])
         boots = twins.boot(bench, {twin: twin.node for twin in group if twin.guest.sid not in absent})
         backups: dict[Twin, _Backup] = {}
         for twin in group:  # a node makes one backup at a time
             if not twin.works:
-                yield twin, Result(Trial.UNKNOWN, absent.get(twin.guest.sid) or boots[twin].detail)
+                yield twin, StepResult(Trial.UNKNOWN, absent.get(twin.guest.sid) or boots[twin].detail)
                 continue
             content = _content(bench, twin)
             if (result := self._back_up(bench, twin)) != PASSED:
@@ -113,11 +115,11 @@ class BackupTrial(PlannedTrial):
             if len(new) == 1 and has_mark(bench.site, new[0], twin.guest.mark(bench.run_id)):
                 backups[twin] = _Backup(group[twin], new[0].id, content)
             else:
-                yield twin, Result(Trial.UNKNOWN, f"we can't tell which backup on {self.storage} is the new one")
+                yield twin, StepResult(Trial.UNKNOWN, f"we can't tell which backup on {self.storage} is the new one")
         if backups:
             yield from _restore(bench, backups)
 
-    def _back_up(self, bench: Bench, twin: Twin) -> Result:
+    def _back_up(self, bench: Bench, twin: Twin) -> StepResult:
         guest = twin.guest
         live = guest.is_vm or bench.site.storages.defined()[guest.storage].type in _WITH_SNAPSHOTS
         commands = creation.backing_up(bench.site, guest, twin.node, self.storage, bench.run_id, live=live)
@@ -125,14 +127,14 @@ class BackupTrial(PlannedTrial):
             return made
         creation.note_backup(bench.observer, guest, self.storage)
         if (after := twins.writes(bench, twin)) != PASSED:
-            return Result(after.outcome, f"after its backup, {after.detail}")
+            return StepResult(after.outcome, f"after its backup, {after.detail}")
         return PASSED
 
-    def _listed(self, bench: Bench, node: str) -> set[Volume]:
+    def _listed(self, bench: Bench, node: str) -> set[StoredVolume]:
         return {volume for volume in volumes_at(bench.site, self.storage, node) if volume.is_backup}
 
 
-def _kinds(found: Sequence[Original], given: Sequence[Kind] = ()) -> list[Kind]:
+def _kinds(found: Sequence[ProductionGuest], given: Sequence[Kind] = ()) -> list[Kind]:
     """Return the given kinds, and a few more for what those lack."""
     offers = {one.kind.for_backup: one.kind.backup_features for one in found}
     lacking = set[Hashable]().union(*offers.values()).difference(*(kind.backup_features for kind in given))
@@ -156,7 +158,7 @@ def _next_group(bench: Bench, node: str, kinds: Sequence[Kind]) -> dict[Twin, Ki
     return {Twin(guest, node): kind for guest, kind in zip(guests, kinds, strict=False)}
 
 
-def _restore(bench: Bench, backups: Mapping[Twin, _Backup]) -> Iterator[tuple[Twin, Result]]:
+def _restore(bench: Bench, backups: Mapping[Twin, _Backup]) -> Iterator[tuple[Twin, StepResult]]:
     """Restore each guest under a new number. The copies take the memory of the originals."""
     twins.attempt(bench, "the test guests are stopped", {twin: [twin.command("stop")] for twin in backups})
     plain = bench.survey.plain_guests([twin.node for twin in backups], [twin.guest.storage for twin in backups])
@@ -171,15 +173,15 @@ def _restore(bench: Bench, backups: Mapping[Twin, _Backup]) -> Iterator[tuple[Tw
         yield twin, _compared(bench, copy, backups[twin].content) if result == PASSED else result
 
 
-def _compared(bench: Bench, copy: Twin, content: str) -> Result:
+def _compared(bench: Bench, copy: Twin, content: str) -> StepResult:
     if why := bench.silence(copy.guest, copy.node):
-        return Result(Trial.FAILED, f"after its restore, {why}")
+        return StepResult(Trial.FAILED, f"after its restore, {why}")
     try:
         restored = _content(bench, copy)
     except SiteError as error:
-        return Result(Trial.UNKNOWN, f"its restored {CONTENT_FILE} can't be read: {error}")
+        return StepResult(Trial.UNKNOWN, f"its restored {CONTENT_FILE} can't be read: {error}")
     if restored != content:
-        return Result(Trial.FAILED, f"its restored {CONTENT_FILE} has another content")
+        return StepResult(Trial.FAILED, f"its restored {CONTENT_FILE} has another content")
     return PASSED
 
 

@@ -9,7 +9,7 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.passes import one_pass
 from pytest_pveha.record.kinds import Trial
 from pytest_pveha.staging.trials.originals import kinds_in_use
-from pytest_pveha.staging.trials.survey import Survey
+from pytest_pveha.staging.trials.survey import TrialSurvey
 
 
 def still_required(site: Site, results: Iterable[Trial]) -> list[Trial]:
@@ -17,7 +17,7 @@ def still_required(site: Site, results: Iterable[Trial]) -> list[Trial]:
 
     A stopped guest counts, because an update may be what has stopped it. Only reads, and may raise SiteError.
     """
-    survey = Survey(site)
+    survey = TrialSurvey(site)
     with one_pass(site.clock):
         networks = {str(link) for config in survey.configured.values() for link in hardware(config).links}
         in_use = networks | kinds_in_use(survey).keys()

@@ -13,10 +13,10 @@ from pytest_pveha.record.kinds import Note, Trial
 from pytest_pveha.staging.moves.changes import Created
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.provision import creation, layout
-from pytest_pveha.staging.provision.batches import Batch, Command, State, run_all
+from pytest_pveha.staging.provision.batches import Batch, BatchState, Command, run_all
 from pytest_pveha.staging.provision.own_guest import OwnGuest
 from pytest_pveha.staging.provision.removal import remove
-from pytest_pveha.staging.trials.survey import Survey
+from pytest_pveha.staging.trials.survey import TrialSurvey
 
 BOOT: Final = 120.0
 """Seconds for the boot of our disk with KVM, which usually takes less than ten."""
@@ -50,7 +50,7 @@ class Bench:
     ) -> None:
         self._changes, self.may_go, self.earlier = changes, may_go, earlier
         self.observer, self.site, self.run_id = changes.observer, changes.observer.site, changes.dead_men.run
-        self.survey = Survey(self.site, never_touch, earlier)
+        self.survey = TrialSurvey(self.site, never_touch, earlier)
         self._guests: dict[str, OwnGuest] = {}
 
     @property
@@ -92,7 +92,7 @@ class Bench:
                 absent[batch.guest.sid] = why
         return absent
 
-    def run(self, goal: str, work: Mapping[Batch, Sequence[Command]]) -> dict[Batch, State]:
+    def run(self, goal: str, work: Mapping[Batch, Sequence[Command]]) -> dict[Batch, BatchState]:
         """Run the batches that have commands, and return their states. One that is still running has stalled."""
         if not any(work.values()):
             return {}

@@ -11,7 +11,7 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.passes import one_pass
 from pytest_pveha.record.kinds import Trial
 from pytest_pveha.staging import trials
-from pytest_pveha.staging.trials.survey import Survey
+from pytest_pveha.staging.trials.survey import TrialSurvey
 from pytest_pveha.staging.trials.trial import PlannedTrial
 
 
@@ -19,7 +19,7 @@ def plan_trials(inventory: InventoryFile, site: Site, earlier: Sequence[Trial] =
     """Return the site's trials in their order, whether they are granted or not. Raises SiteError."""
     for file in iter_modules(trials.__path__):
         import_module(f"{trials.__name__}.{file.name}")
-    survey = Survey(site, inventory.never_touch, earlier)
+    survey = TrialSurvey(site, inventory.never_touch, earlier)
     with one_pass(site.clock):
         planned = [kind.plan(survey) for kind in PlannedTrial.__subclasses__()]
     return tuple(sorted(filter(None, planned), key=lambda trial: trial.rank))

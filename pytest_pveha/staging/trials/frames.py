@@ -18,8 +18,8 @@ from pytest_pveha.staging.provision.batches import ASKING
 from pytest_pveha.staging.provision.own_guest import OwnGuest
 from pytest_pveha.staging.trials.bench import Bench
 from pytest_pveha.staging.trials.hearing import Hearing, judge
-from pytest_pveha.staging.trials.networks import Network, networks_of, untried
-from pytest_pveha.staging.trials.survey import Survey
+from pytest_pveha.staging.trials.networks import GuestNetwork, networks_of, untried
+from pytest_pveha.staging.trials.survey import TrialSurvey
 from pytest_pveha.staging.trials.trial import PlannedTrial
 from pytest_pveha.terms.finding import some
 from pytest_pveha.terms.production import NETWORK_TRIALS
@@ -46,13 +46,13 @@ class NetworkTrial(PlannedTrial):
     rank = 1
     guards_moves = True
 
-    announced: Sequence[Network]
+    announced: Sequence[GuestNetwork]
     remains: Sequence[Trial] = ()
     public: Sequence[str] = ()
     """The bridges among them on which a node has a public IPv4 address, as a rented server does."""
 
     @classmethod
-    def plan(cls, survey: Survey) -> Self | None:
+    def plan(cls, survey: TrialSurvey) -> Self | None:
         networks = networks_of(survey)
         shared, remains = _shared(networks), tuple(untried(survey, networks))
         bridges = sorted({network.link.bridge for network in shared})
@@ -109,20 +109,20 @@ class NetworkTrial(PlannedTrial):
         yield from (result for result in judge(networks, hearing, bench.earlier) if node in (None, result.node))
 
 
-def _shared(networks: Sequence[Network]) -> list[Network]:
+def _shared(networks: Sequence[GuestNetwork]) -> list[GuestNetwork]:
     return [network for network in networks if network.is_shared]
 
 
-def _is_public(survey: Survey, bridge: str) -> bool:
+def _is_public(survey: TrialSurvey, bridge: str) -> bool:
     addresses = [ip_address(text) for wiring in survey.wiring.values() for text in wiring.addresses_on(bridge)]
     return any(address.version == 4 and address.is_global for address in addresses)
 
 
-def _in_turns(networks: Sequence[Network]) -> list[Sequence[Network]]:
+def _in_turns(networks: Sequence[GuestNetwork]) -> list[Sequence[GuestNetwork]]:
     return [networks[first : first + NICS] for first in range(0, len(networks), NICS)]
 
 
-def _argument(network: Network, node: str) -> str:
+def _argument(network: GuestNetwork, node: str) -> str:
     """Return the node's NIC in that network as ``frames.pl`` takes it."""
     port = network.ports[node]
     return "/".join([port.mac, str(port.mtu), *network.gateways])
@@ -131,7 +131,7 @@ def _argument(network: Network, node: str) -> str:
 class _Exchange:
     """One guest on each node with a NIC in each of these networks. What they report is added to ``hearing``."""
 
-    def __init__(self, bench: Bench, networks: Sequence[Network], hearing: Hearing) -> None:
+    def __init__(self, bench: Bench, networks: Sequence[GuestNetwork], hearing: Hearing) -> None:
         self._bench, self._networks, self._hearing = bench, networks, hearing
         self._guests: list[OwnGuest] = []
         self._first_round: dict[str, int] = {}
@@ -195,7 +195,7 @@ class _Exchange:
             raise ProtocolError(f"{guest.sid} can't exchange frames: {ran.err.strip()[:200]}")
         return ran.out
 
-    def _networks_on(self, node: str) -> list[Network]:
+    def _networks_on(self, node: str) -> list[GuestNetwork]:
         return [network for network in self._networks if node in network.ports]
 
     def _present(self) -> list[OwnGuest]:

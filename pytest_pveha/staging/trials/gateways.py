@@ -9,14 +9,14 @@ from ipaddress import IPv4Interface
 from typing import Final
 
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.guests.guest_devices import Link, hardware
-from pytest_pveha.staging.trials.survey import Survey
+from pytest_pveha.handles.guests.guest_devices import NicLink, hardware
+from pytest_pveha.staging.trials.survey import TrialSurvey
 
 _MOST: Final = 4
 _CONFIGURED: Final = re.compile(r"\bgw=(\d+\.\d+\.\d+\.\d+)")
 
 
-def likely_gateways(survey: Survey, link: Link, guests: Mapping[str, str]) -> list[str]:
+def likely_gateways(survey: TrialSurvey, link: NicLink, guests: Mapping[str, str]) -> list[str]:
     """Return the IPv4 gateways in these guests' configurations, then the first and last address of their subnets."""
     named, own = list[str](), list[IPv4Interface]()
     for sid, node in guests.items():
@@ -32,7 +32,7 @@ def likely_gateways(survey: Survey, link: Link, guests: Mapping[str, str]) -> li
     return [address for address in dict.fromkeys(named + usual) if address not in of_guests][:_MOST]
 
 
-def _addresses(survey: Survey, sid: str, node: str, nic: str) -> Iterator[IPv4Interface]:
+def _addresses(survey: TrialSurvey, sid: str, node: str, nic: str) -> Iterator[IPv4Interface]:
     with suppress(SiteError):  # a VM without an agent tells none
         for (_, mac), addresses in survey.site.cluster.cards(sid, node).items():
             if mac in nic.lower():

@@ -17,10 +17,16 @@ from pytest_pveha.staging.trials import twins
 from pytest_pveha.staging.trials.baseline import passed_on
 from pytest_pveha.staging.trials.bench import Bench
 from pytest_pveha.staging.trials.hardware_kinds import VM_MEMORY, Kind, VmKind, fewest, never_copied, other_storages
-from pytest_pveha.staging.trials.originals import Original, has_storages, kinds_in_use, originals, with_replication
-from pytest_pveha.staging.trials.survey import Survey
+from pytest_pveha.staging.trials.originals import (
+    ProductionGuest,
+    has_storages,
+    kinds_in_use,
+    originals,
+    with_replication,
+)
+from pytest_pveha.staging.trials.survey import TrialSurvey
 from pytest_pveha.staging.trials.trial import PlannedTrial
-from pytest_pveha.staging.trials.twins import Result, Twin
+from pytest_pveha.staging.trials.twins import StepResult, Twin
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.production import GUEST_TRIALS
 
@@ -48,11 +54,17 @@ class Model:
 
     @classmethod
     def of(
-        cls, survey: Survey, kind: Kind, guests: Mapping[str, Sequence[str]], alike: Iterable[str], *, migrates: bool
+        cls,
+        survey: TrialSurvey,
+        kind: Kind,
+        guests: Mapping[str, Sequence[str]],
+        alike: Iterable[str],
+        *,
+        migrates: bool,
     ) -> Model:
         return cls(kind, guests, frozenset(alike), migrates, survey.common_bridge(guests) if kind.needs_bridge else "")
 
-    def lines(self, what: str, node: str, result: Result, peer: str = "") -> Iterator[Trial]:
+    def lines(self, what: str, node: str, result: StepResult, peer: str = "") -> Iterator[Trial]:
         """Yield the result. A failure says nothing about guests that share only some of the features."""
         line = Trial(what, str(self.kind), node, result.outcome, self.guests[node], result.detail, peer)
         if result.outcome != Trial.FAILED:
@@ -78,7 +90,7 @@ class HardwareTrial(PlannedTrial):
     """For how many test guests the site had VMIDs and memory when it was planned."""
 
     @classmethod
-    def plan(cls, survey: Survey) -> Self | None:
+    def plan(cls, survey: TrialSurvey) -> Self | None:
         """Guests without HA count too, because we move or restart them, and they boot on new software one day."""
         if not survey.production:
             return None
@@ -124,7 +136,7 @@ class HardwareTrial(PlannedTrial):
             bench.clear()
 
 
-def _choose(found: Sequence[Original]) -> dict[Kind, set[Hashable]]:
+def _choose(found: Sequence[ProductionGuest]) -> dict[Kind, set[Hashable]]:
     """Return the kinds that get a test guest, each with the needs that it meets."""
     offers: dict[Kind, set[Hashable]] = {}
     for one in found:
@@ -132,7 +144,7 @@ def _choose(found: Sequence[Original]) -> dict[Kind, set[Hashable]]:
     return {kind: offers[kind] for kind in fewest(offers, set[Hashable]().union(*offers.values()))}
 
 
-def _models(survey: Survey, found: Sequence[Original]) -> tuple[Model, ...]:
+def _models(survey: TrialSurvey, found: Sequence[ProductionGuest]) -> tuple[Model, ...]:
     offers = _choose(found)
     guests: dict[Kind, dict[str, list[str]]] = {kind: {} for kind in offers}
     for one in found:
@@ -163,7 +175,9 @@ def _passed_before(bench: Bench, node: str, planned: Sequence[Model]) -> list[Mo
     return models
 
 
-def _gaps(survey: Survey, found: Sequence[Original], models: Sequence[Model]) -> Iterator[tuple[str, str, str]]:
+def _gaps(
+    survey: TrialSurvey, found: Sequence[ProductionGuest], models: Sequence[Model]
+) -> Iterator[tuple[str, str, str]]:
     """Yield each guest with a part of it that no test guest has, and the reason."""
     tried = {storage for model in models for storage in model.kind.storages}
     unbridged = [model for model in models if model.kind.needs_bridge and not model.bridge]
@@ -177,7 +191,7 @@ def _gaps(survey: Survey, found: Sequence[Original], models: Sequence[Model]) ->
             yield one.sid, "the bridged NIC", "the nodes have no bridge in common with the same MTU"
 
 
-def _at_once(survey: Survey) -> int:
+def _at_once(survey: TrialSurvey) -> int:
     """Estimate how many test guests fit side by side, if the run's other test guests take one VMID on each node."""
     assert survey.site.test_guests is not None
     (first, last), state = survey.site.test_guests.ids, survey.facts.state
@@ -204,7 +218,7 @@ class _Tour:
     """Where it boots, from the oldest software to the newest."""
 
     @classmethod
-    def of(cls, survey: Survey, model: Model, only: str | None) -> _Tour:
+    def of(cls, survey: TrialSurvey, model: Model, only: str | None) -> _Tour:
         """For one node, a VM begins on another one from which it can migrate there."""
         nodes = sorted(model.guests, key=survey.versions.__getitem__)
         if only is None:
@@ -220,7 +234,7 @@ class _Tour:
         return kind.twin(plain, self.model.bridge)
 
 
-def _migrates(survey: Survey, model: Model, source: str, target: str, *, any_kernel: bool) -> bool:
+def _migrates(survey: TrialSurvey, model: Model, source: str, target: str, *, any_kernel: bool) -> bool:
     """Whether Proxmox supports that live migration: not to older software, nor between CPUs that the VM tells apart.
 
     Args:
@@ -259,7 +273,7 @@ def _travel(bench: Bench, group: Mapping[Twin, _Tour], *, ring: bool) -> Iterato
     for twin, tour in group.items():
         if why := absent.get(twin.guest.sid):
             for node in tour.nodes:
-                yield from tour.model.lines("hardware", node, Result(Trial.UNKNOWN, why))
+                yield from tour.model.lines("hardware", node, StepResult(Trial.UNKNOWN, why))
     tours = {twin: tour for twin, tour in group.items() if twin.guest.sid not in absent}
     for turn in range(max((len(tour.nodes) for tour in tours.values()), default=0)):
         targets = {twin: tour.nodes[turn] for twin, tour in tours.items() if turn < len(tour.nodes)}
@@ -276,7 +290,9 @@ def _migrations(
     can_migrate = partial(_migrates, bench.survey, any_kernel=any_kernel)
     able = [twin for twin in targets if can_migrate(tours[twin].model, twin.node, targets[twin])]
     sources = {twin: twin.node for twin in able}
-    results = {twin: Result(Trial.UNKNOWN, f"it had not booted on {twin.node}, so it didn't migrate") for twin in able}
+    results = {
+        twin: StepResult(Trial.UNKNOWN, f"it had not booted on {twin.node}, so it didn't migrate") for twin in able
+    }
     results |= twins.migrate(bench, {twin: targets[twin] for twin in able if twin.works})
     for twin, result in results.items():
         yield from tours[twin].model.lines("migration", targets[twin], result, sources[twin])

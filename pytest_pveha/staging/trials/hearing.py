@@ -11,7 +11,7 @@ from itertools import combinations
 from typing import NamedTuple
 
 from pytest_pveha.record.kinds import Trial
-from pytest_pveha.staging.trials.networks import Network
+from pytest_pveha.staging.trials.networks import GuestNetwork
 
 
 @dataclass(slots=True)
@@ -25,22 +25,22 @@ class Hearing:
     answers: set[tuple[str, str]] = field(default_factory=set)
     """The MAC address of a test guest, and an IP address that has answered its ARP probe."""
 
-    def gateways(self, network: Network, node: str) -> list[str]:
+    def gateways(self, network: GuestNetwork, node: str) -> list[str]:
         """Return the network's likely gateways that respond on that node."""
         return [address for address in network.gateways if (network.ports[node].mac, address) in self.answers]
 
-    def nodes(self, network: Network) -> list[str]:
+    def nodes(self, network: GuestNetwork) -> list[str]:
         """Return the nodes that took part."""
         return [node for node in network.ports if node not in self.absent]
 
-    def passes(self, network: Network, one: str, other: str, size: int = 1) -> bool:
+    def passes(self, network: GuestNetwork, one: str, other: str, size: int = 1) -> bool:
         """Return whether frames of at least that size passed between two nodes in both directions."""
         if not {one, other} <= network.ports.keys():
             return False
         here, there = network.ports[one].mac, network.ports[other].mac
         return min(self.sizes.get((here, there), 0), self.sizes.get((there, here), 0)) >= size
 
-    def is_complete(self, network: Network) -> bool:
+    def is_complete(self, network: GuestNetwork) -> bool:
         """Return whether listening for longer could add nothing."""
         for pair in combinations(self.nodes(network), 2):
             all_full = all(network.ports[node].mtu == network.mtu for node in pair)
@@ -63,7 +63,7 @@ class _Standing(NamedTuple):
     runs_production: bool
 
 
-def judge(networks: Sequence[Network], hearing: Hearing, earlier: Collection[Trial] = ()) -> Iterator[Trial]:
+def judge(networks: Sequence[GuestNetwork], hearing: Hearing, earlier: Collection[Trial] = ()) -> Iterator[Trial]:
     """Yield a line for each network and node. ``earlier`` are the lines that this run already has."""
     passed = [result for result in earlier if result.what == "network" and result.outcome == Trial.PASSED]
     for network in networks:
@@ -83,8 +83,8 @@ def lost_by_move(results: Iterable[Trial], sid: str, home: str, target: str) -> 
 
 @dataclass(frozen=True, slots=True)
 class _Case:
-    network: Network
-    all_networks: Sequence[Network]
+    network: GuestNetwork
+    all_networks: Sequence[GuestNetwork]
     hearing: Hearing
     passed_before: set[str]
 

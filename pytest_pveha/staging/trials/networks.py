@@ -9,12 +9,12 @@ from typing import NamedTuple
 
 from pytest_pveha.handles.cluster.cluster import Rules
 from pytest_pveha.handles.guests import guest_process
-from pytest_pveha.handles.guests.guest_devices import WIDEST_TRUNK, Link, hardware
+from pytest_pveha.handles.guests.guest_devices import WIDEST_TRUNK, NicLink, hardware
 from pytest_pveha.observe.failover.placement import after_one_failure
 from pytest_pveha.passes import one_pass
 from pytest_pveha.record.kinds import Trial
 from pytest_pveha.staging.trials.gateways import likely_gateways
-from pytest_pveha.staging.trials.survey import Survey
+from pytest_pveha.staging.trials.survey import TrialSurvey
 
 
 class Port(NamedTuple):
@@ -25,10 +25,10 @@ class Port(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Network:
+class GuestNetwork:
     """A bridge or VLAN that running guests use or that has passed before, and that leads out of its guests' nodes."""
 
-    link: Link
+    link: NicLink
     mtu: int
     """The largest that one of them has."""
     guests: Mapping[str, str]
@@ -53,14 +53,14 @@ class Network:
         """Whether test guests on two nodes may join it."""
         return len(self.ports) > 1
 
-    def limited_to(self, macs: Collection[str]) -> Network:
+    def limited_to(self, macs: Collection[str]) -> GuestNetwork:
         """Return it without the ports that have other addresses."""
         ports = {node: port for node, port in self.ports.items() if port.mac in macs}
         new = {node: f"the plan announced no MAC address for it on {node}" for node in self.ports if node not in ports}
         return replace(self, ports=ports, left_out={**self.left_out, **new})
 
 
-def networks_of(survey: Survey) -> list[Network]:
+def networks_of(survey: TrialSurvey) -> list[GuestNetwork]:
     """Return production's networks on the nodes that may run test guests."""
     with one_pass(survey.site.clock):
         reading = _Reading(survey)
@@ -68,7 +68,7 @@ def networks_of(survey: Survey) -> list[Network]:
     return [network for link in sorted(links) if (network := reading.network(link))]
 
 
-def untried(survey: Survey, networks: Collection[Network]) -> Iterator[Trial]:
+def untried(survey: TrialSurvey, networks: Collection[GuestNetwork]) -> Iterator[Trial]:
     """Yield the networks that we keep test guests out of, and the trunks that are too wide to try."""
     for network in networks:
         if network.left_out and not network.is_shared:
@@ -82,7 +82,7 @@ def untried(survey: Survey, networks: Collection[Network]) -> Iterator[Trial]:
                 yield Trial("network", name, "", Trial.UNKNOWN, (sid,), why)
 
 
-def _remembered(survey: Survey) -> set[str]:
+def _remembered(survey: TrialSurvey) -> set[str]:
     """Return the guests that count even if they are down, because a network of theirs has passed before.
 
     A guest that can't leave its node is shut down for that node's update, and will need its networks again.
@@ -98,7 +98,7 @@ def _remembered(survey: Survey) -> set[str]:
 
 
 class _Reading:
-    def __init__(self, survey: Survey) -> None:
+    def __init__(self, survey: TrialSurvey) -> None:
         site, state = survey.site, survey.facts.state
         self._survey = survey
         self.hardware = {sid: hardware(config) for sid, config in survey.production.items()}
@@ -112,7 +112,7 @@ class _Reading:
         places, untold = after_one_failure(self._rules, state.ha.services, site.nodes.names), self._rules.untold()
         self._places = {sid: nodes for sid, nodes in places.items() if sid not in untold}
 
-    def network(self, link: Link) -> Network | None:
+    def network(self, link: NicLink) -> GuestNetwork | None:
         """Return None if it is local to its guests' nodes."""
         bridged = self._bridged(link.bridge)
         users = {sid: node for sid, node in self._homes.items() if link in self.hardware[sid].links}
@@ -128,7 +128,7 @@ class _Reading:
         is_vlan = bool(link.vlan) or any(self._wiring[node].is_on_a_vlan(link.bridge) for node in guests.values())
         on_one_node = len(set(guests.values())) == 1
         meant_to_span = is_vlan and on_one_node and self._is_named(link) and not _kept_together(self._rules, guests)
-        return Network(
+        return GuestNetwork(
             link,
             mtu,
             guests,
@@ -141,7 +141,7 @@ class _Reading:
             gateways=likely_gateways(self._survey, link, guests) if meant_to_span else (),
         )
 
-    def _against_joining(self, node: str, link: Link) -> str:
+    def _against_joining(self, node: str, link: NicLink) -> str:
         """Return why no test guest may join the network on that node; empty if one may."""
         wiring, avoided = self._wiring[node], self._survey.avoided_bridges
         if link.bridge in avoided:
@@ -155,14 +155,14 @@ class _Reading:
             return f"{link.bridge} isn't VLAN aware, so a test guest would take this VLAN away from {sid}"
         return ""
 
-    def _trunking(self, link: Link) -> Iterator[str]:
+    def _trunking(self, link: NicLink) -> Iterator[str]:
         """Yield the guests that tag that VLAN themselves."""
         for sid, devices in self.hardware.items():
             trunks = [trunk for nic in devices.nics if nic.link.bridge == link.bridge for trunk in nic.trunks]
             if any(link.vlan in trunk for trunk in trunks):
                 yield sid
 
-    def _is_named(self, link: Link) -> bool:
+    def _is_named(self, link: NicLink) -> bool:
         """Return whether a NIC names exactly that network. One within a range of VLANs may not exist at all."""
         nics = [nic for devices in self.hardware.values() for nic in devices.nics if nic.link.bridge == link.bridge]
         return any(nic.link == link or range(link.vlan, link.vlan + 1) in nic.trunks for nic in nics)
@@ -172,7 +172,7 @@ class _Reading:
         connected = (node for node, names in self._unconnected.items() if bridge not in names)
         return {node: mtu for node in connected if (mtu := self._wiring[node].mtu(bridge))}
 
-    def _mac(self, node: str, link: Link) -> str:
+    def _mac(self, node: str, link: NicLink) -> str:
         """Return a locally administered address that is the same in every run, so that a switch can allow it."""
         digest = hashlib.sha256(f"{self._cluster} {node} {link.bridge} {link.vlan}".encode()).digest()
         return f"02:{digest[:5].hex(':').upper()}"

@@ -8,11 +8,11 @@ from dataclasses import dataclass, replace
 from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.observe.failover.obstacles import obstacles
 from pytest_pveha.staging.trials.hardware_kinds import Kind, VmKind, as_replicated, kind_of
-from pytest_pveha.staging.trials.survey import Survey
+from pytest_pveha.staging.trials.survey import TrialSurvey
 
 
 @dataclass(frozen=True, slots=True)
-class Original:
+class ProductionGuest:
     """A production guest."""
 
     sid: str
@@ -29,7 +29,7 @@ class Original:
         return len(self.nodes) > 1
 
 
-def originals(survey: Survey, sids: Iterable[str]) -> tuple[list[Original], dict[str, str]]:
+def originals(survey: TrialSurvey, sids: Iterable[str]) -> tuple[list[ProductionGuest], dict[str, str]]:
     """Return those of the guests that a test guest can resemble, and why it can't for each of the others."""
     allowed = survey.facts.state.ha.rules.candidates()
     if foreign := {means.other_architecture for means in survey.means.values()} - {""}:
@@ -46,13 +46,13 @@ def originals(survey: Survey, sids: Iterable[str]) -> tuple[list[Original], dict
         elif _lacks_cpu_features(survey, sid):
             others[sid] = "its args name a CPU type that Proxmox VE wouldn't start on its node"
         elif nodes := _hosts(survey, sid, kind, allowed.get(sid, survey.nodes)):
-            found.append(Original(sid, kind, frozenset(nodes)))
+            found.append(ProductionGuest(sid, kind, frozenset(nodes)))
         else:
             others[sid] = "none of its nodes can have a test guest on its storage"
     return found, others
 
 
-def with_replication(survey: Survey, original: Original) -> Original:
+def with_replication(survey: TrialSurvey, original: ProductionGuest) -> ProductionGuest:
     """Return the guest with what its replication adds to its kind. Only migrations depend on that."""
     state = survey.facts.state
     if not state.replicas(original.sid) or survey.site.storages.defined()[original.kind.storage].shared:
@@ -60,7 +60,7 @@ def with_replication(survey: Survey, original: Original) -> Original:
     return replace(original, kind=as_replicated(survey.production[original.sid], original.kind))
 
 
-def kinds_in_use(survey: Survey) -> dict[str, Kind]:
+def kinds_in_use(survey: TrialSurvey) -> dict[str, Kind]:
     """Return each kind that a trial could take from some guest, running or not, by its subject in the results."""
     kinds: list[Kind] = [VmKind(name) for name in survey.site.storages.defined()]
     for config in survey.configured.values():
@@ -69,7 +69,7 @@ def kinds_in_use(survey: Survey) -> dict[str, Kind]:
     return {str(kind): kind for kind in kinds}
 
 
-def has_storages(survey: Survey, kind: Kind, node: str) -> bool:
+def has_storages(survey: TrialSurvey, kind: Kind, node: str) -> bool:
     """Return whether a test guest of that kind can have its drives on the node."""
     if node not in survey.nodes:
         return False
@@ -77,21 +77,21 @@ def has_storages(survey: Survey, kind: Kind, node: str) -> bool:
     return kind.storages <= {storage.name for storage in survey.storages(node, content)}
 
 
-def _lacks_cpu_features(survey: Survey, sid: str) -> bool:
+def _lacks_cpu_features(survey: TrialSurvey, sid: str) -> bool:
     """Return whether the VM runs only because its ``args`` replace Proxmox's ``-cpu``, which has ``enforce``."""
     config, row = survey.production[sid], survey.facts.state.guests.get(sid)
     needed = hardware({"args": config.get("args", "")}).features
     return bool(needed and row and needed - survey.facts.features(row.node))
 
 
-def _hosts(survey: Survey, sid: str, kind: Kind, allowed: Iterable[str]) -> list[str]:
+def _hosts(survey: TrialSurvey, sid: str, kind: Kind, allowed: Iterable[str]) -> list[str]:
     """Return the guest's node, and all to which HA or we may move it."""
     if (row := survey.facts.state.guests.get(sid)) is None:
         return []
     return [node for node in sorted({row.node, *allowed}) if _can_host(survey, sid, kind, node)]
 
 
-def _can_host(survey: Survey, sid: str, kind: Kind, node: str) -> bool:
+def _can_host(survey: TrialSurvey, sid: str, kind: Kind, node: str) -> bool:
     """Whether nothing is known against the guest there. What is known, the readiness checks report."""
     facts, state, needs = survey.facts, survey.facts.state, hardware(survey.production[sid])
     if not has_storages(survey, kind, node):

@@ -20,7 +20,7 @@ from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.refusals import NO_STORAGE, refusal
 
 
-class Survey:
+class TrialSurvey:
     """Asks each question once, at its first use. All may raise SiteError."""
 
     def __init__(self, site: Site, never_touch: Collection[str] = (), earlier: Sequence[Trial] = ()) -> None:
@@ -47,7 +47,7 @@ class Survey:
         return {sid: config for sid, config in configs.items() if config and MARK not in config.get("description", "")}
 
     @cached_property
-    def wiring(self) -> dict[str, ring_cards.Wiring]:
+    def wiring(self) -> dict[str, ring_cards.RingWiring]:
         return self.site.nodes.each(ring_cards.wiring)
 
     @property
@@ -69,7 +69,7 @@ class Survey:
         return next(filter(fits, [*(bridge for bridge, _ in used.most_common()), "vmbr0"]), "")
 
     @cached_property
-    def means(self) -> dict[str, disk_image.Means]:
+    def means(self) -> dict[str, disk_image.NodeCapabilities]:
         """What each node has for building and running test guests."""
         return self.site.nodes.named(self.nodes).each(disk_image.means)
 

@@ -8,7 +8,7 @@ from typing import ClassVar, Self
 
 from pytest_pveha.record.kinds import Trial
 from pytest_pveha.staging.trials.bench import Bench
-from pytest_pveha.staging.trials.survey import Survey
+from pytest_pveha.staging.trials.survey import TrialSurvey
 
 
 class PlannedTrial(ABC):
@@ -27,7 +27,7 @@ class PlannedTrial(ABC):
 
     @classmethod
     @abstractmethod
-    def plan(cls, survey: Survey) -> Self | None:
+    def plan(cls, survey: TrialSurvey) -> Self | None:
         """Return the trial for this site; None if there is nothing to show. Only reads, and may raise SiteError."""
 
     @property

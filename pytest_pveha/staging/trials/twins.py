@@ -19,7 +19,7 @@ from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.kinds import Trial
 from pytest_pveha.staging.provision import creation
-from pytest_pveha.staging.provision.batches import ASKING, Batch, Command, State, flags
+from pytest_pveha.staging.provision.batches import ASKING, Batch, BatchState, Command, flags
 from pytest_pveha.staging.provision.own_guest import OwnGuest
 from pytest_pveha.staging.trials.bench import Bench, boot_limit
 
@@ -31,12 +31,12 @@ _BUSY = re.compile(r"is locked \(|can't (?:acquire )?lock|cfs-lock|no quorum|Can
 _NO_FIRMWARE = re.compile(r"EFI (?:base|vars) image .* not found")
 
 
-class Result(NamedTuple):
+class StepResult(NamedTuple):
     outcome: str
     detail: str = ""
 
     @classmethod
-    def of(cls, state: State) -> Result:
+    def of(cls, state: BatchState) -> StepResult:
         """Return what the end of a batch says about the site."""
         if state.done:
             return PASSED
@@ -47,7 +47,7 @@ class Result(NamedTuple):
         return cls(Trial.UNKNOWN if state.command in state.cut else Trial.FAILED, str(state))
 
 
-PASSED: Final = Result(Trial.PASSED)
+PASSED: Final = StepResult(Trial.PASSED)
 
 
 @dataclass(eq=False, slots=True)
@@ -58,13 +58,13 @@ class Twin:
     node: str
     works: bool = False
     has_booted: bool = False
-    replication: Result | None = None
+    replication: StepResult | None = None
 
     def command(self, verb: str, *more: str) -> Command:
         return self.guest.tool, verb, self.guest.number, *more
 
 
-def attempt(bench: Bench, goal: str, work: Mapping[Twin, Sequence[Command]]) -> dict[Twin, Result]:
+def attempt(bench: Bench, goal: str, work: Mapping[Twin, Sequence[Command]]) -> dict[Twin, StepResult]:
     """Run each guest's commands on its node, and note where it is afterwards."""
     twins = {Batch(twin.guest, twin.node, bench.run_id): twin for twin in work}
     states = bench.run(goal, {batch: work[twin] for batch, twin in twins.items()})
@@ -73,14 +73,14 @@ def attempt(bench: Bench, goal: str, work: Mapping[Twin, Sequence[Command]]) -> 
             if (row := bench.site.cluster.guests().get(twin.guest.sid)) is None:
                 raise SiteError(f"the cluster doesn't list the test guest {twin.guest.sid}")
             twin.node = row.node
-    return dict.fromkeys(work, PASSED) | {twins[batch]: Result.of(state) for batch, state in states.items()}
+    return dict.fromkeys(work, PASSED) | {twins[batch]: StepResult.of(state) for batch, state in states.items()}
 
 
-def passing(results: Mapping[Twin, Result]) -> list[Twin]:
+def passing(results: Mapping[Twin, StepResult]) -> list[Twin]:
     return [twin for twin, result in results.items() if result == PASSED]
 
 
-def boot(bench: Bench, targets: Mapping[Twin, str]) -> dict[Twin, Result]:
+def boot(bench: Bench, targets: Mapping[Twin, str]) -> dict[Twin, StepResult]:
     """Start each guest anew on its target, and see that it writes to its disk."""
     results = _room(bench, targets)
     preparing = {twin: _stopped_on(bench, twin, targets[twin]) for twin in passing(results)}
@@ -90,17 +90,17 @@ def boot(bench: Bench, targets: Mapping[Twin, str]) -> dict[Twin, Result]:
     for twin, result in results.items():
         twin.works = False
         if result != PASSED and not _NO_FIRMWARE.search(result.detail):  # a failover needs none of these steps
-            results[twin] = Result(Trial.UNKNOWN, result.detail)
+            results[twin] = StepResult(Trial.UNKNOWN, result.detail)
     results |= attempt(bench, "the test guests start", {twin: [twin.command("start")] for twin in passing(results)})
     for twin in passing(results):
         results[twin] = writes(bench, twin)
         twin.has_booted |= twin.works
         if not (twin.has_booted or bench.our_disk_boots):
-            results[twin] = Result(Trial.UNKNOWN, f"our disk has never booted on this site: {results[twin].detail}")
+            results[twin] = StepResult(Trial.UNKNOWN, f"our disk has never booted on this site: {results[twin].detail}")
     return results
 
 
-def migrate(bench: Bench, targets: Mapping[Twin, str]) -> dict[Twin, Result]:
+def migrate(bench: Bench, targets: Mapping[Twin, str]) -> dict[Twin, StepResult]:
     """Migrate each VM live, and see that it writes afterwards without having booted again."""
     results = _room(bench, targets)
     results |= {twin: _replicate(bench, twin) for twin in passing(results)}
@@ -113,11 +113,11 @@ def migrate(bench: Bench, targets: Mapping[Twin, str]) -> dict[Twin, Result]:
     for twin in passing(results):
         results[twin] = writes(bench, twin)
         if twin.works and _boot_id(bench, twin) != boots[twin]:
-            results[twin] = Result(Trial.FAILED, f"{twin.guest.sid} has booted again")
+            results[twin] = StepResult(Trial.FAILED, f"{twin.guest.sid} has booted again")
     return results
 
 
-def writes(bench: Bench, twin: Twin) -> Result:
+def writes(bench: Bench, twin: Twin) -> StepResult:
     """Wait until the guest has written to its disk."""
     sid = twin.guest.sid
 
@@ -138,21 +138,21 @@ def writes(bench: Bench, twin: Twin) -> Result:
     try:
         wait_until(Condition(f"{sid} writes on {twin.node}", ask), boot_limit(twin.guest), bench.observer)
     except NotMet as error:
-        return Result(Trial.FAILED, error.last_seen)
+        return StepResult(Trial.FAILED, error.last_seen)
     except CantTell as error:
-        return Result(Trial.UNKNOWN, error.last_seen)
+        return StepResult(Trial.UNKNOWN, error.last_seen)
     twin.works = True
     return PASSED
 
 
-def _room(bench: Bench, targets: Mapping[Twin, str]) -> dict[Twin, Result]:
+def _room(bench: Bench, targets: Mapping[Twin, str]) -> dict[Twin, StepResult]:
     arriving = {twin: replace(twin.guest, node=node) for twin, node in targets.items() if node != twin.node}
     full = bench.without_room(list(arriving.values()))
-    unknown = {twin: Result(Trial.UNKNOWN, full[twin.guest.sid]) for twin in arriving if twin.guest.sid in full}
+    unknown = {twin: StepResult(Trial.UNKNOWN, full[twin.guest.sid]) for twin in arriving if twin.guest.sid in full}
     return dict.fromkeys(targets, PASSED) | unknown
 
 
-def _replicate(bench: Bench, twin: Twin) -> Result:
+def _replicate(bench: Bench, twin: Twin) -> StepResult:
     """Give the guest its planned replicas, once. Whether the site's replication works, the readiness checks judge."""
     guest = twin.guest
     if guest.replicas and twin.replication is None:
@@ -162,7 +162,7 @@ def _replicate(bench: Bench, twin: Twin) -> Result:
             creation.replicate(bench.observer, [batch])
             twin.replication = PASSED
         except (NotMet, CantTell) as error:
-            twin.replication = Result(Trial.UNKNOWN, error.last_seen)
+            twin.replication = StepResult(Trial.UNKNOWN, error.last_seen)
     return twin.replication or PASSED
 
 

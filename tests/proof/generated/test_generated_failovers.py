@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from pytest_pveha.inventory import load, simulator_spec
-from pytest_pveha.observe.failover.model import Loss
+from pytest_pveha.observe.failover.model import LostParts
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from tests.proof.generated.healthy_site import draw
 from tests.support.api_kit import observer_of
@@ -25,7 +25,9 @@ def test_guests_end_where_the_model_says(seed: int) -> None:
     for node in (node["name"] for node in nodes):
         site = Site(described=nodes, **spec)
         without_cache = [fake_node(name, command="") for name in site.world.nodes]
-        outcomes = ClusterState(observer_of(site.world, nodes=without_cache).site).failover(Loss(frozenset({node})))
+        outcomes = ClusterState(observer_of(site.world, nodes=without_cache).site).failover(
+            LostParts(frozenset({node}))
+        )
         site.cut(node)
         site.play(300)
         for sid, outcome in outcomes.items():

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from pytest_pveha.sim.defects import DEFECTS, Site
-from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.storage_facts import configured
 
 VMID = 110
@@ -47,7 +47,7 @@ def regression(**how):
 
 def _has(site, guest, text: str) -> bool:
     """Return whether the text is in the guest's configuration."""
-    config = configured(Facts(site.world, site.last_node), guest)
+    config = configured(NodeFacts(site.world, site.last_node), guest)
     return any(text in f"{key}: {value}" for key, value in config.items())
 
 
@@ -130,7 +130,7 @@ def migration_of_replicated_disks_crashes(site) -> None:
     """pve-qemu 9.2.0-2"""
 
     def crash(guest, node, target):
-        disks = [value for value in configured(Facts(site.world, target), guest).values() if "tank:" in str(value)]
+        disks = [value for value in configured(NodeFacts(site.world, target), guest).values() if "tank:" in str(value)]
         if len(disks) > 1 and any(job.guest is guest for job in site.world.replication.jobs.values()):
             site.kill_guest(guest)
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from pytest_pveha.clock import SECOND, Instant
-from pytest_pveha.handles.cluster.cluster import NOBODY, Exchange, Lrm, Service
+from pytest_pveha.handles.cluster.cluster import NOBODY, Exchange, HaService, Lrm
 from tests.support import whole_run
 
 
@@ -36,5 +36,5 @@ def test_beside_an_idle_crm_an_lrm_is_fresh_by_our_clock() -> None:
     lrms = {"n1": Lrm("wait_for_agent_lock", "active", 89_995), "n2": Lrm("wait_for_agent_lock", "active", 100)}
     idle = replace(NOBODY, timestamp=100, lrms=lrms, asked=Exchange(now, now, ""))
     assert (idle.idle, idle.fresh("n1"), idle.fresh("n2")) == (True, True, False)
-    hanging = replace(idle, services={"vm:101": Service("started", "n1", True, "")})
+    hanging = replace(idle, services={"vm:101": HaService("started", "n1", True, "")})
     assert (hanging.idle, hanging.fresh("n1")) == (False, False)

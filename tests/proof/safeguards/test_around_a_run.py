@@ -20,9 +20,9 @@ from pytest_pveha.results.history import History
 from pytest_pveha.run.assignment import Staging
 from pytest_pveha.run.cluster_hold import ClusterHold
 from pytest_pveha.run.plan import PlanScene
-from pytest_pveha.run.planning.decision import Knowledge
+from pytest_pveha.run.planning.decision import DecisionFacts
 from pytest_pveha.run.run import Run
-from pytest_pveha.run.selection.hazards import UNSAFE_AFTER, Result
+from pytest_pveha.run.selection.hazards import UNSAFE_AFTER, EarlierResult
 from pytest_pveha.run.stop_requests import WINDOW_END, StopRequests
 from tests.support.fake_site import fake
 from tests.support.provision_kit import Played
@@ -64,9 +64,9 @@ def test_a_run_is_told_to_stop_before_its_window_closes(left: float, ends: bool)
 
 def test_a_failed_reboot_cancels_the_power_loss() -> None:
     scene = PlanScene("prod", ("pve1", "pve2", "pve3"), (), connected=True)
-    earlier = [Result(REBOOT, "rejected", [found("reboot-unfinished", node="pve1")])]
-    known = Knowledge(load(INVENTORY), History(), scene)
-    assert known.stops(NODE, [Result(REBOOT, "accepted")]) == ()
+    earlier = [EarlierResult(REBOOT, "rejected", [found("reboot-unfinished", node="pve1")])]
+    known = DecisionFacts(load(INVENTORY), History(), scene)
+    assert known.stops(NODE, [EarlierResult(REBOOT, "accepted")]) == ()
     assert [why.code for why in known.stops(NODE, earlier)] == [UNSAFE_AFTER.name]
     assert known.decide(NODE, ["pve2"], earlier).refused == known.stops(NODE, earlier)
 
@@ -78,7 +78,7 @@ def test_a_failed_reboot_cancels_the_power_loss() -> None:
 def test_a_repetition_without_a_result_cancels_what_the_failure_did(verdict: str, cancels: bool) -> None:
     scene = PlanScene("prod", ("pve1", "pve2", "pve3"), (), connected=True)
     history = History(failed={REBOOT.id: (found("reboot-unfinished", node="pve1"),)})
-    assert bool(Knowledge(load(INVENTORY), history, scene).stops(NODE, [Result(REBOOT, verdict)])) is cancels
+    assert bool(DecisionFacts(load(INVENTORY), history, scene).stops(NODE, [EarlierResult(REBOOT, verdict)])) is cancels
 
 
 def test_a_refused_read_decides_about_one_test_only() -> None:

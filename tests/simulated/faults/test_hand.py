@@ -16,7 +16,7 @@ from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.sim_client.process import attach
 from pytest_pveha.inventory import load
 from pytest_pveha.record.later_heals import heals_of
-from pytest_pveha.record.operator_questions import Desk
+from pytest_pveha.record.operator_questions import OperatorInbox
 from pytest_pveha.staging.healing.heal_all import heal_site
 from tests.support import whole_run
 from tests.support.whole_run import ROOT, Place
@@ -48,7 +48,7 @@ def test_who_vanishes_leaves_a_dirty_site_until_somebody_answers(here: Place) ->
     assert not [event for event in here.truth if event["kind"] in ("mains", "power_off")]
     assert here.open_runs() != []
 
-    with answering(Desk(outcome.verdict["run"])):
+    with answering(OperatorInbox(outcome.verdict["run"])):
         told: list[str] = []
         assert heal_site(inventory, by="pveha heal", tell=told.append) == 1
     assert any("put ALL power cables of" in line for line in told)
@@ -80,7 +80,7 @@ def test_who_heals_elsewhere_knows_that_somebody_may_be_on_the_way(
     assert f"Then type: pveha answer {run} {PLUG} done (or: refuse)" in heard
     assert "healed, the site is" not in heard
     asking(here, "6 h")  # the site's time is not that of who answers
-    with answering(Desk(run)):
+    with answering(OperatorInbox(run)):
         assert heal_site(inventory, by="pveha heal", tell=told.append) >= 1
 
 
@@ -105,7 +105,7 @@ def break_the_lease(inventory: Path) -> None:
 
 
 @contextmanager
-def answering(desk: Desk) -> Iterator[None]:
+def answering(desk: OperatorInbox) -> Iterator[None]:
     """While open, somebody answers the question about the cords whenever a process that lives asks it."""
     over = threading.Event()
 

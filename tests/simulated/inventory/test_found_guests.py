@@ -18,7 +18,7 @@ from pytest_pveha.inventory.consent import price_refusal
 from pytest_pveha.inventory.window import Window
 from pytest_pveha.results.report.words import named
 from pytest_pveha.run.found_guests import find_guests, unmatched
-from pytest_pveha.run.plan import PlanScene, Resident, permitted, plan
+from pytest_pveha.run.plan import PlacedGuest, PlanScene, permitted, plan
 from pytest_pveha.run.planning.consent_block import consent_block, lacks_stops
 from pytest_pveha.scenario.objectives import as_json
 from pytest_pveha.terms.found_guests import (
@@ -139,7 +139,7 @@ def test_changes_are_told_and_only_leaving_ha_warns_or_relaxes() -> None:
 
 def test_a_pasted_standing_consent_grants_its_plan_and_no_heir_of_a_number() -> None:
     site, window = on_site(inventory(consent=CONSENT)), Window.parse("sat 22:00-04:00 Europe/Berlin")
-    scene = PlanScene("lab", ("pve1",), (Resident("ct:103", "wiki", "pve1", ha=True),), connected=True)
+    scene = PlanScene("lab", ("pve1",), (PlacedGuest("ct:103", "wiki", "pve1", ha=True),), connected=True)
     price = {"guests": [{"id": "ct:103", "downtime": 400}]}
     document = plan(site, scene, "covering", [], emptied=[{"node": "pve1", "stops": {"ct:103": ""}}], price=price)
     now = datetime(2026, 2, 1, tzinfo=UTC)

@@ -7,17 +7,17 @@ import os
 from pathlib import Path
 from typing import Any
 
-from pytest_pveha.run.planning.decision import Decision, Knowledge
+from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 
 
 def pytest_configure(config: Any) -> None:
-    foresee = Knowledge.foresee
+    foresee = DecisionFacts.foresee
 
-    def keeping(known: Knowledge, tests: Any) -> dict[str, Decision]:
+    def keeping(known: DecisionFacts, tests: Any) -> dict[str, Decision]:
         decisions = foresee(known, tests)
         rows = [decision.row(test).to_json() for test, decision in decisions.items()]
         Path(os.environ["DECISIONS"]).write_text(json.dumps(rows))
         return decisions
 
-    Knowledge.foresee = keeping  # type: ignore[assignment,method-assign]
-    config.add_cleanup(lambda: setattr(Knowledge, "foresee", foresee))
+    DecisionFacts.foresee = keeping  # type: ignore[assignment,method-assign]
+    config.add_cleanup(lambda: setattr(DecisionFacts, "foresee", foresee))

@@ -9,7 +9,7 @@ from typing import Any, cast
 
 import pytest
 
-from pytest_pveha.run.selection.random_tests import Draw
+from pytest_pveha.run.selection.random_tests import DrawRequest
 from tests.simulated.plugin.plugin_kit import HEAD, Bench
 from tests.simulated.plugin.test_plugin_options import Inside, collected, inside, refusal  # noqa: F401
 from tests.simulated.plugin.test_plugin_runs import OUTAGE, stuck
@@ -78,11 +78,11 @@ def test_the_order_of_the_items_changes_no_draw() -> None:
     items = [cast("pytest.Item", SimpleNamespace(nodeid=name)) for name in names]
 
     def order(of: list[Any]) -> list[str]:
-        return [item.nodeid for _, item in Draw(20, 3).of(of)]
+        return [item.nodeid for _, item in DrawRequest(20, 3).of(of)]
 
     assert order(items) == order(items[::-1])
     assert len(set(order(items))) > 3
-    assert Draw(20, 3).of([]) == []
+    assert DrawRequest(20, 3).of([]) == []
 
 
 @pytest.mark.slow

@@ -10,7 +10,7 @@ import pytest
 
 from pytest_pveha.sim.ceph_spec import RELEASES
 from pytest_pveha.sim.servers.api_routes import ApiError, Call, find
-from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.world.ceph.wires import CLUSTER
 from pytest_pveha.sim.world.world import World
 from tests.support.ceph_kit import CephSite, ceph_of
@@ -145,7 +145,7 @@ def test_flags_are_set_by_the_shell_and_over_rest() -> None:
 def rest(world: World, method: str, path: str, **params: str) -> Any:
     """What that call says on the first node."""
     route, parts = find(method, path, world.spec.version)
-    return route.function(Call(Facts(world, world.nodes["pve1"]), "root@pam!t", params), **parts)
+    return route.function(Call(NodeFacts(world, world.nodes["pve1"]), "root@pam!t", params), **parts)
 
 
 def test_what_ceph_complains_of_for_good_leaves_its_data_whole() -> None:

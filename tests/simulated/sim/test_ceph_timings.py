@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pytest_pveha.sim.world.ceph.wires import CLUSTER, PUBLIC
-from pytest_pveha.sim.world.network import Chain, Rule, Table
+from pytest_pveha.sim.world.network import Chain, FirewallRule, FirewallTable
 from tests.support.ceph_kit import CephSite
 from tests.support.proof import quick_first
 
@@ -28,8 +28,8 @@ def unheard(site: CephSite, here: Iterable[str], there: Iterable[str]) -> None:
     others = frozenset(network.address(other, kind) for other in there for kind in (CLUSTER, PUBLIC))
     for name in here:
         node = site.world.nodes[name]
-        chain = Chain("in", "input", rules=[Rule("cut", "drop", sources=others)])
-        site.world.network.tables(node)["inet cut"] = Table("cut", chains={"in": chain})
+        chain = Chain("in", "input", rules=[FirewallRule("cut", "drop", sources=others)])
+        site.world.network.tables(node)["inet cut"] = FirewallTable("cut", chains={"in": chain})
         site.world.network.changed(node)
 
 

@@ -230,8 +230,8 @@ def test_a_table_as_listed(gate: PlayingGate) -> None:
 def test_the_simulated_nft_lists_a_fault_s_rules_as_real_nft_does(gate: PlayingGate) -> None:
     """nftables 1.0.6 (Debian 12) and 1.1.3 (Debian 13) loaded the same rules and printed the recorded text."""
     node = fake("nft")
-    corosync = rules.Traffic(("10.0.0.1", "10.0.0.2", "fd00::1"), udp=(5405, 5412))
-    arbiter = rules.Traffic(("10.0.0.9",), tcp=5403)
+    corosync = rules.TrafficFilter(("10.0.0.1", "10.0.0.2", "fd00::1"), udp=(5405, 5412))
+    arbiter = rules.TrafficFilter(("10.0.0.9",), tcp=5403)
     rules.add(node, "pveha-0a1b2c3d-cut-1", corosync, arbiter, deadline=deadline())
     told(gate, "nft -f -", given=node.inputs[0])
     recorded = Path(__file__).parent / "recorded" / "nft-1.0.6-and-1.1.3.txt"
@@ -243,7 +243,7 @@ def test_the_simulated_nft_lists_a_fault_s_rules_as_real_nft_does(gate: PlayingG
 def test_our_rules_drop_corosync_only_as_it_arrives(gate: PlayingGate, tool: str, udp: tuple[int, int] | None) -> None:
     """A send that fails can keep knet off its links for a minute after the cut."""
     node, world = fake(tool), gate.world
-    rules.add(node, "pveha-0a1b2c3d-cut-1", rules.Traffic((ADDRESS["pve2"],), udp), deadline=deadline())
+    rules.add(node, "pveha-0a1b2c3d-cut-1", rules.TrafficFilter((ADDRESS["pve2"],), udp), deadline=deadline())
     for words in node.typed:
         told(gate, shlex.join(words), given="".join(node.inputs))
     one, other = world.nodes["pve1"], world.nodes["pve2"]

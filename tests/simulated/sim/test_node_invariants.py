@@ -6,7 +6,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from pytest_pveha.sim.world.network import IN, Chain, Rule, Table
+from pytest_pveha.sim.world.network import IN, Chain, FirewallRule, FirewallTable
 from tests.simulated.sim.test_world_invariants import Checked
 
 UNITS = ("corosync", "pve-cluster", "pve-ha-crm", "pve-ha-lrm", "watchdog-mux", "pveproxy")
@@ -32,8 +32,8 @@ def act(checked: Checked, what: str, number: int, other: int, unit: str) -> None
     elif not node.running:
         return
     elif what == "drop":
-        rule = Rule("", "drop", sources=frozenset({world.network.address(peer)}))
-        table = world.network.tables(node).setdefault("inet x", Table("inet x", "", {"i": Chain("i", IN)}))
+        rule = FirewallRule("", "drop", sources=frozenset({world.network.address(peer)}))
+        table = world.network.tables(node).setdefault("inet x", FirewallTable("inet x", "", {"i": Chain("i", IN)}))
         table.chains["i"].rules.append(rule)
         world.network.changed(node)
     elif what == "clear":

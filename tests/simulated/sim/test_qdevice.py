@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from pytest_pveha.sim.world import Node
-from pytest_pveha.sim.world.network import IN, OUT, Chain, Rule, Table
+from pytest_pveha.sim.world.network import IN, OUT, Chain, FirewallRule, FirewallTable
 from tests.support.ha_kit import Site, guest, journal
 
 HOST = "10.99.9.9"
@@ -22,11 +22,11 @@ def cut(site: Site, one: str, *others: str) -> None:
     """That node neither hears nor reaches those addresses any more."""
     addresses = frozenset(others)
     chains = {
-        "from": Chain("from", IN, rules=[Rule("", "drop", sources=addresses)]),
-        "to": Chain("to", OUT, rules=[Rule("", "drop", destinations=addresses)]),
+        "from": Chain("from", IN, rules=[FirewallRule("", "drop", sources=addresses)]),
+        "to": Chain("to", OUT, rules=[FirewallRule("", "drop", destinations=addresses)]),
     }
     node = site.world.nodes[one]
-    site.world.network.tables(node)["inet cut"] = Table("inet cut", chains=chains)
+    site.world.network.tables(node)["inet cut"] = FirewallTable("inet cut", chains=chains)
     site.world.network.changed(node)
 
 

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from pytest_pveha.sim.servers.api_routes import ApiError, Call, find
-from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.facts import NodeFacts
 from tests.support.ha_kit import Site, guest
 
 RECORDED = json.loads((Path(__file__).parent / "recorded" / "pve-9.1.9.json").read_text(encoding="utf-8"))
@@ -78,7 +78,7 @@ class Lab(Site):
         params = dict(word.split("=") for word in query.split("&")) if query else {}
         fingerprints = dict.fromkeys(self.world.nodes, "AA:BB")
         try:
-            data = route.function(Call(Facts(self.world, target), "root@pam!t", params, fingerprints), **parts)
+            data = route.function(Call(NodeFacts(self.world, target), "root@pam!t", params, fingerprints), **parts)
         except ApiError as error:
             return error.status, error.message, {"data": None, "message": error.message + "\n"}
         return 200, "OK", {"data": data}

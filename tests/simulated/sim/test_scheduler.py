@@ -21,7 +21,7 @@ from pytest_pveha.handles.sim_client.clock import SiteClock, stop_site
 from pytest_pveha.handles.wire.tcp import Address, Hold
 from pytest_pveha.sim.gate import Gone
 from pytest_pveha.sim.scheduler import LOST, Scheduled, Scheduler
-from pytest_pveha.sim.servers.ports import State, TcpPort
+from pytest_pveha.sim.servers.ports import PortState, TcpPort
 from pytest_pveha.sim.timeline import Timeline
 
 EPOCH = 1_767_340_800
@@ -345,7 +345,7 @@ def test_time_goes_on_when_an_answer_is_lost(place: Place) -> None:
 def test_a_connection_that_is_lost_is_as_one_to_a_silent_port(place: Place, monkeypatch: pytest.MonkeyPatch) -> None:
     """Its end is waited for in the site's time, not for ever."""
     monkeypatch.setattr(simclock, "LOST", 50)
-    clock, port = place.clock(), TcpPort(state=State.SILENT)
+    clock, port = place.clock(), TcpPort(state=PortState.SILENT)
     with socket.socket() as lost:
         lost.setblocking(False)
         lost.connect_ex(port.address)

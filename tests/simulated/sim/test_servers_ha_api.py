@@ -9,7 +9,7 @@ import pytest
 
 from pytest_pveha.sim.servers import api_routes
 from pytest_pveha.sim.servers.api_routes import ApiError, Call, find
-from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.world import World
 from tests.support.ha_kit import Site, guest
 
@@ -29,7 +29,7 @@ class Api:
         route, parts = find(method, path, self.world.spec.version)
         if refusal := route.refused(self.world.access, parts):
             raise refusal
-        call = Call(Facts(self.world, self.world.nodes[self.node]), "root@pam!t", _named(params))
+        call = Call(NodeFacts(self.world, self.world.nodes[self.node]), "root@pam!t", _named(params))
         return route.function(call, **parts)
 
     def refusal(self, method: str, path: str, **params: str) -> tuple[int, str]:

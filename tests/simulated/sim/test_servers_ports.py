@@ -17,7 +17,7 @@ from collections.abc import Iterator
 import pytest
 
 from pytest_pveha.sim.servers.guests import GuestPort
-from pytest_pveha.sim.servers.ports import State, TcpPort, UdpPort
+from pytest_pveha.sim.servers.ports import PortState, TcpPort, UdpPort
 
 
 @pytest.fixture
@@ -181,7 +181,7 @@ def test_a_guest_answers_without_anybody_accepting() -> None:
 
 def test_a_port_may_start_silent() -> None:
     """A port of a machine without power is silent from the beginning."""
-    guest = GuestPort(101, state=State.SILENT)
+    guest = GuestPort(101, state=PortState.SILENT)
     assert knock(guest.address) == "silent"
     guest.close()
 

@@ -12,8 +12,8 @@ from pytest_pveha.clock import LiveClock
 from pytest_pveha.handles.backup.restored_guests import RestoredGuests, dead_man
 from pytest_pveha.handles.wire.pve_api import PveApi
 from pytest_pveha.sim.servers.api_routes import ApiError, Call, find
-from pytest_pveha.sim.servers.facts import Facts
-from pytest_pveha.sim.servers.https_server import Reply, Request
+from pytest_pveha.sim.servers.facts import NodeFacts
+from pytest_pveha.sim.servers.https_server import HttpRequest, Reply
 from pytest_pveha.sim.servers.pbs_api import PbsServer
 from pytest_pveha.sim.world.access import TOKEN
 from pytest_pveha.sim.world.restore_access import refusal
@@ -38,7 +38,7 @@ class Bench:
         if refusal := route.refused(self.world.access, parts):
             raise refusal
         node = self.world.nodes[parts.get("node", "pve1")]
-        return route.function(Call(Facts(self.world, node), USER, params), **parts)
+        return route.function(Call(NodeFacts(self.world, node), USER, params), **parts)
 
     def restore(self) -> str:
         """A restore to 9000 on pve1 has begun; the task."""
@@ -228,7 +228,7 @@ def test_each_volume_of_a_guest_is_listed_on_its_own_storage() -> None:
 def asked(server: PbsServer, method: str, path: str, cookie: str = "", **params: str) -> Reply:
     """What the backup server answers to that."""
     with socket.socket() as sock:
-        return server.answer(Request(method, f"/api2/json{path}", params, "", sock, cookie=cookie))
+        return server.answer(HttpRequest(method, f"/api2/json{path}", params, "", sock, cookie=cookie))
 
 
 def test_the_backup_server_knows_tickets() -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_pveha.sim.world.network import IN, OUT, Chain, Rule, Table
+from pytest_pveha.sim.world.network import IN, OUT, Chain, FirewallRule, FirewallTable
 from tests.support.ha_kit import Site, guest, journal
 
 
@@ -19,10 +19,10 @@ def cut(site: Site, one: int, other: int) -> None:
         node, far = site.world.nodes[f"pve{here}"], site.world.nodes[f"pve{there}"]
         address = frozenset({site.world.network.address(far)})
         chains = {
-            "from": Chain("from", IN, rules=[Rule("", "drop", sources=address)]),
-            "to": Chain("to", OUT, rules=[Rule("", "drop", destinations=address)]),
+            "from": Chain("from", IN, rules=[FirewallRule("", "drop", sources=address)]),
+            "to": Chain("to", OUT, rules=[FirewallRule("", "drop", destinations=address)]),
         }
-        site.world.network.tables(node)["inet cut"] = Table("inet cut", chains=chains)
+        site.world.network.tables(node)["inet cut"] = FirewallTable("inet cut", chains=chains)
         site.world.network.changed(node)
 
 

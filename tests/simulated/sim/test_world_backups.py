@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from pytest_pveha.sim.world.configs import config_of
-from pytest_pveha.sim.world.model import Refused, Task
+from pytest_pveha.sim.world.model import PveTask, Refused
 from pytest_pveha.sim.world.pbs import KEPT
 from tests.support.ha_kit import Site, guest
 
@@ -29,7 +29,7 @@ def lab(*defects: str, **backup: Any) -> Site:
     )
 
 
-def restore(site: Site, vmid: int = 101, **more: str) -> Task:
+def restore(site: Site, vmid: int = 101, **more: str) -> PveTask:
     """A restore of that guest's newest backup to 9000 on pve2 has begun."""
     world = site.world
     newest = next(one for one in world.pbs.snapshots if one.vmid == vmid)

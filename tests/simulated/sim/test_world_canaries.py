@@ -17,10 +17,10 @@ from pytest_pveha.handles.guests.guest import Guest as Canary
 from pytest_pveha.judge.measures import writes
 from pytest_pveha.judge.records import FaultRecord, TestFacts
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.watchers.canary_writes import Pace, Reader
+from pytest_pveha.observe.watchers.canary_writes import Reader, ReadRate
 from pytest_pveha.record.kinds import LedgerLine
 from pytest_pveha.sim.servers.api_routes import ApiError, Call, find
-from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.world.canaries import MARK
 from pytest_pveha.sim.world.world import World
 from tests.support.fake_site import ManualClock, fake_site, rows, state
@@ -42,7 +42,7 @@ class Guest:
         route, parts = find(method, path, self.world.spec.version)
         if refusal := route.refused(self.world.access, parts):
             raise refusal
-        return route.function(Call(Facts(self.world, self.world.nodes[node]), "t", params), **parts)
+        return route.function(Call(NodeFacts(self.world, self.world.nodes[node]), "t", params), **parts)
 
     def run(self, verb: str, *words: str) -> str:
         """What the program prints."""
@@ -264,7 +264,7 @@ class Read:
         )
         observer = Observer(site, lambda kind, data: self.lines.append(data))
         self.sid = "vm:101"
-        self.reader = Reader(observer, Canary("vm:101", "gold", None, (), canary=True), "0a1b2c3d", Pace())
+        self.reader = Reader(observer, Canary("vm:101", "gold", None, (), canary=True), "0a1b2c3d", ReadRate())
 
     def now(self) -> Instant:
         return Instant(self.world.timeline.now, self.world.timeline.now)

@@ -9,7 +9,7 @@ import pytest
 
 from pytest_pveha.sim.servers.api_routes import ApiError, Call, find
 from pytest_pveha.sim.servers.commands import COMMANDS
-from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.shell import Invocation
 from pytest_pveha.sim.world.world import World
 from tests.support.ceph_kit import ceph_of
@@ -19,7 +19,7 @@ from tests.support.servers_kit import PlayingGate, small_site
 def ask(world: World, path: str, node: str = "pve2") -> Any:
     """What GET of that path says on that node."""
     route, parts = find("GET", path, world.spec.version)
-    return route.function(Call(Facts(world, world.nodes[node]), "u@pve!t"), **parts)
+    return route.function(Call(NodeFacts(world, world.nodes[node]), "u@pve!t"), **parts)
 
 
 def states(world: World) -> dict[str, int]:
@@ -49,7 +49,7 @@ def test_a_lost_node_degrades_and_a_second_would_stop_it() -> None:
 
 def typed(world: World, *words: str) -> Any:
     """What ``ceph`` with these words leaves behind on the second node."""
-    return COMMANDS["ceph"](Invocation(Facts(world, world.nodes["pve2"]), list(words)))
+    return COMMANDS["ceph"](Invocation(NodeFacts(world, world.nodes["pve2"]), list(words)))
 
 
 def test_what_the_shell_and_the_api_say_of_daemons() -> None:
@@ -80,4 +80,4 @@ def test_a_site_without_ceph_has_none() -> None:
     world = small_site()
     with pytest.raises(ApiError, match="binary not installed"):
         ask(world, "/cluster/ceph/status")
-    assert COMMANDS["ceph"](Invocation(Facts(world, world.nodes["pve1"]), ["osd", "ok-to-stop", "0"])).status == 1
+    assert COMMANDS["ceph"](Invocation(NodeFacts(world, world.nodes["pve1"]), ["osd", "ok-to-stop", "0"])).status == 1

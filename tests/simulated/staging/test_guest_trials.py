@@ -32,7 +32,7 @@ from pytest_pveha.staging.trials.baseline import still_required
 from pytest_pveha.staging.trials.bench import Bench
 from pytest_pveha.staging.trials.hardware import SIDE_BY_SIDE, HardwareTrial
 from pytest_pveha.staging.trials.hardware_kinds import kind_of
-from pytest_pveha.staging.trials.survey import Survey
+from pytest_pveha.staging.trials.survey import TrialSurvey
 from tests.simulated.staging.moves.night_kit import INVENTORY
 from tests.support.provision_kit import RUN, ZFS, Played
 
@@ -75,7 +75,7 @@ class Tried:
         return config_of(self.world, guest)
 
     def plan(self, kind=HardwareTrial, never_touch=()):
-        return kind.plan(Survey(self.site, never_touch))
+        return kind.plan(TrialSurvey(self.site, never_touch))
 
     def leave_vmids(self, count):
         first = self.site.test_guests.ids[0]

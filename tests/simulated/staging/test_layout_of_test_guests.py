@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from pytest_pveha.errors import PreflightRefused
-from pytest_pveha.sim.world.pbs import Snapshot
+from pytest_pveha.sim.world.pbs import BackupSnapshot
 from pytest_pveha.staging.provision.layout import OwnGuest, lay_out
 from pytest_pveha.terms.finding import carried_by
 from tests.support.provision_kit import RUN, ZFS, Played
@@ -66,7 +66,7 @@ def test_numbers_that_own_anything_are_skipped() -> None:
     world.restores.allocate("local-lvm", world.nodes["pve3"], 104, 1 << 30)
     world.pmxcfs.store.resources["vm:105"] = {"sid": "vm:105", "state": "ignored", "type": "vm"}
     earlier = {"description": OwnGuest("vm:107", "", "", "").mark(RUN)}
-    world.pbs.snapshots += [Snapshot("ct", 106, 1, {}, 9), Snapshot("vm", 107, 1, earlier, 9)]
+    world.pbs.snapshots += [BackupSnapshot("ct", 106, 1, {}, 9), BackupSnapshot("vm", 107, 1, earlier, 9)]
     assert [guest.sid for guest in played.lay_out()] == ["vm:107", "vm:108", "vm:109"]
 
 

@@ -9,7 +9,7 @@ import pytest
 from pytest_pveha.errors import PreflightRefused, Unreachable
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.handles.guests.guest_devices import hardware
-from pytest_pveha.handles.network.ring_cards import Wiring
+from pytest_pveha.handles.network.ring_cards import RingWiring
 from pytest_pveha.record.kinds import FaultInject, Trial
 from pytest_pveha.sim.defects.site import Site
 from pytest_pveha.sim.world.configs import config_of
@@ -20,7 +20,7 @@ from pytest_pveha.staging.trials import frames
 from pytest_pveha.staging.trials.bench import TROUBLES, Bench
 from pytest_pveha.staging.trials.frames import NetworkTrial
 from pytest_pveha.staging.trials.hearing import lost_by_move
-from pytest_pveha.staging.trials.survey import Survey
+from pytest_pveha.staging.trials.survey import TrialSurvey
 from tests.simulated.staging.moves.night_kit import HOME, Night, guest, local
 from tests.support.provision_kit import RUN, Played
 
@@ -51,7 +51,7 @@ class Cluster:
         self.sim, self.results = Site(self.played.world), []
 
     def plan(self):
-        return NetworkTrial.plan(Survey(self.played.site, earlier=self.results))
+        return NetworkTrial.plan(TrialSurvey(self.played.site, earlier=self.results))
 
     def not_passed(self, node=None, planned=None):
         """Run the trial, and return the outcome of each network and node that didn't pass."""
@@ -211,7 +211,7 @@ def test_what_passed_earlier_must_pass_again_also_without_ha(point):
 def test_a_tag_on_a_plain_bridge_would_cut_off_the_nodes_own_vlan(aware, own, cut_off):
     bridge = {"linkinfo": {"info_kind": "bridge", "info_data": {"vlan_filtering": aware}}}
     vlan = {"linkinfo": {"info_kind": "vlan", "info_data": {"id": 30}}}
-    wiring = Wiring({"eno1": {"master": "vmbr0"}, "vmbr0": bridge, "vlan30": vlan | own})
+    wiring = RingWiring({"eno1": {"master": "vmbr0"}, "vmbr0": bridge, "vlan30": vlan | own})
     assert (wiring.cut_off_by("vmbr0", 30), wiring.cut_off_by("vmbr0", 31)) == (cut_off, "")
 
 
@@ -272,19 +272,19 @@ def test_no_test_guest_joins_an_avoided_bridge_even_if_its_name_is_mistyped(avoi
     cluster = Cluster(tagged(**with_nic("bridge=dmz")), vlan_vnets={"dmz": 30}, block={"avoid_bridges": (avoided,)})
     not_passed, networks = joined_networks(cluster)
     assert (not_passed[PLAIN, ""], networks) == ("unknown", joined)
-    assert Survey(cluster.played.site).common_bridge(NODES) != avoided
+    assert TrialSurvey(cluster.played.site).common_bridge(NODES) != avoided
 
 
 @pytest.mark.parametrize("aware", [False, True])
 def test_a_vnet_is_a_vlan_on_any_bridge(aware):
     cluster = Cluster(tagged(**with_nic("bridge=dmz")), vlan_vnets={"dmz": 30}, vlan_aware=aware)
     assert {str(one.link): one.meant_to_span for one in cluster.plan().announced} == {"dmz": True, PLAIN: False}
-    assert Survey(cluster.played.site).wiring["pve1"].cards("dmz") == {"eno1"}
+    assert TrialSurvey(cluster.played.site).wiring["pve1"].cards("dmz") == {"eno1"}
 
 
 @pytest.mark.parametrize(("address", "public"), [("10.1.2.3", []), ("1.2.3.4", [PLAIN])])
 def test_the_plan_warns_of_a_bridge_with_a_public_address(address, public):
-    survey = Survey(Cluster().played.site)
+    survey = TrialSurvey(Cluster().played.site)
     survey.wiring["pve1"].links[PLAIN]["addr_info"].append({"local": address})
     planned = NetworkTrial.plan(survey)
     assert (planned.public, any("avoid_bridges" in risk for risk in planned.risks)) == (public, bool(public))
@@ -293,7 +293,7 @@ def test_the_plan_warns_of_a_bridge_with_a_public_address(address, public):
 def night_with_the_trial(*lacking, beside=()):
     night = Night(guest(110, vlan=30), *beside)
     drop_vlan(night.sim, *lacking)
-    night.stage._staging = replace(night.stage._staging, trials=(NetworkTrial.plan(Survey(night.site)),))
+    night.stage._staging = replace(night.stage._staging, trials=(NetworkTrial.plan(TrialSurvey(night.site)),))
     night.stage.prove()
     return night
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pytest_pveha.errors import PreflightRefused, SiteError
-from pytest_pveha.sim.world.pbs import Snapshot
+from pytest_pveha.sim.world.pbs import BackupSnapshot
 from pytest_pveha.staging.provision import ownership
 from pytest_pveha.staging.provision.batches import Batch
 from pytest_pveha.staging.provision.creation import announce, create
@@ -45,7 +45,7 @@ def test_using_a_number_does_not_prolong_the_trust_in_it(played: Played) -> None
     guests = played.lay_out()
     played.site.clock.sleep(TRUSTED - 1)
     announce(played.observer, guests)
-    played.world.pbs.snapshots.append(Snapshot("vm", 9100, 1, {}, 9))
+    played.world.pbs.snapshots.append(BackupSnapshot("vm", 9100, 1, {}, 9))
     played.site.clock.sleep(2)
     with pytest.raises(PreflightRefused, match="9100"):
         announce(played.observer, guests)
@@ -54,7 +54,7 @@ def test_using_a_number_does_not_prolong_the_trust_in_it(played: Played) -> None
 def test_the_last_backup_of_a_guest_that_was_just_removed_keeps_its_number_taken(played: Played) -> None:
     told(played.gate, "qm create 9100")
     assert [guest.number for guest in played.lay_out("pve1")] == ["9101"]
-    played.world.pbs.snapshots.append(Snapshot("vm", 9100, 1, {}, 9))
+    played.world.pbs.snapshots.append(BackupSnapshot("vm", 9100, 1, {}, 9))
     told(played.gate, "qm destroy 9100")
     assert 9100 not in played.world.guests
     assert [guest.number for guest in played.lay_out("pve1")] == ["9101"]
@@ -68,7 +68,7 @@ def test_no_number_is_trusted_while_a_storage_gives_no_list(played: Played, monk
             raise SiteError("the backup server doesn't respond")
         return owners(node, storage, deadline)
 
-    played.world.pbs.snapshots.append(Snapshot("vm", 9100, 1, {}, 9))
+    played.world.pbs.snapshots.append(BackupSnapshot("vm", 9100, 1, {}, 9))
     with monkeypatch.context() as patch:
         patch.setattr(ownership, "owners", without_backups)
         guests = played.lay_out()

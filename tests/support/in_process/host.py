@@ -54,7 +54,7 @@ class Site:
                     connection.send(marshal.dumps(answer_outsider(self.kernel.timeline, self.simulated, message)))
 
 
-class Host(process.Host):
+class Host(process.ProcessHost):
     """Plays a site in this process, unless it is paced or needs real sockets."""
 
     def __init__(self) -> None:

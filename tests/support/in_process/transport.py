@@ -17,8 +17,8 @@ from pytest_pveha.sim.gate import Gone
 from pytest_pveha.sim.servers import ipmi_session
 from pytest_pveha.sim.servers.commands import COMMANDS
 from pytest_pveha.sim.servers.https_api import BASE
-from pytest_pveha.sim.servers.https_server import Request
-from pytest_pveha.sim.servers.ports import Silence, State
+from pytest_pveha.sim.servers.https_server import HttpRequest
+from pytest_pveha.sim.servers.ports import PortState, Silence
 from pytest_pveha.sim.servers.shell import Shell
 from tests.support.in_process.kernel import Kernel, Participant, reset_by_peer
 from tests.support.in_process.wiring import Directory
@@ -70,9 +70,9 @@ class Connection:
 
     def open(self, host: str | None = None) -> None:
         self.close()
-        if host not in (None, self._port.host) or self._port.state is State.REFUSING:
+        if host not in (None, self._port.host) or self._port.state is PortState.REFUSING:
             raise ConnectionRefusedError(errno.ECONNREFUSED, os.strerror(errno.ECONNREFUSED))
-        if self._port.state is State.SILENT:
+        if self._port.state is PortState.SILENT:
             self._kernel.expire()
         self._resets = self._port.resets
 
@@ -96,7 +96,7 @@ class Connection:
         return answer
 
     def _must_be_heard(self) -> None:
-        if self._port.state is State.SILENT:
+        if self._port.state is PortState.SILENT:
             raise Silence
 
 
@@ -107,7 +107,7 @@ class Api(Connection):
         form = {
             key: "\0".join(map(str, value)) if isinstance(value, list) else str(value) for key, value in params.items()
         }
-        request = Request(method, BASE + path, form, authorization, _Buffers())
+        request = HttpRequest(method, BASE + path, form, authorization, _Buffers())
         reply = self.exchange(lambda: self._directory.https[self._port.port].answer(request))
         return reply.status, reply.reason, reply.body
 
@@ -167,7 +167,7 @@ class Ipmi:
         if op == "open":
             return {}
         bmc = self._calls.directory.bmcs[self._port]
-        request = ipmi_session.Request(
+        request = ipmi_session.IpmiRequest(
             0x20, message["netfn"], 0, 0x81, 0, 0, message["command"], bytes(message["data"])
         )
         with bmc.backend.acting():
@@ -191,10 +191,10 @@ class Knock:
 
     def connect_ex(self, address: tuple[str, int]) -> int:
         kernel, port = self._calls.kernel, self._calls.directory.ports[address[1]]
-        if port.state is State.REFUSING or address[0] != port.host:
+        if port.state is PortState.REFUSING or address[0] != port.host:
             self._error = errno.ECONNREFUSED
         ends = Decided(kernel.timeline.now + kernel.site.late(port.port), connected=not self._error)
-        self._calls.knocks[self._descriptor] = None if port.state is State.SILENT else ends
+        self._calls.knocks[self._descriptor] = None if port.state is PortState.SILENT else ends
         return errno.EINPROGRESS
 
     def fileno(self) -> int:

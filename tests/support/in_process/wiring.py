@@ -10,12 +10,12 @@ from collections.abc import Callable, Mapping
 from http import HTTPStatus
 
 from pytest_pveha import cli
-from pytest_pveha.sim.gate import Gate
+from pytest_pveha.sim.gate import WorldGate
 from pytest_pveha.sim.servers.certs import NodeCertificate
 from pytest_pveha.sim.servers.guests import http_reply
 from pytest_pveha.sim.servers.https_server import HttpsServer
 from pytest_pveha.sim.servers.ipmi import BmcServer
-from pytest_pveha.sim.servers.ports import State, TcpPort, UdpPort
+from pytest_pveha.sim.servers.ports import PortState, TcpPort, UdpPort
 from pytest_pveha.sim.spec import BmcSpec
 from pytest_pveha.sim.wiring import Wiring
 from tests.support.in_process.kernel import Kernel
@@ -32,22 +32,22 @@ class Port(TcpPort):
         self._reserve = socket.socket()
         self._reserve.bind(("127.0.0.1", 0))
         self.host, self.port = self._reserve.getsockname()
-        self.state = State.OPEN
+        self.state = PortState.OPEN
         self.resets = 0
         """How often all its connections were reset."""
 
     def silence(self) -> None:
-        self.state = State.SILENT
+        self.state = PortState.SILENT
 
     def revive(self) -> None:
-        if self.state is State.SILENT:
+        if self.state is PortState.SILENT:
             self.resets += 1
-        self.state = State.OPEN
+        self.state = PortState.OPEN
 
     def refuse(self, *, keep: bool = False) -> None:
-        if self.state is State.SILENT or not keep:
+        if self.state is PortState.SILENT or not keep:
             self.resets += 1
-        self.state = State.REFUSING
+        self.state = PortState.REFUSING
 
     def move(self, host: str) -> None:
         self.host = host
@@ -64,7 +64,7 @@ class Directory(Wiring):
         self.https: dict[int, HttpsServer] = {}
         self.certificates: dict[int, bytes] = {}
         self.bmcs: dict[int, BmcServer] = {}
-        self.shells: dict[int, tuple[Gate, str]] = {}
+        self.shells: dict[int, tuple[WorldGate, str]] = {}
 
     def tcp_port(self, *, defer_accept: bool = False) -> Port:
         port = Port()
@@ -95,7 +95,7 @@ class Directory(Wiring):
             raise NeedsSockets("a BMC is slow, or limits its logins")
         self.bmcs[port.port] = server
 
-    def serve_ssh(self, gate: Gate, ports: Mapping[str, Port], *keys: object) -> None:
+    def serve_ssh(self, gate: WorldGate, ports: Mapping[str, Port], *keys: object) -> None:
         self.shells = {port.port: (gate, node) for node, port in ports.items()}
 
     def type(self, words: list[str], environment: Mapping[str, str]) -> None:

@@ -17,7 +17,7 @@ from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.record.evidence.manifest import INCIDENT, write_manifest
 from pytest_pveha.record.rules import RULES
-from pytest_pveha.run.present import Present
+from pytest_pveha.run.present import PresentSite
 from pytest_pveha.scenario.objectives import as_json
 from tests.support.journal_builder import TEST, Entry, accepted_run, changed, run_open, seen
 from tests.unit.results.history.test_coverage import sealed
@@ -115,7 +115,7 @@ class Lab:
 
     def record(self, *accepted: str, **present: Any) -> dict[str, Any]:
         """The record of 1 February."""
-        return combine(self.reports, self.inventory(), Present(**present), NOW, accepted=accepted) | {"key": None}
+        return combine(self.reports, self.inventory(), PresentSite(**present), NOW, accepted=accepted) | {"key": None}
 
 
 @pytest.fixture

@@ -18,7 +18,7 @@ from pytest_pveha.record.evidence.manifest import MANIFEST
 from pytest_pveha.record.journal import read
 from pytest_pveha.record.kinds import GuestOutlook
 from pytest_pveha.run import present
-from pytest_pveha.run.present import HaGuest, Present
+from pytest_pveha.run.present import HaGuest, PresentSite
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.completeness import MISSING, UNPROVABLE
 from pytest_pveha.terms.found_guests import UNDER_HA, FoundGuest, found_to_json
@@ -162,7 +162,7 @@ def test_the_record_has_the_tiers_that_tags_give_today(
         return inventory.with_found(now)
 
     monkeypatch.setattr(present, "with_found_guests", with_found_guests)
-    monkeypatch.setattr(present, "look", lambda _: Present(guests={sid: HaGuest("", "pve1") for sid in now}))
+    monkeypatch.setattr(present, "look", lambda _: PresentSite(guests={sid: HaGuest("", "pve1") for sid in now}))
     options = {"inventory": lab.path, "reports": lab.reports, "signing_key": None, "no_connect": False, "accept": []}
     acceptance.run(argparse.Namespace(**options), brief=True)
     record = json.loads(next(lab.reports.glob("lab/acceptance/*/acceptance.json")).read_bytes())

@@ -11,12 +11,12 @@ import pytest
 
 from pytest_pveha.acceptance.completeness import after_run
 from pytest_pveha.acceptance.needed_guests import restore_test
-from pytest_pveha.acceptance.repetition import Due, why_due
+from pytest_pveha.acceptance.repetition import DueRun, why_due
 from pytest_pveha.errors import UsageError
 from pytest_pveha.inventory.consent import node_digest
 from pytest_pveha.record.evidence.manifest import MANIFEST, write_manifest
 from pytest_pveha.run.evacuations import MOVES_UNKNOWN, STOPS_NOT_GRANTED
-from pytest_pveha.run.present import HaGuest, Present
+from pytest_pveha.run.present import HaGuest, PresentSite
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.completeness import EXCEPTED, FAILED, MISSING, NODE, PROVEN, UNPROVABLE, Completeness
 from pytest_pveha.terms.finding import Finding
@@ -85,8 +85,8 @@ def commands(lab: Lab, **present: Any) -> list[str]:
     return [command for step in finish(lab, **present).steps for command in step.commands]
 
 
-def due(lab: Lab, node: str, *more: str, days: int = 0, **present: Any) -> Due:
-    return why_due(lab.reports, lab.inventory(), Present(**present), NOW + timedelta(days), [POWER, *more], [node])
+def due(lab: Lab, node: str, *more: str, days: int = 0, **present: Any) -> DueRun:
+    return why_due(lab.reports, lab.inventory(), PresentSite(**present), NOW + timedelta(days), [POWER, *more], [node])
 
 
 def test_it_is_complete_once_every_node_has_had_its_turn(lab: Lab) -> None:
@@ -97,7 +97,7 @@ def test_it_is_complete_once_every_node_has_had_its_turn(lab: Lab) -> None:
     turn(lab, "pve2")
     assert (finish(lab).count(NODE), finish(lab).is_complete, bool(due(lab, "pve3").reasons)) == ((2, 3), False, True)
     turn(lab, "pve3")
-    assert (finish(lab).is_complete, finish(lab).steps, due(lab, "pve1")) == (True, (), Due())
+    assert (finish(lab).is_complete, finish(lab).steps, due(lab, "pve1")) == (True, (), DueRun())
 
 
 def test_the_signer_attests_scope_method_versions_and_end(lab: Lab) -> None:
@@ -165,7 +165,7 @@ def test_a_new_guest_reopens_it_and_the_job_only_restores_that(lab: Lab) -> None
     selection = "-k 'test_restored_beside and ([vm:103])' --pveha-restore-all"
     assert commands(lab, guests=guests) == [f"pveha run lab.yml {selection}"]
     assert due(lab, "pve1", restore, guests=guests).only == [restore]
-    assert due(lab, "pve1", guests=guests) == Due(is_finished=False)
+    assert due(lab, "pve1", guests=guests) == DueRun(is_finished=False)
 
     guests["vm:103"] = HaGuest("new", "pve1", has_agent=False)
     assert open_(lab, guests=guests) == {"vm:103": UNPROVABLE}
@@ -211,7 +211,7 @@ def test_the_signer_accepts_by_name_only_what_no_run_can_prove(lab: Lab) -> None
     turn(lab, "pve2", judged=refusal | answers(web=UNTIMED))
     wider = ["pveha plan lab.yml --preset quick --node pve3 --consent --shutdowns", f"{QUICK} --node pve3"]
     assert commands(lab) == ["pveha acceptance lab.yml --accept pve3,web", *wider]
-    assert due(lab, "pve1") == Due()
+    assert due(lab, "pve1") == DueRun()
     assert due(lab, "pve3").reasons
     assert not finish(lab, "pve3").is_complete
     accepted = finish(lab, "pve3", "web")

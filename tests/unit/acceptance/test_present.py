@@ -15,7 +15,7 @@ from pytest_pveha.acceptance.repetition import why_due
 from pytest_pveha.record.evidence.manifest import digest, write_manifest
 from pytest_pveha.results.comparison.changes import updates
 from pytest_pveha.run import run_list
-from pytest_pveha.run.present import Present, unseen
+from pytest_pveha.run.present import PresentSite, unseen
 from pytest_pveha.run.run_list import ListedRun
 from tests.unit.acceptance.conftest import NODES, POWER, Lab
 from tests.unit.acceptance.test_record import ACCEPTED, KILLED, power
@@ -27,7 +27,7 @@ MINE = "test_mine.py::test_try"
 
 def is_due(lab: Lab, *, days: int = 31, test: str = POWER, node: str = "pve1", **present: Any) -> bool:
     now = datetime(2026, 1, 1, 12, tzinfo=UTC) + timedelta(days=days)
-    return bool(why_due(lab.reports, lab.inventory(), Present(**present), now, [test], node.split()).reasons)
+    return bool(why_due(lab.reports, lab.inventory(), PresentSite(**present), now, [test], node.split()).reasons)
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from pytest_pveha.acceptance.document import document
-from pytest_pveha.acceptance.results import Result, Standing
+from pytest_pveha.acceptance.results import ResultInRun, SiteResults
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Code
 from tests.support.journal_builder import Entry
@@ -107,7 +107,7 @@ def test_page_one_says_that_test_guests_were_measured(lab: Lab) -> None:
 def test_a_fault_of_a_production_guest_is_not_credited_to_test_guests() -> None:
     targets = {"restore": ["vm:101"], "own restore": ["vm:9100"], "power cut": ["pve1"]}
     run: Any = SimpleNamespace(spared=True, production={"vm:101"}, targets=targets)
-    assert [Result(run, {"id": name}).on_test_guests for name in targets] == [False, True, True]
+    assert [ResultInRun(run, {"id": name}).on_test_guests for name in targets] == [False, True, True]
 
 
 @pytest.mark.parametrize(("every", "verdict"), [("31 days", "stale"), ("32 days", "accepted")])
@@ -248,5 +248,5 @@ def test_each_incident_is_listed_once(lab: Lab) -> None:
 def test_a_classic_test_without_a_result_says_what_stopped_it() -> None:
     path = "nodes/test_failback.py::test_failback"
     never = {f"suites/{path}[crm-master]": "preset quick", f"suites/{path}[other-1]": "a trial failed"}
-    assert Standing(never=never).why_never(path) == "preset quick"
-    assert Standing(never=never, selected={f"suites/{path}[other-1]"}).why_never(path) == "a trial failed"
+    assert SiteResults(never=never).why_never(path) == "preset quick"
+    assert SiteResults(never=never, selected={f"suites/{path}[other-1]"}).why_never(path) == "a trial failed"

@@ -9,7 +9,7 @@ import pytest
 from pytest_pveha.errors import PreflightRefused, Unreachable
 from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.handles.backup.isolation import addresses, hazards, isolated, open_links
-from pytest_pveha.handles.backup.restored_guests import Created, TaskState, dead_man
+from pytest_pveha.handles.backup.restored_guests import CreatedVolumes, TaskState, dead_man
 from pytest_pveha.handles.cluster.cluster import RecentTask
 from pytest_pveha.handles.node import Processes
 from pytest_pveha.observe.observer import Observer
@@ -58,8 +58,8 @@ class Copies:
     def free(self) -> bool:
         return self.number_free
 
-    def created(self) -> Created:
-        return Created(frozenset({"lvm:vm-9000-disk-0"}), attached=True)
+    def created(self) -> CreatedVolumes:
+        return CreatedVolumes(frozenset({"lvm:vm-9000-disk-0"}), attached=True)
 
     def stop_task(self) -> None:
         self.told.append("stop task")

@@ -14,7 +14,7 @@ from pytest_pveha.faults.safety.dead_man import ACT, Armed, DeadMen, Fired, reme
 from pytest_pveha.handles.node import Node, Uptime, uptime_of
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.handles.site import Site
-from pytest_pveha.record.operator_questions import Question, Said
+from pytest_pveha.record.operator_questions import OperatorAnswer, Question
 from pytest_pveha.terms.finding import carried_by
 from tests.support.fake_site import fake_node, fake_site, methods
 
@@ -271,9 +271,9 @@ def test_what_a_person_was_asked_is_known_elsewhere() -> None:
     assert (asked.text, asked.who, asked.settled, asked.said) == (PULL.text, "J. Doe", False, None)
     site.clock.sleep(1)
     one.full = True  # it keeps the older copy
-    assert dead_men.asked(replace(PULL, settled=True), Said("done", "jdoe"))
+    assert dead_men.asked(replace(PULL, settled=True), OperatorAnswer("done", "jdoe"))
     asked = remembered(site)["0a1b2c3d"].asked["cord-pulled-1-pull"]
-    assert (asked.settled, asked.said) == (True, Said("done", "jdoe"))
+    assert (asked.settled, asked.said) == (True, OperatorAnswer("done", "jdoe"))
     assert remembered(site)["0a1b2c3d"].plans == {}
 
 

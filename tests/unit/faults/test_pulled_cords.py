@@ -17,7 +17,7 @@ from pytest_pveha.handles.rack_operator import RackOperator
 from pytest_pveha.handles.wire.bmc import PowerReading
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.questions import Contact
-from pytest_pveha.record.operator_questions import Desk
+from pytest_pveha.record.operator_questions import OperatorInbox
 from tests.support.fake_site import ManualClock, fake_node, fake_site, manager, state
 
 CORD = CordPulled("n1", "cord-pulled-1")
@@ -50,7 +50,7 @@ class Machine:
 class Scene:
     """Two nodes, and a run that is about to ask for n1's cord."""
 
-    def __init__(self, desk: Desk) -> None:
+    def __init__(self, desk: OperatorInbox) -> None:
         self.desk, self.clock = desk, state(ManualClock(0), connected=self._connected)
         self.n1, self.n2 = self._machines = Machine("n1", 9, self.clock), Machine("n2", 10, self.clock)
         cluster = dict(membership=self._membership, manager=manager(on=["n2"], nodes={}, lrms={}))
@@ -90,7 +90,7 @@ class Scene:
 @pytest.fixture
 def scene(tmp_path: Path) -> Scene:
     """A desk in a directory of its own."""
-    return Scene(Desk("0a1b2c3d", {"PVEHA_STATE": str(tmp_path)}))
+    return Scene(OperatorInbox("0a1b2c3d", {"PVEHA_STATE": str(tmp_path)}))
 
 
 def test_somebody_must_be_there_first(scene: Scene) -> None:

@@ -10,7 +10,7 @@ from pytest_pveha.faults.rooms import FeedCut, RoomCut, RoomPowerCut, outward_on
 from pytest_pveha.faults.safety.interlock import objections
 from pytest_pveha.handles.ceph.maps import Mons
 from pytest_pveha.handles.drivers.command import CommandPdu
-from pytest_pveha.handles.layout import DEVICE, Layout, Ways
+from pytest_pveha.handles.layout import DEVICE, Layout, RoomConnections
 from pytest_pveha.handles.pdu import FromNodes
 from tests.support.fake_site import fake_node, fake_observer
 from tests.support.known_site import replace
@@ -93,7 +93,7 @@ def test_rules_that_keep_guests_do_not_bind_people() -> None:
 def test_every_way_between_the_rooms_is_known() -> None:
     """From each node to each of another room, in both directions, and to the quorum device's machine."""
     layout = Layout({"a": ("n1", "n2"), "b": ("n3",)}, device="10.0.9.9")
-    ways = Ways.of(layout)
+    ways = RoomConnections.of(layout)
     assert set(ways.between) == {("n1", "n3"), ("n2", "n3"), ("n3", "n1"), ("n3", "n2")}
     assert ways.to_device == (("n1", DEVICE), ("n2", DEVICE), ("n3", DEVICE))
-    assert Ways.of(Layout({"a": ("n1",)})) == Ways((), ())
+    assert RoomConnections.of(Layout({"a": ("n1",)})) == RoomConnections((), ())

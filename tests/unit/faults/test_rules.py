@@ -12,7 +12,7 @@ from pytest_pveha.faults import rules
 from tests.support.fake_site import fake_node
 
 TAG = "pveha-0a1b2c3d-partition-1"
-TRAFFIC = rules.Traffic(("10.0.0.2", "fd00::2"), (111, 112))
+TRAFFIC = rules.TrafficFilter(("10.0.0.2", "fd00::2"), (111, 112))
 
 
 def fake(*tools: str, name: str = "n1", **answers: str) -> Any:
@@ -65,7 +65,7 @@ def test_nft_drops_both_ways_and_counts() -> None:
 def test_one_way_is_one_chain() -> None:
     """What only comes in is dropped, or only what goes out."""
     node = fake("nft")
-    rules.add(node, TAG, rules.Traffic(("10.0.0.2",), outgoing=False), deadline=deadline())
+    rules.add(node, TAG, rules.TrafficFilter(("10.0.0.2",), outgoing=False), deadline=deadline())
     assert "chain from" in node.inputs[0]
     assert "chain to" not in node.inputs[0]
     assert "udp" not in node.inputs[0]
@@ -74,7 +74,7 @@ def test_one_way_is_one_chain() -> None:
 def test_without_nft_iptables_does_it() -> None:
     """A chain of the tag's name, and a jump to it from each side."""
     node = fake("iptables")
-    rules.add(node, TAG, rules.Traffic(("10.0.0.2",), (111, 112)), deadline=deadline())
+    rules.add(node, TAG, rules.TrafficFilter(("10.0.0.2",), (111, 112)), deadline=deadline())
     ports = ("-p", "udp", "--dport", "111:112")
     assert node.typed == [
         ("iptables", "-w", "-N", TAG),

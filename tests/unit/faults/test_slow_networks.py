@@ -15,7 +15,7 @@ from pytest_pveha.errors import Inconclusive, PreflightRefused, RuledOut, UsageE
 from pytest_pveha.faults import saturation
 from pytest_pveha.faults.saturation import Saturation, streams_in
 from pytest_pveha.faults.slow_network import SlowNetwork, excess, impairment
-from pytest_pveha.handles.cluster.ring_stats import Link, Timeouts
+from pytest_pveha.handles.cluster.ring_stats import LinkStats, Timeouts
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.inventory.people import Consent, NeverTouch
 from pytest_pveha.judge.measured import compare
@@ -31,17 +31,19 @@ BOTH = {"nodes": ["n1", "n2"]}
 @given(st.integers(1, 2048), st.integers(0, 9000), st.integers(50, 1_500_000), st.integers(1, 12))
 def test_a_round_trip_is_found_in_knets_average(samples: int, average: int, microseconds: int, pings: int) -> None:
     """Its bounds contain the truth, also while the average is young, and are at most 2048 µs apart."""
-    link = before = Link(True, average, samples, 5000, 0)
+    link = before = LinkStats(True, average, samples, 5000, 0)
     for _ in range(pings):  # as threads_rx.c does
         count = min(2048, link.samples + 1)
-        link = Link(True, (link.average * (count - 1) + microseconds) // count, count, link.pongs + 1, 0)
+        link = LinkStats(True, (link.average * (count - 1) + microseconds) // count, count, link.pongs + 1, 0)
     low, high = link.round_trip_since(before) or (0, 0)
     assert low - 1e-6 <= microseconds / 1000 <= high + 1e-6 <= low + 2.049
 
 
-@pytest.mark.parametrize("now", [Link(True, 900, 2048, 10, 0), Link(True, 900, 3, 12, 0), Link(True, 900, 2048, 2, 0)])
-def test_no_round_trip_without_new_pings_of_the_same_daemon(now: Link) -> None:
-    assert now.round_trip_since(Link(True, 100, 2048, 10, 0)) is None
+@pytest.mark.parametrize(
+    "now", [LinkStats(True, 900, 2048, 10, 0), LinkStats(True, 900, 3, 12, 0), LinkStats(True, 900, 2048, 2, 0)]
+)
+def test_no_round_trip_without_new_pings_of_the_same_daemon(now: LinkStats) -> None:
+    assert now.round_trip_since(LinkStats(True, 100, 2048, 10, 0)) is None
 
 
 @pytest.mark.parametrize(("token", "nodes"), [(1000, 2), (1650, 3), (3125, 3), (3650, 3), (6750, 32), (22500, 32)])

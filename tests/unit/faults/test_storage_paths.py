@@ -20,10 +20,10 @@ from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.guests.guest_devices import Drive, Hardware
 from pytest_pveha.handles.network import ring_cards
 from pytest_pveha.handles.storage import multipath
-from pytest_pveha.handles.storage.multipath import Lun, Path, PhysicalVolume, San, Session
+from pytest_pveha.handles.storage.multipath import IscsiSession, Lun, Path, PhysicalVolume, San
 from pytest_pveha.handles.storage.storage_failover import Failover
 from pytest_pveha.handles.storage.storage_health import HealthCommand
-from pytest_pveha.handles.storage.storage_server import Link, Served, served
+from pytest_pveha.handles.storage.storage_server import Served, StorageLink, served
 from pytest_pveha.handles.storage.storages import Defined
 from pytest_pveha.judge.measures.storage import judge_failed_reads, judge_storage_stall
 from pytest_pveha.judge.records import FaultRecord, TestFacts
@@ -39,7 +39,7 @@ BASE = Defined("array", "iscsi", True, frozenset({"none"}), target="iqn.x", serv
 
 def iscsi(number: int, *, portal: int | None = None, works: bool = True) -> Path:
     address = f"10.0.{number if portal is None else portal}.8"
-    session = Session(number, "iqn.x", (address, 3260), f"10.0.{number}.1", True, works, "5")
+    session = IscsiSession(number, "iqn.x", (address, 3260), f"10.0.{number}.1", True, works, "5")
     return Path(f"sd{'bcd'[number]}", works, session)
 
 
@@ -67,7 +67,7 @@ def site(monkeypatch: pytest.MonkeyPatch) -> Callable[..., Any]:
     def make(n1: San, n2: San | None = None, *, also: tuple[Defined, ...] = (), links: Any = None, **more: Any) -> Any:
         cards = {f"ens{number}": {"addr_info": [{"local": f"10.0.{number}.1"}]} for number in range(3)}
         monkeypatch.setattr(multipath, "read", lambda node, *_, **__: n2 if n2 and node.name == "n2" else n1)
-        monkeypatch.setattr(ring_cards, "wiring", lambda node: ring_cards.Wiring(links or cards))
+        monkeypatch.setattr(ring_cards, "wiring", lambda node: ring_cards.RingWiring(links or cards))
         monkeypatch.setattr(storage_paths, "check_free", lambda *_: None)
         nodes = [fake_node(name, command="") for name in ("n1", "n2")]
         defined = {storage.name: storage for storage in (LVM, *also)}
@@ -160,13 +160,15 @@ def made(observer: Any, verb: str, *args: Any, on: str = "") -> Any:
 @pytest.mark.parametrize(
     ("paths", "link", "servers", "failed"),
     [
-        ((A, B), Link(A.port, A.source), (("10.0.0.8", 3260),), ()),
-        ((A, iscsi(1, portal=0)), Link(A.port, A.source), (), (("n2", "sdb"),)),
-        (FIBRE, Link("0x52", "0x22"), (), (("n2", "sdc"),)),
+        ((A, B), StorageLink(A.port, A.source), (("10.0.0.8", 3260),), ()),
+        ((A, iscsi(1, portal=0)), StorageLink(A.port, A.source), (), (("n2", "sdb"),)),
+        (FIBRE, StorageLink("0x52", "0x22"), (), (("n2", "sdc"),)),
     ],
     ids=["own portal", "shared portal", "fibre channel"],
 )
-def test_multipathd_fails_what_rules_cannot_cut(site: Any, paths: Any, link: Link, servers: Any, failed: Any) -> None:
+def test_multipathd_fails_what_rules_cannot_cut(
+    site: Any, paths: Any, link: StorageLink, servers: Any, failed: Any
+) -> None:
     observer = site(san(over(*paths)))
     fault = made(observer, "storage_path_loss", link, on="n2")
     fault.preflight(observer)
@@ -189,7 +191,7 @@ def test_multipathd_fails_what_rules_cannot_cut(site: Any, paths: Any, link: Lin
 def test_the_last_path_is_not_taken(site: Any, second: San, also: Any, port: str, words: str) -> None:
     observer = site(san(WHOLE), second, also=also)
     with pytest.raises(PreflightRefused, match=words):
-        made(observer, "storage_path_loss", Link(port)).preflight(observer)
+        made(observer, "storage_path_loss", StorageLink(port)).preflight(observer)
 
 
 @pytest.mark.parametrize(
@@ -213,7 +215,7 @@ SECOND_LUN = replace(WHOLE, wwid="3699", paths=(replace(A, device="sdx"), replac
 @pytest.mark.parametrize(
     ("verb", "args", "disks"),
     [
-        ("storage_path_loss", (Link(A.port),), {"sdb", "sdx"}),
+        ("storage_path_loss", (StorageLink(A.port),), {"sdb", "sdx"}),
         ("storage_cut", (), {"sdb", "sdc", "sdx", "sdy"}),
         ("storage_failover", (), {"sdb", "sdc", "sdx", "sdy"}),
     ],
@@ -257,7 +259,7 @@ def nas(site: Any, *mounts: str) -> Any:
 
 
 def test_the_cut_of_an_nfs_server_spares_its_other_services(site: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    dropped: list[rules.Traffic] = []
+    dropped: list[rules.TrafficFilter] = []
     monkeypatch.setattr(rules, "add", lambda node, tag, *traffic, deadline: dropped.extend(traffic))
     observer = nas(site, "//nas/share /srv/nas cifs soft,addr=10.0.0.8")
     fault = made(observer, "storage_cut")

@@ -19,7 +19,7 @@ from pytest_pveha.handles.rack_operator import RackOperator
 from pytest_pveha.handles.wire.ssh import CommandResult
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.questions import Contact
-from pytest_pveha.record.operator_questions import Desk
+from pytest_pveha.record.operator_questions import OperatorInbox
 from tests.support.fake_site import ManualClock, fake, fake_node, fake_site, printed, state
 
 PULLED = SwitchPulled("sw-ring", "switch-pulled-1", ("n1", "n2"), (0,), (1,), device=False)
@@ -29,7 +29,7 @@ READY, TAKE, BACK = (f"switch-pulled-1-{word}" for word in ("ready", "take", "ba
 class Scene:
     """Two nodes with two corosync links, and a run that is about to have a switch pulled."""
 
-    def __init__(self, desk: Desk) -> None:
+    def __init__(self, desk: OperatorInbox) -> None:
         self.desk, self.clock = desk, ManualClock(0)
         self.links, self.device, self.mute = {0: True, 1: True}, True, False
         self.operators = {"sw-ring": RackOperator("J. Doe", "", 60.0)}
@@ -78,7 +78,7 @@ class Scene:
 @pytest.fixture
 def scene(tmp_path: Path) -> Scene:
     """A desk in a directory of its own."""
-    return Scene(Desk("0a1b2c3d", {"PVEHA_STATE": str(tmp_path)}))
+    return Scene(OperatorInbox("0a1b2c3d", {"PVEHA_STATE": str(tmp_path)}))
 
 
 def test_somebody_must_be_there_first(scene: Scene) -> None:

@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.safety.dead_man import remembered
-from pytest_pveha.handles.cluster.cluster_lease import UNKNOWN, Holder, lease_holder
+from pytest_pveha.handles.cluster.cluster_lease import UNKNOWN, LeaseHolder, lease_holder
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import JournalLine, Node, Processes, SshAddresses, Votes
 from pytest_pveha.handles.nodes import leftovers
@@ -175,7 +175,7 @@ def plausible(found: Any) -> bool:
         return all(0 <= each < 1 << 40 for each in counted) and all(not re.search(r"\s", flag) for flag in found.flags)
     if isinstance(found, SshAddresses):
         return all(str(ip_address(each)) == each for each in (found.seen_from, found.at))
-    if isinstance(found, Holder):
+    if isinstance(found, LeaseHolder):
         return 0 <= found.pid <= 1 << 22 and 0 <= found.until < 1 << 63
     if isinstance(found, RulesAndUnits):
         ours = [item for items in found.ours.values() for item in items or ()]
@@ -287,7 +287,7 @@ def test_half_a_plan_is_none(said: bytes) -> None:
 )  # fmt: skip
 def test_a_lease_that_cannot_be_read_is_somebodys(said: bytes) -> None:
     """Rubbish in the lease means that nobody knows whose it is, and never that it is free."""
-    assert holder(HOLDER) == Holder("1a2b3c4d", "ops1", 4711, 1795335870)
+    assert holder(HOLDER) == LeaseHolder("1a2b3c4d", "ops1", 4711, 1795335870)
     assert holder(said) == UNKNOWN
 
 

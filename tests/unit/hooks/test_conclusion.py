@@ -10,15 +10,15 @@ import pytest
 
 from pytest_pveha.errors import Interrupted
 from pytest_pveha.hooks.conclusion import how_to_boot_old_kernel, site_afterwards
-from pytest_pveha.judge.verdict import Left
+from pytest_pveha.judge.verdict import SiteAtEnd
 from pytest_pveha.record.kinds import NodeUpdate
 from pytest_pveha.run.ending import Ending
 from tests.support.journal_builder import accepted_run, chained
 
-AS_FOUND = Left(compared=True)
+AS_FOUND = SiteAtEnd(compared=True)
 
 
-def said(left: Left = AS_FOUND, without: tuple[str, ...] = (), **state: bool) -> str:
+def said(left: SiteAtEnd = AS_FOUND, without: tuple[str, ...] = (), **state: bool) -> str:
     lines = [line for line in chained(accepted_run()) if not line.kind.startswith(without)]
     declared = SimpleNamespace(path=Path("site.yml"), updating=False)
     state = {"dirty": False, "registered": False} | state
@@ -35,10 +35,14 @@ def test_a_site_that_is_as_found_is_healed() -> None:
 @pytest.mark.parametrize(
     ("how", "beginning", "command"),
     [
-        ({"left": Left(compared=False)}, "We can't tell", "check"),
+        ({"left": SiteAtEnd(compared=False)}, "We can't tell", "check"),
         ({"registered": True}, "We can't tell", "heal"),
         ({"dirty": True}, "We can't tell", "check"),
-        ({"left": Left(True, ("node pve1: online → offline",))}, "The site is NOT as it was found: node pve1", "check"),
+        (
+            {"left": SiteAtEnd(True, ("node pve1: online → offline",))},
+            "The site is NOT as it was found: node pve1",
+            "check",
+        ),
         ({"without": ("fault.heal", "fault.close"), "registered": True}, "The site is NOT as it was found", "heal"),
     ],
 )

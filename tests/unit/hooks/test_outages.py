@@ -8,7 +8,7 @@ from typing import Any
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.handles.guests.guest import Guest, Guests
-from pytest_pveha.hooks.outages import Outage, Outages, rows
+from pytest_pveha.hooks.outages import LiveOutage, Outages, rows
 from pytest_pveha.inventory import load
 from pytest_pveha.record.kinds import Samples
 
@@ -18,7 +18,7 @@ FIRST = SITE.model.ha_guests[0]
 
 def look(
     outages: Outages, second: int, silent: str = "", good: int | None = None, test: str = "a", lines: Any = ()
-) -> list[Outage]:
+) -> list[LiveOutage]:
     """The outages at that second: the guests in ``silent`` don't respond, the others do since ``good``."""
     answers = SimpleNamespace(silent=lambda guest: guest.sid in silent, good_since=lambda _: good and good * SECOND)
     run: Any = SimpleNamespace(
@@ -68,8 +68,8 @@ def test_only_ha_guests_have_an_rto() -> None:
 
 
 def test_of_forty_guests_the_most_urgent_are_shown() -> None:
-    back = [Outage(f"vm:{number}", 60, 0, 50 * SECOND, "back after") for number in range(38)]
-    shown = rows([*back, Outage("web", 300, 0, 90 * SECOND), Outage("mail", 60, 0, 90 * SECOND)], 3)
+    back = [LiveOutage(f"vm:{number}", 60, 0, 50 * SECOND, "back after") for number in range(38)]
+    shown = rows([*back, LiveOutage("web", 300, 0, 90 * SECOND), LiveOutage("mail", 60, 0, 90 * SECOND)], 3)
     assert [(" ".join(text.split()), colour) for text, colour in shown] == [
         ("mail down for 1 min 30 s RTO 1 min, EXCEEDED", "red"),
         ("web down for 1 min 30 s RTO 5 min", "yellow"),

@@ -22,7 +22,7 @@ from pytest_pveha.handles.wire.alertmanager import alerts_in
 from pytest_pveha.judge.verdict import Verdict, judge
 from pytest_pveha.observe.alerts import AlertListener
 from pytest_pveha.results.report.terminal import summary_lines
-from pytest_pveha.terms.alerts import DEVICE, TOPICS, Names
+from pytest_pveha.terms.alerts import DEVICE, TOPICS, NameFinder
 from tests.support.fake_site import ManualClock, fake_site
 from tests.support.journal_builder import (
     FAULT_AT,
@@ -264,7 +264,7 @@ def test_the_journal_has_no_text_of_an_alert_but_its_name() -> None:
     ],
 )
 def test_only_whole_names_that_one_part_has_are_found(text: str, named: list[str]) -> None:
-    assert Names({**NAMES, "a": ["shared"], "b": ["shared"]}).subjects_in(text) == named
+    assert NameFinder({**NAMES, "a": ["shared"], "b": ["shared"]}).subjects_in(text) == named
 
 
 def test_each_topic_of_a_fault_has_words() -> None:

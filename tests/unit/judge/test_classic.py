@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pytest_pveha.judge import caveats
-from pytest_pveha.judge.classic import CLASSICS, Result, results
+from pytest_pveha.judge.classic import CLASSICS, ClassicOutcome, results
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.registry import MEASURES
 from pytest_pveha.judge.requirements import is_named
@@ -22,7 +22,7 @@ LINK = "quorum/test_link_loss.py::test_loss_of_a_link_everywhere"
 
 
 @cache
-def stored(name: str) -> dict[str, Result]:
+def stored(name: str) -> dict[str, ClassicOutcome]:
     return {result.classic.id: result for result in results(judge(journal(name)).to_json()["tests"])}
 
 

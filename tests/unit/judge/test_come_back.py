@@ -13,8 +13,7 @@ from pytest_pveha.judge.recovery_times import measured, updated
 from pytest_pveha.judge.schema import verdict_schema
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.record.kinds import ExpectLine, GuestOutlook, OutlookLine, RecoveryTimes, Timed, Trial
-from pytest_pveha.results.history.entry import Entry as Summary
-from pytest_pveha.results.history.entry import entry
+from pytest_pveha.results.history.entry import HistoryEntry, entry
 from pytest_pveha.results.report import come_back
 from pytest_pveha.results.report.summary import summarise
 from pytest_pveha.terms.expectations import COPY_BOOTS, COPY_RUNS
@@ -110,7 +109,7 @@ def test_the_row_has_the_sum_with_the_masters_wait() -> None:
 
 def test_a_crash_teaches_later_runs_failover_and_boot() -> None:
     entries = journal(RecoveryTimes(), seen("master", "pve1", "pve2", 120, 121))
-    times = Summary.from_json(entry("folder", chained(entries), verdict(entries)).to_json()).times
+    times = HistoryEntry.from_json(entry("folder", chained(entries), verdict(entries)).to_json()).times
     boot = times.boots["vm:101"]
     assert ([*times.failovers], boot.low, round(boot.high), boot.nodes) == (["crm-master"], 20, 20, ["pve2"])
 

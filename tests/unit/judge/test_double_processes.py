@@ -1,7 +1,7 @@
 """A second process of a guest that ends again is neither an outage nor a stop of that guest."""
 
 from pytest_pveha.judge.guest_outages import without_doubles
-from pytest_pveha.judge.intervals import Spell
+from pytest_pveha.judge.intervals import ValuePeriod
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.record.kinds import NEVER
 from tests.corpus import journals
@@ -10,14 +10,14 @@ RUNS_ON = (NEVER, NEVER)
 
 
 def test_a_process_that_ends_beside_an_older_one_is_left_out():
-    first, double = ("pve1", Spell((0, 1), RUNS_ON)), ("pve2", Spell((10, 11), (20, 21)))
+    first, double = ("pve1", ValuePeriod((0, 1), RUNS_ON)), ("pve2", ValuePeriod((10, 11), (20, 21)))
     assert without_doubles([first, double]) == [first]
 
 
 def test_a_process_that_outlives_the_older_one_counts():
-    first = ("pve1", Spell((0, 1), (15, 16)))
+    first = ("pve1", ValuePeriod((0, 1), (15, 16)))
     for end in ((20, 21), RUNS_ON):
-        stays = [first, ("pve2", Spell((10, 11), end))]
+        stays = [first, ("pve2", ValuePeriod((10, 11), end))]
         assert without_doubles(stays) == stays
 
 

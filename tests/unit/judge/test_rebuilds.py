@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from pytest_pveha.judge.claims import ClaimVerdict, evaluate
 from pytest_pveha.judge.measures.rebuilds import BEFORE, REBUILDING, Writes
 from pytest_pveha.judge.one_test import TestVerdict, judged
-from pytest_pveha.judge.records import Facts, TestFacts, gather
+from pytest_pveha.judge.records import RunFacts, TestFacts, gather
 from pytest_pveha.judge.requirements import REQUIREMENTS, answers
 from pytest_pveha.record import latency
 from pytest_pveha.record.kinds import ClaimLine, ExpectLine, LoadLine, LoadWindow, RunOpen
@@ -169,6 +169,6 @@ def test_the_question_needs_a_measurement(load: LoadLine, rules: int, answer: st
     claims = (no_canary, claimed(replace(rebuild(), load=load), "load_slowdown"))
     test = TestVerdict("suites/storage/test_osd_failure.py::test_lost_osd_is_rebuilt", "", "accepted", "", claims)
     table = [row for row in REQUIREMENTS if row.id == "osd-failure"]
-    (answered,) = answers([test], Facts(open=RunOpen(rules=rules)), table)
+    (answered,) = answers([test], RunFacts(open=RunOpen(rules=rules)), table)
     assert answered.verdict == answer
     assert ("add `load`" in answered.reason) == (answer == "not proven")

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from pytest_pveha.cli.named_tests import suite_tests
-from pytest_pveha.judge.records import Facts, FaultRecord, TestFacts
+from pytest_pveha.judge.records import FaultRecord, RunFacts, TestFacts
 from pytest_pveha.judge.requirements import REQUIREMENTS, Answered, Requirement, answers, is_named
 from pytest_pveha.judge.rules import SINCE
 from pytest_pveha.judge.verdict import judge
@@ -63,9 +63,9 @@ WHOLE = Requirement("x", "Does x hold?", ("a/test_x.py",))
 BOTH = Requirement("x", "Does x hold?", ("a/test_x.py::test_one", "a/test_x.py::test_two"))
 
 
-def asked(one: Requirement, *tests: Had, facts: Facts | None = None) -> Answered:
+def asked(one: Requirement, *tests: Had, facts: RunFacts | None = None) -> Answered:
     """The answer to that one question."""
-    (answer,) = answers(tests, facts or Facts(), (one,))
+    (answer,) = answers(tests, facts or RunFacts(), (one,))
     return answer
 
 
@@ -113,11 +113,12 @@ def test_each_named_test_must_have_been_in_the_run() -> None:
     assert "a/test_x.py::test_two was not part of this run" in asked(BOTH, Had(ONE, "accepted")).reason
     assert asked(BOTH, Had(ONE, "accepted"), Had(TWO, "accepted")).verdict == "accepted"
     open_line = RunOpen.from_json({"not_selected": [{"id": f"{ONE}[b]", "reason": "left out"}]})
-    assert asked(WHOLE, Had(f"{ONE}[a]", "accepted"), facts=Facts(open=open_line)).verdict == "not proven"
+    assert asked(WHOLE, Had(f"{ONE}[a]", "accepted"), facts=RunFacts(open=open_line)).verdict == "not proven"
     looks = RunOpen.from_json({"not_asked": [{"id": TWO, "reason": "it only looks"}]})
-    assert asked(WHOLE, Had(ONE, "accepted"), facts=Facts(open=looks)).verdict == "not proven"
+    assert asked(WHOLE, Had(ONE, "accepted"), facts=RunFacts(open=looks)).verdict == "not proven"
     assert (
-        "was not part of this run: it only looks" in asked(BOTH, Had(ONE, "accepted"), facts=Facts(open=looks)).reason
+        "was not part of this run: it only looks"
+        in asked(BOTH, Had(ONE, "accepted"), facts=RunFacts(open=looks)).reason
     )
 
 
@@ -146,7 +147,7 @@ def tried(
     left_out = [{"id": f"{ONE}[x]", "reason": "left out"}]
     opened = RunOpen.from_json({"rules": rules, "not_selected": left_out})
     history = {"earlier": {"proofs": list(earlier)}}
-    facts = Facts(open=opened, tests=tests, found=found, history=HistoryLine.from_json(history))
+    facts = RunFacts(open=opened, tests=tests, found=found, history=HistoryLine.from_json(history))
     return asked(one, *(Had(name, "accepted") for name in tests), facts=facts)
 
 
@@ -192,7 +193,7 @@ def test_another_test_can_show_the_same_of_a_node(verdict: str, answer: str) -> 
     """The loss of quorum shows each node's watchdog, if that test is accepted."""
     other = "suites/b/test_y.py::test_quorum"
     fault = FaultRecord("broken-1", "Broken", {}, ONE, of=("pve1",), before=1)
-    facts = Facts(
+    facts = RunFacts(
         open=RunOpen.from_json({"rules": RULES}),
         tests={
             ONE: TestFacts(ONE, faults=[fault]),
@@ -209,7 +210,7 @@ def test_another_test_can_show_the_same_of_a_node(verdict: str, answer: str) -> 
 def test_what_the_scope_covering_does_not_need_is_not_missed(reason: Code, answer: str) -> None:
     """Any other test that was left out is."""
     opened = RunOpen.from_json({"not_asked": [left_out.row(f"{ONE}[other-4]", "", reason())]})
-    assert asked(WHOLE, Had(f"{ONE}[other-1]", "accepted"), facts=Facts(open=opened)).verdict == answer
+    assert asked(WHOLE, Had(f"{ONE}[other-1]", "accepted"), facts=RunFacts(open=opened)).verdict == answer
 
 
 def test_a_fault_that_was_not_made_is_no_result() -> None:
@@ -217,7 +218,7 @@ def test_a_fault_that_was_not_made_is_no_result() -> None:
     for changes in ({"before": None}, {"before": 1, "trial": True}):
         fault = FaultRecord("broken-1", "Broken", {}, ONE, of=("pve1",), **changes)  # type: ignore[arg-type]
         opened = RunOpen.from_json({"rules": RULES})
-        facts = Facts(open=opened, tests={ONE: TestFacts(ONE, faults=[fault])}, found={"nodes": {"pve1": "online"}})
+        facts = RunFacts(open=opened, tests={ONE: TestFacts(ONE, faults=[fault])}, found={"nodes": {"pve1": "online"}})
         assert asked(EACH_NODE, Had(ONE, "accepted"), facts=facts).verdict == "not proven"
 
 
@@ -240,7 +241,7 @@ def test_every_fence_path_of_the_cluster_counts() -> None:
     for nodes, victims, verdict in ((two, two, "accepted"), (three, three, "not proven"), (two, two[:1], "not proven")):
         cuts = TestFacts(cut, faults=[FaultRecord("f", "F", {}, "t", before=1, of=victims)])
         found = {"nodes": dict.fromkeys(nodes, "online")}
-        facts = Facts(open=opened, tests={survey: TestFacts(survey, paths=paths), cut: cuts}, found=found)
+        facts = RunFacts(open=opened, tests={survey: TestFacts(survey, paths=paths), cut: cuts}, found=found)
         assert asked(fence, Had(survey, "accepted"), Had(cut, "accepted"), facts=facts).verdict == verdict
 
 
@@ -281,7 +282,7 @@ def test_a_warning_is_no_yes() -> None:
 )
 def test_the_gate_answers_whether_the_site_is_ready_if_it_asked_all(gate: str, others: list[str], answer: str) -> None:
     """The gates of earlier versions asked only the checks that block."""
-    facts = Facts(other_checks=[GateCheck("capacity", "All fit", each) for each in others])
+    facts = RunFacts(other_checks=[GateCheck("capacity", "All fit", each) for each in others])
     assert asked(READY, Had("gate", gate), facts=facts).verdict == answer
 
 
@@ -290,11 +291,13 @@ def test_some_readiness_tests_do_not_answer_whether_the_site_is_ready() -> None:
     assert asked(READY, *tests).verdict == "accepted"
     assert asked(READY, *tests[1:]).verdict == "not proven"
     left_out = [{"id": f"suites/{READY.tests[0]}::test_a[capacity]", "reason": "-k"}]
-    assert asked(READY, *tests, facts=Facts(open=RunOpen.from_json({"not_selected": left_out}))).verdict == "not proven"
+    assert (
+        asked(READY, *tests, facts=RunFacts(open=RunOpen.from_json({"not_selected": left_out}))).verdict == "not proven"
+    )
 
 
 def test_a_watchdog_that_fired_is_no_configuration() -> None:
-    facts = Facts(other_checks=[GateCheck("capacity", "All fit", "yes")])
+    facts = RunFacts(other_checks=[GateCheck("capacity", "All fit", "yes")])
     fired = Had(f"suites/{READY.but[0]}", "rejected")
     assert asked(READY, Had("gate", "accepted"), fired, facts=facts).verdict == "accepted"
 
@@ -305,4 +308,4 @@ def test_a_power_loss_at_the_outlet_is_a_physical_power_cut(means: str, answer: 
         Had("suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]", "accepted", means=(means,)),
         Had("suites/stretched/test_switch_loss.py::test_feed_loss", "not applicable"),
     ]
-    assert {one.id: one.verdict for one in answers(tests, Facts())}["physical-power-cut"] == answer
+    assert {one.id: one.verdict for one in answers(tests, RunFacts())}["physical-power-cut"] == answer

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.judge.records import Facts, FaultRecord
+from pytest_pveha.judge.records import FaultRecord, RunFacts
 from pytest_pveha.judge.time_spent import spent
 from pytest_pveha.record.journal import Line
 from pytest_pveha.record.kinds import RunClose
@@ -22,10 +22,10 @@ class At:
     mono: int
 
 
-def facts(whole: float, **close: Any) -> Facts:
+def facts(whole: float, **close: Any) -> RunFacts:
     """A run of that many seconds that broke something."""
     fault = FaultRecord("power-cut-1", "PowerCut", {}, "t")
-    return Facts(
+    return RunFacts(
         first=cast("Line", At(5 * SECOND)),
         close=RunClose.from_json(close),
         closing=cast("Line", At(5 * SECOND + round(whole * SECOND))),
@@ -50,7 +50,7 @@ def test_a_journal_that_does_not_say_is_not_guessed() -> None:
     """Without the times, or with nonsense in them, nothing is told."""
     for close in ({}, {"waited": 1}, {"waited": "1", "watched": 0}, {"waited": -1, "watched": 0}):
         assert spent(facts(10, **close)) is None
-    assert spent(Facts()) is None
+    assert spent(RunFacts()) is None
 
 
 @given(st.floats(0, 1e6), st.integers(0, 10**15), st.integers(0, 10**15))

@@ -24,7 +24,7 @@ from pytest_pveha.observe.state.configuration import changes, compare, in_words,
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.terms.changes import Change
 from pytest_pveha.terms.requests import ChangeRequest
-from pytest_pveha.terms.tasks import What
+from pytest_pveha.terms.tasks import ChangeKind
 from tests.support.fake_site import SOON, fake, fake_node, fake_observer, printed
 
 GUEST = """/etc/pve/nodes/{node}/qemu-server/101.conf:#notes
@@ -205,7 +205,7 @@ def test_who_changed_it(
     writes = [ChangeRequest("root@pam", 10.0, path)] if path else []
     tasks = [RecentTask(task, "101", "root@pam")] if task else []
     there = observer(writes, tasks, monkeypatch)
-    change = Change(What.CONFIGURED, part, item, "2", "1")
+    change = Change(ChangeKind.CONFIGURED, part, item, "2", "1")
     assert (change in configuration.by_whom(there, 5.0, [change])[0]) is explained
     tasks.clear()
     assert (change in configuration.by_whom(there, 5.0, [change])[0]) is explained, "the cluster forgets its tasks"
@@ -277,7 +277,7 @@ def test_only_what_was_typed_is_explained(
     there = observer(
         [ChangeRequest("root@pam", 10.0, "/nodes/n1/qemu/101/config", frozenset({typed}))], [], monkeypatch
     )
-    change = Change(What.CONFIGURED, "vm:101", item, "2", "1")
+    change = Change(ChangeKind.CONFIGURED, "vm:101", item, "2", "1")
     assert (change in configuration.by_whom(there, 5.0, [change])[0]) is explained
 
 

@@ -10,7 +10,7 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import HarmSeen, Unreachable
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.observe.ceph_facts.ceph_memory import CephMemory
-from pytest_pveha.observe.fault_times import Incident
+from pytest_pveha.observe.fault_times import FaultTimes
 from pytest_pveha.observe.guest_answers import GuestAnswers
 from pytest_pveha.observe.observer import View
 from pytest_pveha.observe.watchers.slow_probes import SlowProbes
@@ -20,7 +20,7 @@ from tests.support.fake_site import ManualClock, fake, fake_observer
 def test_when_an_inner_fault_is_over_the_outer_one_is_the_incident() -> None:
     """Conditions then read journals since the outer fault again."""
     clock = ManualClock(100, utc=100)
-    incident = Incident(clock)
+    incident = FaultTimes(clock)
     incident.begin()
     clock.seconds = 110
     incident.inject()

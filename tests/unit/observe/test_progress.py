@@ -9,7 +9,7 @@ import pytest
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import Unreachable
 from pytest_pveha.handles.ceph.status import CephStatus
-from pytest_pveha.handles.cluster.cluster import GuestRow, RecentTask, Service
+from pytest_pveha.handles.cluster.cluster import GuestRow, HaService, RecentTask
 from pytest_pveha.observe import progress
 from pytest_pveha.observe.ceph_facts import ceph_map
 
@@ -32,7 +32,7 @@ def marks(*tasks, log=(), at=0, gib=4, state="migrate"):
     cluster = SimpleNamespace(
         proxmox=True,
         recent_tasks=lambda since: tasks,
-        manager=lambda: SimpleNamespace(services={"vm:101": Service(state, "pve1", running=True)}),
+        manager=lambda: SimpleNamespace(services={"vm:101": HaService(state, "pve1", running=True)}),
         guests=lambda: {"vm:101": GuestRow("vm:101", "", "pve1", "running", None, gib * 2**30)},
         task_log=task_log,
     )

@@ -14,7 +14,7 @@ from pytest_pveha.errors import PreflightRefused, ProtocolError, SiteError, Stop
 from pytest_pveha.handles.rack_operator import RackOperator
 from pytest_pveha.observe.operator import ask_operator
 from pytest_pveha.observe.questions import Contact, Questions
-from pytest_pveha.record.operator_questions import Desk, Question, Said
+from pytest_pveha.record.operator_questions import OperatorAnswer, OperatorInbox, Question
 from tests.support.fake_site import ManualClock, fake_observer
 
 RUN = "0a1b2c3d"
@@ -48,7 +48,7 @@ class Screen:
 class Scene:
     """A run with nothing but an operator in it."""
 
-    desk: Desk
+    desk: OperatorInbox
     clock: ManualClock = field(default_factory=lambda: ManualClock(0, utc=0))
     screen: Screen = field(default_factory=Screen)
     why: str | None = None
@@ -73,7 +73,7 @@ class Scene:
 @pytest.fixture
 def scene(tmp_path: Path) -> Iterator[Scene]:
     """A desk in a directory of its own."""
-    return Scene(Desk(RUN, {"PVEHA_STATE": str(tmp_path)}))  # type: ignore[return-value]
+    return Scene(OperatorInbox(RUN, {"PVEHA_STATE": str(tmp_path)}))  # type: ignore[return-value]
 
 
 JANE = RackOperator("J. Doe", "+49 30 1", 60.0)
@@ -233,7 +233,7 @@ def test_what_breaks_something_is_asked_only_if_it_is_known_elsewhere(scene: Sce
     kept: list[tuple[str, bool, str | None]] = []
     known = True
 
-    def keep(question: Question, said: Said | None) -> bool:
+    def keep(question: Question, said: OperatorAnswer | None) -> bool:
         kept.append((question.step, question.settled, said.word if said else None))
         return known
 

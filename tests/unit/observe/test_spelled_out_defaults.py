@@ -6,7 +6,7 @@ import pytest
 
 from pytest_pveha.observe.state import configuration, settings
 from pytest_pveha.results.comparison import changes as between_runs
-from pytest_pveha.results.overview.due import State, differences
+from pytest_pveha.results.overview.due import SiteState, differences
 
 HOME = "nodes=pve1 resources=vm:101 type=node-affinity"
 APART = "resources=vm:101,vm:102 type=resource-affinity"
@@ -30,7 +30,7 @@ APART = "resources=vm:101,vm:102 type=resource-affinity"
 def test_only_another_value_is_a_change(name: str, old: str, new: str, is_change: bool) -> None:
     found, now = {name: old}, {name: new}
     assert bool([*settings.changes(found, now), *settings.by_others(found, now)]) == is_change
-    assert bool(differences(State(settings=found), State(settings=now))) == is_change
+    assert bool(differences(SiteState(settings=found), SiteState(settings=now))) == is_change
     assert bool(settings.placed_otherwise(found, now, now)) == (is_change and name.startswith("HA rule"))
 
 

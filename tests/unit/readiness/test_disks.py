@@ -7,7 +7,7 @@ import pytest
 from pytest_pveha.handles.cluster.cluster import Rules
 from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.handles.storage.replication import Job
-from pytest_pveha.handles.storage.storages import Defined, Found
+from pytest_pveha.handles.storage.storages import Defined, StorageOnNode
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.readiness.storage import disks, pools_whole, room
 from tests.support.fake_site import fake_node, fake_observer
@@ -32,7 +32,7 @@ def asked(config: dict[str, str], *jobs: Job, strict: str = "") -> tuple[str, st
         cluster=dict(ha_rules=Rules({"r": rule} if strict else {}, None, {"vm:101": {}}), hardware=hardware(config)),
         storages=dict(
             defined=STORAGES,
-            found=lambda node: {name: Found(one.on(node), True, 1, 0) for name, one in STORAGES.items()},
+            found=lambda node: {name: StorageOnNode(one.on(node), True, 1, 0) for name, one in STORAGES.items()},
         ),
         replication=dict(jobs={job.id: job for job in jobs}),
     )
@@ -76,9 +76,12 @@ def test_what_a_running_guest_does_not_notice(drive: str, saw: str) -> None:
 def told_by(check: Check, *, pools: dict[str, str], **full: float) -> tuple[str, str]:
     """Check two nodes with these pools. ``full`` is the used share of each storage on n2."""
 
-    def found(node: str) -> dict[str, Found]:
+    def found(node: str) -> dict[str, StorageOnNode]:
         parts = {name: full.get(name.replace("-", "_"), 0.5) if node == "n2" else 0.5 for name in SIZED}
-        return {name: Found(True, True, 1000, round(1000 * part), SIZED[name].content) for name, part in parts.items()}
+        return {
+            name: StorageOnNode(True, True, 1000, round(1000 * part), SIZED[name].content)
+            for name, part in parts.items()
+        }
 
     storages = dict(defined=SIZED, found=found) if pools or full else dict(defined={}, found={})
     answer = check.ask(fake_observer(nodes=NODES, storages=dict(storages, pools=pools)))

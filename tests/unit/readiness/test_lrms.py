@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pytest_pveha.clock import SECOND, Instant
-from pytest_pveha.handles.cluster.cluster import Exchange, Lrm, Manager, Service
+from pytest_pveha.handles.cluster.cluster import Exchange, HaService, Lrm, Manager
 from pytest_pveha.handles.node import ClockOffset
 from pytest_pveha.observe.clocks import wrong_clock
 from pytest_pveha.observe.observer import Observer
@@ -22,7 +22,7 @@ def looking_at(manager: Manager, **ahead: float) -> Observer:
 
 
 def verdict(lrm: Lrm, *, busy: bool, master_silent: int = 5) -> str:
-    services = {"vm:103": Service("started", "n3", True)} if busy else {}
+    services = {"vm:103": HaService("started", "n3", True)} if busy else {}
     now = Instant(0, (STAMP + master_silent) * SECOND)
     manager = Manager("n1", STAMP, {"n3": "online"}, services, {"n3": lrm}, True, Exchange(now, now, "n1"))
     check = next(check for check in CHECKS if check.name == "lrms")

@@ -11,37 +11,37 @@ from pathlib import Path
 import pytest
 
 from pytest_pveha.errors import EvidenceError, UsageError
-from pytest_pveha.record.operator_questions import Desk, Said
+from pytest_pveha.record.operator_questions import OperatorAnswer, OperatorInbox
 
 RUN = "0a1b2c3d"
 
 
 @pytest.fixture
-def desk(tmp_path: Path) -> Desk:
+def desk(tmp_path: Path) -> OperatorInbox:
     """The desk of a run, in a state directory of its own."""
-    return Desk(RUN, {"PVEHA_STATE": str(tmp_path)})
+    return OperatorInbox(RUN, {"PVEHA_STATE": str(tmp_path)})
 
 
-def test_a_question_is_open_until_it_is_answered(desk: Desk) -> None:
+def test_a_question_is_open_until_it_is_answered(desk: OperatorInbox) -> None:
     """It is listed with what answers it, by whoever looks, until somebody has."""
     asked = desk.ask("pull", "pull it", "J. Doe")
     assert asked.command == "pveha answer 0a1b2c3d pull"
     assert desk.open() == [asked] == [desk.question("pull")]
     assert asked.heard
     assert desk.answer("pull") is None
-    assert desk.say("pull", "done", "jdoe") == Said("done", "jdoe") == desk.answer("pull")
+    assert desk.say("pull", "done", "jdoe") == OperatorAnswer("done", "jdoe") == desk.answer("pull")
     assert desk.open() == []
     assert desk.question("pull") == asked
 
 
-def test_the_first_answer_counts(desk: Desk) -> None:
+def test_the_first_answer_counts(desk: OperatorInbox) -> None:
     """Who comes second is told what was said before."""
     desk.ask("pull", "pull it", "J. Doe")
     desk.say("pull", "refuse", "jdoe")
-    assert desk.say("pull", "done", "root") == Said("refuse", "jdoe")
+    assert desk.say("pull", "done", "root") == OperatorAnswer("refuse", "jdoe")
 
 
-def test_an_old_answer_is_none_to_a_new_question(desk: Desk) -> None:
+def test_an_old_answer_is_none_to_a_new_question(desk: OperatorInbox) -> None:
     """Asked again, it waits again."""
     desk.ask("pull", "pull it", "J. Doe")
     desk.say("pull", "done", "jdoe")
@@ -49,7 +49,7 @@ def test_an_old_answer_is_none_to_a_new_question(desk: Desk) -> None:
     assert desk.answer("pull") is None
 
 
-def test_what_was_seen_to_be_done_is_no_longer_open(desk: Desk) -> None:
+def test_what_was_seen_to_be_done_is_no_longer_open(desk: OperatorInbox) -> None:
     """It is settled without an answer; and cleared, nothing is left."""
     desk.ask("pull", "pull it", "J. Doe")
     desk.settle("pull")
@@ -62,7 +62,7 @@ def test_what_was_seen_to_be_done_is_no_longer_open(desk: Desk) -> None:
     assert desk.question("pull") is None
 
 
-def test_they_are_for_their_owner_alone(desk: Desk, tmp_path: Path) -> None:
+def test_they_are_for_their_owner_alone(desk: OperatorInbox, tmp_path: Path) -> None:
     """Nobody else reads or writes them, and no draft stays behind."""
     desk.ask("pull", "pull it", "J. Doe")
     desk.say("pull", "done", "jdoe")
@@ -73,7 +73,7 @@ def test_they_are_for_their_owner_alone(desk: Desk, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("step", ["", "../x", "Pull", "a/b", "-x", "a" * 81])
-def test_a_step_is_a_file_name(desk: Desk, step: str) -> None:
+def test_a_step_is_a_file_name(desk: OperatorInbox, step: str) -> None:
     """What could name another file is refused, asked or answered."""
     with pytest.raises(UsageError, match="cannot be a step's name"):
         desk.ask(step, "x", "y")
@@ -84,13 +84,13 @@ def test_a_step_is_a_file_name(desk: Desk, step: str) -> None:
 def test_a_run_is_one_folder(tmp_path: Path) -> None:
     """Whatever a journal calls its run, its questions lie below the user's own, and no other folder is cleared."""
     (tmp_path / "open").mkdir()
-    desk = Desk("../open", {"PVEHA_STATE": str(tmp_path)})
+    desk = OperatorInbox("../open", {"PVEHA_STATE": str(tmp_path)})
     desk.ask("pull", "pull it", "J. Doe")
     desk.clear()
     assert (tmp_path / "open").is_dir()
 
 
-def test_a_dead_run_hears_nobody(desk: Desk, tmp_path: Path) -> None:
+def test_a_dead_run_hears_nobody(desk: OperatorInbox, tmp_path: Path) -> None:
     """A question of a process that has ended waits for nothing."""
     desk.ask("pull", "pull it", "J. Doe")
     ended = subprocess.Popen([sys.executable, "-c", ""])
@@ -102,7 +102,7 @@ def test_a_dead_run_hears_nobody(desk: Desk, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", ["", "{", "[]", '{"run": "x"}', '{"word": "maybe", "user": "x"}'])
-def test_a_spoilt_file_says_nothing(desk: Desk, tmp_path: Path, text: str) -> None:
+def test_a_spoilt_file_says_nothing(desk: OperatorInbox, tmp_path: Path, text: str) -> None:
     """Neither a question nor an answer is made of it."""
     desk.ask("pull", "pull it", "J. Doe")
     for name in ("pull.json", "pull.answer"):
@@ -115,7 +115,7 @@ def test_a_spoilt_file_says_nothing(desk: Desk, tmp_path: Path, text: str) -> No
 def test_a_disk_that_takes_nothing_is_said(tmp_path: Path) -> None:
     """Where nothing can be written nobody can be asked, and nobody is heard."""
     (tmp_path / "questions").write_text("")
-    desk = Desk(RUN, {"PVEHA_STATE": str(tmp_path)})
+    desk = OperatorInbox(RUN, {"PVEHA_STATE": str(tmp_path)})
     with pytest.raises(EvidenceError, match="nobody can be asked; set PVEHA_STATE"):
         desk.ask("pull", "pull it", "J. Doe")
     with pytest.raises(EvidenceError, match="the run does not get this answer"):
@@ -124,10 +124,10 @@ def test_a_disk_that_takes_nothing_is_said(tmp_path: Path) -> None:
 
 def test_what_was_asked_elsewhere_counts_as_asked_here(tmp_path: Path) -> None:
     """With its answer, whatever was said to it here before."""
-    desk = Desk(RUN, {"PVEHA_STATE": str(tmp_path)})
+    desk = OperatorInbox(RUN, {"PVEHA_STATE": str(tmp_path)})
     desk.ask("cord-pulled-1-pull", "pull", "J. Doe")
     desk.say("cord-pulled-1-pull", "done", "old")
     desk.recall("cord-pulled-1-pull", "pull", "J. Doe", False, None)
     assert [each.step for each in desk.open()] == ["cord-pulled-1-pull"]
-    desk.recall("cord-pulled-1-pull", "pull", "J. Doe", False, Said("refuse", "jdoe"))
-    assert desk.answer("cord-pulled-1-pull") == Said("refuse", "jdoe")
+    desk.recall("cord-pulled-1-pull", "pull", "J. Doe", False, OperatorAnswer("refuse", "jdoe"))
+    assert desk.answer("cord-pulled-1-pull") == OperatorAnswer("refuse", "jdoe")

@@ -18,7 +18,7 @@ from pytest_pveha.errors import UnsafeTarget, UsageError
 from pytest_pveha.inventory import InventoryFile, load, node_digest
 from pytest_pveha.record.evidence import sshsig
 from pytest_pveha.run.approval import NAMESPACE, approve, approved, needed
-from pytest_pveha.run.plan import PlanScene, Subject, canonical, plan
+from pytest_pveha.run.plan import PlannedTest, PlanScene, canonical, plan
 from pytest_pveha.scenario.destructive_marker import Declared
 from tests.support.inventory_texts import CONSENT, REAL
 from tests.unit.run.selection.stand_ins import planned
@@ -41,7 +41,7 @@ class Desk:
     """A folder with an inventory, two keys, and a plan that the boss has approved."""
 
     folder: Path
-    subjects: list[Subject] = field(default_factory=lambda: [CUT])
+    subjects: list[PlannedTest] = field(default_factory=lambda: [CUT])
 
     @property
     def site(self) -> InventoryFile:

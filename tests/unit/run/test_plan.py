@@ -18,8 +18,8 @@ from pytest_pveha.inventory.rooms import third_room
 from pytest_pveha.results.report.plan import PlanPage
 from pytest_pveha.run.plan import (
     Document,
+    PlacedGuest,
     PlanScene,
-    Resident,
     canonical,
     declared_scene,
     digest,
@@ -28,7 +28,7 @@ from pytest_pveha.run.plan import (
     refusals,
 )
 from pytest_pveha.scenario.destructive_marker import Declared
-from pytest_pveha.scenario.roles import Cast, Fit, Fits, cast, cast_side, leaders, possible
+from pytest_pveha.scenario.roles import Fit, Fits, NodeChooser, cast, cast_side, leaders, possible
 from tests.support.inventory_texts import CONSENT, REAL, SIMULATED
 from tests.unit.run.selection.stand_ins import planned
 
@@ -47,7 +47,7 @@ def site_of(folder: Path, text: str) -> InventoryFile:
     return load(path)
 
 
-def scene(*guests: Resident, master: str = "pve1", busy: str = "pve2") -> PlanScene:
+def scene(*guests: PlacedGuest, master: str = "pve1", busy: str = "pve2") -> PlanScene:
     """A live site of two nodes."""
     return PlanScene("prod1", ("pve1", "pve2"), guests, connected=True, master=master, busy={busy: 1})
 
@@ -108,7 +108,7 @@ def test_who_must_lead_for_the_best_node_to_play_a_role(role: str, fit: Fits, to
 @pytest.mark.parametrize("worse", [fit for fit in Fit if fit is not Fit.GOOD])
 def test_a_role_goes_to_the_node_that_suits_best(worse: Fit) -> None:
     """The other one is left for ``other-2``, which says why it doesn't suit."""
-    fit, chosen = fitting(n2=worse), Cast()
+    fit, chosen = fitting(n2=worse), NodeChooser()
     assert cast("other-1", THREE, "n1", {"n2": 9}, fit=fit) == "n3"
     assert cast("fullest", THREE, "n1", {"n2": 9, "n3": 1}, fit=fit) == ("n2" if worse.suits else "n3")
     chosen.note("test", [], ["n3"])
@@ -179,7 +179,7 @@ def test_without_a_connection_roles_are_unbound(tmp_path: Path) -> None:
 def test_parameters_name_their_target(tmp_path: Path) -> None:
     """A node is itself; a guest is itself where only guests are reached, else its node; nothing named is any node."""
     site = site_of(tmp_path, REAL)
-    live = scene(Resident("vm:101", "shop", "pve2", ha=True))
+    live = scene(PlacedGuest("vm:101", "shop", "pve2", ha=True))
     subjects = [
         planned("a", "a", POWER, node="pve2"),
         planned("b", "b", POWER, guest="vm:101"),
@@ -194,7 +194,7 @@ def test_a_guest_that_is_restored_does_not_go_down(tmp_path: Path) -> None:
     beside = planned(
         "t.py::test_restore[vm:101]", "It is.", Declared("nothing", 60.0, ("guest-restored",)), guest="vm:101"
     )
-    document = plan(site_of(tmp_path, REAL), scene(Resident("vm:101", "shop", "pve1", ha=True)), "all", [beside])
+    document = plan(site_of(tmp_path, REAL), scene(PlacedGuest("vm:101", "shop", "pve1", ha=True)), "all", [beside])
     assert hit(document) == ["vm:101"]
     assert guests(document) == {}
 
@@ -203,10 +203,10 @@ def test_every_guest_on_the_victim_is_listed(tmp_path: Path) -> None:
     """Those under test, those outside HA and those the inventory does not know; and whether each may go down."""
     site = site_of(tmp_path, REAL + FULL + '  bystanders: ["vm:800"]\n  never_touch: {guests: ["vm:801"]}\n')
     live = scene(
-        Resident("vm:101", "shop", "pve1", ha=True),
-        Resident("vm:800", "build", "pve1", ha=False),
-        Resident("vm:801", "payroll", "pve1", ha=True),
-        Resident("vm:900", "away", "pve2", ha=True),
+        PlacedGuest("vm:101", "shop", "pve1", ha=True),
+        PlacedGuest("vm:800", "build", "pve1", ha=False),
+        PlacedGuest("vm:801", "payroll", "pve1", ha=True),
+        PlacedGuest("vm:900", "away", "pve2", ha=True),
     )
     found = guests(plan(site, live, "all", [MASTER]))
     assert {sid: (row["ha"], row["listed"], row["permitted"]) for sid, row in found.items()} == {
@@ -220,7 +220,7 @@ def test_every_guest_on_the_victim_is_listed(tmp_path: Path) -> None:
 def test_never_touch_outranks_bystanders(tmp_path: Path, bystanders: str) -> None:
     """A guest never to be touched does not go down with its node, whatever else is permitted."""
     text = REAL + FULL + f'  bystanders: {bystanders}\n  never_touch: {{guests: ["vm:801"]}}\n'
-    document = plan(site_of(tmp_path, text), scene(Resident("vm:801", "", "pve1", ha=False)), "all", [MASTER])
+    document = plan(site_of(tmp_path, text), scene(PlacedGuest("vm:801", "", "pve1", ha=False)), "all", [MASTER])
     assert guests(document)["vm:801"]["permitted"] is False
     (refused,) = refusals(document, site_of(tmp_path, text), NOON)[MASTER.id]
     assert refused == (
@@ -357,7 +357,7 @@ def test_the_room_of_a_node_that_is_the_tiebreaker_is_no_side() -> None:
 
 def test_each_node_is_hit_before_one_is_hit_again() -> None:
     """A test for every other node has each of them once; of two tests for one node, each has another one."""
-    names, busy, chosen = ("n1", "n2", "n3", "n4"), {"n1": 2, "n2": 1, "n3": 1}, Cast()
+    names, busy, chosen = ("n1", "n2", "n3", "n4"), {"n1": 2, "n2": 1, "n3": 1}, NodeChooser()
 
     def choose(test: str, role: str) -> str:
         (node,) = cast_side(role, names, "n1", busy, hits=chosen.hits(test, ["power"])) or ("",)
@@ -388,13 +388,13 @@ def test_the_faults_decide_whether_guests_are_listed(
 ) -> None:
     """The words of ``blast`` don't."""
     subject = planned("t.py::test_it[pve2]", "It holds.", Declared(blast, 60.0, breaks), node="pve2")
-    document = plan(site_of(tmp_path, REAL), scene(Resident("vm:101", "db", "pve2", ha=True)), "all", [subject])
+    document = plan(site_of(tmp_path, REAL), scene(PlacedGuest("vm:101", "db", "pve2", ha=True)), "all", [subject])
     assert ("vm:101" in "\n".join(PlanPage(document, "").lines(details=True))) is listed
 
 
 def test_a_terminal_gets_the_plan_broken_between_words(tmp_path: Path) -> None:
     subject = planned("t.py::test_it[pve2]", "It holds.", Declared("one node " * 9, 60.0, ("power-cut",)), node="pve2")
-    document = plan(site_of(tmp_path, REAL), scene(Resident("vm:101", "db", "pve2", ha=True)), "all", [subject])
+    document = plan(site_of(tmp_path, REAL), scene(PlacedGuest("vm:101", "db", "pve2", ha=True)), "all", [subject])
     log, terminal = (PlanPage(document, "").lines(width=width) for width in (None, 80))
     assert max(map(len, terminal)) <= 80 < max(map(len, log))
     assert " ".join(terminal).split() == " ".join(log).split()

@@ -10,7 +10,7 @@ import pytest
 
 from pytest_pveha.inventory import load
 from pytest_pveha.results.report.price import price_lines
-from pytest_pveha.run.plan import PlanScene, Resident
+from pytest_pveha.run.plan import PlacedGuest, PlanScene
 from pytest_pveha.run.planning.price import Rates, price
 from pytest_pveha.run.planning.strikes import Strikes
 from pytest_pveha.run.selection.suite_test import Pin
@@ -26,9 +26,9 @@ SCENE = PlanScene(
     "prod1",
     ("pve1", "pve2"),
     (
-        Resident("vm:101", "shop", "pve1", ha=True),
-        Resident("ct:102", "wiki", "pve1", ha=True),
-        Resident("vm:103", "build", "pve2", ha=False),
+        PlacedGuest("vm:101", "shop", "pve1", ha=True),
+        PlacedGuest("ct:102", "wiki", "pve1", ha=True),
+        PlacedGuest("vm:103", "build", "pve2", ha=False),
     ),
     connected=True,
     master="pve1",
@@ -138,7 +138,7 @@ def test_a_guest_without_ha_also_waits_for_the_boot_of_its_node(priced: Any) -> 
 
 
 def test_the_table_names_80_guests(priced: Any) -> None:
-    guests = [Resident(f"vm:{100 + one}", f"server-{one}", f"pve{1 + one % 2}", ha=one < 50) for one in range(80)]
+    guests = [PlacedGuest(f"vm:{100 + one}", f"server-{one}", f"pve{1 + one % 2}", ha=one < 50) for one in range(80)]
     cost = priced(breaking("power-cut", role="other-1"), scene=replace(SCENE, guests=tuple(guests)))
     *table, damage, _pauses = price_lines(cost, width=120)
     assert len(table) <= 35

@@ -3,7 +3,7 @@
 import pytest
 
 from pytest_pveha.faults.ceph import CephNetworkCut
-from pytest_pveha.run.plan import PlanScene, Resident
+from pytest_pveha.run.plan import PlacedGuest, PlanScene
 from pytest_pveha.run.planning.reaches import ways
 from pytest_pveha.scenario.destructive_marker import Declared
 from tests.unit.run.selection.stand_ins import stand_in
@@ -19,9 +19,9 @@ from tests.unit.run.selection.stand_ins import stand_in
 )
 def test_a_cut_of_cephs_public_network_reaches_the_mon_and_guests_without_ha(network, only_one, down, mons):
     guests = (
-        Resident("vm:101", "shop", "pve1", ha=True),
-        Resident("vm:102", "build", "pve1", ha=False),
-        Resident("vm:103", "wiki", "pve2", ha=True),
+        PlacedGuest("vm:101", "shop", "pve1", ha=True),
+        PlacedGuest("vm:102", "build", "pve1", ha=False),
+        PlacedGuest("vm:103", "wiki", "pve2", ha=True),
     )
     scene = PlanScene("prod1", ("pve1", "pve2"), guests, connected=True, one_ceph_network=only_one)
     test = stand_in(Declared(breaks=(CephNetworkCut.kind,)), {"network": network})

@@ -18,14 +18,14 @@ from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.guest_answers import GuestAnswers
 from pytest_pveha.scenario import patience
 from pytest_pveha.scenario.objectives import Objective
-from pytest_pveha.scenario.patience import Patience
+from pytest_pveha.scenario.patience import TimeLimits
 from tests.support.fake_site import fake, fake_node, fake_observer, guest, manager
 
 DB = guest("vm:101")
 
 
 def patience_of(observer, rto):
-    return Patience(observer, Objective("rto", {DB.tier: rto}))
+    return TimeLimits(observer, Objective("rto", {DB.tier: rto}))
 
 
 @pytest.fixture

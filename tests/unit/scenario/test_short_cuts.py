@@ -10,7 +10,7 @@ import pytest
 from pytest_pveha.errors import HarmSeen, NotMet
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.dead_man import DeadMen
-from pytest_pveha.faults.safety.session import Session
+from pytest_pveha.faults.safety.session import FaultSession
 from pytest_pveha.observe.condition import Condition
 from pytest_pveha.scenario import injection
 from pytest_pveha.scenario.injection import Injection
@@ -34,7 +34,7 @@ def tried(
 
     monkeypatch.setattr(injection, "wait_until", wait)
     observer = fake_observer(has_ceph=ceph, cluster=dict(manager=manager(lrms={})))
-    session = fake(Session, standing=standing, injected=nullcontext())
+    session = fake(FaultSession, standing=standing, injected=nullcontext())
     dead_men = fake(DeadMen, tag="pveha-0a1b2c3d-partition-1-trial")
     nobody: Any = None
     faults = Injection(observer, fake(Watch, ask_witnesses=None), session, dead_men, nobody)

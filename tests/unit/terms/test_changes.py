@@ -7,38 +7,38 @@ from dataclasses import replace
 import pytest
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.terms.changes import Change, Traces, own_power_offs, who_did
-from pytest_pveha.terms.tasks import Task, What, was_refused
+from pytest_pveha.terms.changes import Change, ChangeClues, own_power_offs, who_did
+from pytest_pveha.terms.tasks import ChangeKind, PveTask, was_refused
 
 
-def task(kind: str, about: str = "101", begin: int = 100, end: int = 110, node: str = "n1") -> Task:
-    return Task(kind, about, node, begin * SECOND, end * SECOND, "eve@pam")
+def task(kind: str, about: str = "101", begin: int = 100, end: int = 110, node: str = "n1") -> PveTask:
+    return PveTask(kind, about, node, begin * SECOND, end * SECOND, "eve@pam")
 
 
-def authors(change: Change, *tasks: Task, requested: tuple[str, ...] = ()) -> list[str]:
-    return [cause.by for cause in who_did(change, Traces(tasks, requested=requested))]
+def authors(change: Change, *tasks: PveTask, requested: tuple[str, ...] = ()) -> list[str]:
+    return [cause.by for cause in who_did(change, ChangeClues(tasks, requested=requested))]
 
 
 @pytest.mark.parametrize(
     ("what", "sid", "kind", "with_ha", "without_ha"),
     [
-        (What.STOPPED, "vm:101", "qmshutdown", ["HA"], ["colleague"]),
-        (What.STOPPED, "vm:101", "hastop", ["colleague"], ["colleague"]),
-        (What.STOPPED, "ct:101", "vzsuspend", ["colleague"], ["colleague"]),
-        (What.STOPPED, "vm:101", "poweroff", ["guest"], ["guest"]),
-        (What.STOPPED, "vm:101", "qmreboot", [], []),
-        (What.STOPPED, "vm:101", "qmrollback", [], []),
-        (What.DOWN, "vm:101", "qmreboot", ["colleague"], ["colleague"]),
-        (What.DOWN, "vm:101", "qmigrate", ["HA"], ["colleague"]),
-        (What.DOWN, "vm:101", "hamigrate", [], []),
-        (What.DOWN, "ct:101", "hamigrate", ["colleague"], ["colleague"]),
-        (What.DOWN, "vm:101", "qmsnapshot", [], []),
-        (What.DOWN, "vm:101", "vzdump", [], []),
-        (What.DOWN, "vm:102", "qmstop", [], []),
-        (What.INTERRUPTED, "vm:101", "qmsnapshot", ["colleague"], ["colleague"]),
-        (What.INTERRUPTED, "vm:101", "a-new-type", [], []),
-        (What.MOVED, "vm:101", "qmigrate", ["HA"], ["colleague", "somebody"]),
-        (What.STARTED, "ct:101", "vzreboot", ["colleague"], ["colleague", "somebody"]),
+        (ChangeKind.STOPPED, "vm:101", "qmshutdown", ["HA"], ["colleague"]),
+        (ChangeKind.STOPPED, "vm:101", "hastop", ["colleague"], ["colleague"]),
+        (ChangeKind.STOPPED, "ct:101", "vzsuspend", ["colleague"], ["colleague"]),
+        (ChangeKind.STOPPED, "vm:101", "poweroff", ["guest"], ["guest"]),
+        (ChangeKind.STOPPED, "vm:101", "qmreboot", [], []),
+        (ChangeKind.STOPPED, "vm:101", "qmrollback", [], []),
+        (ChangeKind.DOWN, "vm:101", "qmreboot", ["colleague"], ["colleague"]),
+        (ChangeKind.DOWN, "vm:101", "qmigrate", ["HA"], ["colleague"]),
+        (ChangeKind.DOWN, "vm:101", "hamigrate", [], []),
+        (ChangeKind.DOWN, "ct:101", "hamigrate", ["colleague"], ["colleague"]),
+        (ChangeKind.DOWN, "vm:101", "qmsnapshot", [], []),
+        (ChangeKind.DOWN, "vm:101", "vzdump", [], []),
+        (ChangeKind.DOWN, "vm:102", "qmstop", [], []),
+        (ChangeKind.INTERRUPTED, "vm:101", "qmsnapshot", ["colleague"], ["colleague"]),
+        (ChangeKind.INTERRUPTED, "vm:101", "a-new-type", [], []),
+        (ChangeKind.MOVED, "vm:101", "qmigrate", ["HA"], ["colleague", "somebody"]),
+        (ChangeKind.STARTED, "ct:101", "vzreboot", ["colleague"], ["colleague", "somebody"]),
     ],
 )
 def test_a_task_is_has_own_only_if_ha_manages_the_guest(what, sid, kind, with_ha, without_ha) -> None:
@@ -58,8 +58,8 @@ def test_a_task_is_has_own_only_if_ha_manages_the_guest(what, sid, kind, with_ha
         (task("vzdump", begin=200, end=300), ["colleague"]),
     ],
 )
-def test_a_stop_is_a_colleagues_unless_its_node_shut_down_or_a_start_followed(other: Task, by: list[str]) -> None:
-    assert authors(Change(What.STOPPED, "vm:101", managed=False), task("qmshutdown"), other) == by
+def test_a_stop_is_a_colleagues_unless_its_node_shut_down_or_a_start_followed(other: PveTask, by: list[str]) -> None:
+    assert authors(Change(ChangeKind.STOPPED, "vm:101", managed=False), task("qmshutdown"), other) == by
 
 
 @pytest.mark.parametrize(
@@ -73,25 +73,25 @@ def test_a_failed_task_was_refused_if_it_cannot_have_touched_the_guest(kind: str
 
 def test_a_refused_task_explains_only_settings() -> None:
     refused = replace(task("qmrollback"), failed=True, refused=True)
-    assert authors(Change(What.DOWN, "vm:101"), refused) == []
-    assert authors(Change(What.CONFIGURED, "vm:101", "memory"), refused) == ["colleague"]
+    assert authors(Change(ChangeKind.DOWN, "vm:101"), refused) == []
+    assert authors(Change(ChangeKind.CONFIGURED, "vm:101", "memory"), refused) == ["colleague"]
 
 
 @pytest.mark.parametrize(("sid", "by"), [("vm:101", ["colleague"]), ("vm:102", ["colleague"]), ("vm:1", [])])
 def test_a_disk_that_changes_hands_explains_both_guests(sid: str, by: list[str]) -> None:
-    assert authors(Change(What.CONFIGURED, sid, "scsi1"), task("qmmove", "101-scsi1>102-scsi1")) == by
+    assert authors(Change(ChangeKind.CONFIGURED, sid, "scsi1"), task("qmmove", "101-scsi1>102-scsi1")) == by
 
 
 @pytest.mark.parametrize(
     ("change", "unasked", "asked"),
     [
-        (Change(What.HA_STATE, "vm:101"), ["somebody"], ["us"]),
-        (Change(What.EXISTS, "vm:101"), ["somebody"], ["somebody"]),
-        (Change(What.CONFIGURED, "HA resource vm:101", "state"), ["somebody"], ["us"]),
-        (Change(What.CONFIGURED, "HA resource vm:101", "failback"), ["us"], ["us"]),
-        (Change(What.CONFIGURED, "HA resource vm:101", "comment"), ["somebody"], ["somebody"]),
-        (Change(What.CONFIGURED, "vm:101", "memory"), [], []),
-        (Change(What.STOPPED, "vm:101", managed=False), [], []),
+        (Change(ChangeKind.HA_STATE, "vm:101"), ["somebody"], ["us"]),
+        (Change(ChangeKind.EXISTS, "vm:101"), ["somebody"], ["somebody"]),
+        (Change(ChangeKind.CONFIGURED, "HA resource vm:101", "state"), ["somebody"], ["us"]),
+        (Change(ChangeKind.CONFIGURED, "HA resource vm:101", "failback"), ["us"], ["us"]),
+        (Change(ChangeKind.CONFIGURED, "HA resource vm:101", "comment"), ["somebody"], ["somebody"]),
+        (Change(ChangeKind.CONFIGURED, "vm:101", "memory"), [], []),
+        (Change(ChangeKind.STOPPED, "vm:101", managed=False), [], []),
     ],
 )
 def test_without_a_trace_only_what_neither_ha_nor_we_do_is_somebodys(change, unasked, asked) -> None:
@@ -110,5 +110,5 @@ def test_without_a_trace_only_what_neither_ha_nor_we_do_is_somebodys(change, una
         (replace(task("qmshutdown"), refused=True), True),
     ],
 )
-def test_a_power_off_is_the_guests_own_unless_a_task_asked_for_it(asking: Task, own: bool) -> None:
+def test_a_power_off_is_the_guests_own_unless_a_task_asked_for_it(asking: PveTask, own: bool) -> None:
     assert bool(own_power_offs([("vm:101", 105 * SECOND)], "n1", [asking])) is own

@@ -8,8 +8,8 @@ from functools import cached_property
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Reach
-from pytest_pveha.faults.safety.objections.codes import Cause, Objections, objection
-from pytest_pveha.faults.safety.objections.survey import Survey
+from pytest_pveha.faults.safety.objections.codes import ObjectionKind, Objections, objection
+from pytest_pveha.faults.safety.objections.survey import FaultSurvey
 from pytest_pveha.faults.safety.objections.words import gib
 
 NEARFULL = 0.85
@@ -29,7 +29,7 @@ class RestoreSource:
     """Bytes of the storage; None: it is not active on that node."""
 
 
-class RestoreSurvey(Survey):
+class RestoreSurvey(FaultSurvey):
     """The backup that is to be restored."""
 
     @cached_property
@@ -62,7 +62,7 @@ FILL_UNKNOWN = objection(
     "restore-space-unknown",
     "we can't tell how full storage {storage} is on {subject}",
     "Check with `pvesm status` on {subject} that the storage is active",
-    Cause.UNKNOWN,
+    ObjectionKind.UNKNOWN,
 )
 NO_SPACE = objection(
     "restore-no-space",
@@ -99,7 +99,7 @@ GONE = objection(
     "restore-backup-gone",
     "the backup {volume} of {subject} is no longer there",
     "Repeat the test when no prune job is running",
-    Cause.PASSING,
+    ObjectionKind.PASSING,
 )
 BROKEN = objection(
     "restore-backup-broken", "the backup {volume} of {subject} failed its verification", "Back up {subject} again"
@@ -108,7 +108,7 @@ KEY_UNKNOWN = objection(
     "restore-key-unknown",
     "we can't tell whether {subject} has the key of the encrypted backup {volume}",
     "Repair SSH to {subject}",
-    Cause.UNKNOWN,
+    ObjectionKind.UNKNOWN,
 )
 NO_KEY = objection(
     "restore-no-key",

@@ -11,7 +11,7 @@ from pytest_pveha.terms.finding import Code, Finding, define
 Objections = Iterator[Finding]
 
 
-class Cause(Enum):
+class ObjectionKind(Enum):
     """What an objection is about. Each refuses the fault; readiness tests and plans tell them apart."""
 
     SITE = auto()
@@ -24,16 +24,16 @@ class Cause(Enum):
     """A question without an answer."""
 
 
-CAUSES: Final[dict[str, Cause]] = {}
+CAUSES: Final[dict[str, ObjectionKind]] = {}
 """The code of each objection → its kind of cause."""
 
 
-def objection(name: str, headline: str, remedy: str, cause: Cause = Cause.SITE) -> Code:
+def objection(name: str, headline: str, remedy: str, cause: ObjectionKind = ObjectionKind.SITE) -> Code:
     """Define the code of an objection."""
     CAUSES[name] = cause
     return define(name, headline, remedy, "unsafe")
 
 
-def cause_of(finding: Finding) -> Cause:
+def cause_of(finding: Finding) -> ObjectionKind:
     """Return the kind of an objection's cause. A finding of a readiness check is about the site."""
-    return CAUSES.get(finding.code, Cause.SITE)
+    return CAUSES.get(finding.code, ObjectionKind.SITE)

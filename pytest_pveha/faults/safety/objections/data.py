@@ -8,8 +8,8 @@ from dataclasses import dataclass
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Reach
-from pytest_pveha.faults.safety.objections.codes import Cause, Objections, objection
-from pytest_pveha.faults.safety.objections.survey import Survey, Terms
+from pytest_pveha.faults.safety.objections.codes import ObjectionKind, Objections, objection
+from pytest_pveha.faults.safety.objections.survey import FaultSurvey, Terms
 from pytest_pveha.faults.safety.objections.words import gib, only
 from pytest_pveha.handles.ceph.status import serves, whole
 from pytest_pveha.observe.ceph_facts.ceph_map import STATUS_TIMEOUT, read, settled
@@ -49,7 +49,7 @@ class CephState:
     """Why it cannot be told whether Ceph is clean; empty if it can."""
 
 
-class CephSurvey(Survey):
+class CephSurvey(FaultSurvey):
     """Ceph, asked about what would be lost."""
 
     def __init__(self, observer: Observer, terms: Terms, reach: Reach) -> None:
@@ -115,7 +115,7 @@ NOT_CLEAN = objection(
     "ceph-still-recovering",
     "not all of Ceph's placement groups are active+clean",
     "Wait until `ceph status` shows that they are",
-    Cause.PASSING,
+    ObjectionKind.PASSING,
 )
 LAST_COPIES = objection(
     "ceph-last-copies",
@@ -126,7 +126,7 @@ COPIES_UNKNOWN = objection(
     "ceph-copies-unknown",
     "we can't tell whether Ceph would go on serving data after this fault and those that are active",
     "Repeat the test when `ceph status` shows all placement groups active+clean",
-    Cause.UNKNOWN,
+    ObjectionKind.UNKNOWN,
 )
 
 
@@ -161,7 +161,7 @@ STOP_UNKNOWN = objection(
     "ceph-ok-to-stop-unknown",
     "we can't tell whether Ceph can spare OSDs {osds}",
     "Check that `ceph osd ok-to-stop` works over SSH on the other nodes",
-    Cause.UNKNOWN,
+    ObjectionKind.UNKNOWN,
 )
 NEEDED = objection(
     "ceph-not-ok-to-stop",
@@ -182,7 +182,7 @@ MAPS_UNKNOWN = objection(
     "ceph-maps-unknown",
     "Ceph's maps could not be read, so we can't tell what would be left",
     "Check that `ceph osd dump` works over SSH on the nodes",
-    Cause.UNKNOWN,
+    ObjectionKind.UNKNOWN,
 )
 TOO_FULL = objection(
     "ceph-rebuild-too-big",

@@ -7,13 +7,13 @@ from dataclasses import replace
 from functools import cached_property
 
 from pytest_pveha.faults.fault import Reach
-from pytest_pveha.faults.safety.objections.codes import Cause, Objections, objection
-from pytest_pveha.faults.safety.objections.survey import Survey
+from pytest_pveha.faults.safety.objections.codes import ObjectionKind, Objections, objection
+from pytest_pveha.faults.safety.objections.survey import FaultSurvey
 from pytest_pveha.handles.cluster.access import HOW
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.node import PROCESSES
 from pytest_pveha.handles.storage import replication
-from pytest_pveha.observe.failover.model import Loss, Outcome, failover
+from pytest_pveha.observe.failover.model import GuestOutcome, LostParts, failover
 from pytest_pveha.observe.failover.placement import NOWHERE, places
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.terms.finding import Finding, literal
@@ -21,7 +21,7 @@ from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.left_out import RULED_OUT
 
 
-class GuestSurvey(Survey):
+class GuestSurvey(FaultSurvey):
     """Where guests run, and where HA may start them."""
 
     @cached_property
@@ -72,9 +72,9 @@ class GuestSurvey(Survey):
     def cluster_state(self) -> ClusterState:
         return ClusterState(self.site)
 
-    def outcomes(self, reach: Reach) -> Mapping[str, Outcome]:
+    def outcomes(self, reach: Reach) -> Mapping[str, GuestOutcome]:
         """Return what becomes of the guests of the nodes that are lost or emptied."""
-        loss = Loss(reach.nodes, reach.guests.emptied, reach.guests.moved_by_operator)
+        loss = LostParts(reach.nodes, reach.guests.emptied, reach.guests.moved_by_operator)
         # without quorum nothing is taken over; each node starts its own guests again
         if reach.quorum.intended or reach.guests.evacuated or not self.proxmox or not loss.nodes | loss.emptied:
             return {}
@@ -83,10 +83,10 @@ class GuestSurvey(Survey):
         return self._outcomes[loss]
 
     @cached_property
-    def _outcomes(self) -> dict[Loss, Mapping[str, Outcome]]:
+    def _outcomes(self) -> dict[LostParts, Mapping[str, GuestOutcome]]:
         return {}
 
-    def _failover(self, loss: Loss) -> Mapping[str, Outcome]:
+    def _failover(self, loss: LostParts) -> Mapping[str, GuestOutcome]:
         cluster = self.cluster_state
         cluster.read_hardware(cluster.ha.recovered_from(loss.nodes))
         return failover(replace(cluster.state, replicas=lambda sid: self.replicas.get(sid, ())), loss)
@@ -157,14 +157,14 @@ RULE_UNKNOWN = objection(
     "ha-rule-not-understood",
     "we can't tell where HA may start {subject}",
     "Read its rule in `ha-manager rules config`, and report it to us if it is valid",
-    Cause.UNKNOWN,
+    ObjectionKind.UNKNOWN,
 )
 NO_NODE = objection(
     "no-node-allowed",
     "{subject} would stay down until {node} is back, because HA's rules leave it no other node",
     "If that is intended, write `stay_down: [{stay_down}]` into the inventory's block consent. If not, allow another "
     "node (`ha-manager rules config`; PVE 8: `ha-manager groupconfig`)",
-    Cause.RUN,
+    ObjectionKind.RUN,
 )
 NO_MEMORY = objection(
     "no-memory-left",
@@ -233,7 +233,7 @@ def replicas(survey: GuestSurvey, reach: Reach) -> Objections:
             yield NO_REPLICA(sid, node=one.home, targets=bare)
 
 
-def _bare(survey: GuestSurvey, outcome: Outcome) -> list[str]:
+def _bare(survey: GuestSurvey, outcome: GuestOutcome) -> list[str]:
     """Return the nodes without a replica on which HA may start a replicated guest."""
     return [node for node in outcome.options if node not in survey.replicas.get(outcome.sid, outcome.options)]
 
@@ -242,7 +242,7 @@ PROTECTED = objection(
     "never-touch",
     "the fault would reach {subject}, which consent.never_touch protects",
     "Move protected guests to a node that isn't tested, or waive the test",
-    Cause.RUN,
+    ObjectionKind.RUN,
 )
 
 
@@ -252,7 +252,10 @@ def never_touch(survey: GuestSurvey, reach: Reach) -> Objections:
 
 _PERMIT = "Add it to `guests:` or to consent.bystanders in the inventory, or move it away"
 BYSTANDER = objection(
-    "bystander-would-go-down", "{subject} on {node} would go down, and nobody has permitted that", _PERMIT, Cause.RUN
+    "bystander-would-go-down",
+    "{subject} on {node} would go down, and nobody has permitted that",
+    _PERMIT,
+    ObjectionKind.RUN,
 )
 
 
@@ -266,7 +269,7 @@ HIDDEN = objection(
     "guest-hidden-from-token",
     "{subject} runs on {node}, but our API token can't see it, so we can't tell whether it may be touched",
     f"The token needs VM.Audit on that guest; {literal(HOW)}",
-    Cause.RUN,
+    ObjectionKind.RUN,
 )
 
 
@@ -278,7 +281,10 @@ def unseen(survey: GuestSurvey, reach: Reach) -> Objections:
 
 
 WOULD_HANG = objection(
-    "bystander-would-hang", "the writes of {subject} would hang, and nobody has permitted that", _PERMIT, Cause.RUN
+    "bystander-would-hang",
+    "the writes of {subject} would hang, and nobody has permitted that",
+    _PERMIT,
+    ObjectionKind.RUN,
 )
 
 

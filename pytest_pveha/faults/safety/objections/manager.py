@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from functools import cached_property
 
 from pytest_pveha.faults.fault import Reach
-from pytest_pveha.faults.safety.objections.codes import Cause, Objections, objection
+from pytest_pveha.faults.safety.objections.codes import ObjectionKind, Objections, objection
 from pytest_pveha.faults.safety.objections.guests import GuestSurvey, touched
 from pytest_pveha.handles.cluster.cluster import NOBODY, GuestRow, Manager, RunningTask
 from pytest_pveha.handles.node import ClockOffset
@@ -70,7 +70,7 @@ ARMED_UNKNOWN = objection(
     "ha-armed-unknown",
     "we can't tell whether HA is armed",
     "Check with `ha-manager status` that there is a CRM master",
-    Cause.UNKNOWN,
+    ObjectionKind.UNKNOWN,
 )
 DISARMED = objection(
     "ha-is-disarmed",
@@ -106,7 +106,7 @@ WATCHDOG_UNKNOWN = objection(
     "watchdog-use-unknown",
     "we can't tell whether the watchdog of {subject} is in use, so stopping watchdog-mux might reset it",
     _SPARE_IT,
-    Cause.UNKNOWN,
+    ObjectionKind.UNKNOWN,
 )
 
 
@@ -119,14 +119,16 @@ def watchdog(survey: ManagerSurvey, reach: Reach) -> Objections:
 
 
 _WAIT = "Wait until that has ended"
-TASK = objection("task-under-way", "the task {task} is running on {subject}", _WAIT, Cause.PASSING)
-LOCKED = objection("guest-locked-by-task", "{subject} is locked ({lock}) by a running task", _WAIT, Cause.PASSING)
+TASK = objection("task-under-way", "the task {task} is running on {subject}", _WAIT, ObjectionKind.PASSING)
+LOCKED = objection(
+    "guest-locked-by-task", "{subject} is locked ({lock}) by a running task", _WAIT, ObjectionKind.PASSING
+)
 STALE_LOCK = objection(
     "stale-lock",
     "{subject} is locked ({lock}), but no task is working on it",
     "If the lock was left behind, type `{tool} unlock {number}` on {node}",
 )
-MOVING = objection("ha-at-work", "HA is still working on {subject} (state {state})", _WAIT, Cause.PASSING)
+MOVING = objection("ha-at-work", "HA is still working on {subject} (state {state})", _WAIT, ObjectionKind.PASSING)
 
 
 def stale_lock(guest: GuestRow, tasks: Sequence[RunningTask]) -> Finding | None:
@@ -171,13 +173,13 @@ def given_up(survey: ManagerSurvey, reach: Reach) -> Objections:
 
 
 CLOCK_UNKNOWN = objection(
-    "clock-unknown", "the clock of {subject} could not be read", "Repair SSH to {subject}", Cause.UNKNOWN
+    "clock-unknown", "the clock of {subject} could not be read", "Repair SSH to {subject}", ObjectionKind.UNKNOWN
 )
 CLOCK_VAGUE = objection(
     "clock-too-vague",
     "SSH to {subject} is so slow that we know its clock only to ± {error:.1f} s",
     "Run the tests from a machine with a faster connection to the nodes",
-    Cause.RUN,
+    ObjectionKind.RUN,
 )
 CLOCKS_APART = objection(
     "clocks-apart",

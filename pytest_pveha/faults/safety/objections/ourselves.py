@@ -9,9 +9,9 @@ from ipaddress import ip_address
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Reach
-from pytest_pveha.faults.safety.objections.codes import Cause, Objections, objection
+from pytest_pveha.faults.safety.objections.codes import ObjectionKind, Objections, objection
 from pytest_pveha.faults.safety.objections.guests import hit
-from pytest_pveha.faults.safety.objections.survey import Survey
+from pytest_pveha.faults.safety.objections.survey import FaultSurvey
 from pytest_pveha.faults.safety.objections.words import listed, only
 from pytest_pveha.handles.cluster.access import HOW
 from pytest_pveha.handles.cluster.cluster import GuestRow
@@ -48,7 +48,7 @@ AGENT_USED = "VM.GuestAgent.Unrestricted|VM.Monitor"
 """Any one of these is enough, as PVE writes it: VM.Monitor before PVE 9, the others since (API2/Qemu/Agent.pm)."""
 
 
-class OwnSurvey(Survey):
+class OwnSurvey(FaultSurvey):
     """Where we are, which nodes we reach, and what our API token may do."""
 
     @cached_property
@@ -108,7 +108,7 @@ class OwnSurvey(Survey):
 
 _OUTSIDE = "Run the tests from a machine outside the cluster"
 INSIDE = objection(
-    "run-inside-cluster", "the tests run in {subject}, a guest of the cluster under test", _OUTSIDE, Cause.RUN
+    "run-inside-cluster", "the tests run in {subject}, a guest of the cluster under test", _OUTSIDE, ObjectionKind.RUN
 )
 
 
@@ -136,13 +136,13 @@ ROUTE_UNKNOWN = objection(
     "route-unknown",
     "we can't tell whether our connection to {subject} runs through another node",
     "Check that `printenv SSH_CONNECTION` works over SSH on {subject}",
-    Cause.UNKNOWN,
+    ObjectionKind.UNKNOWN,
 )
 ROUTE_LOST = objection(
     "route-through-victim",
     "our connection to {node} runs through {subject} ({address}), so we could neither watch nor undo its loss",
     f"{_OUTSIDE}, without a node as jump host",
-    Cause.RUN,
+    ObjectionKind.RUN,
 )
 
 
@@ -160,7 +160,7 @@ NO_PRIVILEGE = objection(
     "token-lacks-privilege",
     "our API token lacks {privilege} on {paths}, which it needs {purpose}",
     f"The token needs {{privilege}}; {literal(HOW)}",
-    Cause.RUN,
+    ObjectionKind.RUN,
 )
 
 

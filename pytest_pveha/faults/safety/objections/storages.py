@@ -7,8 +7,8 @@ from functools import cached_property
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Reach
-from pytest_pveha.faults.safety.objections.codes import Cause, Objections, objection
-from pytest_pveha.faults.safety.objections.survey import Survey
+from pytest_pveha.faults.safety.objections.codes import ObjectionKind, Objections, objection
+from pytest_pveha.faults.safety.objections.survey import FaultSurvey
 from pytest_pveha.handles.site import Site
 from pytest_pveha.terms.finding import Finding
 
@@ -16,13 +16,13 @@ NOT_HEALTHY = objection(
     "storage-not-healthy",
     "storage {subject} isn't healthy, according to storages.{subject}.healthy",
     "Run that command by hand. If a resync takes longer, raise storages.{subject}.healthy_within",
-    Cause.PASSING,
+    ObjectionKind.PASSING,
 )
 HEALTH_UNKNOWN = objection(
     "storage-health-unknown",
     "we can't tell whether storage {subject} is healthy",
     "Correct storages.{subject}.healthy in the inventory; the program runs on the test machine",
-    Cause.UNKNOWN,
+    ObjectionKind.UNKNOWN,
 )
 
 
@@ -40,7 +40,7 @@ def may_cost_copies(reach: Reach) -> bool:
     return bool(reach.nodes or reach.guests.hung)
 
 
-class StorageSurvey(Survey):
+class StorageSurvey(FaultSurvey):
     """The storages that have a command for their health."""
 
     @cached_property

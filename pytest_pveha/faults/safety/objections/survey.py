@@ -50,7 +50,7 @@ class Terms:
         return task_type(task.type).busy and not is_elsewhere
 
 
-class Survey:
+class FaultSurvey:
     """The site before one fault. Each question is asked when a rule needs it, and once.
 
     A question to the cluster raises SiteError if it has no answer. What a single node does not answer is missing from

@@ -7,8 +7,8 @@ from functools import cached_property
 
 from pytest_pveha.clock import READ
 from pytest_pveha.faults.fault import Reach
-from pytest_pveha.faults.safety.objections.codes import Cause, Objections, objection
-from pytest_pveha.faults.safety.objections.survey import CONFIG, Survey
+from pytest_pveha.faults.safety.objections.codes import ObjectionKind, Objections, objection
+from pytest_pveha.faults.safety.objections.survey import CONFIG, FaultSurvey
 from pytest_pveha.faults.safety.objections.words import only
 from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.cluster.cluster import Totem
@@ -30,7 +30,7 @@ QDEVICE_WAIT = 30.0
 """Seconds that votequorum waits for a qdevice that does not answer (corosync-qdevice, sync_timeout)."""
 
 
-class VoteSurvey(Survey):
+class VoteSurvey(FaultSurvey):
     """What corosync is configured to do, and what it does."""
 
     @cached_property
@@ -84,7 +84,7 @@ VOTES_UNKNOWN = objection(
     "votes-unknown",
     "no node reports its votes, so we can't tell whether the rest would stay quorate",
     "Check that `{command}` works over SSH on the nodes, and returns quickly",
-    Cause.UNKNOWN,
+    ObjectionKind.UNKNOWN,
 )
 NOT_QUORATE = objection(
     "not-quorate-now",
@@ -165,13 +165,13 @@ SHARED_UNKNOWN = objection(
     "cluster-corosync-conf-unknown",
     "the cluster's corosync.conf could not be read, so we can't compare the nodes' copies",
     "Repair SSH to the nodes",
-    Cause.UNKNOWN,
+    ObjectionKind.UNKNOWN,
 )
 CONFIG_UNKNOWN = objection(
     "node-corosync-conf-unknown",
     "the corosync.conf of {subject} could not be read",
     "Repair SSH to {subject}",
-    Cause.UNKNOWN,
+    ObjectionKind.UNKNOWN,
 )
 CONFIG_DIFFERS = objection(
     "corosync-conf-differs",

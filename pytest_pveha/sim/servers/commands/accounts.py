@@ -5,7 +5,7 @@ from __future__ import annotations
 from pytest_pveha.sim.servers import generated_files
 from pytest_pveha.sim.servers.accounts import ACCOUNTS, FILES, GROUPS, group_line
 from pytest_pveha.sim.servers.commands.registry import command
-from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.shell import Invocation, Result
 
 _UNKNOWN = 2
@@ -47,7 +47,7 @@ def _getent(call: Invocation) -> Result:
     return Result(1, err="Unknown database: " + " ".join(call.args[:1]) + "\n")
 
 
-def _hosts(facts: Facts, name: str) -> Result:
+def _hosts(facts: NodeFacts, name: str) -> Result:
     """Look the name up in /etc/hosts."""
     rows = (line.partition("#")[0].split() for line in (generated_files.content(facts, "/etc/hosts") or "").split("\n"))
     row = next((row for row in rows if name in row[1:]), None)

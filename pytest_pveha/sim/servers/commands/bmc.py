@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from pytest_pveha.sim.servers.commands.registry import command
-from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.shell import STDIN, Invocation, Result
 from pytest_pveha.sim.world.files import FileTrouble
 from pytest_pveha.sim.world.model import Node
@@ -80,7 +80,7 @@ def _ipmitool(call: Invocation) -> Result:
     return Result(done.status, done.out, err, wait=wait)
 
 
-def _heard(facts: Facts, node: str) -> bool:
+def _heard(facts: NodeFacts, node: str) -> bool:
     """Return whether that node's BMC answers this node."""
     return facts.world.bmc_spec(node).state == "answering" and facts.world.bmc_reachable(node, facts.node.name)
 
@@ -117,7 +117,7 @@ def _asked(call: Invocation) -> _Asked:
     )
 
 
-def _answer(facts: Facts, machine: Node, words: tuple[str, ...]) -> Result:
+def _answer(facts: NodeFacts, machine: Node, words: tuple[str, ...]) -> Result:
     """Return the answer of that machine's BMC."""
     match words:
         case ("chassis", "power", "status") | ("power", "status") | ("chassis", "power"):

@@ -7,14 +7,14 @@ import json
 
 from pytest_pveha.sim.servers.commands.acts import attempt
 from pytest_pveha.sim.servers.commands.registry import command, option
-from pytest_pveha.sim.servers.facts import KERNEL, Facts, date_text
+from pytest_pveha.sim.servers.facts import KERNEL, NodeFacts, date_text
 from pytest_pveha.sim.servers.shell import Invocation, Result
 from pytest_pveha.sim.world import versions
 from pytest_pveha.sim.world.files import Stalled
 from pytest_pveha.sim.world.model import Node
 
 
-def _quorum_text(facts: Facts, *, hexadecimal: bool) -> str:
+def _quorum_text(facts: NodeFacts, *, hexadecimal: bool) -> str:
     view, node = facts.view, facts.node
     nodes, device = len(view.members), bool(facts.world.spec.qdevice)
     two_node = facts.two_node
@@ -39,7 +39,7 @@ def _quorum_text(facts: Facts, *, hexadecimal: bool) -> str:
     )
 
 
-def _membership_text(facts: Facts, *, hexadecimal: bool) -> str:
+def _membership_text(facts: NodeFacts, *, hexadecimal: bool) -> str:
     """Who votes. Flags of the device's column: alive, votes for us, does not know a master (corosync-quorumtool(8)).
 
     Alive is the daemon on that node, also while it looks for qnetd (seen).
@@ -58,7 +58,7 @@ def _membership_text(facts: Facts, *, hexadecimal: bool) -> str:
     return text
 
 
-def _device_flags(facts: Facts, node: Node) -> str:
+def _device_flags(facts: NodeFacts, node: Node) -> str:
     return f"A,{'V' if facts.world.corosync.device.counted(node) else 'NV'},NMW"
 
 
@@ -181,7 +181,7 @@ def _ha_manager(call: Invocation) -> Result:
             return Result(255, err="ERROR: unknown command 'ha-manager " + " ".join(call.args) + "'\n")
 
 
-def _crm_command(facts: Facts, words: list[str]) -> Result:
+def _crm_command(facts: NodeFacts, words: list[str]) -> Result:
     """Queue a command for the master's next round."""
     match words:
         case ["node-maintenance", ("enable" | "disable") as verb, name]:
@@ -197,13 +197,13 @@ def _crm_command(facts: Facts, words: list[str]) -> Result:
     return _queue(facts, line)
 
 
-def _queue(facts: Facts, line: str) -> Result:
+def _queue(facts: NodeFacts, line: str) -> Result:
     if facts.node.syncing:
         raise Stalled
     return attempt(lambda: facts.world.crm_command(facts.node.name, line))
 
 
-def _ha_text(facts: Facts) -> str:
+def _ha_text(facts: NodeFacts) -> str:
     names = {"quorum": "quorum", "master": "master", "fencing": "fencing", "lrm": "lrm", "service": "service"}
     return "".join(f"{names[entry['type']]} {entry['status']}\n" for entry in facts.ha_current)
 

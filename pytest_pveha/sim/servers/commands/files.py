@@ -11,11 +11,11 @@ from fnmatch import fnmatchcase
 from pytest_pveha.sim.servers import generated_files
 from pytest_pveha.sim.servers.accounts import GROUPS
 from pytest_pveha.sim.servers.commands.registry import command, option, options
-from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.luns import fabrics
 from pytest_pveha.sim.servers.shell import Invocation, Result
 from pytest_pveha.sim.world.files import IS_FOLDER, NO_SUCH, FileTrouble, NodeFiles
-from pytest_pveha.sim.world.model import Entry
+from pytest_pveha.sim.world.model import FileEntry
 
 _USRMERGE = re.compile(r"^/(?=s?bin/)")
 """Links to the folders below /usr (Debian, "usrmerge")."""
@@ -24,11 +24,11 @@ _SPECIAL = re.compile(r"\\?[+?|(){}]")
 _CLASSES = {"space": r"\s", "blank": r" \t", "digit": r"\d", "alpha": "a-zA-Z", "alnum": "a-zA-Z0-9"}
 
 
-def _files(facts: Facts) -> NodeFiles:
+def _files(facts: NodeFacts) -> NodeFiles:
     return facts.world.files[facts.node.name]
 
 
-def _read(facts: Facts, path: str) -> str:
+def _read(facts: NodeFacts, path: str) -> str:
     content = generated_files.content(facts, path)
     if content is not None:
         return content
@@ -37,12 +37,12 @@ def _read(facts: Facts, path: str) -> str:
     return _files(facts).read(path)
 
 
-def _is_folder(facts: Facts, path: str) -> bool:
+def _is_folder(facts: NodeFacts, path: str) -> bool:
     entry = _files(facts).find(path)
     return generated_files.is_folder(facts, path) or (entry is not None and entry.is_folder)
 
 
-def _exists(facts: Facts, path: str) -> bool:
+def _exists(facts: NodeFacts, path: str) -> bool:
     return (
         _is_folder(facts, path)
         or generated_files.content(facts, path) is not None
@@ -156,7 +156,7 @@ def _mv(call: Invocation) -> Result:
     )
 
 
-def _moves_a_guest(facts: Facts, old: str, new: str) -> bool:
+def _moves_a_guest(facts: NodeFacts, old: str, new: str) -> bool:
     """Give the guest to another node if these paths say so (pve-docs 9.2, pmxcfs.adoc, "Recovery")."""
     world, named = facts.world, _GUESTS_FILE.fullmatch(old)
     guest = world.guests.get(int(named["vmid"])) if named else None
@@ -302,9 +302,9 @@ def _stat(call: Invocation) -> Result:
     return Result(1 if err else 0, out, err)
 
 
-def _told_of(facts: Facts, path: str) -> dict[str, str]:
+def _told_of(facts: NodeFacts, path: str) -> dict[str, str]:
     """Return stat(1)'s values for a file, by their format letter."""
-    entry = _files(facts).find(path) or Entry(generated_files.content(facts, path), 0o644)
+    entry = _files(facts).find(path) or FileEntry(generated_files.content(facts, path), 0o644)
     group = "www-data" if path.startswith("/etc/pve") else "root"
     return {
         "a": f"{entry.mode:o}",
@@ -356,7 +356,7 @@ def _test(call: Invocation) -> Result:
     return Result(0 if holds == wanted else 1)
 
 
-def _below(facts: Facts, folder: str) -> list[str]:
+def _below(facts: NodeFacts, folder: str) -> list[str]:
     """The files below a folder, however deep, without what symbolic links lead to."""
     files = _files(facts)
     paths = [path for path in (*generated_files.guest_files(facts), *fabrics(facts)) if path.startswith(f"{folder}/")]

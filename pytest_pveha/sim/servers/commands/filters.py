@@ -6,11 +6,11 @@ import re
 import shlex
 
 from pytest_pveha.sim.servers.commands.registry import command
-from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.nft_syntax import FAMILIES, NftTrouble, apply, listed
 from pytest_pveha.sim.servers.shell import Invocation, Result
 from pytest_pveha.sim.world.files import FileTrouble
-from pytest_pveha.sim.world.network import IN, OUT, Chain, Rule, Table
+from pytest_pveha.sim.world.network import IN, OUT, Chain, FirewallRule, FirewallTable
 
 _IPTABLES = "ip filter"
 _VERDICTS = ("DROP", "ACCEPT", "REJECT", "RETURN")
@@ -52,10 +52,10 @@ def _nft(call: Invocation) -> Result:
     return Result()
 
 
-def _listed(facts: Facts, table: Table) -> str:
+def _listed(facts: NodeFacts, table: FirewallTable) -> str:
     network = facts.world.network
 
-    def counts(rule: Rule) -> tuple[int, int]:
+    def counts(rule: FirewallRule) -> tuple[int, int]:
         packets = network.count(facts.node, rule)
         return packets, network.bytes_of(packets)
 
@@ -81,7 +81,7 @@ class _Trouble(Exception):
 def _iptables(call: Invocation) -> Result:
     facts = call.facts
     tables = facts.world.network.tables(facts.node)
-    table = tables.get(_IPTABLES) or Table(_IPTABLES, "", {n: Chain(n, hook) for n, hook in _BUILT_IN.items()})
+    table = tables.get(_IPTABLES) or FirewallTable(_IPTABLES, "", {n: Chain(n, hook) for n, hook in _BUILT_IN.items()})
     args = [arg for arg in call.args if arg not in ("-w", "--wait", "-n", "-v")]
     try:
         out = _apply(facts, table, args)
@@ -94,7 +94,7 @@ def _iptables(call: Invocation) -> Result:
     return Result()
 
 
-def _apply(facts: Facts, table: Table, args: list[str]) -> str | None:
+def _apply(facts: NodeFacts, table: FirewallTable, args: list[str]) -> str | None:
     """Change the table as requested, or return the requested text."""
     match args:
         case ["-N", name]:
@@ -134,13 +134,13 @@ def _apply(facts: Facts, table: Table, args: list[str]) -> str | None:
     return None
 
 
-def _chain(table: Table, name: str) -> Chain:
+def _chain(table: FirewallTable, name: str) -> Chain:
     if name not in table.chains:
         raise _Trouble("No chain/target/match by that name.")
     return table.chains[name]
 
 
-def _delete_chain(table: Table, name: str) -> None:
+def _delete_chain(table: FirewallTable, name: str) -> None:
     chain = _chain(table, name)
     if name in _BUILT_IN or any(r.verdict == f"jump {name}" for c in table.chains.values() for r in c.rules):
         raise _Trouble("Device or resource busy." if name not in _BUILT_IN else "Invalid argument.", _IN_USE)
@@ -149,8 +149,8 @@ def _delete_chain(table: Table, name: str) -> None:
     del table.chains[name]
 
 
-def _rule(table: Table, words: list[str]) -> Rule:
-    rule, rest = Rule("", counter=True), list(words)
+def _rule(table: FirewallTable, words: list[str]) -> FirewallRule:
+    rule, rest = FirewallRule("", counter=True), list(words)
     text: list[str] = []
     while rest:
         key = rest.pop(0)
@@ -193,14 +193,14 @@ def _rule(table: Table, words: list[str]) -> Rule:
     return rule
 
 
-def _specified(table: Table, only: str | None) -> str:
+def _specified(table: FirewallTable, only: str | None) -> str:
     """Return the rules as ``iptables -S`` prints them."""
     chosen = [_chain(table, only)] if only is not None else list(table.chains.values())
     heads = [f"-P {c.name} ACCEPT" if c.name in _BUILT_IN else f"-N {c.name}" for c in chosen]
     return "".join(f"{line}\n" for line in [*heads, *(f"-A {c.name} {r.text}" for c in chosen for r in c.rules)])
 
 
-def _counted(facts: Facts, table: Table, only: str | None) -> str:
+def _counted(facts: NodeFacts, table: FirewallTable, only: str | None) -> str:
     """Return the rules with their counters, as ``iptables -nvL`` prints them, roughly."""
     network, out = facts.world.network, ""
     for chain in [_chain(table, only)] if only is not None else table.chains.values():

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from pytest_pveha.sim.servers.commands.registry import command
-from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.shell import Invocation, Result
 
 
-def go_down(facts: Facts, args: list[str], *, reboot: bool) -> Result:
+def go_down(facts: NodeFacts, args: list[str], *, reboot: bool) -> Result:
     """Begin the node's shutdown; the shell runs on until it is stopped."""
     if args:
         return Result(1, err=f"{' '.join(args)}: not played here\n")

@@ -6,7 +6,7 @@ A container's monitor and its init are one process here. Format: lxc-info(1) wit
 from __future__ import annotations
 
 from pytest_pveha.sim.servers.commands.registry import command, option
-from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.shell import Invocation, Result
 from pytest_pveha.sim.world.files import Stalled
 from pytest_pveha.sim.world.model import Guest, GuestProcess
@@ -14,7 +14,7 @@ from pytest_pveha.sim.world.model import Guest, GuestProcess
 _DEADLY = frozenset({"-9", "-KILL", "-SIGKILL"})
 
 
-def processes_here(facts: Facts) -> list[tuple[Guest, GuestProcess]]:
+def processes_here(facts: NodeFacts) -> list[tuple[Guest, GuestProcess]]:
     """Return the guests that run on the node, with their processes."""
     name = facts.node.name
     return [(guest, guest.processes[name]) for guest in facts.world.guests.values() if name in guest.processes]

@@ -16,7 +16,7 @@ from pytest_pveha.sim.servers.commands.new_guests import (
     with_new_drives,
 )
 from pytest_pveha.sim.servers.commands.registry import command, long_options
-from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.shell import Invocation, Result
 from pytest_pveha.sim.world.configs import config_of, rewrite
 from pytest_pveha.sim.world.model import Guest, Refused
@@ -42,7 +42,7 @@ def _qm(call: Invocation) -> Result:
     return Result(255, err="ERROR: unknown command 'qm " + " ".join(call.args) + "'\n")
 
 
-def _create(facts: Facts, vmid: int, words: list[str]) -> Result:
+def _create(facts: NodeFacts, vmid: int, words: list[str]) -> Result:
     """Make or restore a guest. Only pct takes an archive before its options."""
     restore = partial(facts.world.restores.begin, facts.node, user="root@pam")
     if words and not words[0].startswith("-"):
@@ -54,7 +54,7 @@ def _create(facts: Facts, vmid: int, words: list[str]) -> Result:
     return create(facts, vmid, given)
 
 
-def _about(facts: Facts, guest: Guest, words: list[str]) -> Result | None:
+def _about(facts: NodeFacts, guest: Guest, words: list[str]) -> Result | None:
     """Run a command about a guest of this node; None if it is unknown."""
     world = facts.world
     match words:
@@ -84,7 +84,7 @@ def _about(facts: Facts, guest: Guest, words: list[str]) -> Result | None:
     return None
 
 
-def _awaited(facts: Facts, begin: Callable[[], str]) -> Result:
+def _awaited(facts: NodeFacts, begin: Callable[[], str]) -> Result:
     """Begin a task, and return its log when it has ended. For an HA guest, the task only writes the request down."""
     try:
         upid = begin()
@@ -99,7 +99,7 @@ def _awaited(facts: Facts, begin: Callable[[], str]) -> Result:
     return Result(until=lambda: task.endtime is not None, then=ended)
 
 
-def _set(facts: Facts, guest: Guest, given: dict[str, str]) -> Result:
+def _set(facts: NodeFacts, guest: Guest, given: dict[str, str]) -> Result:
     """Change the configuration. Of a VM that is logged (qemu-server, API2/Qemu.pm), of a container it isn't."""
     done = attempt(partial(rewrite, facts.world, guest, with_new_drives(facts, guest, with_macs(facts, given)), []))
     if guest.created and not done.status:
@@ -111,7 +111,7 @@ def _set(facts: Facts, guest: Guest, given: dict[str, str]) -> Result:
     return Result(out=f"update VM {guest.vmid}: {words}\n")
 
 
-def _destroy(facts: Facts, guest: Guest, options: list[str]) -> Result:
+def _destroy(facts: NodeFacts, guest: Guest, options: list[str]) -> Result:
     """Destroy the guest, and wait until it is gone."""
     given = {name.lstrip("-") for name in options}
     world = facts.world
@@ -139,12 +139,12 @@ def _exec(call: Invocation, vmid: str, words: list[str]) -> Result:
     return Result(*facts.world.canaries.run(guest, process, words, call.input))
 
 
-def _no_such_guest(facts: Facts, vmid: str) -> Result:
+def _no_such_guest(facts: NodeFacts, vmid: str) -> Result:
     path = f"nodes/{facts.node.name}/qemu-server/{vmid}.conf"
     return Result(2, err=f"Configuration file '{path}' does not exist\n")
 
 
-def _guest_table(facts: Facts, guests: list[Guest]) -> str:
+def _guest_table(facts: NodeFacts, guests: list[Guest]) -> str:
     out = "      VMID NAME                 STATUS     MEM(MB)    BOOTDISK(GB) PID       \n"
     for guest in sorted(guests, key=lambda guest: guest.vmid):
         process = guest.processes.get(facts.node.name)

@@ -7,7 +7,7 @@ import re
 from datetime import UTC, datetime
 
 from pytest_pveha.sim.servers.commands.registry import command, option, options
-from pytest_pveha.sim.servers.facts import Facts, clock_text, digest
+from pytest_pveha.sim.servers.facts import NodeFacts, clock_text, digest
 from pytest_pveha.sim.servers.shell import Invocation, Result
 from pytest_pveha.sim.world.model import JournalLine
 
@@ -68,7 +68,7 @@ def _journalctl(call: Invocation) -> Result:
     return Result(out="".join(f"{text}\n" for text in out))
 
 
-def _boots(facts: Facts) -> list[dict[str, object]]:
+def _boots(facts: NodeFacts) -> list[dict[str, object]]:
     """``--list-boots -o json`` (systemd 252 and 257). The node was rebooted once before the simulation began."""
     spans: dict[str, tuple[float, float]] = {}
     for line in facts.node.journal:
@@ -108,7 +108,7 @@ def _priority(text: str | None) -> int:
     return _PRIORITIES.index(text) if text in _PRIORITIES else int(text or len(_PRIORITIES))
 
 
-def _boot(facts: Facts, args: list[str]) -> str | None:
+def _boot(facts: NodeFacts, args: list[str]) -> str | None:
     """The boot asked for by -b (the present one), ``-b -1``, or an id; None for all."""
     boots = list(dict.fromkeys(line.boot_id for line in facts.node.journal))
     for at, arg in enumerate(args):

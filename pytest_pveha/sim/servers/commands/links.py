@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pytest_pveha.sim.servers.commands.guest_processes import processes_here
 from pytest_pveha.sim.servers.commands.registry import command
 from pytest_pveha.sim.servers.commands.traffic import ip_link
-from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.generated_files import ROUTER
 from pytest_pveha.sim.servers.links import further_links, link_to, links, links_with_addresses
 from pytest_pveha.sim.servers.shell import Invocation, Result
@@ -50,13 +50,13 @@ def _ip(call: Invocation) -> Result:
     return Result(255, err=f'Object "{" ".join(words)}" is unknown, try "ip help".\n')
 
 
-def _route(facts: Facts, address: str) -> dict[str, str]:
+def _route(facts: NodeFacts, address: str) -> dict[str, str]:
     link = link_to(facts, address)
     own = (one["local"] for row in links_with_addresses(facts) if row["ifname"] == link for one in row["addr_info"])
     return {"dst": address, "dev": link, "prefsrc": next(own, facts.world.network.management(facts.node))}
 
 
-def _one(facts: Facts, what: str, name: str, family: str) -> Result:
+def _one(facts: NodeFacts, what: str, name: str, family: str) -> Result:
     """``link show NAME``, ``addr show NAME`` or ``--json link show NAME``."""
     line = _lines(facts).get(name)
     if line is None:
@@ -76,7 +76,7 @@ def _one(facts: Facts, what: str, name: str, family: str) -> Result:
     return Result(out=text)
 
 
-def _addresses(facts: Facts, name: str) -> list[str]:
+def _addresses(facts: NodeFacts, name: str) -> list[str]:
     """The addresses of that card. The first bridge has the cluster's; Ceph's networks have cards of their own."""
     node, network, ceph = facts.node, facts.world.network, facts.world.ceph
     if name == "lo":
@@ -88,7 +88,7 @@ def _addresses(facts: Facts, name: str) -> list[str]:
     return []
 
 
-def _set(facts: Facts, name: str, *, up: bool) -> Result:
+def _set(facts: NodeFacts, name: str, *, up: bool) -> Result:
     ceph, kinds = facts.world.ceph, {name: kind for kind, name in CARDS.items()}
     cards = _guests_cards(facts)
     if ceph is not None and kinds.get(name) in ceph.network.kinds:
@@ -103,7 +103,7 @@ def _set(facts: Facts, name: str, *, up: bool) -> Result:
     return Result()
 
 
-def _neighbour(facts: Facts, address: str) -> str:
+def _neighbour(facts: NodeFacts, address: str) -> str:
     """Return the neighbour entry of that address, with the MAC address of a guest or of a server that the nodes use."""
     world, pbs = facts.world, facts.world.pbs
     guests = [guest for guest in world.guests.values() if f"ip={address}/" in str(config_of(world, guest))]
@@ -121,7 +121,7 @@ def _neighbour(facts: Facts, address: str) -> str:
 # --- ip -o link show --------------------------------------------------------------------------------------------------
 
 
-def _lines(facts: Facts) -> dict[str, str]:
+def _lines(facts: NodeFacts) -> dict[str, str]:
     """Return a line for each link, by its name."""
     ask, node = facts.world.points.ask, facts.node
     cards = {"lo": _LOOPBACK, "eno1": _uplink(plugged_in=ask("uplink", True, node))}
@@ -133,7 +133,7 @@ def _lines(facts: Facts) -> dict[str, str]:
     return cards | {name: _alone(at, name, up=up) for at, (name, up) in enumerate(_others(facts), 100)}
 
 
-def _others(facts: Facts) -> Iterator[tuple[str, bool]]:
+def _others(facts: NodeFacts) -> Iterator[tuple[str, bool]]:
     """Return the cards of Ceph's networks and of bonds, and whether each is up."""
     ceph, bonds, node = facts.world.ceph, facts.world.bonds, facts.node
     for kind in ceph.network.kinds if ceph is not None else ():
@@ -143,7 +143,7 @@ def _others(facts: Facts) -> Iterator[tuple[str, bool]]:
         yield from ((member, bonds.up(node, member)) for member in bond.members)
 
 
-def _guests_cards(facts: Facts) -> dict[str, GuestProcess]:
+def _guests_cards(facts: NodeFacts) -> dict[str, GuestProcess]:
     return {_card(guest): process for guest, process in processes_here(facts)}
 
 

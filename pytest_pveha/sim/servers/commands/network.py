@@ -10,7 +10,7 @@ import math
 from collections.abc import Iterator
 
 from pytest_pveha.sim.servers.commands.registry import command, option
-from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.shell import Invocation, Result
 from pytest_pveha.sim.world.model import Node
 
@@ -71,7 +71,7 @@ def _ssh(call: Invocation) -> Result:
     return Result(out=f"{sent}\n")
 
 
-def _answering(facts: Facts, host: str) -> Node | None:
+def _answering(facts: NodeFacts, host: str) -> Node | None:
     """Return the node that answers at that address of a corosync link, of Ceph or of its management network."""
     world, network = facts.world, facts.world.network
     if (node := network.node_at(host)) is not None:
@@ -124,7 +124,7 @@ def _cmapctl(call: Invocation) -> Result:
     return Result(out="".join(f"{key} ({kind}) = {value}\n" for key, kind, value in chosen))
 
 
-def _totem(facts: Facts) -> Iterator[tuple[str, int]]:
+def _totem(facts: NodeFacts) -> Iterator[tuple[str, int]]:
     ring, world = facts.world.corosync, facts.world
     slow = world.points.ask("token_factor", 1, facts.node)
     yield "consensus", round(ring.consensus * 1000 * slow)
@@ -134,7 +134,7 @@ def _totem(facts: Facts) -> Iterator[tuple[str, int]]:
     yield "token", round(ring.token * 1000 * slow)
 
 
-def _stats(facts: Facts) -> Iterator[tuple[str, str, int]]:
+def _stats(facts: NodeFacts) -> Iterator[tuple[str, str, int]]:
     facts.world.network.traffic.settle()
     for node in sorted(facts.world.nodes.values(), key=lambda node: node.nodeid):
         for link in range(facts.world.spec.links):
@@ -146,7 +146,7 @@ def _stats(facts: Facts) -> Iterator[tuple[str, str, int]]:
     yield "stats.srp.time_since_token_last_received", "u64", round(wait)
 
 
-def _link(facts: Facts, other: Node, link: int) -> Iterator[tuple[str, str, int]]:
+def _link(facts: NodeFacts, other: Node, link: int) -> Iterator[tuple[str, str, int]]:
     """Return one link's statistics on this node's daemon, in the order of the map."""
     own = other is facts.node
     up = own or facts.world.corosync.calls_up(facts.node, other, link)

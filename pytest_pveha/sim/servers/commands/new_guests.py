@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from pytest_pveha.sim.servers.commands.registry import command, long_options
-from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.shell import Invocation, Result
 from pytest_pveha.sim.servers.storage_facts import configured, volume
 from pytest_pveha.sim.spec import GuestSpec
@@ -24,7 +24,7 @@ _COPYING = 200 * _MIB
 _BOOT = 6.0
 
 
-def create(facts: Facts, vmid: int, given: dict[str, str]) -> Result:
+def create(facts: NodeFacts, vmid: int, given: dict[str, str]) -> Result:
     """Make a VM without a disk."""
     world, memory = facts.world, int(given.get("memory", "512")) * _MIB
     spec = GuestSpec(vmid, given.get("name", ""), facts.node.name, boot_seconds=_BOOT, memory_bytes=memory)
@@ -39,7 +39,7 @@ def create(facts: Facts, vmid: int, given: dict[str, str]) -> Result:
     return _task(facts, "qmcreate", vmid, 1.0, written)
 
 
-def create_container(facts: Facts, vmid: int, given: dict[str, str]) -> Result:
+def create_container(facts: NodeFacts, vmid: int, given: dict[str, str]) -> Result:
     """Make a container from a template (pve-container 6.1.10, API2/LXC.pm)."""
     storage, _, gib = given["rootfs"].partition(":")
     size, memory = int(float(gib) * 1024) * _MIB, int(given.get("memory", "512")) * _MIB
@@ -56,7 +56,7 @@ def create_container(facts: Facts, vmid: int, given: dict[str, str]) -> Result:
     return _task(facts, "vzcreate", vmid, 2.0, unpacked)
 
 
-def with_new_drives(facts: Facts, guest: Guest, given: dict[str, str]) -> dict[str, str]:
+def with_new_drives(facts: NodeFacts, guest: Guest, given: dict[str, str]) -> dict[str, str]:
     """Return the settings with a small volume for each drive like ``rbd:1`` or ``rbd:cloudinit``."""
     made: dict[str, str] = {}
     for key in filter(DISK.fullmatch, given):
@@ -70,7 +70,7 @@ def with_new_drives(facts: Facts, guest: Guest, given: dict[str, str]) -> dict[s
     return given | made
 
 
-def import_disk(facts: Facts, guest: Guest, given: dict[str, str]) -> Result:
+def import_disk(facts: NodeFacts, guest: Guest, given: dict[str, str]) -> Result:
     """Give the VM its disk, from a file that says its size."""
     key = next(key for key in given if DISK.fullmatch(key))
     storage, source, *options = given[key].split(",")
@@ -89,7 +89,7 @@ def import_disk(facts: Facts, guest: Guest, given: dict[str, str]) -> Result:
     return Result(wait=1.0 + size / _COPYING, then=attached)
 
 
-def clone(facts: Facts, template: Guest, vmid: int, given: dict[str, str]) -> Result:
+def clone(facts: NodeFacts, template: Guest, vmid: int, given: dict[str, str]) -> Result:
     """Make a full clone on the template's node."""
     world, size, is_vm = facts.world, template.spec.disk_bytes, template.kind == "vm"
     spec = replace(template.spec, vmid=vmid, node=facts.node.name, template=False, ha=True, state="started")
@@ -132,13 +132,13 @@ def _vzdump(call: Invocation) -> Result:
     return _task(call.facts, "vzdump", guest.vmid, seconds, saved)
 
 
-def with_macs(facts: Facts, given: dict[str, str]) -> dict[str, str]:
+def with_macs(facts: NodeFacts, given: dict[str, str]) -> dict[str, str]:
     """Return the settings with an address for each of a VM's NICs that has none."""
     bare = [key for key, text in given.items() if NETWORK.fullmatch(key) and re.match(r"\w[\w-]*,", text)]
     return given | {key: given[key].replace(",", f"={new_mac(facts.world)},", 1) for key in bare}
 
 
-def _stub(facts: Facts, spec: GuestSpec, lock: str) -> Guest | Result:
+def _stub(facts: NodeFacts, spec: GuestSpec, lock: str) -> Guest | Result:
     """Take the number with an empty, locked configuration; or return the refusal."""
     world, what = facts.world, f"{spec.kind.upper()} {spec.vmid}"
     if not world.quorate(facts.node):
@@ -154,7 +154,7 @@ def _stub(facts: Facts, spec: GuestSpec, lock: str) -> Guest | Result:
     return guest
 
 
-def _allocate(facts: Facts, guest: Guest, name: str, size: int) -> Result | None:
+def _allocate(facts: NodeFacts, guest: Guest, name: str, size: int) -> Result | None:
     """Make a volume that no configuration names yet; or return the refusal."""
     world = facts.world
     if not any(storage.name == name and world.storages.active(facts.node, storage) for storage in world.storages):
@@ -164,14 +164,14 @@ def _allocate(facts: Facts, guest: Guest, name: str, size: int) -> Result | None
     return None
 
 
-def _attach(facts: Facts, guest: Guest, size: int) -> str:
+def _attach(facts: NodeFacts, guest: Guest, size: int) -> str:
     """Make that volume the guest's disk; return its id."""
     facts.world.restores.volumes.pop(facts.world.replication.volume(guest), None)
     guest.spec, guest.disk_node = replace(guest.spec, disk_bytes=size), facts.node.name
     return volume(facts.world.storages.of(guest), guest)
 
 
-def _task(facts: Facts, kind: str, vmid: int, seconds: float, finish: Callable[[], None]) -> Result:
+def _task(facts: NodeFacts, kind: str, vmid: int, seconds: float, finish: Callable[[], None]) -> Result:
     task = facts.world.open_task(facts.node, kind, str(vmid), "root@pam")
 
     def end() -> None:

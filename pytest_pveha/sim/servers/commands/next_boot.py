@@ -7,7 +7,7 @@ udev/net/link-config.c); OpenZFS 2.4, cmd/zdb/zdb.c (dump_cachefile) and zpool-l
 from __future__ import annotations
 
 from pytest_pveha.sim.servers.commands.registry import command, option
-from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.shell import Invocation, Result
 
 CACHE = "/etc/zfs/zpool.cache"
@@ -44,7 +44,7 @@ def _udevadm(call: Invocation) -> Result:
     return Result(out=f"ID_NET_NAMING_SCHEME=v257\nID_NET_NAME_MAC=enx360000000202\nID_NET_NAME_{kind}={name}\n")
 
 
-def pools(facts: Facts) -> dict[str, bool]:
+def pools(facts: NodeFacts) -> dict[str, bool]:
     """The ZFS pools that the node has imported, and whether each is in its cache."""
     there = {"rpool": True} if any(store.kind == "zfs" for store in facts.world.storages) else {}
     return facts.world.points.ask("pools", there, facts.node)

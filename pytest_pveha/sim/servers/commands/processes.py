@@ -6,7 +6,7 @@ import re
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.servers.commands.registry import command, options
-from pytest_pveha.sim.servers.facts import DESCRIPTIONS, Facts, date_text
+from pytest_pveha.sim.servers.facts import DESCRIPTIONS, NodeFacts, date_text
 from pytest_pveha.sim.servers.shell import Invocation, Result
 from pytest_pveha.sim.world.ceph.model import kind_of
 from pytest_pveha.sim.world.model import Guest, GuestProcess
@@ -30,12 +30,12 @@ _CLONE = 1_000_000
 """From the pid of a container's lxc-start to that of its clone, which no other process has."""
 
 
-def _stopped(facts: Facts) -> set[int]:
+def _stopped(facts: NodeFacts) -> set[int]:
     """Return the pids of halted processes, which got SIGSTOP."""
     return {facts.unit(name).pid for name in facts.node.halted}
 
 
-def _processes(facts: Facts) -> list[tuple[int, float, str]]:
+def _processes(facts: NodeFacts) -> list[tuple[int, float, str]]:
     """Return age in seconds and command line of each process, by pid."""
     processes = [(1, facts.uptime(), "/sbin/init")]
     for name, line in _DAEMONS.items():

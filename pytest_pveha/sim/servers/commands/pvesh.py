@@ -7,7 +7,7 @@ import json
 from pytest_pveha.sim.servers.api_registry import ROOT
 from pytest_pveha.sim.servers.api_routes import ApiError, Call, Listing, find
 from pytest_pveha.sim.servers.commands.registry import command
-from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.shell import Invocation, Result
 
 _METHODS = {"get": "GET", "set": "PUT", "create": "POST", "delete": "DELETE"}
@@ -29,7 +29,7 @@ def _pvesh(call: Invocation) -> Result:
             return Result(255, err="proxy handler failed: ssh: No route to host\n")
         node = other
     try:
-        data = route.function(Call(Facts(world, node), ROOT, params), **parts)
+        data = route.function(Call(NodeFacts(world, node), ROOT, params), **parts)
     except ApiError as error:
         return Result(255, err=f"{error.message}\n")
     if data is None and verb != "get":

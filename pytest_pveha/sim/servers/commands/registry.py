@@ -7,7 +7,7 @@ from dataclasses import replace
 from functools import partial
 
 from pytest_pveha.sim.servers.shell import Command, Invocation, Result
-from pytest_pveha.sim.world.witness import Witness
+from pytest_pveha.sim.world.witness import TruthRecorder
 
 COMMANDS: dict[str, Command] = {}
 
@@ -25,7 +25,7 @@ def command(*names: str) -> Callable[[Command], Command]:
     return enter
 
 
-def _as_ours(witness: Witness, step: Callable[[], Result]) -> Result:
+def _as_ours(witness: TruthRecorder, step: Callable[[], Result]) -> Result:
     """Do that step of a command. The site's record ascribes its effects, and those of later steps, to the client."""
     with witness.obeying():
         result = step()

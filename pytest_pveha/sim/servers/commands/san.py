@@ -9,8 +9,8 @@ import json
 from typing import Any
 
 from pytest_pveha.sim.servers.commands.registry import command
-from pytest_pveha.sim.servers.facts import Facts
-from pytest_pveha.sim.servers.luns import READS, Disk, Lun, luns, storage_at
+from pytest_pveha.sim.servers.facts import NodeFacts
+from pytest_pveha.sim.servers.luns import READS, Lun, LunPath, luns, storage_at
 from pytest_pveha.sim.servers.shell import Invocation, Result
 from pytest_pveha.sim.spec import StorageSpec
 from pytest_pveha.sim.world.sans import POLLING
@@ -42,7 +42,7 @@ def _under_lvm(lun: Lun) -> bool:
     return lun.storage.san is not None and not lun.storage.spec.plugin
 
 
-def _namespaces(facts: Facts) -> dict[str, StorageSpec]:
+def _namespaces(facts: NodeFacts) -> dict[str, StorageSpec]:
     """Return the storages on NVMe, by their disks."""
     return {f"nvme{at}n1": one.spec for at, one in enumerate(facts.world.storages) if one.spec.nvme}
 
@@ -89,7 +89,7 @@ def _multipathd(call: Invocation) -> Result:
     return Result(1, out="fail\n")
 
 
-def _map(facts: Facts, lun: Lun) -> dict[str, Any]:
+def _map(facts: NodeFacts, lun: Lun) -> dict[str, Any]:
     assert lun.storage.san is not None
     retries = lun.storage.san.retries(facts.node)
     paths = [_path(facts, disk) for disk in lun.disks]
@@ -106,7 +106,7 @@ def _map(facts: Facts, lun: Lun) -> dict[str, Any]:
     }
 
 
-def _path(facts: Facts, disk: Disk) -> dict[str, Any]:
+def _path(facts: NodeFacts, disk: LunPath) -> dict[str, Any]:
     assert disk.storage.san is not None
     assert disk.path is not None
     works, number = disk.storage.san.works(facts.node, disk.path), disk.path.number

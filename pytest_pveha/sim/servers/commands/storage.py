@@ -11,8 +11,8 @@ from datetime import UTC, datetime
 from pytest_pveha.sim.servers import api_backups
 from pytest_pveha.sim.servers.api_registry import ROOT, ApiError, Call
 from pytest_pveha.sim.servers.commands.registry import command, option
-from pytest_pveha.sim.servers.facts import Facts
-from pytest_pveha.sim.servers.luns import Disk, sessions
+from pytest_pveha.sim.servers.facts import NodeFacts
+from pytest_pveha.sim.servers.luns import LunPath, sessions
 from pytest_pveha.sim.servers.mounts import mounts
 from pytest_pveha.sim.servers.shell import Invocation, Result
 from pytest_pveha.sim.servers.storage_facts import entry, volumes
@@ -54,7 +54,7 @@ def _pvesm(call: Invocation) -> Result:
     return Result(out=out, wait=facts.world.storages.hangs(facts.node))
 
 
-def _free(facts: Facts, volume: str) -> Result:
+def _free(facts: NodeFacts, volume: str) -> Result:
     """Delete a backup, a replica, or a disk that no guest began with."""
     world, (storage, _, name) = facts.world, volume.partition(":")
     replicas = {
@@ -75,7 +75,7 @@ def _free(facts: Facts, volume: str) -> Result:
     return Result(out=f"Removed volume '{volume}'\n")
 
 
-def _list(facts: Facts, name: str, content: str | None) -> Result:
+def _list(facts: NodeFacts, name: str, content: str | None) -> Result:
     """Return the storage's volumes, only those with a given content if one is named."""
     storage = next((other for other in facts.world.storages if other.name == name), None)
     if storage is None and name not in facts.world.pbs.storages:
@@ -126,7 +126,7 @@ def _pvesr(call: Invocation) -> Result:
     return _change_job(facts, call.args)
 
 
-def _change_job(facts: Facts, args: list[str]) -> Result:
+def _change_job(facts: NodeFacts, args: list[str]) -> Result:
     world, jobs = facts.world, facts.world.replication.jobs
     if not world.quorate(facts.node):
         return Result(255, err="cfs-lock 'file-replication_cfg' error: no quorum!\n")
@@ -149,7 +149,7 @@ def _change_job(facts: Facts, args: list[str]) -> Result:
     return Result()
 
 
-def _run_job(facts: Facts, job: Job, seconds: int) -> Result:
+def _run_job(facts: NodeFacts, job: Job, seconds: int) -> Result:
     """Run the job if the node's lock is free within so many seconds (API2/Replication.pm, run_single_job)."""
     replication, state = facts.world.replication, job.state(facts.node.name)
     if not replication.busy(facts.node):
@@ -185,7 +185,7 @@ def _zfs(call: Invocation) -> Result:
     return Result(out="".join(f"{line.rstrip()}\n" for line in lines) if rows else "")
 
 
-def _snapshots(facts: Facts) -> list[tuple[str, int]]:
+def _snapshots(facts: NodeFacts) -> list[tuple[str, int]]:
     """Return this node's replication snapshots: those of copies, and of what it replicates itself."""
     world, snapshots = facts.world, []
     for job in world.replication.jobs.values():
@@ -224,7 +224,7 @@ def _iscsiadm(call: Invocation) -> Result:
     return Result(1, err="iscsiadm: unrecognized mode\n")
 
 
-def _in_detail(session: Disk) -> str:
+def _in_detail(session: LunPath) -> str:
     """Return the lines of ``iscsiadm -m session -P 3`` that anybody reads."""
     return (
         f"Target: {session.target} (non-flash)\n"

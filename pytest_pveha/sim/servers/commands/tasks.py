@@ -7,7 +7,7 @@ from typing import Any
 
 from pytest_pveha.sim.servers.api_tasks import listed
 from pytest_pveha.sim.servers.commands.registry import command, option
-from pytest_pveha.sim.servers.facts import Facts, clock_text
+from pytest_pveha.sim.servers.facts import NodeFacts, clock_text
 from pytest_pveha.sim.servers.shell import Invocation, Result
 
 _FILTERS = ("source", "vmid", "typefilter", "userfilter", "since", "until", "start", "limit")
@@ -28,7 +28,7 @@ def _outcome(row: dict[str, Any]) -> str:
     return row["status"] if row["status"] in ("OK", "RUNNING") else "ERROR"
 
 
-def _line(facts: Facts, row: dict[str, Any]) -> str:
+def _line(facts: NodeFacts, row: dict[str, Any]) -> str:
     """Return a row of the table, without its borders."""
     columns = [str(row[name]) for name in ("upid", "type", "id", "user")]
     return " ".join([*columns, clock_text(row["starttime"]), row["status"]]) + "\n"

@@ -7,19 +7,19 @@ import re
 from typing import Any
 
 from pytest_pveha.sim.servers.commands.registry import command
-from pytest_pveha.sim.servers.facts import Facts
+from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.links import link_to, links_with_addresses, nic_below
 from pytest_pveha.sim.servers.shell import Invocation, Result
-from pytest_pveha.sim.world.traffic import Filter, Kernel, Netem, Stream
+from pytest_pveha.sim.world.traffic import Filter, Kernel, Netem, TrafficStream
 
 
-def _kernel(facts: Facts) -> Kernel:
+def _kernel(facts: NodeFacts) -> Kernel:
     traffic = facts.world.network.traffic
     traffic.settle()
     return traffic.kernels[facts.node.name]
 
 
-def _changed(facts: Facts) -> Result:
+def _changed(facts: NodeFacts) -> Result:
     facts.world.network.traffic.changed(facts.node)
     return Result()
 
@@ -57,7 +57,7 @@ def _tc(call: Invocation) -> Result:
     return _changed(facts)
 
 
-def _qdiscs(facts: Facts, name: str) -> list[dict[str, Any]]:
+def _qdiscs(facts: NodeFacts, name: str) -> list[dict[str, Any]]:
     kernel = _kernel(facts)
     if kernel.devices.get(name):
         passed, dropped = facts.world.network.traffic.packets(facts.node, name)
@@ -67,7 +67,7 @@ def _qdiscs(facts: Facts, name: str) -> list[dict[str, Any]]:
     return [root, *([{"kind": hook, "handle": "ffff:", "parent": "ffff:fff1", "options": {}}] if hook else [])]
 
 
-def ip_link(facts: Facts, words: list[str]) -> Result | None:
+def ip_link(facts: NodeFacts, words: list[str]) -> Result | None:
     """Run ``ip`` for ifb devices and the NICs' counters; None if it is about something else."""
     kernel = facts.world.network.traffic.kernels[facts.node.name]
     match words:
@@ -94,22 +94,24 @@ def _setsid(call: Invocation) -> Result:
     match call.args:
         case ["-f", "timeout", seconds, "nice", "ssh", *words]:
             host = next(word.partition("@")[2] for word in words if "@" in word)
-            running = (Facts(world, node) for node in world.nodes.values() if node.running)
+            running = (NodeFacts(world, node) for node in world.nodes.values() if node.running)
             if peer := next((one for one in running if host in _addresses(one)), None):
                 nic, port = _nic_to(facts, host), _nic_to(peer, host)
                 rings = world.network.addresses(peer.node)
                 links = tuple(link for link, own in enumerate(rings) if _nic_to(peer, own) == port)
                 pid, line = world.new_pid(facts.node), " ".join(["ssh", *words])
-                world.network.traffic.start(Stream(pid, line, facts.node, nic, peer.node, port, links), float(seconds))
+                world.network.traffic.start(
+                    TrafficStream(pid, line, facts.node, nic, peer.node, port, links), float(seconds)
+                )
             return Result()
     return Result(1, err="setsid: only a stream over ssh is played\n")
 
 
-def _addresses(facts: Facts) -> list[str]:
+def _addresses(facts: NodeFacts) -> list[str]:
     return [own["local"] for link in links_with_addresses(facts) for own in link["addr_info"]]
 
 
-def _nic_to(facts: Facts, address: str) -> str:
+def _nic_to(facts: NodeFacts, address: str) -> str:
     return nic_below(facts, link_to(facts, address))
 
 

@@ -9,8 +9,7 @@ from fnmatch import fnmatchcase
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.servers.commands.going_down import go_down
 from pytest_pveha.sim.servers.commands.registry import command, options
-from pytest_pveha.sim.servers.facts import DESCRIPTIONS, Facts
-from pytest_pveha.sim.servers.facts import Unit as Shown
+from pytest_pveha.sim.servers.facts import DESCRIPTIONS, NodeFacts, UnitStatus
 from pytest_pveha.sim.servers.shell import Invocation, Result
 from pytest_pveha.sim.world.daemons import Condition
 from pytest_pveha.sim.world.systemd import Unit, UnitTrouble
@@ -65,7 +64,7 @@ def _each(names: list[str], act: Callable[[str], Condition | None]) -> Result:
     return Result(status, err=err, until=(lambda: all(c() for c in conditions)) if conditions else None)
 
 
-def _start(facts: Facts, names: list[str]) -> Result:
+def _start(facts: NodeFacts, names: list[str]) -> Result:
     systemd = facts.world.systemd
     begun = _each(_named(names), lambda name: systemd.start(facts.node, name))
 
@@ -81,11 +80,11 @@ def _start(facts: Facts, names: list[str]) -> Result:
     return Result(begun.status, err=begun.err, until=begun.until, then=ended)
 
 
-def _stop(facts: Facts, names: list[str]) -> Result:
+def _stop(facts: NodeFacts, names: list[str]) -> Result:
     return _each(_named(names), lambda name: facts.world.systemd.stop(facts.node, name))
 
 
-def _restart(facts: Facts, names: list[str]) -> Result:
+def _restart(facts: NodeFacts, names: list[str]) -> Result:
     known = [
         name for name in map(_full, _named(names)) if facts.world.systemd.find(facts.node, name) or _plays(facts, name)
     ]
@@ -93,18 +92,20 @@ def _restart(facts: Facts, names: list[str]) -> Result:
     return Result(until=stopped.until, then=lambda: _start(facts, names))
 
 
-def _plays(facts: Facts, name: str) -> bool:
+def _plays(facts: NodeFacts, name: str) -> bool:
     return facts.world.systemd.daemon(facts.node, name) is not None
 
 
-def _kill(facts: Facts, args: list[str]) -> Result:
+def _kill(facts: NodeFacts, args: list[str]) -> Result:
     signals = options(args, "-s", "--signal") or ["TERM"]
     names = [name for name in _named(args) if name not in signals]
     signal = signals[-1].removeprefix("SIG")
     return _each(names, lambda name: facts.world.systemd.kill(facts.node, name, signal))
 
 
-def _lines(facts: Facts, args: list[str], act: Callable[[str], list[str]], now: Callable[[str], Condition]) -> Result:
+def _lines(
+    facts: NodeFacts, args: list[str], act: Callable[[str], list[str]], now: Callable[[str], Condition]
+) -> Result:
     """Print the lines that ``act`` returns; with ``--now``, also start or stop the unit."""
     printed: list[str] = []
 
@@ -116,17 +117,17 @@ def _lines(facts: Facts, args: list[str], act: Callable[[str], list[str]], now: 
     return Result(done.status, err="".join(f"{line}\n" for line in printed) + done.err, until=done.until)
 
 
-def _enable(facts: Facts, args: list[str]) -> Result:
+def _enable(facts: NodeFacts, args: list[str]) -> Result:
     systemd, node = facts.world.systemd, facts.node
     return _lines(facts, args, lambda n: systemd.enable(node, n), lambda n: systemd.start(node, n))
 
 
-def _disable(facts: Facts, args: list[str]) -> Result:
+def _disable(facts: NodeFacts, args: list[str]) -> Result:
     systemd, node = facts.world.systemd, facts.node
     return _lines(facts, args, lambda n: systemd.disable(node, n), lambda n: systemd.stop(node, n))
 
 
-def _mask(facts: Facts, args: list[str]) -> Result:
+def _mask(facts: NodeFacts, args: list[str]) -> Result:
     systemd, node = facts.world.systemd, facts.node
 
     def act(name: str) -> list[str]:
@@ -135,7 +136,7 @@ def _mask(facts: Facts, args: list[str]) -> Result:
     return _lines(facts, args, act, lambda name: systemd.stop(node, name))
 
 
-def _unmask(facts: Facts, args: list[str]) -> Result:
+def _unmask(facts: NodeFacts, args: list[str]) -> Result:
     def act(name: str) -> list[str]:
         gone = facts.world.systemd.unmask(facts.node, name, "--runtime" in args)
         return [f"Removed '{link}'." for link in gone]
@@ -143,7 +144,7 @@ def _unmask(facts: Facts, args: list[str]) -> Result:
     return _lines(facts, args, act, lambda name: facts.world.systemd.start(facts.node, name))
 
 
-def _reset_failed(facts: Facts, args: list[str]) -> Result:
+def _reset_failed(facts: NodeFacts, args: list[str]) -> Result:
     systemd, node = facts.world.systemd, facts.node
     names = _named(args) or [unit.name for unit in systemd.units(node)]
     return _each(names, lambda name: systemd.reset_failed(node, name))
@@ -157,12 +158,12 @@ def _named(args: list[str]) -> list[str]:
 # --- what it shows ----------------------------------------------------------------------------------------------------
 
 
-def _shown(facts: Facts, name: str) -> Shown:
+def _shown(facts: NodeFacts, name: str) -> UnitStatus:
     """Return a unit's state, whether the world simulates its daemon or it was added."""
     try:
         unit = None if _plays(facts, _full(name)) else facts.world.systemd.find(facts.node, _full(name))
     except BadUnit:
-        return Shown(name, name, enabled="bad-setting")
+        return UnitStatus(name, name, enabled="bad-setting")
     if unit is None:
         return facts.unit(name)
     since = facts.now - (facts.world.timeline.now - unit.since) / SECOND if unit.since else 0.0
@@ -170,23 +171,23 @@ def _shown(facts: Facts, name: str) -> Shown:
     started = facts.world.systemd.find(facts.node, unit.file.starts) if unit.is_timer and unit.fired else None
     # a timer is "running" while the service that it started is (systemctl --state=help)
     sub = "running" if started is not None and unit.active == "active" and started.sub == "start" else unit.sub
-    return Shown(unit.name.removesuffix(".service"), unit.file.description, unit.active, sub, enabled, 0, since)
+    return UnitStatus(unit.name.removesuffix(".service"), unit.file.description, unit.active, sub, enabled, 0, since)
 
 
-def _enabled_word(facts: Facts, unit: Unit) -> str:
+def _enabled_word(facts: NodeFacts, unit: Unit) -> str:
     if not unit.file.wanted_by:
         return "static"
     return "enabled" if facts.world.systemd.enabled(facts.node, unit.name) else "disabled"
 
 
-def _is_active(facts: Facts, names: list[str]) -> Result:
+def _is_active(facts: NodeFacts, names: list[str]) -> Result:
     units = [_shown(facts, name) for name in names]
     missing = 3 if any(unit.loaded for unit in units) else 4
     good = any(unit.active == "active" for unit in units)
     return Result(0 if good else missing, "".join(f"{unit.active}\n" for unit in units))
 
 
-def _is_system_running(facts: Facts) -> Result:
+def _is_system_running(facts: NodeFacts) -> Result:
     if facts.node.going_down is not None:
         return Result(1, "stopping\n")
     if facts.node.starting:
@@ -196,18 +197,18 @@ def _is_system_running(facts: Facts) -> Result:
     return Result(1, "degraded\n") if failed else Result(out="running\n")
 
 
-def _is_failed(facts: Facts, names: list[str]) -> Result:
+def _is_failed(facts: NodeFacts, names: list[str]) -> Result:
     units = [_shown(facts, name) for name in names]
     return Result(0 if any(u.active == "failed" for u in units) else 1, "".join(f"{u.active}\n" for u in units))
 
 
-def _is_enabled(facts: Facts, names: list[str]) -> Result:
+def _is_enabled(facts: NodeFacts, names: list[str]) -> Result:
     units = [_shown(facts, name) for name in names]
     good = any(unit.enabled in ("enabled", "static") for unit in units)
     return Result(0 if good else 4 if any(not u.loaded for u in units) else 1, "".join(f"{u.enabled}\n" for u in units))
 
 
-def _show(facts: Facts, args: list[str]) -> Result:
+def _show(facts: NodeFacts, args: list[str]) -> Result:
     properties = [name for value in options(args, "-p", "--property", "-P") for name in value.split(",")]
     values = [
         arg for value in ("-p", "--property", "-P") for at, arg in enumerate(args) if args[at - 1] == value and at
@@ -226,7 +227,7 @@ def _stamp(epoch: float) -> str:
     return f"{datetime.fromtimestamp(int(epoch), UTC):%a %Y-%m-%d %H:%M:%S} UTC" if epoch else ""
 
 
-def _properties(facts: Facts, name: str) -> dict[str, str]:
+def _properties(facts: NodeFacts, name: str) -> dict[str, str]:
     unit = _shown(facts, name)
     started = unit.since if unit.active in ("active", "activating") else 0.0
     stopped = unit.since if unit.active not in ("active", "activating") else 0.0
@@ -280,11 +281,11 @@ def _properties(facts: Facts, name: str) -> dict[str, str]:
     }
 
 
-def _epoch(facts: Facts, moment: int) -> float:
+def _epoch(facts: NodeFacts, moment: int) -> float:
     return facts.world.utc_of(moment, facts.node) if moment else 0.0
 
 
-def _status(facts: Facts, names: list[str]) -> Result:
+def _status(facts: NodeFacts, names: list[str]) -> Result:
     units = [_shown(facts, name) for name in names if not name.startswith("-")]
     out = "".join(
         f"● {_full(unit.name)} - {unit.description}\n"
@@ -295,14 +296,14 @@ def _status(facts: Facts, names: list[str]) -> Result:
     return Result(0 if all(unit.active == "active" for unit in units) else 3, out)
 
 
-def _unit_files(facts: Facts, _: list[str]) -> Result:
+def _unit_files(facts: NodeFacts, _: list[str]) -> Result:
     names = sorted({*DESCRIPTIONS, *facts.node.units})
     units = [unit for unit in map(facts.unit, names) if unit.loaded]
     units += [_shown(facts, unit.name) for unit in facts.world.systemd.units(facts.node) if unit.is_timer]
     return Result(out="".join(f"{_full(unit.name)} {unit.enabled} enabled\n" for unit in units))
 
 
-def _list_units(facts: Facts, args: list[str]) -> Result:
+def _list_units(facts: NodeFacts, args: list[str]) -> Result:
     patterns = _named(args)
     rows = [(name, facts.unit(name)) for name in facts.node.units]
     rows += [(unit.name, _shown(facts, unit.name)) for unit in facts.world.systemd.units(facts.node)]
@@ -313,7 +314,7 @@ def _list_units(facts: Facts, args: list[str]) -> Result:
     return Result(out="".join(f"{row} {unit.description}\n" for row, (_, unit) in zip(padded, chosen, strict=True)))
 
 
-def _list_timers(facts: Facts, args: list[str]) -> Result:
+def _list_timers(facts: NodeFacts, args: list[str]) -> Result:
     timers = [u for u in facts.world.systemd.units(facts.node) if u.is_timer and _wanted(u.name, _named(args))]
     rows = []
     for timer in sorted(timers, key=lambda timer: (not timer.due, timer.due, timer.name)):
@@ -329,7 +330,7 @@ def _wanted(name: str, patterns: list[str]) -> bool:
     return not patterns or any(fnmatchcase(name, pattern) or name == _full(pattern) for pattern in patterns)
 
 
-_SHOWS: dict[str, Callable[[Facts, list[str]], Result]] = {
+_SHOWS: dict[str, Callable[[NodeFacts, list[str]], Result]] = {
     "is-active": _is_active,
     "is-failed": _is_failed,
     "is-enabled": _is_enabled,
@@ -340,7 +341,7 @@ _SHOWS: dict[str, Callable[[Facts, list[str]], Result]] = {
     "list-units": _list_units,
     "list-timers": _list_timers,
 }
-_ACTS: dict[str, Callable[[Facts, list[str]], Result]] = {
+_ACTS: dict[str, Callable[[NodeFacts, list[str]], Result]] = {
     "start": _start,
     "stop": _stop,
     "restart": _restart,

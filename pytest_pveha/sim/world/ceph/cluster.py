@@ -7,17 +7,17 @@ from typing import TYPE_CHECKING
 from pytest_pveha.sim.ceph_spec import RELEASES, CephSpec, PoolSpec
 from pytest_pveha.sim.world.ceph.cluster_map import CephMap
 from pytest_pveha.sim.world.ceph.crush import CrushRule
-from pytest_pveha.sim.world.ceph.digest import Digest
+from pytest_pveha.sim.world.ceph.digest import MgrDigest
 from pytest_pveha.sim.world.ceph.groups import Groups
 from pytest_pveha.sim.world.ceph.io import Io
 from pytest_pveha.sim.world.ceph.load import Images
 from pytest_pveha.sim.world.ceph.model import FLAGS, Group, Mon, Pool
 from pytest_pveha.sim.world.ceph.mons import Managers, Mons
 from pytest_pveha.sim.world.ceph.osds import Osds
-from pytest_pveha.sim.world.ceph.progress import Progress
+from pytest_pveha.sim.world.ceph.progress import ProgressEvents
 from pytest_pveha.sim.world.ceph.recovery import Recovery
 from pytest_pveha.sim.world.ceph.stretch import Stretch
-from pytest_pveha.sim.world.ceph.units import Units
+from pytest_pveha.sim.world.ceph.units import CephDaemonUnits
 from pytest_pveha.sim.world.ceph.wires import OSD_PORT, OUTSIDE_MON, PUBLIC, Wires
 from pytest_pveha.sim.world.model import Node
 
@@ -44,10 +44,10 @@ class Ceph(CephMap):
         self.images = Images(self, self.io)
         self.groups = Groups(self, self.io)
         self.recovery = Recovery(self)
-        self.progress = Progress(self)
-        self.digest = Digest(self, self.recovery, self.progress)
+        self.progress = ProgressEvents(self)
+        self.digest = MgrDigest(self, self.recovery, self.progress)
         self.osd_map = Osds(self, self.progress)
-        self.units = world.systemd.daemons.ceph = Units(self, self.osd_map)
+        self.units = world.systemd.daemons.ceph = CephDaemonUnits(self, self.osd_map)
         self.stretch = Stretch(self)
 
     def begin(self) -> None:

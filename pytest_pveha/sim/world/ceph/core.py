@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from uuid import NAMESPACE_OID, uuid5
 
 from pytest_pveha.sim.ceph_spec import CephSpec
-from pytest_pveha.sim.world.ceph.crush import Crush, CrushRule, Place
+from pytest_pveha.sim.world.ceph.crush import Crush, CrushRule, OsdLocation
 from pytest_pveha.sim.world.ceph.model import Group, Osd, Pool
 from pytest_pveha.sim.world.model import Node
 from pytest_pveha.sim.world.storages import Storage
@@ -77,13 +77,13 @@ class CephCore(ABC):
     def note(self) -> None:
         """Have the manager's next report say what has changed."""
 
-    def _places(self) -> dict[int, Place]:
+    def _places(self) -> dict[int, OsdLocation]:
         rooms = self.world.spec.nodes
         count = self.spec.osds_per_node
         ordered = sorted(rooms, key=lambda node: node.name)
         holders = [node for node in ordered if node.name != self.spec.tiebreaker]
         return {
-            first * count + number: Place(node.name, node.room)
+            first * count + number: OsdLocation(node.name, node.room)
             for first, node in enumerate(holders)
             for number in range(count)
         }

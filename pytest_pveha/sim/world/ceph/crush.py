@@ -16,7 +16,7 @@ _MASK = (1 << 64) - 1
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class OsdLocation:
     """The host and room of an OSD."""
 
     host: str
@@ -43,7 +43,7 @@ def _mixed(value: int) -> int:
 class Crush:
     """The map of one cluster."""
 
-    def __init__(self, seed: int, places: Mapping[int, Place]) -> None:
+    def __init__(self, seed: int, places: Mapping[int, OsdLocation]) -> None:
         self.places = dict(places)
         self._seed = _mixed(seed & _MASK)
         self._below: dict[str, dict[str, list[int]]] = {"osd": {}, "host": {}, "room": {}}

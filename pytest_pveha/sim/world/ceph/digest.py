@@ -14,16 +14,16 @@ from typing import TYPE_CHECKING
 from pytest_pveha.clock import SECOND
 
 if TYPE_CHECKING:
-    from pytest_pveha.sim.timeline import Event
+    from pytest_pveha.sim.timeline import ScheduledEvent
     from pytest_pveha.sim.world.ceph.cluster_map import CephMap
-    from pytest_pveha.sim.world.ceph.progress import Progress
+    from pytest_pveha.sim.world.ceph.progress import ProgressEvents
     from pytest_pveha.sim.world.ceph.recovery import Recovery
 
 _PERIOD = 5 * SECOND
 
 
 @dataclass(frozen=True, slots=True)
-class Row:
+class PgRow:
     """A placement group in a report that isn't active+clean."""
 
     name: str
@@ -43,7 +43,7 @@ class Told:
     degraded: int = 0
     misplaced: int = 0
     copies: int = 0
-    rows: tuple[Row, ...] = ()
+    rows: tuple[PgRow, ...] = ()
     recovering_bytes: int = 0
     recovering_objects: int = 0
     epoch: int = 0
@@ -52,15 +52,15 @@ class Told:
     """Placement group → its up set and its acting set."""
 
 
-class Digest:
+class MgrDigest:
     """The manager's reports of one cluster; it sends one only after a change."""
 
-    def __init__(self, ceph: CephMap, recovery: Recovery, progress: Progress) -> None:
+    def __init__(self, ceph: CephMap, recovery: Recovery, progress: ProgressEvents) -> None:
         self._ceph = ceph
         self._recovery = recovery
         self._progress = progress
         self._phase = round(ceph.rng.uniform(0, 5) * SECOND)
-        self._pending: Event | None = None
+        self._pending: ScheduledEvent | None = None
         self.told = Told(0, Counter())
 
     def begin(self) -> None:
@@ -84,7 +84,7 @@ class Digest:
         groups, recovery = ceph.groups, self._recovery
         recovery.account()
         rows = tuple(
-            Row(
+            PgRow(
                 group.name,
                 group.state,
                 group.acting,

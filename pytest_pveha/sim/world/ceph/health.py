@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.ceph_spec import COMPLAINTS
-from pytest_pveha.sim.world.ceph.digest import Row
+from pytest_pveha.sim.world.ceph.digest import PgRow
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.world.ceph.cluster import Ceph
@@ -25,7 +25,7 @@ _SHOWN = 50
 
 
 @dataclass(frozen=True, slots=True)
-class Check:
+class HealthCheck:
     """One complaint."""
 
     code: str
@@ -42,9 +42,9 @@ class Health:
         self._ceph = ceph
         self._now = ceph.world.timeline.now
 
-    def checks(self) -> list[Check]:
+    def checks(self) -> list[HealthCheck]:
         """Return all complaints by code, muted or not."""
-        kinds: tuple[Callable[[], Iterator[Check]], ...] = (
+        kinds: tuple[Callable[[], Iterator[HealthCheck]], ...] = (
             self._mons,
             self._managers,
             self._flags,
@@ -65,7 +65,7 @@ class Health:
 
     # the checks by kind
 
-    def _mons(self) -> Iterator[Check]:
+    def _mons(self) -> Iterator[HealthCheck]:
         mons = self._ceph.mons
         missing = [mon for name, mon in mons.all.items() if name not in mons.quorum]
         if missing:
@@ -75,36 +75,36 @@ class Health:
                 "(out of quorum)"
                 for mon in missing
             )
-            yield Check("MON_DOWN", WARN, text, len(missing), detail)
+            yield HealthCheck("MON_DOWN", WARN, text, len(missing), detail)
         if skewed := mons.skewed():
             text = f"clock skew detected on {', '.join(f'mon.{name}' for name in skewed)}"
             detail = tuple(
                 f"mon.{name} clock skew {abs(by):.6g}s > max 0.05s (latency 0.0005s)" for name, by in skewed.items()
             )
-            yield Check("MON_CLOCK_SKEW", WARN, text, len(skewed), detail)
+            yield HealthCheck("MON_CLOCK_SKEW", WARN, text, len(skewed), detail)
 
-    def _managers(self) -> Iterator[Check]:
+    def _managers(self) -> Iterator[HealthCheck]:
         if self._ceph.managers.hosts and not self._ceph.managers.active:
-            yield Check("MGR_DOWN", WARN, "no active mgr", 0)
+            yield HealthCheck("MGR_DOWN", WARN, "no active mgr", 0)
 
-    def _flags(self) -> Iterator[Check]:
+    def _flags(self) -> Iterator[HealthCheck]:
         ceph = self._ceph
         words = [*(("pauserd", "pausewr") if "pause" in ceph.flags else ()), *sorted(ceph.flags - {"pause"})]
         if words:
-            yield Check("OSDMAP_FLAGS", WARN, f"{','.join(words)} flag(s) set", 1)
+            yield HealthCheck("OSDMAP_FLAGS", WARN, f"{','.join(words)} flag(s) set", 1)
         flagged = [osd for osd in ceph.osds.values() if osd.flags]
         if flagged:
             text = f"{len(flagged)} OSDs or CRUSH {{nodes, device-classes}} have {{NOUP,NODOWN,NOIN,NOOUT}} flags set"
             detail = tuple(f"{osd.name} has flags {','.join(sorted(osd.flags))}" for osd in flagged)
-            yield Check("OSD_FLAGS", WARN, text, len(flagged), detail)
+            yield HealthCheck("OSD_FLAGS", WARN, text, len(flagged), detail)
 
-    def _osds(self) -> Iterator[Check]:
+    def _osds(self) -> Iterator[HealthCheck]:
         ceph = self._ceph
         down = [osd for osd in ceph.osds.values() if not osd.up and osd.is_in]
         if not down:
             return
         detail = tuple(f"{osd.name} (root=default,host={osd.host}) is down" for osd in down)
-        yield Check("OSD_DOWN", WARN, f"{len(down)} osds down", len(down), detail)
+        yield HealthCheck("OSD_DOWN", WARN, f"{len(down)} osds down", len(down), detail)
         numbers = {osd.number for osd in down}
         hosts = [host for host, osds in ceph.crush.hosts().items() if set(osds) <= numbers]
         if hosts:
@@ -112,10 +112,10 @@ class Health:
             word = "host" if len(hosts) == 1 else "hosts"
             detail = tuple(f"host {host} (root=default) ({len(ceph.crush.hosts()[host])} osds) is down"
                            for host in hosts)  # fmt: skip
-            yield Check("OSD_HOST_DOWN", WARN, f"{len(hosts)} {word} ({lost} osds) down", len(hosts), detail)
+            yield HealthCheck("OSD_HOST_DOWN", WARN, f"{len(hosts)} {word} ({lost} osds) down", len(hosts), detail)
         yield from self._rooms(numbers)
 
-    def _rooms(self, down: set[int]) -> Iterator[Check]:
+    def _rooms(self, down: set[int]) -> Iterator[HealthCheck]:
         ceph = self._ceph
         below: dict[str, set[int]] = {}
         for number, place in ceph.crush.places.items():
@@ -125,9 +125,9 @@ class Health:
             kind, count = ceph.room_type, sum(map(len, lost.values()))
             detail = tuple(f"{kind} {room} (root=default) ({len(osds)} osds) is down" for room, osds in lost.items())
             text = f"{len(lost)} {kind}{'s' * (len(lost) != 1)} ({count} osds) down"
-            yield Check(f"OSD_{kind.upper()}_DOWN", WARN, text, len(lost), detail)
+            yield HealthCheck(f"OSD_{kind.upper()}_DOWN", WARN, text, len(lost), detail)
 
-    def _fullness(self) -> Iterator[Check]:
+    def _fullness(self) -> Iterator[HealthCheck]:
         ceph = self._ceph
         kinds = (
             ("full", "OSD_FULL", ERR),
@@ -147,13 +147,13 @@ class Health:
                 worst = worst or ratio
                 text = f"{len(lines)} {ratio} osd(s)" if ratio != "nearfull" else f"{len(lines)} nearfull osd(s)"
                 detail = tuple(f"{osd.name} is {'near full' if ratio == 'nearfull' else ratio}" for osd in lines)
-                yield Check(code, severity, text, len(lines), detail)
+                yield HealthCheck(code, severity, text, len(lines), detail)
         if worst:
             code, severity = (f"POOL_{worst.upper()}", WARN)
             detail = tuple(f"pool '{name}' is {worst}" for name in ceph.pools)
-            yield Check(code, severity, f"{len(ceph.pools)} pool(s) {worst}", len(ceph.pools), detail)
+            yield HealthCheck(code, severity, f"{len(ceph.pools)} pool(s) {worst}", len(ceph.pools), detail)
 
-    def _groups(self) -> Iterator[Check]:
+    def _groups(self) -> Iterator[HealthCheck]:
         report = self._ceph.digest.told
         rows = report.rows
         words = {row: frozenset(row.state.split("+")) for row in rows}
@@ -168,7 +168,7 @@ class Health:
         if parts := [f"{len(groups)} pg{'s' * (len(groups) != 1)} {kind}" for kind, groups in kinds if groups]:
             bad = [row for row in rows if any(row in groups for _, groups in kinds)]
             text = f"Reduced data availability: {', '.join(parts)}"
-            yield Check("PG_AVAILABILITY", WARN, text, len(bad), self._details(bad))
+            yield HealthCheck("PG_AVAILABILITY", WARN, text, len(bad), self._details(bad))
         degraded = [row for row in rows if "degraded" in words[row]]
         undersized = [row for row in rows if "undersized" in words[row] and self._now - row.undersized_since >= _STUCK]
         if report.degraded:
@@ -180,51 +180,51 @@ class Health:
                 if groups
             ]
             text = f"Degraded data redundancy: {', '.join(parts)}"
-            yield Check("PG_DEGRADED", WARN, text, len(degraded), self._details(degraded))
+            yield HealthCheck("PG_DEGRADED", WARN, text, len(degraded), self._details(degraded))
         full = [row for row in rows if words[row] & {"backfill_toofull", "recovery_toofull"}]
         if full:
             plural = "s" * (len(full) != 1)
             text = f"Low space hindering backfill (add storage if this doesn't resolve itself): {len(full)} pg{plural} "
-            yield Check("PG_BACKFILL_FULL", WARN, f"{text}backfill_toofull", len(full), self._details(full))
+            yield HealthCheck("PG_BACKFILL_FULL", WARN, f"{text}backfill_toofull", len(full), self._details(full))
 
     @staticmethod
-    def _details(rows: list[Row]) -> tuple[str, ...]:
+    def _details(rows: list[PgRow]) -> tuple[str, ...]:
         return tuple(
             f"pg {row.name} is {row.state}, acting [{','.join(map(str, row.acting))}]" for row in rows[:_SHOWN]
         )
 
-    def _pools(self) -> Iterator[Check]:
+    def _pools(self) -> Iterator[HealthCheck]:
         single = [pool.name for pool in self._ceph.pools.values() if pool.size == 1]
         if single:
             detail = tuple(f"pool '{name}' has no replicas configured" for name in single)
             text = f"{len(single)} pool(s) have no replicas configured"
-            yield Check("POOL_NO_REDUNDANCY", WARN, text, len(single), detail)
+            yield HealthCheck("POOL_NO_REDUNDANCY", WARN, text, len(single), detail)
 
-    def _slow(self) -> Iterator[Check]:
+    def _slow(self) -> Iterator[HealthCheck]:
         ceph = self._ceph
         seconds = ceph.io.slow_seconds()
         if seconds:
             blamed = [osd.name for osd in ceph.osds.values() if osd.up][:2]
             text = f"{8 * max(1, len(blamed))} slow ops, oldest one blocked for {round(seconds)} sec"
-            yield Check("SLOW_OPS", WARN, f"{text}, daemons [{','.join(blamed)}] have slow ops.", len(blamed))
+            yield HealthCheck("SLOW_OPS", WARN, f"{text}, daemons [{','.join(blamed)}] have slow ops.", len(blamed))
         pinged = [osd for osd in ceph.osds.values() if osd.up and self._now < osd.slow_until]
         if pinged:
             for code, word in (("OSD_SLOW_PING_TIME_BACK", "back"), ("OSD_SLOW_PING_TIME_FRONT", "front")):
                 text = f"Slow OSD heartbeats on {word} (longest 26113.904ms)"
-                yield Check(code, WARN, text, len(pinged))
+                yield HealthCheck(code, WARN, text, len(pinged))
 
-    def _stretch(self) -> Iterator[Check]:
+    def _stretch(self) -> Iterator[HealthCheck]:
         if self._ceph.stretch.degraded:
             text = "We are missing stretch mode buckets, only requiring half size for pools to peer."
-            yield Check("DEGRADED_STRETCH_MODE", WARN, text, 1)
+            yield HealthCheck("DEGRADED_STRETCH_MODE", WARN, text, 1)
         elif self._ceph.stretch.recovering:
             text = (
                 "We have recovered stretch mode buckets and are waiting for data to recover before leaving that mode."
             )
-            yield Check("RECOVERING_STRETCH_MODE", WARN, text, 1)
+            yield HealthCheck("RECOVERING_STRETCH_MODE", WARN, text, 1)
 
-    def _standing(self) -> Iterator[Check]:
+    def _standing(self) -> Iterator[HealthCheck]:
         spec = self._ceph.world.spec.ceph
         for code in spec.complaints if spec is not None else ():
             severity, text = COMPLAINTS[code]
-            yield Check(code, severity, text, 1)
+            yield HealthCheck(code, severity, text, 1)

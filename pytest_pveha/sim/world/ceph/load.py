@@ -27,8 +27,8 @@ class Images:
     def __init__(self, ceph: CephCore, io: Io) -> None:
         self._ceph = ceph
         self._io = io
-        self._images: dict[tuple[str, str], Writer] = {}
-        self.writers: dict[tuple[str, str], Writer] = {}
+        self._images: dict[tuple[str, str], ImageWriter] = {}
+        self.writers: dict[tuple[str, str], ImageWriter] = {}
         """By their node and the path of their files."""
 
     def names(self, pool: str) -> list[str]:
@@ -37,7 +37,7 @@ class Images:
 
     def load(self, node: Node, job: dict[str, Any]) -> None:
         """Create the job's image, and start its writer on the node."""
-        writer = Writer(self._ceph, self._io, self, node, job)
+        writer = ImageWriter(self._ceph, self._io, self, node, job)
         self._images[job["pool"], job["image"]] = self.writers[node.name, job["kept"]] = writer
         self._ceph.world.truth("rbd_image", {"image": job["image"], "exists": True})
 
@@ -50,7 +50,7 @@ class Images:
         return True
 
 
-class Writer:
+class ImageWriter:
     """Writes to an image until its lease is gone or old, or its time is over; then it removes the image."""
 
     def __init__(self, ceph: CephCore, io: Io, images: Images, node: Node, job: dict[str, Any]) -> None:

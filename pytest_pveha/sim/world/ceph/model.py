@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from pytest_pveha.sim.timeline import Event
+from pytest_pveha.sim.timeline import ScheduledEvent
 from pytest_pveha.sim.world.ceph.crush import CrushRule
 
 FLAGS = (
@@ -60,7 +60,7 @@ class Pool:
 
 
 @dataclass(eq=False, slots=True)
-class Job:
+class RecoveryJob:
     """The recovery of one placement group: by its log to OSDs that were away, or as a backfill to new ones."""
 
     targets: tuple[int, ...]
@@ -71,7 +71,7 @@ class Job:
     seconds: float = 0.0
     lacking: dict[int, int] = field(default_factory=dict)
     """Objects that each target lacked when it began."""
-    event: Event | None = None
+    event: ScheduledEvent | None = None
     too_full: bool = False
 
 
@@ -102,7 +102,7 @@ class Group:
     changed: int = 0
     """Since when it is in its present state."""
     state: str = "active+clean"
-    job: Job | None = None
+    job: RecoveryJob | None = None
 
     @property
     def name(self) -> str:
@@ -161,9 +161,9 @@ class Osd:
     """Since when (ns)."""
     watching: str = ""
     """How the mons will notice: by reports or by missing beacons."""
-    noticed: Event | None = None
+    noticed: ScheduledEvent | None = None
     """The event at which enough others have reported it."""
-    returning: Event | None = None
+    returning: ScheduledEvent | None = None
     starting: bool = False
     """Whether its daemon still reads its store and doesn't listen yet."""
     rejoins: bool = False

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.sim.timeline import Event
+from pytest_pveha.sim.timeline import ScheduledEvent
 from pytest_pveha.sim.world.ceph.model import Mon
 
 if TYPE_CHECKING:
@@ -43,7 +43,7 @@ class Mons:
         """The mons of the last election, by rank."""
         self.epoch = 2 * ceph.rng.randint(8, 40)
         self.since = 0
-        self._election: Event | None = None
+        self._election: ScheduledEvent | None = None
         self._wanted = self.quorum
         self._waiting: list[Callable[[], None]] = []
 
@@ -187,7 +187,7 @@ class Managers:
         self.active = ceph.rng.choice(hosts) if hosts else ""
         self.epoch = ceph.rng.randint(10, 99)
         self.since = 0
-        self._change: Event | None = None
+        self._change: ScheduledEvent | None = None
 
     def alive(self, host: str) -> bool:
         """Return whether the manager runs and reaches the mons."""

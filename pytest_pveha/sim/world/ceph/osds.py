@@ -18,7 +18,7 @@ from pytest_pveha.sim.world.ceph.model import Osd
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.world.ceph.cluster_map import CephMap
-    from pytest_pveha.sim.world.ceph.progress import Progress
+    from pytest_pveha.sim.world.ceph.progress import ProgressEvents
 
 REFUSED, SILENT = "refused", "silent"
 _REPORTERS = 2
@@ -47,7 +47,7 @@ _LEAST_IN = 0.75
 class Osds:
     """The OSDs of one cluster, as the mons see them."""
 
-    def __init__(self, ceph: CephMap, progress: Progress) -> None:
+    def __init__(self, ceph: CephMap, progress: ProgressEvents) -> None:
         self._ceph = ceph
         self._progress = progress
         self._drawn: dict[str, float] = {}

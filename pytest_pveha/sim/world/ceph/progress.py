@@ -18,7 +18,7 @@ class _Event:
     part: float = 0.0
 
 
-class Progress:
+class ProgressEvents:
     """The events of one cluster."""
 
     def __init__(self, ceph: CephMap) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.sim.world.ceph.model import Group, Job
+from pytest_pveha.sim.world.ceph.model import Group, RecoveryJob
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.world.ceph.cluster_map import CephMap
@@ -55,7 +55,7 @@ class Recovery:
         if not lacking and not new:
             self._ceph.groups.complete(group)
             return
-        group.job = Job(lacking or new, not lacking, 0)
+        group.job = RecoveryJob(lacking or new, not lacking, 0)
         self.waiting[group] = None
         self._ceph.groups.count(group)
 
@@ -101,7 +101,7 @@ class Recovery:
 
     # one copy
 
-    def _may(self, group: Group, job: Job) -> bool:
+    def _may(self, group: Group, job: RecoveryJob) -> bool:
         osds = self._ceph.osds
         full = any(osds[osd].fullness >= self._ceph.ratios["backfillfull"] for osd in job.targets)
         if full != job.too_full:
@@ -112,7 +112,7 @@ class Recovery:
         free = all(osds[osd].sinks < _AT_ONCE for osd in job.targets)
         return free and osds[group.acting[0]].sources < _AT_ONCE
 
-    def _forbidden(self, group: Group, job: Job) -> bool:
+    def _forbidden(self, group: Group, job: RecoveryJob) -> bool:
         flags = self._ceph.flags
         if "norecover" in flags and not job.backfill:
             return True
@@ -123,7 +123,7 @@ class Recovery:
     def _rate(self) -> float:
         return self._ceph.world.points.ask("recovery_speed", self._ceph.spec.recovery_mib * _MIB)
 
-    def _begin(self, group: Group, job: Job) -> None:
+    def _begin(self, group: Group, job: RecoveryJob) -> None:
         timeline = self._ceph.world.timeline
         del self.waiting[group]
         self.running[group] = None
@@ -138,7 +138,7 @@ class Recovery:
             self._ceph.osds[osd].sinks += 1
         self._ceph.groups.count(group)
 
-    def _release(self, group: Group, job: Job) -> None:
+    def _release(self, group: Group, job: RecoveryJob) -> None:
         if job.event is not None:
             job.event.cancel()
         self.running.pop(group, None)
@@ -146,7 +146,7 @@ class Recovery:
         for osd in job.targets:
             self._ceph.osds[osd].sinks -= 1
 
-    def _account(self, group: Group, job: Job) -> None:
+    def _account(self, group: Group, job: RecoveryJob) -> None:
         """Enter what has been copied until now."""
         part = min(1.0, (self._ceph.world.timeline.now - job.begun) / SECOND / job.seconds)
         for osd, lacking in job.lacking.items():
@@ -154,7 +154,7 @@ class Recovery:
             if job.backfill:
                 group.partial.add(osd)
 
-    def _end(self, group: Group, job: Job) -> None:
+    def _end(self, group: Group, job: RecoveryJob) -> None:
         self._release(group, job)
         group.job = None
         for osd in job.targets:

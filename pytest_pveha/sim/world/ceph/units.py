@@ -32,7 +32,7 @@ _UNHEARD = 5.0
 """osd_mon_shutdown_timeout: how long it waits at most, and serves its clients meanwhile."""
 
 
-class Units:
+class CephDaemonUnits:
     """The units of one cluster's daemons."""
 
     def __init__(self, ceph: CephMap, osds: Osds) -> None:

@@ -10,21 +10,21 @@ import pytest
 
 from pytest_pveha.cli.assess import drawing
 from pytest_pveha.cli.assess.assessment import Assessment
-from pytest_pveha.cli.assess.outage import Outage
+from pytest_pveha.cli.assess.outage import OutageFacts
 from pytest_pveha.cli.assess.situation import Situation, situation
 from pytest_pveha.handles.ceph.api import PoolSize
 from pytest_pveha.handles.ceph.status import CephStatus
-from pytest_pveha.handles.cluster.cluster import NOBODY, GuestRow, Lrm, Membership, Service
+from pytest_pveha.handles.cluster.cluster import NOBODY, GuestRow, HaService, Lrm, Membership
 from tests.simulated.cli.assess.assess_kit import Played, played
 
 LOST = 1_800_000_000
-FENCE = Service("fence", "n2", running=False)
+FENCE = HaService("fence", "n2", running=False)
 
 
-def told(service: Service | None = FENCE, *, quorate: bool = True, disarmed: bool = False, **facts: Any) -> Situation:
+def told(service: HaService | None = FENCE, *, quorate: bool = True, disarmed: bool = False, **facts: Any) -> Situation:
     """Return the situation a minute after the loss of n2, which had vm:1."""
     services, lrms = {"vm:1": service} if service else {}, {"n1": Lrm("active", "active", LOST)}
-    outage = Outage(
+    outage = OutageFacts(
         Membership("lab", quorate, {"n1": True, "n2": False, "n3": True}, NOBODY.asked),
         lost=["n2"],
         responding=frozenset(),
@@ -40,20 +40,20 @@ def told(service: Service | None = FENCE, *, quorate: bool = True, disarmed: boo
 @pytest.mark.parametrize(
     ("service", "facts", "states"),
     [
-        (Service("started", "n2", running=True), {}, ["waiting"]),
-        (Service("freeze", "n2", running=False), {}, ["frozen"]),
-        (Service("freeze", "n2", running=False), {"disarmed": True}, ["disarmed"]),
-        (Service("recovery", "n2", running=False), {}, ["no-node"]),
-        (Service("error", "n1", running=False), {}, ["error"]),
-        (Service("started", "n1", running=False), {"restarted": {"vm:1"}}, ["starting"]),
-        (Service("started", "n1", running=True), {"restarted": {"vm:1"}}, ["restarted"]),
+        (HaService("started", "n2", running=True), {}, ["waiting"]),
+        (HaService("freeze", "n2", running=False), {}, ["frozen"]),
+        (HaService("freeze", "n2", running=False), {"disarmed": True}, ["disarmed"]),
+        (HaService("recovery", "n2", running=False), {}, ["no-node"]),
+        (HaService("error", "n1", running=False), {}, ["error"]),
+        (HaService("started", "n1", running=False), {"restarted": {"vm:1"}}, ["starting"]),
+        (HaService("started", "n1", running=True), {"restarted": {"vm:1"}}, ["restarted"]),
         (FENCE, {"wanted": {"vm:1": "stopped"}}, []),
         (FENCE, {"quorate": False}, ["unknown"]),
         (None, {}, ["not-ha"]),
         (None, {"responding": {"n2"}}, ["unknown"]),
     ],
 )
-def test_a_guest_has_its_state(service: Service | None, facts: dict[str, Any], states: list[str]) -> None:
+def test_a_guest_has_its_state(service: HaService | None, facts: dict[str, Any], states: list[str]) -> None:
     """The cluster's list calls it running in all cases. Only what runs is drawn green, and the lost node is marked."""
     now = told(service, **facts)
     assert [guest.state for guest in now.guests] == states

@@ -21,7 +21,7 @@ from pytest_pveha.cli.assess.ways_in import as_root, by_token
 from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.errors import Unreachable
 from pytest_pveha.handles.wire import pve_api
-from pytest_pveha.handles.wire.piped_shell import Here, PipedShell
+from pytest_pveha.handles.wire.piped_shell import LocalMachine, PipedShell
 from pytest_pveha.handles.wire.ssh import CommandResult
 from pytest_pveha.handles.wire.tls import Trust
 from tests.simulated.cli.assess.assess_kit import codes, silent
@@ -124,7 +124,7 @@ def test_what_a_real_pvesh_printed_is_understood(monkeypatch: pytest.MonkeyPatch
     monkeypatch.setattr(PipedShell, "_started", started)
     monkeypatch.setattr(clock, "sleep", lambda seconds: None)
     monkeypatch.setattr(PipedShell, "open", lambda shell: None)
-    with as_root("pve1", Here(), clock) as way:
+    with as_root("pve1", LocalMachine(), clock) as way:
         result = assess_cluster(way, silent)
     assert (codes(result, "fail"), codes(result, "warning")) == (set(), {"shutdown-policy", "backups-unverifiable"})
     assert {"Failover capacity", "HA master", "HA rules", "Recent backups"} <= set(result.checked.passed)

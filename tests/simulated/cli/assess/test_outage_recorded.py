@@ -18,7 +18,7 @@ from pytest_pveha.cli.assess.situation import Situation
 from pytest_pveha.cli.assess.ways_in import as_root
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import Unreachable
-from pytest_pveha.handles.wire.piped_shell import Here, PipedShell
+from pytest_pveha.handles.wire.piped_shell import LocalMachine, PipedShell
 from pytest_pveha.handles.wire.ssh import CommandResult
 from tests.simulated.cli.assess.assess_kit import silent
 
@@ -39,7 +39,7 @@ def told(moment: str) -> Situation:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(PipedShell, "_started", started)
         patch.setattr(PipedShell, "open", lambda shell: None)
-        with as_root("pve1", Here(), clock) as way:
+        with as_root("pve1", LocalMachine(), clock) as way:
             now = assess_cluster(way, silent).situation
     assert now is not None
     return now

@@ -12,7 +12,7 @@ import pytest
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, Unreachable
-from pytest_pveha.handles.wire.piped_shell import Here, Onward, PipedShell, own_ssh
+from pytest_pveha.handles.wire.piped_shell import LocalMachine, PeerNode, PipedShell, own_ssh
 from pytest_pveha.handles.wire.pvesh import Pvesh, PveshShell
 
 PVESH = r"""#!/usr/bin/env perl
@@ -41,7 +41,7 @@ def tools(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 @pytest.fixture
 def shell() -> Iterator[PipedShell]:
-    with closing(PipedShell("here", Here(), LiveClock())) as opened:
+    with closing(PipedShell("here", LocalMachine(), LiveClock())) as opened:
         yield opened
 
 
@@ -52,7 +52,7 @@ def api(request: pytest.FixtureRequest, tools: Path) -> Iterator[Pvesh]:
     program(tools, "pvesh", PVESH)
     (tools / "PVE").mkdir()
     (tools / "PVE" / "API2.pm").write_text("1;\n" if request.param else "die;\n")
-    with closing(Pvesh({"n1": PveshShell("n1", Here(), LiveClock())})) as opened:
+    with closing(Pvesh({"n1": PveshShell("n1", LocalMachine(), LiveClock())})) as opened:
         assert opened.get("/version").value["loaded"] == request.param
         yield opened
 
@@ -80,7 +80,7 @@ def test_a_command_that_hangs_costs_only_its_deadline(shell: PipedShell) -> None
 )
 def test_a_node_that_fails_is_tried_once(tools: Path, says: str, error: type[SiteError]) -> None:
     program(tools, "ssh", f"#!/bin/sh\necho try >> {tools}/tries; echo '{says}' >&2; exit 255\n")
-    shell = PipedShell("n2", Onward(Here(), "n2", "192.0.2.2", by_file=True), LiveClock())
+    shell = PipedShell("n2", PeerNode(LocalMachine(), "n2", "192.0.2.2", by_file=True), LiveClock())
     for _ in range(2):
         with pytest.raises(error, match=says):
             shell.run("true")
@@ -89,7 +89,7 @@ def test_a_node_that_fails_is_tried_once(tools: Path, says: str, error: type[Sit
 
 @pytest.mark.parametrize("by_file", [True, False])
 def test_the_hop_reads_the_host_keys_that_proxmox_reads(by_file: bool) -> None:
-    words = Onward(Here(), "n2", "192.0.2.2", by_file=by_file).words(["sh"])
+    words = PeerNode(LocalMachine(), "n2", "192.0.2.2", by_file=by_file).words(["sh"])
     own = ["UserKnownHostsFile=/etc/pve/nodes/n2/ssh_known_hosts", "GlobalKnownHostsFile=none"]
     assert [word for word in words if "KnownHostsFile" in word] == own * by_file
 

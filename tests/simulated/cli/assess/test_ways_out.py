@@ -12,7 +12,7 @@ import pytest
 from pytest_pveha.cli.assess import page, text
 from pytest_pveha.cli.assess.stuck import ways_out_of
 from pytest_pveha.cli.runbook.ways_out import FROZEN, WITHOUT_DISK, WayOut
-from pytest_pveha.handles.cluster.cluster import NOBODY, Service
+from pytest_pveha.handles.cluster.cluster import NOBODY, HaService
 from tests.simulated.cli.assess.assess_kit import played
 
 # The manager runs a round only while the commands sleep.
@@ -39,12 +39,12 @@ pct() { echo "status: $status"; }
     ],
 )
 def test_the_way_fits_the_state(state: str, facts: dict[str, Any], names: list[str]) -> None:
-    manager = replace(NOBODY, services={"vm:1": Service(state, "n2", running=False)})
+    manager = replace(NOBODY, services={"vm:1": HaService(state, "n2", running=False)})
     assert [way.name for way in ways_out_of(manager, **{"wanted": {}, **facts})] == names
 
 
 def test_a_disarmed_manager_is_armed_first() -> None:
-    manager = replace(NOBODY, services={"vm:1": Service("freeze", "n2", running=False)}, disarmed=True)
+    manager = replace(NOBODY, services={"vm:1": HaService("freeze", "n2", running=False)}, disarmed=True)
     assert [way.name for way in ways_out_of(manager, {}, ["n2"])] == ["disarmed"]
 
 

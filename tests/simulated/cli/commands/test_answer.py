@@ -10,7 +10,7 @@ from pytest_pveha.clock import LiveClock
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.inventory import load
-from pytest_pveha.record.operator_questions import Desk, Question, Said, login
+from pytest_pveha.record.operator_questions import OperatorAnswer, OperatorInbox, Question, login
 from tests.simulated.cli.commands.cli_kit import Realish, Shell
 from tests.support.real_style import write
 
@@ -18,14 +18,14 @@ RUN = "0a1b2c3d"
 
 
 @pytest.fixture
-def desk(shell: Shell) -> Desk:
+def desk(shell: Shell) -> OperatorInbox:
     """A run, this process, that asks something."""
-    desk = Desk(RUN, shell.environment)
+    desk = OperatorInbox(RUN, shell.environment)
     desk.ask("cord-pulled-1-pull", "pull ALL power cords of pve2", "J. Doe")
     return desk
 
 
-def test_what_is_asked_is_listed(shell: Shell, desk: Desk) -> None:
+def test_what_is_asked_is_listed(shell: Shell, desk: OperatorInbox) -> None:
     """Each line begins with what to type; answered, it is gone."""
     done = shell.pveha("answer", RUN)
     assert done.code == 0
@@ -39,27 +39,27 @@ def test_what_is_asked_is_listed(shell: Shell, desk: Desk) -> None:
 
 
 @pytest.mark.parametrize("word", ["done", "refuse"])
-def test_an_answer_reaches_the_run(shell: Shell, desk: Desk, word: str) -> None:
+def test_an_answer_reaches_the_run(shell: Shell, desk: OperatorInbox, word: str) -> None:
     """By the run's id or its folder, under the login name or another."""
     done = shell.pveha("answer", f"reports/site/20261127T224616Z-{RUN}", "cord-pulled-1-pull", word, "--by", "J. Doe")
     assert (done.code, done.out) == (0, f"J. Doe says {word}: pull ALL power cords of pve2\n")
-    assert desk.answer("cord-pulled-1-pull") == Said(word, "J. Doe")  # type: ignore[arg-type]
+    assert desk.answer("cord-pulled-1-pull") == OperatorAnswer(word, "J. Doe")  # type: ignore[arg-type]
 
 
-def test_done_is_what_nobody_has_to_type(shell: Shell, desk: Desk) -> None:
+def test_done_is_what_nobody_has_to_type(shell: Shell, desk: OperatorInbox) -> None:
     """The step alone says done, by whoever is logged in."""
     assert shell.pveha("answer", RUN, "cord-pulled-1-pull").code == 0
-    assert desk.answer("cord-pulled-1-pull") == Said("done", login())
+    assert desk.answer("cord-pulled-1-pull") == OperatorAnswer("done", login())
 
 
-def test_the_second_answer_is_told_of_the_first(shell: Shell, desk: Desk) -> None:
+def test_the_second_answer_is_told_of_the_first(shell: Shell, desk: OperatorInbox) -> None:
     """It does not count, and the exit code says so."""
     shell.pveha("answer", RUN, "cord-pulled-1-pull", "refuse", "--by", "J. Doe")
     done = shell.pveha("answer", RUN, "cord-pulled-1-pull", "done")
     assert (done.code, done.out) == (1, "J. Doe has said refuse before; the first answer counts\n")
 
 
-def test_a_question_that_is_over_says_what_to_do(shell: Shell, desk: Desk) -> None:
+def test_a_question_that_is_over_says_what_to_do(shell: Shell, desk: OperatorInbox) -> None:
     """Whoever pulled too late is told to put it in again: nobody else would."""
     desk.settle("cord-pulled-1-pull")
     for run, step in ((RUN, "cord-pulled-1-pull"), (RUN, "cord-pulled-1-plug"), ("ffffffff", "cord-pulled-1-pull")):
@@ -80,7 +80,7 @@ def test_what_a_run_of_another_machine_asked_is_listed_from_the_nodes(realish: R
         dead_men.begin({"host": "the-other-machine"})
         pull = Question(RUN, "cord-pulled-1-pull", "pull ALL power cords of pve2", "J. Doe", 4711)
         ready = Question(RUN, "cord-pulled-1-ready", "go to pve2", "J. Doe", 4711, settled=True)
-        assert dead_men.asked(ready, Said("done", "jdoe"))
+        assert dead_men.asked(ready, OperatorAnswer("done", "jdoe"))
         assert dead_men.asked(pull, None)
         shown = realish.shell.pveha("answer", RUN, "--inventory", inventory)
         assert (shown.code, shown.lines) == (
@@ -91,7 +91,7 @@ def test_what_a_run_of_another_machine_asked_is_listed_from_the_nodes(realish: R
                 f"answer on the-other-machine; if it is dead, type here: pveha heal --inventory {inventory}",
             ],
         )
-        assert dead_men.asked(pull, Said("refuse", "jdoe"))
+        assert dead_men.asked(pull, OperatorAnswer("refuse", "jdoe"))
         shown = realish.shell.pveha("answer", RUN, "--inventory", inventory)
         assert shown.lines[0] == "cord-pulled-1-pull (J. Doe): pull ALL power cords of pve2 jdoe said refuse"
         refused = realish.shell.pveha("answer", RUN, "cord-pulled-1-pull", "--inventory", inventory)

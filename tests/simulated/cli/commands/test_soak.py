@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.cli.commands.soak import Played, exit_code, summary_lines, summed
+from pytest_pveha.cli.commands.soak import FinishedRun, exit_code, summary_lines, summed
 from tests.simulated.cli.commands.cli_kit import ROOT, SIMULATED, Shell
 
 KILLED = ROOT / "suites" / "guests" / "test_each_guest.py"
@@ -54,13 +54,13 @@ def test_what_cannot_run_is_not_run_again(project: Shell, words: tuple[object, .
 def test_a_test_that_failed_once_is_named() -> None:
     """With how often, and the first run that shows it."""
 
-    def one(verdict: str, minute: int) -> Played:
+    def one(verdict: str, minute: int) -> FinishedRun:
         tests: list[dict[str, Any]] = [
             {"id": "a", "title": "A holds", "verdict": verdict, "reason": "it did not"},
             {"id": "b", "title": "B holds", "verdict": "accepted", "reason": ""},
         ]
         times = {"started": "2026-01-01T00:00:00Z", "finished": f"2026-01-01T00:0{minute}:00Z"}
-        return Played(SIMULATED.parent / f"run-{minute}", 0, {"verdict": verdict, "tests": tests, **times})
+        return FinishedRun(SIMULATED.parent / f"run-{minute}", 0, {"verdict": verdict, "tests": tests, **times})
 
     lines = summary_lines(summed([one("accepted", 1), one("rejected", 2), one("accepted", 3)]))
     assert lines[0] == "3 runs in 6 min of the site's time: 2 accepted, 1 rejected"

@@ -10,7 +10,7 @@ import pytest
 from pytest_pveha.acceptance.repetition import why_due
 from pytest_pveha.acceptance.standby import drill
 from pytest_pveha.inventory import load
-from pytest_pveha.run.present import Present
+from pytest_pveha.run.present import PresentSite
 from pytest_pveha.terms.completeness import PROVEN, UNPROVABLE
 from tests.simulated.cli.commands.test_init import described, undescribed
 from tests.support import whole_run
@@ -71,7 +71,7 @@ def test_a_drill_with_an_operator_is_recorded_and_repeated_when_it_is_due():
 
         def reasons(days):
             now = datetime.now(UTC) + timedelta(days)
-            return why_due(here.reports, inventory, Present(), now, [drill("gold")], []).reasons
+            return why_due(here.reports, inventory, PresentSite(), now, [drill("gold")], []).reasons
 
         assert reasons(30) == []
         assert "tests are repeated within" in reasons(92)[0]

@@ -11,8 +11,8 @@ from math import inf
 from pathlib import Path
 from typing import NamedTuple
 
-from pytest_pveha.cli.incident.boots import Boot, Journals, joined
-from pytest_pveha.cli.incident.outages import Incident, Outage, examine
+from pytest_pveha.cli.incident.boots import Boot, NodeLogs, joined
+from pytest_pveha.cli.incident.outages import Incident, PastOutage, examine
 
 STAMPS = {
     "short": "%b %d %H:%M:%S",
@@ -88,10 +88,10 @@ def examined(rows: Iterable[Row], now: float = NOW) -> Incident:
         if row.boot not in boots:
             boots[row.boot] = Boot(row.node, row.boot, fresh=False)
         boots[row.boot].add(row.at, row.unit, row.text)
-    return examine(Journals(joined(boots.values())), -inf, now)
+    return examine(NodeLogs(joined(boots.values())), -inf, now)
 
 
-def of_nodes(result: Incident) -> list[Outage]:
+def of_nodes(result: Incident) -> list[PastOutage]:
     return [outage for outage in result.outages if outage.losses]
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from pytest_pveha.cli.incident.boots import Bounds
 from pytest_pveha.cli.incident.live import add_bmc_log
-from pytest_pveha.cli.incident.outages import Outage
+from pytest_pveha.cli.incident.outages import PastOutage
 from pytest_pveha.handles.bmc import SelEntry
 from pytest_pveha.handles.wire.bmc import Event
 from tests.simulated.cli.incident.incident_kit import Row, at, examined, kinds, part
@@ -27,7 +27,7 @@ def rows_with(*lines: str, without: str = "\0") -> list[Row]:
     return sorted(rows, key=lambda row: row.at)
 
 
-def outage(*lines: str, without: str = "\0") -> Outage:
+def outage(*lines: str, without: str = "\0") -> PastOutage:
     (found,) = examined(rows_with(*lines, without=without)).outages
     return found
 

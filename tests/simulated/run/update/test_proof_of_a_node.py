@@ -7,7 +7,7 @@ import pytest
 
 from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.judge import updated_versions
-from pytest_pveha.judge.records import Facts
+from pytest_pveha.judge.records import RunFacts
 from pytest_pveha.record.kinds import NodeUpdate, Trial, UpdateBaseline, UpdatedSoftware
 from pytest_pveha.results.report.watched_update import result_of
 from pytest_pveha.run.update import proof
@@ -97,7 +97,7 @@ def test_a_node_without_a_new_version_is_not_called_updated():
 )
 def test_a_finished_update_needs_equal_versions(state, second, differs):
     software = {"pve1": {"packages": {"qemu-server": "9.1"}, "kernel": "6.17.4"}, "pve2": second}
-    facts = Facts(
+    facts = RunFacts(
         update_baseline=UpdateBaseline(["pve1", "pve2"]),
         updated_nodes={"pve1": NodeUpdate("pve1", "done"), "pve2": NodeUpdate("pve2", state)},
         updated_software=UpdatedSoftware({}, software),

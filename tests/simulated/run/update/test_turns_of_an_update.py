@@ -10,9 +10,9 @@ from pytest_pveha.hooks.update import UpdateSession
 from pytest_pveha.record.kinds import NodeUpdate, UpdateBaseline
 from pytest_pveha.run.assignment import Staging
 from pytest_pveha.run.update import turns
-from pytest_pveha.run.update.due import Present
+from pytest_pveha.run.update.due import NodeSoftware
 from pytest_pveha.run.update.record import UpdateRecord
-from pytest_pveha.run.update.request import Request
+from pytest_pveha.run.update.request import UpdateRequest
 from pytest_pveha.terms.refusals import TOO_LATE, refusal
 
 NODES = ("pve1", "pve2", "pve3")
@@ -22,12 +22,12 @@ KNOWN = SimpleNamespace(
     ),
     scene=SimpleNamespace(guests=[SimpleNamespace(id=f"vm:{node}", node=node) for node in NODES], master=""),
 )
-OLD = Present({"pve-manager": "9.1.9"}, 0, boots_another_kernel=False)
+OLD = NodeSoftware({"pve-manager": "9.1.9"}, 0, boots_another_kernel=False)
 NEW = replace(OLD, software={"pve-manager": "9.2.1"})
 
 
 def decide(*present, **asked):
-    return turns.decide(KNOWN, dict(zip(NODES, present, strict=True)), Request(**asked), new_consent=True)
+    return turns.decide(KNOWN, dict(zip(NODES, present, strict=True)), UpdateRequest(**asked), new_consent=True)
 
 
 def record(**states):
@@ -55,10 +55,10 @@ def test_a_continuation_begins_with_the_failed_node_even_if_nothing_is_pending()
 
 def test_each_run_of_an_update_watches_a_node_until_one_with_guests_has_passed_that():
     alone = decide(OLD, OLD, OLD, nodes=("pve2",))
-    assert turns.wait_after_first(alone, Request()) == 600
+    assert turns.wait_after_first(alone, UpdateRequest()) == 600
     for state, watched, seconds in (("done", "", 600), ("done", "pve1", 0), ("harmful", "pve1", 600)):
         earlier = replace(record(pve1=state, pve3="done"), baseline=UpdateBaseline(watched=watched))
-        assert turns.wait_after_first(turns.Turns(("pve2",)), Request(earlier)) == seconds
+        assert turns.wait_after_first(turns.Turns(("pve2",)), UpdateRequest(earlier)) == seconds
 
 
 @pytest.mark.parametrize(
@@ -76,13 +76,13 @@ def test_only_the_first_node_is_fenced_by_default(asked, fenced):
             return False
 
     tests = [*map(Test, NODES), *(Test() for _ in NODES)]
-    given = turns.with_nodes(tests, NODES, KNOWN, Request(**asked), new_consent=True)
+    given = turns.with_nodes(tests, NODES, KNOWN, UpdateRequest(**asked), new_consent=True)
     assert [node for test, node in given.items() if not test.fixtures] == fenced
 
 
 def test_the_plan_names_pending_packages_and_the_role_for_the_next_release():
-    present = {node: Present({"pve-manager": "8.4.14"}, 12) for node in NODES}
-    told = " ".join(turns.announcement(turns.Turns(NODES), present, Request()))
+    present = {node: NodeSoftware({"pve-manager": "8.4.14"}, 12) for node in NODES}
+    told = " ".join(turns.announcement(turns.Turns(NODES), present, UpdateRequest()))
     assert "Pending packages: 12 on each node" in told
     assert "PVEVMAdmin" in told
 
@@ -93,7 +93,7 @@ def test_the_update_ends_between_two_nodes_if_the_next_would_not_fit(left, comma
         if seconds > left:
             raise refusal(TOO_LATE, "the window ends")
 
-    session = UpdateSession(None, None, Request(), None)
+    session = UpdateSession(None, None, UpdateRequest(), None)
     run = SimpleNamespace(require_time=require_time, asked=SimpleNamespace(staging=Staging()))
     session._rollout, session._steps = SimpleNamespace(run=run), [SimpleNamespace(command_seconds=command)]
     session._present = SimpleNamespace(fixtures={"update"}, pin=SimpleNamespace(node="pve2"))

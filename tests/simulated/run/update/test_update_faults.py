@@ -10,7 +10,7 @@ import pytest
 from pytest_pveha.errors import Interrupted, PreflightRefused, StopAsked
 from pytest_pveha.faults.ceph import OsdNooutSet
 from pytest_pveha.faults.safety.dead_man import DeadMen
-from pytest_pveha.faults.safety.session import HEAL_PATIENCE, Session
+from pytest_pveha.faults.safety.session import HEAL_PATIENCE, FaultSession
 from pytest_pveha.faults.update import NodeUpdated
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.sim.defects.site import Site
@@ -90,7 +90,7 @@ def test_a_stop_and_a_signal_wait_for_the_command_however_long_it_takes(tmp_path
 
     Site(played.world).after(2 * HEAL_PATIENCE, finish)
     register = SimpleNamespace(opened=lambda: None, stop_asked=stop_asked)
-    session = Session(played.observer, register, DeadMen(played.site, RUN))
+    session = FaultSession(played.observer, register, DeadMen(played.site, RUN))
     with pytest.raises(error), session.injected(fault, "update-1", at_most=2700):
         fault.ended(played.observer)
     assert (fault.command.exit_code, session.unhealed) == (0, [])

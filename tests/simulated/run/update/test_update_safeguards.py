@@ -14,7 +14,7 @@ from pytest_pveha.faults.update_command import UpdateCommand, filled
 from pytest_pveha.hooks.update import UpdateSession
 from pytest_pveha.record.open_runs import awaited_node
 from pytest_pveha.run.evacuations import Evacuations
-from pytest_pveha.run.update.request import Request
+from pytest_pveha.run.update.request import UpdateRequest
 from pytest_pveha.sim.defects.site import Site
 from pytest_pveha.staging.moves.changes import Moved, Stopped, line_of
 from pytest_pveha.staging.provision.layout import lay_out
@@ -151,7 +151,7 @@ def test_the_only_updated_node_gets_a_test_guest_when_an_update_continues():
     ],
 )
 def test_only_a_fence_that_never_began_may_be_missing(fixture, verdict, stops):
-    session = UpdateSession(None, None, Request(), None)
+    session = UpdateSession(None, None, UpdateRequest(), None)
     run = SimpleNamespace(verdict_of=lambda test: {"verdict": verdict, "reason": "why"}, dirty=False)
     session._rollout = SimpleNamespace(run=run)
     assert bool(session._failure(SimpleNamespace(id="test", fixtures={fixture}))) == stops

@@ -6,15 +6,15 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_pveha.handles.cluster.cluster import Service
+from pytest_pveha.handles.cluster.cluster import HaService
 from pytest_pveha.handles.cluster.preconditions import Preconditions
 from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.observe.failover.evacuation import Evacuation, evacuation
-from pytest_pveha.observe.failover.model import State, suitable
+from pytest_pveha.observe.failover.model import FailoverState, suitable
 from tests.unit.observe.failover.test_model import APART, GIB, NODES, ON_ZFS, ONE_ON_EACH, RING, cluster
 
 
-def emptying(state: State, targets=NODES, reserved: int = 0) -> Evacuation:
+def emptying(state: FailoverState, targets=NODES, reserved: int = 0) -> Evacuation:
     """Empty n1 of a cluster whose nodes are alike, and about which only the state says anything."""
     facts = SimpleNamespace(
         state=state,
@@ -66,7 +66,7 @@ def test_a_guest_that_no_other_node_can_take_is_shut_down(state) -> None:
 
 def test_a_stopped_rival_keeps_a_migration_off_its_node() -> None:
     state = cluster({"vm:101": "n1", "vm:102": "n2"}, APART | {"resources": "vm:101,vm:102"})
-    state.ha.services["vm:102"] = Service("stopped", "n2", False)
+    state.ha.services["vm:102"] = HaService("stopped", "n2", False)
     state.ha.rules.resources["vm:102"]["state"] = "stopped"
     assert emptying(state).moves == {"vm:101": "n3"}
     assert suitable(state, "vm:101") == {"n3"}

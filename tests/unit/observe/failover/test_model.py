@@ -7,16 +7,16 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.handles.cluster.cluster import GuestRow, Rules, Service
+from pytest_pveha.handles.cluster.cluster import GuestRow, HaService, Rules
 from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.handles.storage.storages import Defined
-from pytest_pveha.observe.failover.model import Loss, State, failover, suitable
+from pytest_pveha.observe.failover.model import FailoverState, LostParts, failover, suitable
 from pytest_pveha.observe.failover.placement import HaState, after_one_failure
 from pytest_pveha.observe.failover.scheduler import Load, Size
 
 GIB = 2**30
 NODES = ("n1", "n2", "n3")
-N1 = Loss(frozenset({"n1"}))
+N1 = LostParts(frozenset({"n1"}))
 ONE_ON_EACH = {"vm:101": "n1", "vm:102": "n2", "vm:103": "n3"}
 APART = {"type": "resource-affinity", "affinity": "negative", "resources": ",".join(ONE_ON_EACH)}
 RING = {"type": "node-affinity", "resources": "vm:101", "nodes": "n1:2,n2:1"}
@@ -27,17 +27,19 @@ ON_ZFS: dict[str, Any] = {
 }
 
 
-def cluster(homes: dict[str, str], *rules: dict[str, str], gib: int = 4, used: int = 0, **more: Any) -> State:
+def cluster(homes: dict[str, str], *rules: dict[str, str], gib: int = 4, used: int = 0, **more: Any) -> FailoverState:
     """Three nodes with 64 GiB and no swap."""
-    services = {sid: Service("started", node, True) for sid, node in homes.items()}
+    services = {sid: HaService("started", node, True) for sid, node in homes.items()}
     configured = Rules({f"r{number}": rule for number, rule in enumerate(rules)}, None, {sid: {} for sid in homes})
     guests = {sid: GuestRow(sid, "", node, "running", None, gib * GIB, used=used * GIB) for sid, node in homes.items()}
     ha, memory = HaState(dict.fromkeys(NODES, Load(Size())), services, configured), (64 * GIB, 0)
-    state = State(ha, guests, dict.fromkeys(NODES, memory), lambda sid: hardware({}), reserve=lambda node: (0, 0))
+    state = FailoverState(
+        ha, guests, dict.fromkeys(NODES, memory), lambda sid: hardware({}), reserve=lambda node: (0, 0)
+    )
     return replace(state, **more)
 
 
-def fates(state: State, loss: Loss = N1) -> dict[str, tuple[str, bool, tuple[str, ...]]]:
+def fates(state: FailoverState, loss: LostParts = N1) -> dict[str, tuple[str, bool, tuple[str, ...]]]:
     return {sid: (one.fate, one.certain, one.nodes) for sid, one in failover(state, loss).items()}
 
 
@@ -57,7 +59,7 @@ def test_a_rival_on_the_preferred_node_leaves_none_although_the_rule_is_not_stri
 def test_a_replica_on_the_preferred_node_serves_for_one_failure() -> None:
     state = cluster({"vm:101": "n1"}, RING, **ON_ZFS)
     assert fates(state) == {"vm:101": ("restarts", True, ("n2",))}
-    assert fates(state, Loss(frozenset({"n1", "n2"}))) == {"vm:101": ("cannot-start", True, ("n3",))}
+    assert fates(state, LostParts(frozenset({"n1", "n2"}))) == {"vm:101": ("cannot-start", True, ("n3",))}
     assert after_one_failure(state.ha.rules, state.ha.services, NODES) == {"vm:101": {"n1", "n2"}}
     assert suitable(state, "vm:101") == {"n2"}
 
@@ -73,7 +75,7 @@ def test_ha_tries_another_node_after_a_start_without_a_device() -> None:
 
 
 def test_a_migration_takes_local_disks_along() -> None:
-    emptied = Loss(frozenset(), emptied=frozenset({"n1"}))
+    emptied = LostParts(frozenset(), emptied=frozenset({"n1"}))
     state = cluster({"vm:101": "n1", "vm:102": "n2"}, **ON_ZFS)
     assert fates(state, emptied) == {"vm:101": ("restarts", True, ("n3",))}
 

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.handles.cluster.cluster import Rules, Service
+from pytest_pveha.handles.cluster.cluster import HaService, Rules
 from pytest_pveha.observe.failover.placement import NOWHERE, HaState, places
 from pytest_pveha.observe.failover.scheduler import Load, Size
 
@@ -25,7 +25,7 @@ def state(
     """Return nodes with so many GiB, and guests of 4 GiB whose places read ``n1`` or ``stopped@n1``."""
     loads = {name: Load(Size(16, gib * GIB)) for name, gib in (nodes or {"n1": 64, "n2": 64, "n3": 64}).items()}
     services = {
-        sid: Service(word or "started", node, True)
+        sid: HaService(word or "started", node, True)
         for sid, at in guests.items()
         for word, _, node in [at.rpartition("@")]
     }
@@ -96,7 +96,7 @@ def test_rivals_can_leave_no_node_even_under_a_rule_that_is_not_strict() -> None
 
 
 def test_guest_returns_to_the_node_that_it_left_for_maintenance() -> None:
-    assert chosen(state({"vm:1": "n1"}, services={"vm:1": Service("started", "n1", True, "n3")})) == {"vm:1": "n3"}
+    assert chosen(state({"vm:1": "n1"}, services={"vm:1": HaService("started", "n1", True, "n3")})) == {"vm:1": "n3"}
 
 
 def test_static_scheduler_fills_the_larger_node_first() -> None:

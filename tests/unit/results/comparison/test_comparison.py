@@ -12,13 +12,13 @@ from pytest_pveha.errors import UsageError
 from pytest_pveha.results.comparison.baseline import choose, pin, pinned, unpin, up_to
 from pytest_pveha.results.comparison.changes import changes, opening, updates
 from pytest_pveha.results.comparison.comparison import compared
-from pytest_pveha.results.history import Entry, read_runs
+from pytest_pveha.results.history import HistoryEntry, read_runs
 from pytest_pveha.results.history.samples import FENCING, GUEST_START, START_BY_HA
 from tests.support.journal_builder import changed
 from tests.unit.results.history.test_coverage import a_run, sealed
 
 
-def runs(root: Path, *verdicts: str) -> list[Entry]:
+def runs(root: Path, *verdicts: str) -> list[HistoryEntry]:
     """Runs that ended so, one a day."""
     folder = sealed(root, "20260101T080000Z-r0", a_run())
     (entry,) = read_runs(folder.parent).entries

@@ -13,7 +13,7 @@ from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.judge.coverage import Cell, Proof
 from pytest_pveha.record.kinds import RecoveryTimes, Timed
 from pytest_pveha.results.history import History, history
-from pytest_pveha.results.history.entry import Entry, Past
+from pytest_pveha.results.history.entry import HistoryEntry, PastRun
 from pytest_pveha.results.history.restores import last_restores
 
 BOTH = {"vm:101", "vm:102"}
@@ -23,12 +23,12 @@ def after(*identities: str) -> History:
     """Return the history of runs that saw these identities of vm:101. The first one restored and timed both guests."""
     entries = []
     for number, identity in enumerate(identities):
-        past, sids = Past(f"r{number}", "2026-01-01", "accepted", {}, False), () if number else BOTH
+        past, sids = PastRun(f"r{number}", "2026-01-01", "accepted", {}, False), () if number else BOTH
         proofs = tuple(Proof(Cell("guest-restored", "", sid), past.at, past.run, "test") for sid in sids)
         times = RecoveryTimes(boots=dict.fromkeys(sids, Timed(5, 9)))
         seen = {"vm:101": identity, "vm:102": "same"} if identity else {}
-        entry = Entry(past.run, "site", "cluster", True, past, proofs=proofs, times=times, identities=seen)
-        entries.append(Entry.from_json(entry.to_json()))
+        entry = HistoryEntry(past.run, "site", "cluster", True, past, proofs=proofs, times=times, identities=seen)
+        entries.append(HistoryEntry.from_json(entry.to_json()))
     runs = SimpleNamespace(entries=entries, killed=(), uncounted=())
     with patch.object(sys.modules[History.__module__], "read_runs", return_value=runs):
         return history(Path(), "site", "cluster", simulated=True)

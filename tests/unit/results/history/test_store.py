@@ -14,9 +14,9 @@ import pytest
 
 from pytest_pveha.record.evidence.manifest import write_manifest
 from pytest_pveha.results.history import read_runs, remember, runs
-from pytest_pveha.results.history.entry import Entry
+from pytest_pveha.results.history.entry import HistoryEntry
 from pytest_pveha.results.history.folder import read_folder
-from pytest_pveha.results.history.store import FORMAT, NAME, Store
+from pytest_pveha.results.history.store import FORMAT, NAME, HistoryStore
 from tests.unit.results.history.test_coverage import a_run, of, sealed
 
 FIRST = "20260102T080000Z-r1"
@@ -27,7 +27,7 @@ def opened(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """The names of the folders that are read in this test."""
     names: list[str] = []
 
-    def noted(folder: Path) -> Entry:
+    def noted(folder: Path) -> HistoryEntry:
         names.append(folder.name)
         return read_folder(folder)
 
@@ -62,7 +62,7 @@ def test_more_than_a_hundred_runs_count(tmp_path: Path) -> None:
         folder = site / f"20260104T{number:06d}Z-r"
         shutil.copytree(site / looks.folder, folder)
         stored[folder.name] = runs._stamp(folder), looks
-    Store(site).save(stored)
+    HistoryStore(site).save(stored)
     found = of(tmp_path)
     assert len(found.runs) == 152
     assert [proof.run for proof in found.proofs] == ["r1"]

@@ -12,14 +12,14 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from pytest_pveha.cli.commands.due import lines
 from pytest_pveha.results.overview.calendar import calendar
-from pytest_pveha.results.overview.due import Due, Proven, State, due
+from pytest_pveha.results.overview.due import DueFaults, Proven, SiteState, due
 from pytest_pveha.results.overview.index import INDEX, known_sites, page, write_index
 from pytest_pveha.results.overview.metrics import write_metrics
 from pytest_pveha.results.overview.site import DeclaredSite, RunSummary, SiteStatus
 
 NOW = datetime(2026, 6, 1, 12, tzinfo=UTC)
 DAY = 86400.0
-STATE = State(
+STATE = SiteState(
     {"Proxmox VE": "9.1.9", "kernel": "6.17.2"},
     {
         "files": {},
@@ -31,14 +31,14 @@ STATE = State(
 )
 
 
-def proven(fault: str, days_ago: int, state: State = STATE) -> Proven:
+def proven(fault: str, days_ago: int, state: SiteState = STATE) -> Proven:
     return Proven(fault, f"r{days_ago}", NOW - timedelta(days=days_ago), state)
 
 
 def standing(name: str = "berlin", **more: object) -> SiteStatus:
     """A site that was accepted 80 days ago, and is due in ten."""
     run = RunSummary("r80", "20260313T120000Z-r80", "2026-03-13T12:00:00+00:00", "accepted", {"Recovery": 157.4})
-    later = Due(("power-cut as other",), "2026-06-11T12:00:00+00:00", "the interval is 90 days")
+    later = DueFaults(("power-cut as other",), "2026-06-11T12:00:00+00:00", "the interval is 90 days")
     base = SiteStatus(DeclaredSite(name, "c", False, 90 * DAY), run, (run,), run.at, 7, 12, (later,))
     return replace(base, **more)  # type: ignore[arg-type]
 
@@ -65,7 +65,7 @@ def test_without_a_promised_interval_only_changes_count() -> None:
         (replace(STATE, settings={"HA resource vm:102": "state=started"}), "HA resource vm:101 is gone"),
     ],
 )
-def test_a_change_since_the_proof_is_due_at_once(now: State, why: str) -> None:
+def test_a_change_since_the_proof_is_due_at_once(now: SiteState, why: str) -> None:
     """An update, another configuration of the cluster, and other HA resources."""
     (found,) = due([proven("a", 3)], {}, now, NOW, 90 * DAY)
     assert found.moment == NOW
@@ -78,10 +78,10 @@ def test_a_change_since_the_proof_is_due_at_once(now: State, why: str) -> None:
     [
         replace(STATE, configuration={**STATE.configuration, "vm:101": {"memory": "cccc"}}),
         replace(STATE, software={"Proxmox VE": "9.1.9 on pve1; unknown on pve2"}),
-        State(),
+        SiteState(),
     ],
 )
-def test_what_says_nothing_about_ha_or_was_not_read_is_no_change(now: State) -> None:
+def test_what_says_nothing_about_ha_or_was_not_read_is_no_change(now: SiteState) -> None:
     """More memory for a guest, or a node that didn't answer."""
     (found,) = due([proven("a", 3)], {}, now, NOW, 90 * DAY)
     assert found.moment == NOW + timedelta(days=87)
@@ -107,7 +107,7 @@ def test_a_site_without_any_proof_is_due() -> None:
 def test_the_calendar_can_be_read_by_others() -> None:
     """Each site has one event on its day; what is overdue is on today's; no character of a reason is lost."""
     why = "corosync.conf, ceph.conf; a \\ and a very long word: " + "ä€😀" * 40
-    late = standing("höchst; wichtig", due=(Due(("a", "b"), "2026-05-01T00:00:00+00:00", why),))
+    late = standing("höchst; wichtig", due=(DueFaults(("a", "b"), "2026-05-01T00:00:00+00:00", why),))
     content = calendar([standing(), late, SiteStatus(DeclaredSite("new", "c", False, None))], NOW)
     assert max(map(len, content.split(b"\r\n"))) <= 75
     assert b"\n" not in content.replace(b"\r\n", b"")

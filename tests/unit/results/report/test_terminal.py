@@ -14,7 +14,7 @@ from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.results.report import junit, words
 from pytest_pveha.results.report.summary import summarise
 from pytest_pveha.results.report.terminal import by_hand, detail_lines, ending, summary_lines
-from pytest_pveha.results.report.warnings import Warned, main_warnings
+from pytest_pveha.results.report.warnings import WarningGroup, main_warnings
 from pytest_pveha.terms import durations, figures, left_out
 from tests.support import report_samples as samples
 from tests.unit.hooks.test_progress import Screen
@@ -232,8 +232,8 @@ def test_a_path_with_spaces_can_be_pasted() -> None:
 
 
 def test_advice_never_displaces_a_warning_about_what_happened() -> None:
-    advice = [Warned(f"advice-{number}", ("",), "", ("gate",)) for number in range(5)]
-    harm = [Warned(f"harm-{number}", ("",), "", ("gate", "return[pve1]")) for number in range(4)]
+    advice = [WarningGroup(f"advice-{number}", ("",), "", ("gate",)) for number in range(5)]
+    harm = [WarningGroup(f"harm-{number}", ("",), "", ("gate", "return[pve1]")) for number in range(4)]
     assert main_warnings([*advice, harm[0]]) == [harm[0], *advice[:2]]
     assert main_warnings([*advice, *harm]) == harm
 

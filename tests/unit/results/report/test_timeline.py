@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from pytest_pveha.judge.timeline import ChartedAnswers, ProbeTimeline
-from pytest_pveha.results.report.timeline import Gap, gaps
+from pytest_pveha.results.report.timeline import AnswerGap, gaps
 
 
-def found(*segments: tuple[float, float, str]) -> list[Gap]:
+def found(*segments: tuple[float, float, str]) -> list[AnswerGap]:
     return list(
         gaps(ProbeTimeline("tcp:vm:101", "vm:101", "tcp", tuple(ChartedAnswers(*each, "") for each in segments)))
     )

@@ -10,8 +10,7 @@ from jsonschema import validate
 
 from pytest_pveha.judge.schema import verdict_schema
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.results.history import Entry as Run
-from pytest_pveha.results.history import History
+from pytest_pveha.results.history import History, HistoryEntry
 from pytest_pveha.results.history.entry import entry
 from pytest_pveha.results.report import forecasts
 from pytest_pveha.run.forecast.track_record import TrackRecord, measured, track_record
@@ -76,7 +75,7 @@ def test_verdict_and_report_have_both_side_by_side() -> None:
     )
 
 
-def run(entries: list[Entry]) -> Run:
+def run(entries: list[Entry]) -> HistoryEntry:
     return entry("folder", chained(entries), verdict(entries))
 
 
@@ -89,6 +88,6 @@ def test_history_counts_checked_forecasts_and_learns_the_boot() -> None:
 def test_stored_run_from_before_forecasts_is_read() -> None:
     newer = run(journal())
     stored = newer.to_json()
-    assert Run.from_json(stored) == newer
+    assert HistoryEntry.from_json(stored) == newer
     del stored["forecasts"]
-    assert Run.from_json(stored) == replace(newer, forecasts=())
+    assert HistoryEntry.from_json(stored) == replace(newer, forecasts=())

@@ -14,8 +14,8 @@ from pytest_pveha.handles.ceph.api import CephDaemons, PoolSize
 from pytest_pveha.handles.ceph.status import CephStatus
 from pytest_pveha.handles.site import Site
 from pytest_pveha.run.forecast.before_fault import Forecaster
-from pytest_pveha.run.forecast.timing import Measured
-from pytest_pveha.run.forecast.what_if import Row, WhatIf, what_if
+from pytest_pveha.run.forecast.timing import MeasuredTimes
+from pytest_pveha.run.forecast.what_if import FailureRow, WhatIf, what_if
 from tests.support.fake_site import EPOCH, fake_api, fake_node, fake_site, reply
 
 GIB = 2**30
@@ -98,12 +98,12 @@ class Cluster:
         return fake_site(nodes=members, guests=(), api=fake_api(get=get), **more)
 
 
-def row(forecast: WhatIf, kind: str, name: str) -> Row:
+def row(forecast: WhatIf, kind: str, name: str) -> FailureRow:
     (found,) = (row for row in forecast.rows if (row.kind, row.name) == (kind, name))
     return found
 
 
-def fates(row: Row) -> dict[str, str]:
+def fates(row: FailureRow) -> dict[str, str]:
     return {guest.name: guest.fate for guest in row.guests}
 
 
@@ -163,7 +163,7 @@ def test_guests_wait_for_a_worker_as_long_as_starts_take(tasks: list[dict[str, A
 
 def test_measured_boot_decides_about_the_rto() -> None:
     vms = [Vm("slow", "n2"), Vm("quick", "n2"), Vm("new", "n2")]
-    measured = Measured({"vm:100": (400, 420), "vm:101": (20, 20)})
+    measured = MeasuredTimes({"vm:100": (400, 420), "vm:101": (20, 20)})
     forecast = what_if(Cluster(vms).site(), measured, dict.fromkeys(("vm:100", "vm:101", "vm:102"), 300))
     guests = row(forecast, "node", "n2").guests
     assert [(guest.responds, guest.misses_rto) for guest in guests] == [
@@ -234,14 +234,14 @@ def test_large_cluster_is_read_once_and_told_in_few_sentences() -> None:
 
 def test_node_that_another_fault_has_taken_is_no_target_and_its_guests_come_first() -> None:
     """The API still calls that node online, and its guests started."""
-    forecaster = Forecaster(Cluster([Vm("a", "n2"), Vm("b", "n3")], count=5).site(), Measured())
+    forecaster = Forecaster(Cluster([Vm("a", "n2"), Vm("b", "n3")], count=5).site(), MeasuredTimes())
     line = forecaster.line("cut", ["n2"], lives_on=0, gone=["n3"], alone=False)
     assert {sid: guest.nodes for sid, guest in line.guests.items()} == {"vm:100": ("n1", "n4", "n5")}
 
 
 def test_run_reads_only_the_lost_guests_and_each_only_once() -> None:
     cluster = Cluster([Vm("a", "n2"), Vm("b", "n2", ha=False), Vm("c", "n3")])
-    forecaster = Forecaster(cluster.site(), Measured({"vm:100": (20, 20)}))
+    forecaster = Forecaster(cluster.site(), MeasuredTimes({"vm:100": (20, 20)}))
     first, second = (forecaster.line("cut", ["n2"], lives_on=0, gone=(), alone=alone) for alone in (True, False))
     assert first.to_json()["guests"] == {"vm:100": {"nodes": ["n1"], "starts": [120, 160], "responds": [135, 190]}}
     assert second.guests["vm:100"].responds is None

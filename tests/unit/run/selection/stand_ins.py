@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from types import SimpleNamespace
 from typing import Any
 
-from pytest_pveha.run.plan import Subject
+from pytest_pveha.run.plan import PlannedTest
 from pytest_pveha.run.selection.suite_test import Pin
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.footprint import footprint_of
@@ -23,6 +23,6 @@ def stand_in(
 
 def planned(
     test: str, title: str, declared: Declared | None, role: str | None = None, fit: Fits = any_node, **targets: str
-) -> Subject:
+) -> PlannedTest:
     """A test as a plan gets it."""
-    return Subject(test, title, declared, footprint_of(declared, targets), role, fit=fit)
+    return PlannedTest(test, title, declared, footprint_of(declared, targets), role, fit=fit)

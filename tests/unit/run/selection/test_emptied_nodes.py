@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.run.selection.hazards import Result
+from pytest_pveha.run.selection.hazards import EarlierResult
 from pytest_pveha.run.selection.suite_test import Pin
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.target_needs import disks_of_one_node
@@ -28,7 +28,7 @@ from tests.unit.run.selection.test_watchdogs import knowing
 def test_no_guest_leaves_for_a_storage_cut_after_a_failed_migration(
     tmp_path: Path, code: str, pin: Pin, runs: bool
 ) -> None:
-    migration = Result(breaking("migration", "guest-moved"), "rejected", [found(code, guest="vm:101")])
+    migration = EarlierResult(breaking("migration", "guest-moved"), "rejected", [found(code, guest="vm:101")])
     marker = Declared(breaks=("storage-cut",))
     cut = stand_in(marker, {"served": "vault"}, (disks_of_one_node,), pin=pin, role="", fixtures=(), place="")
     decision = knowing(tmp_path, "storage", "guest").decide(cut, [pin.node or "pve1"], [migration])

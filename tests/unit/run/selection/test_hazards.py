@@ -6,7 +6,7 @@ import pytest
 
 from pytest_pveha.hooks import session  # noqa: F401  (these two define the codes)
 from pytest_pveha.observe import guests  # noqa: F401
-from pytest_pveha.run.selection.hazards import WORDS, Result, hazards
+from pytest_pveha.run.selection.hazards import WORDS, EarlierResult, hazards
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.target_needs import disks
@@ -27,7 +27,7 @@ def sharing(guest: str) -> list[str]:
 
 def stopped(later: SuiteTest, earlier: SuiteTest, *findings: Finding) -> list[str]:
     """The guests on which the later test is stopped; an empty name stands for the whole site."""
-    return [why.subject for why in hazards(later, [Result(earlier, findings[0].verdict, findings)], sharing)]
+    return [why.subject for why in hazards(later, [EarlierResult(earlier, findings[0].verdict, findings)], sharing)]
 
 
 def test_every_premise_has_words() -> None:
@@ -69,7 +69,7 @@ def test_a_node_that_was_never_fenced_stops_every_loss_of_a_node() -> None:
     crash = breaking("crash", "kernel-crash", victim="other-1")
     later = [KILL, REBOOT, same_event, crash, NODE, MASTER]
     assert [test for test in later if stopped(test, cut, found("not-fenced"))] == [crash, NODE, MASTER]
-    (why,) = hazards(crash, [Result(cut, "rejected", [found("not-fenced", victim="pve2", within=300)])], sharing)
+    (why,) = hazards(crash, [EarlierResult(cut, "rejected", [found("not-fenced", victim="pve2", within=300)])], sharing)
     assert why.headline == "cut was rejected, so no test may rely on HA to fence a lost node"
     assert why.details.startswith("HA did not fence pve2")
 

@@ -9,11 +9,11 @@ import pytest
 
 from pytest_pveha.hooks import session  # noqa: F401  (it defines the codes)
 from pytest_pveha.judge.coverage import Cell, Proof
-from pytest_pveha.results.history import Entry, History, Past
+from pytest_pveha.results.history import History, HistoryEntry, PastRun
 from pytest_pveha.run.planning.pace import Pace
 from pytest_pveha.run.planning.preview import seconds_of
 from pytest_pveha.run.selection.covering import repeated, surplus
-from pytest_pveha.run.selection.hazards import Result, restore_unproven, to_repeat
+from pytest_pveha.run.selection.hazards import EarlierResult, restore_unproven, to_repeat
 from pytest_pveha.run.selection.order import in_order, nights
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.destructive_marker import Declared
@@ -142,7 +142,7 @@ def test_what_did_not_apply_does_not_fill_the_next_night() -> None:
 def test_a_site_may_require_a_proven_restore(verdicts: list[str], earlier: bool, stops: bool) -> None:
     """This run's restores decide; without any, an earlier run's. Tests that lose no node never wait for it."""
     history = History(proofs=(Proof(Cell("guest-restored", "", "vm:101"), "2026-03-01", "a"),) * earlier)
-    judged = [Result(LADDER[0], verdict) for verdict in verdicts]
+    judged = [EarlierResult(LADDER[0], verdict) for verdict in verdicts]
     assert (restore_unproven(LADDER[4], judged, history) is not None) is stops
     assert restore_unproven(LADDER[3], judged, history) is None
 
@@ -152,14 +152,14 @@ def test_a_failed_restore_outweighs_older_proofs(runs: list[str], stops: bool) -
     """In each run, ``+`` is an accepted restore and ``-`` a rejected one."""
     proof = Proof(Cell("guest-restored", "", "vm:101"), "2026-03-01", "a", "restore")
     failure = {"restore[vm:102]": (next(one for one in CODES if one.name == "restore-failed")(),)}
-    blank = Entry("", "unit", "orcl", True, Past("", "", "", {}, whole=False))
+    blank = HistoryEntry("", "unit", "orcl", True, PastRun("", "", "", {}, whole=False))
     entries = tuple(
         replace(blank, folder=str(number), proofs=(proof,) * ("+" in run), failed=failure if "-" in run else {})
         for number, run in enumerate(runs)
     )
     history = History(proofs=(proof,), entries=entries)
     assert (restore_unproven(LADDER[4], [], history) is not None) is stops
-    assert restore_unproven(LADDER[4], [Result(LADDER[0], "accepted")], history) is None
+    assert restore_unproven(LADDER[4], [EarlierResult(LADDER[0], "accepted")], history) is None
 
 
 def test_a_night_repeats_a_failed_restore_if_the_loss_of_a_node_waits_for_it() -> None:

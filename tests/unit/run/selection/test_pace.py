@@ -13,7 +13,7 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.cluster import migration
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.network import nic_load
-from pytest_pveha.handles.network.ring_cards import Wiring
+from pytest_pveha.handles.network.ring_cards import RingWiring
 from pytest_pveha.handles.storage.replication import Job
 from pytest_pveha.observe.site_facts import boots
 from pytest_pveha.run.planning.pace import Pace, migration_time, read_pace
@@ -119,7 +119,7 @@ def test_migrations_share_the_link_and_wait_for_workers(link: float, limit: floa
 def test_the_pace_is_read_from_the_site(monkeypatch: pytest.MonkeyPatch, options: Any, seconds: float) -> None:
     """Containers restart, nothing migrates a VM without HA, and the marks include a few seconds."""
     links = {"fast": {"addr_info": [{"local": "10.0.0.1"}]}, "slow": {"addr_info": [{"local": "10.1.0.1"}]}}
-    monkeypatch.setattr(migration, "wiring", lambda node: Wiring(links))
+    monkeypatch.setattr(migration, "wiring", lambda node: RingWiring(links))
     monkeypatch.setattr(nic_load, "speed", lambda node, nic: 10_000.0 if nic == "fast" else 1000.0)
     monkeypatch.setattr(boots, "gaps_between_boots", lambda *_: [420.0])
     states = {"vm:1": "started", "vm:2": None, "ct:3": "started"}

@@ -11,7 +11,7 @@ from pytest_pveha.inventory.workload import Guest, Waiver
 from pytest_pveha.judge.coverage import Cell, Proof
 from pytest_pveha.record.kinds import LastRestore, RecoveryTimes, Timed
 from pytest_pveha.results.history import History
-from pytest_pveha.results.history.entry import Entry, Past
+from pytest_pveha.results.history.entry import HistoryEntry, PastRun
 from pytest_pveha.results.history.restores import last_restores
 from pytest_pveha.results.history.samples import RESTORE, Sample
 from pytest_pveha.run.selection import preset
@@ -29,9 +29,11 @@ def taken(*runs: tuple[str, str], typed: str = "") -> list[str]:
     """The guests after these runs, each with the guest that it tried and that test's verdict."""
     entries = []
     for day, (guest, verdict) in enumerate(runs, start=1):
-        past = Past("r", f"2026-01-{day:02}", "rejected" if verdict == "rejected" else "accepted", {}, False)
+        past = PastRun("r", f"2026-01-{day:02}", "rejected" if verdict == "rejected" else "accepted", {}, False)
         tried = (f"{TEST}[{guest}]",)
-        entries.append(Entry("", "", "", True, past, "", 0, 0, (), {}, tried * (verdict == "accepted"), tried=tried))
+        entries.append(
+            HistoryEntry("", "", "", True, past, "", 0, 0, (), {}, tried * (verdict == "accepted"), tried=tried)
+        )
     return guests_in_turn(VMS, TEST, History(entries=tuple(entries)), typed)
 
 
@@ -66,10 +68,10 @@ def restored(*runs: tuple[str, float]) -> History:
     """Return the history of these runs, each with the guest that it restored and the minutes that this took."""
     entries = []
     for number, (sid, minutes) in enumerate(runs):
-        past = Past(f"r{number}", "2026-01-01", "accepted", {}, False)
+        past = PastRun(f"r{number}", "2026-01-01", "accepted", {}, False)
         proof = Proof(Cell("guest-restored", "", sid), past.at, past.run, TEST)
         sample = Sample(RESTORE, sid, f"{TEST}[{sid}]", "", 60 * minutes, 0, 0)
-        entries.append(Entry("", "", "", True, past, proofs=(proof,), samples=(sample,)))
+        entries.append(HistoryEntry("", "", "", True, past, proofs=(proof,), samples=(sample,)))
     return History(
         runs=tuple(entry.past for entry in entries),
         proofs=tuple(entry.proofs[0] for entry in entries),

@@ -9,17 +9,17 @@ from typing import Any
 import pytest
 
 from pytest_pveha.judge.coverage import Cell, Proof
-from pytest_pveha.results.history import Entry, History, Past
-from pytest_pveha.run.plan import PlanScene, Resident
-from pytest_pveha.run.planning.decision import Decision, Knowledge
+from pytest_pveha.results.history import History, HistoryEntry, PastRun
+from pytest_pveha.run.plan import PlacedGuest, PlanScene
+from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.planning.preview import also_approved
 from pytest_pveha.run.planning.watchdogs import counted_on, to_come_first, untried
 from pytest_pveha.run.selection.covering import WATCHDOG
 from pytest_pveha.run.selection.granted import grants_more_tests
-from pytest_pveha.run.selection.hazards import UNSAFE_AFTER, Result
+from pytest_pveha.run.selection.hazards import UNSAFE_AFTER, EarlierResult
 from pytest_pveha.run.selection.suite_test import Pin
 from pytest_pveha.scenario.destructive_marker import Declared
-from pytest_pveha.scenario.roles import Cast, cast
+from pytest_pveha.scenario.roles import NodeChooser, cast
 from pytest_pveha.scenario.target_needs import harmless_cut
 from pytest_pveha.terms.finding import Code
 from tests.support.moves_kit import Moving
@@ -69,17 +69,19 @@ def test_an_earlier_run_counts_if_the_watchdog_did_the_reset(fault: str, nodes: 
 )
 def test_a_proof_lapses_when_the_watchdog_fails_its_test_later(day: str, accepted: bool, nodes: list[str]) -> None:
     test = f"suites/nodes/test_watchdog.py::{WATCHDOG}[other-1-watchdog-mux]"
-    past = Past("b", day, "", {}, whole=False)
-    entry = Entry("b", "unit", "orcl", True, past, targets={test: ["pve1"]}, accepted=(test,) if accepted else ())
+    past = PastRun("b", day, "", {}, whole=False)
+    entry = HistoryEntry(
+        "b", "unit", "orcl", True, past, targets={test: ["pve1"]}, accepted=(test,) if accepted else ()
+    )
     history = History(proofs=(Proof(Cell("daemons-frozen", "other", "pve1"), "2026-03-01", "a"),), entries=(entry,))
     assert named((CUT, EITHER), history=history) == nodes
 
 
 @pytest.mark.parametrize(("driver", "nodes"), [("softdog", ["pve2"]), ("", ["pve2"]), ("ipmi_watchdog", EITHER)])
 def test_a_proof_lapses_with_its_watchdog_driver(driver: str, nodes: list[str]) -> None:
-    def run(day: str, driver: str) -> Entry:
+    def run(day: str, driver: str) -> HistoryEntry:
         software = {"watchdog": driver} if driver else {}
-        return Entry(day, "unit", "orcl", True, Past(day, day, "", {}, whole=False), software=software)
+        return HistoryEntry(day, "unit", "orcl", True, PastRun(day, day, "", {}, whole=False), software=software)
 
     proof = Proof(Cell("daemon-killed", "other", "pve1"), "2026-03-01", "2026-03-01")
     entries = (run("2026-02-01", "iTCO_wdt"), run("2026-03-01", "softdog"), run("2026-04-01", driver))
@@ -95,7 +97,7 @@ def test_no_watchdog_is_named_where_production_cannot_run_twice() -> None:
 
 @pytest.mark.parametrize(("waits", "node"), [(True, "pve1"), (False, "pve2")])
 def test_a_hang_takes_the_node_whose_watchdog_the_run_has_tried(waits: bool, node: str) -> None:
-    chosen = Cast()
+    chosen = NodeChooser()
     chosen.note("watchdog", ["process"], ["pve1"], tries_watchdog=True)
     hits = chosen.hits("later", ["process"], waits_for_watchdog=waits)
     assert cast("other-1", ["pve1", "pve2", "pve3"], "pve3", {"pve1": 1, "pve2": 1}, hits) == node
@@ -125,39 +127,39 @@ def test_a_test_is_added_only_under_a_consent_that_grants_it(tmp_path: Path, con
     assert grants_more_tests(site.inventory(), "process") is grants
 
 
-def knowing(tmp_path: Path, *faults: str, history: History | None = None) -> Knowledge:
+def knowing(tmp_path: Path, *faults: str, history: History | None = None) -> DecisionFacts:
     """A site with HA guests on pve1 and pve2, whose consent grants these faults."""
     site = Moving(tmp_path)
     site.consent(faults=list(faults))
-    guests = tuple(Resident(f"vm:10{number}", "", f"pve{number}", ha=number < 3) for number in (1, 2, 3))
-    return Knowledge(site.inventory(), history or History(), PlanScene("prod", (*EITHER, "pve3"), guests, True))
+    guests = tuple(PlacedGuest(f"vm:10{number}", "", f"pve{number}", ha=number < 3) for number in (1, 2, 3))
+    return DecisionFacts(site.inventory(), history or History(), PlanScene("prod", (*EITHER, "pve3"), guests, True))
 
 
 def test_no_cut_relies_on_a_watchdog_whose_test_had_no_result(tmp_path: Path) -> None:
     known = knowing(tmp_path, "network", "process")
 
-    def spared(*earlier: Result, test: Any = CUT) -> list[str]:
+    def spared(*earlier: EarlierResult, test: Any = CUT) -> list[str]:
         return [why.subject for why in known.stops(test, earlier)]
 
     for verdict in ("inconclusive", "invalid", "not proven"):
-        assert spared(Result(FIRST, verdict, nodes=["pve2"])) == EITHER
+        assert spared(EarlierResult(FIRST, verdict, nodes=["pve2"])) == EITHER
     for verdict in ("accepted", "rejected", "not applicable"):
-        assert spared(Result(FIRST, verdict, nodes=["pve2"])) == []
-    assert spared(Result(FIRST, "not proven", nodes=["pve3"])) == []
-    assert spared(Result(FIRST, "rejected", [UNSEEN], ["pve2"])) == EITHER
-    refused = Result(FIRST, "not proven")
+        assert spared(EarlierResult(FIRST, verdict, nodes=["pve2"])) == []
+    assert spared(EarlierResult(FIRST, "not proven", nodes=["pve3"])) == []
+    assert spared(EarlierResult(FIRST, "rejected", [UNSEEN], ["pve2"])) == EITHER
+    refused = EarlierResult(FIRST, "not proven")
     assert spared(refused) == EITHER
-    assert spared(refused, Result(SECOND, "accepted", nodes=["pve1"])) == ["pve2"]
+    assert spared(refused, EarlierResult(SECOND, "accepted", nodes=["pve1"])) == ["pve2"]
     emptied = stand_in(Declared(breaks=("partition",)), pin=replace(Pin(), emptied=True))
     assert spared(refused, test=emptied) == spared(refused, test=breaking("off", "power-cut")) == []
-    why, _ = known.stops(CUT, [Result(FIRST, "inconclusive", nodes=["pve2"])])
+    why, _ = known.stops(CUT, [EarlierResult(FIRST, "inconclusive", nodes=["pve2"])])
     assert why.text.startswith("watchdog[other-1] was inconclusive, so no test may rely on an untried watchdog")
 
 
 @pytest.mark.parametrize(("guest", "stops"), [("vm:101", ["vm:101", "pve2"]), ("vm:102", ["vm:102"])])
 def test_a_cut_that_must_avoid_the_tried_node_takes_no_untried_one(tmp_path: Path, guest: str, stops: list) -> None:
-    loss = Result(breaking("off", "power-cut"), "rejected", [found("guest-not-restarted", guest=guest)])
-    earlier = [Result(FIRST, "accepted", nodes=["pve1"]), loss]
+    loss = EarlierResult(breaking("off", "power-cut"), "rejected", [found("guest-not-restarted", guest=guest)])
+    earlier = [EarlierResult(FIRST, "accepted", nodes=["pve1"]), loss]
     assert [why.subject for why in knowing(tmp_path, "network", "process").stops(CUT, earlier)] == stops
 
 
@@ -165,13 +167,13 @@ def test_a_cut_that_must_avoid_the_tried_node_takes_no_untried_one(tmp_path: Pat
 def test_an_earlier_proof_outlasts_only_a_refusal(tmp_path: Path, verdict: str, nodes: list[str]) -> None:
     history = History(proofs=(Proof(Cell("daemon-killed", "other", "pve1"), "2026-03-01", "a"),))
     known = knowing(tmp_path, "network", "process", history=history)
-    assert [why.subject for why in known.stops(CUT, [Result(FIRST, verdict, nodes=["pve1"])])] == nodes
+    assert [why.subject for why in known.stops(CUT, [EarlierResult(FIRST, verdict, nodes=["pve1"])])] == nodes
 
 
 def test_nobody_counts_on_a_test_of_the_watchdog_that_the_consent_lacks(tmp_path: Path) -> None:
     known = knowing(tmp_path, "network")
     assert counted_on([FIRST, CUT], known.inventory) == [CUT]
-    assert known.stops(CUT, [Result(FIRST, "not proven")]) == ()
+    assert known.stops(CUT, [EarlierResult(FIRST, "not proven")]) == ()
 
 
 def test_the_approver_reads_what_the_signature_covers_beyond_the_figures() -> None:
@@ -194,8 +196,8 @@ def after_runs(*runs: tuple[str, str, str]) -> History:
     entries = []
     for number, (test, node, code) in enumerate(runs):
         result = {"failed": {test: (found(code),)}} if code else {"accepted": (test,)}
-        past = Past(str(number), "", "", {}, whole=False)
-        entries.append(Entry(str(number), "unit", "orcl", True, past, targets={test: [node]}, **result))
+        past = PastRun(str(number), "", "", {}, whole=False)
+        entries.append(HistoryEntry(str(number), "unit", "orcl", True, past, targets={test: [node]}, **result))
     return History(entries=tuple(entries))
 
 
@@ -225,8 +227,8 @@ def test_a_failed_watchdog_may_be_tried_again_and_may_be_waived(tmp_path: Path) 
     emptied = stand_in(Declared(breaks=("partition",)), pin=replace(Pin(), emptied=True))
     assert [why.subject for why in known.unsafe(CUT, "pve2")] == ["pve2"], "so the plan takes another node, too"
     assert known.stops(FIRST, []) == known.stops(emptied, []) == ()
-    assert known.stops(CUT, [Result(FIRST, "accepted", nodes=["pve2"])]) == ()
-    assert [why.subject for why in known.stops(CUT, [Result(FIRST, "accepted", nodes=["pve1"])])] == ["pve2"]
+    assert known.stops(CUT, [EarlierResult(FIRST, "accepted", nodes=["pve2"])]) == ()
+    assert [why.subject for why in known.stops(CUT, [EarlierResult(FIRST, "accepted", nodes=["pve1"])])] == ["pve2"]
     site = Moving(tmp_path)
     for expires, stops in (("2999-01-01", 0), ("2001-01-01", 1)):
         site.blocks["waivers"] = [{"test": HARMLESS, "reason": "slow", "expires": expires, "owner": "Operations"}]

@@ -8,7 +8,7 @@ import pytest
 
 from pytest_pveha.handles.nodes import start_all, system
 from pytest_pveha.observe.observer import View
-from pytest_pveha.observe.state.attribution import Meant
+from pytest_pveha.observe.state.attribution import HealTarget
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.staging.healing import guests_without_ha
 from pytest_pveha.staging.healing.guests_without_ha import GuestsWithoutHa
@@ -25,7 +25,7 @@ def returned(monkeypatch: pytest.MonkeyPatch, state: str = "running", log: str =
     """Return the observer of a node whose container is stopped, the starts that it got, and what restores it."""
     monkeypatch.setattr(system, "state", lambda node: state)
     monkeypatch.setattr(start_all, "_logged", lambda node, *when: start_all._TASK.findall(log))
-    monkeypatch.setattr(guests_without_ha, "as_people_left_it", lambda observer, found, now: Meant(found))
+    monkeypatch.setattr(guests_without_ha, "as_people_left_it", lambda observer, found, now: HealTarget(found))
     started = []
     cluster = dict(proxmox=True, guests_on={"ct:102": "stopped"}, start=lambda sid: started.append(sid) or "UPID")
     observer = fake_observer(clock=ManualClock(0), cluster=cluster, nodes=[fake_node("n1")])

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from pytest_pveha.errors import SiteBusy
-from pytest_pveha.faults.safety.dead_man import Kept
-from pytest_pveha.handles.cluster.cluster_lease import Holder
+from pytest_pveha.faults.safety.dead_man import RunOnNodes
+from pytest_pveha.handles.cluster.cluster_lease import LeaseHolder
 from pytest_pveha.staging.healing import heal_all
 from tests.support.fake_site import fake_site
 
@@ -22,8 +22,8 @@ class Place:
     """A site as healing asks it: what its nodes remember, and who holds its lease."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.kept: dict[str, Kept] = {}
-        self.holder: Holder | None = None
+        self.kept: dict[str, RunOnNodes] = {}
+        self.holder: LeaseHolder | None = None
         self.healed: list[str] = []
         monkeypatch.setattr(heal_all, "remembered", lambda site: self.kept)
         monkeypatch.setattr(heal_all, "lease_holder", lambda *where: self.holder)
@@ -41,10 +41,10 @@ class Place:
 def test_nothing_is_healed_under_a_run_that_lives_elsewhere(monkeypatch: pytest.MonkeyPatch) -> None:
     """Between two of its faults the nodes remember nothing of it; its lease says that it is there."""
     place = Place(monkeypatch)
-    place.holder = Holder("0b0b0b0b", "another.example", 1, 0)
+    place.holder = LeaseHolder("0b0b0b0b", "another.example", 1, 0)
     with pytest.raises(SiteBusy, match=r"run 0b0b0b0b .* has this cluster for 900 s more"):
         place.heal(HERE)
-    place.kept = {"0c0c0c0c": Kept("0c0c0c0c", {}, {})}
+    place.kept = {"0c0c0c0c": RunOnNodes("0c0c0c0c", {}, {})}
     with pytest.raises(SiteBusy):
         place.heal()
     assert place.healed == []
@@ -56,8 +56,8 @@ def test_a_dead_run_is_healed_though_it_has_the_lease(monkeypatch: pytest.Monkey
     """It is the one that this machine knows of; or whoever had the cluster was a process here, and has ended."""
     monkeypatch.setattr(heal_all, "break_lease", lambda *where: None)
     place = Place(monkeypatch)
-    place.holder = Holder("0a0a0a0a", "another.example", 1, 0)
+    place.holder = LeaseHolder("0a0a0a0a", "another.example", 1, 0)
     assert place.heal(HERE) == 1
-    place.holder = Holder("0b0b0b0b", socket.gethostname(), 0, 0)
+    place.holder = LeaseHolder("0b0b0b0b", socket.gethostname(), 0, 0)
     monkeypatch.setattr(heal_all, "_lives", lambda pid: False)
     assert place.heal(HERE) == 1

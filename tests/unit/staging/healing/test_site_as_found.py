@@ -9,7 +9,7 @@ import pytest
 from pytest_pveha.faults.repairs import Repairs
 from pytest_pveha.handles.cluster.cluster import NOBODY, Lrm, RunningTask
 from pytest_pveha.observe.site_facts import routes
-from pytest_pveha.observe.state.attribution import Meant
+from pytest_pveha.observe.state.attribution import HealTarget
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.staging.healing.site_as_found import _request
 from tests.support.fake_site import ManualClock, fake_observer
@@ -54,7 +54,7 @@ class Healer:
 
     def request(self, found: Snapshot, now: Snapshot, asked: dict[str, tuple[int, int]], relocate: bool = True) -> None:
         """Ask for what differs. Nothing is written as repaired yet."""
-        _request(self.observer, Meant(found), now, asked, Repairs(self.observer), may_relocate=relocate)
+        _request(self.observer, HealTarget(found), now, asked, Repairs(self.observer), may_relocate=relocate)
         assert not any("so it was" in note["text"] for note in self.observer.written("note"))
 
 
