@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from pytest_pveha.errors import SiteError, Unreachable
+from pytest_pveha.errors import SiteError, Unreachable, WrongMachine
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, Reach, Undo
 from pytest_pveha.faults.means import POWER_CUT
 from pytest_pveha.faults.news import POWER_LOST
 from pytest_pveha.faults.prerequisites import Prerequisites, at_its_bmc
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
-from pytest_pveha.faults.wrong_machine import refuse_wrong_machine
-from pytest_pveha.handles.bmc import Bmc, PowerReading
+from pytest_pveha.handles.bmc import Bmc, PowerOnly, PowerReading
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import one_of, quote
 from pytest_pveha.handles.site import Site
@@ -34,6 +33,9 @@ LINGERING = 10.0
 
 TRIES = 3
 """How often a dead-man asks the BMC, because a packet may be lost."""
+
+_LOOKS = 4
+"""How often, a second apart, the node must still respond. A power supply bridges far less."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,7 +108,7 @@ class PowerCut(Fault):
             note_chassis(observer, self.node, reading)
             if reading.on:
                 return no(f"the BMC of {self.node} still says the chassis is on")
-            refuse_wrong_machine(observer, node)
+            _refuse_wrong_machine(observer, node)
             observer.look()  # gives the membership's loss a lower bound
             site.clock.sleep(TWICE)
         if open_ports := answering(site.clock, node.addresses):
@@ -173,3 +175,25 @@ def bmc_of(node: Node) -> Bmc:
     if node.bmc is None:
         raise Unreachable(f"node {node.name} has no BMC in the inventory; add nodes.{node.name}.bmc")
     return node.bmc
+
+
+def _refuse_wrong_machine(observer: Observer, node: Node) -> None:
+    """Raise WrongMachine if the node keeps responding. Call it when its device has said that the power is off.
+
+    This is for a device that can't say whose it is. The fault then ends at once, which switches on whatever went off.
+    """
+    if not isinstance(node.bmc, PowerOnly):
+        return
+    site = observer.site
+    for look in range(_LOOKS):
+        site.clock.sleep(1.0 if look else 0.0)
+        if not answering(site.clock, node.addresses):
+            return
+    others = (other for other in site.nodes if other.name not in {node.name, *site.cluster.shunned})
+    dark = sorted(other.name for other in others if other.addresses and not answering(site.clock, other.addresses))
+    hit = f"{', '.join(dark)} went off instead" if dark else "it has a second power supply, or another machine went off"
+    raise WrongMachine(
+        f"{node.bmc.program} switched the power off, but {node.name} still responds: {hit}. The power is switched on "
+        f"again at once; correct address and plug in nodes.{node.name}.bmc",
+        frozenset(dark),
+    )

@@ -30,8 +30,7 @@ from pytest_pveha.handles.storage.storage_failover import Failover
 from pytest_pveha.handles.storage.storage_health import HealthCommand
 from pytest_pveha.handles.storage.storages import Storages
 from pytest_pveha.handles.wire.bmc_login import RefusedLogins
-from pytest_pveha.handles.wire.pbs_api import pbs_api
-from pytest_pveha.handles.wire.pve_api import Endpoint, PveApi, Trust
+from pytest_pveha.handles.wire.pve_api import Endpoint, PveApi, Trust, pbs_api
 from pytest_pveha.handles.wire.ssh import Ssh, SshTarget
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.driver import Driver

@@ -17,7 +17,7 @@ import pytest
 
 from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.errors import printable
-from pytest_pveha.hooks import live_lines, outages
+from pytest_pveha.hooks import outages
 from pytest_pveha.hooks.closed_output import Outlet
 from pytest_pveha.record.journal import Line
 from pytest_pveha.record.kinds import AboutFault, FaultClose, FaultInject, FaultPlan
@@ -41,6 +41,12 @@ _WORD: Final = len(results.OPEN) + 2
 """The width of the column of results."""
 _PACED: Final = 60.0
 """Seconds of site time needed to estimate the time left, because a simulated clock runs faster than ours."""
+
+_ERASE_BELOW, _DOWN, _UP = "\x1b[J", "\x1bD", "\x1b[A"
+_SAVE_CURSOR, _RESTORE_CURSOR = "\x1b7", "\x1b8"
+_NO_WRAP, _WRAP = "\x1b[?7l", "\x1b[?7h"
+
+_ERASE_LIVE_LINES: Final = f"\r{_ERASE_BELOW}"
 
 
 class Progress:
@@ -339,7 +345,7 @@ class Progress:
             ]
             if not self._live:
                 _end_line(reporter)
-            writer._file.write(live_lines.drawn(styled))  # not by the reporter, which would count the characters
+            writer._file.write(_live_lines(styled))  # not by the reporter, which would count the characters
             writer._file.flush()
 
         self._past_capture(replace)
@@ -348,7 +354,7 @@ class Progress:
     def clear(self) -> None:
         """Remove the lines that change, so that another can be printed."""
         if self._live:
-            self._past_capture(lambda reporter: _print_raw(reporter, live_lines.ERASE))
+            self._past_capture(lambda reporter: _print_raw(reporter, _ERASE_LIVE_LINES))
             self._live = False
 
     def _write(self, act: Callable[[Any], None]) -> None:
@@ -497,3 +503,14 @@ def _end_line(reporter: Any) -> None:
     reporter.ensure_newline()
     if reporter._tw.width_of_current_line:
         reporter._tw.line()
+
+
+def _live_lines(lines: Sequence[str]) -> str:
+    """Return what replaces the lines below the cursor. They must be fewer than the terminal has.
+
+    The cursor rests in an empty line above them. So an answer that is being typed there stays, and a terminal that is
+    resized leaves no old lines behind.
+    """
+    scroll = _DOWN * len(lines) + _UP * len(lines)  # first, because a saved position doesn't scroll
+    text = "".join(f"\r\n{line}" for line in lines)
+    return f"{_ERASE_BELOW}{scroll}{_SAVE_CURSOR}{_NO_WRAP}{text}{_WRAP}{_RESTORE_CURSOR}"

@@ -3,12 +3,23 @@
 from __future__ import annotations
 
 from pytest_pveha.errors import AuthRefused, SiteError
+from pytest_pveha.handles.bmc import PowerOnly
+from pytest_pveha.handles.fence_path import lacks_agent
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.identity import BMC
 from pytest_pveha.readiness.check import check_of_nodes
-from pytest_pveha.readiness.fence_agents import without_dead_man
+from pytest_pveha.terms.finding import Finding, define
+from pytest_pveha.terms.packages import FENCE_PACKAGE
+
+NOT_ON_NODES = define(
+    "fence-agent-not-on-nodes",
+    "no other node has {agent}, so {nodes} would stay off if the test machine died during a power cut",
+    f"Install {FENCE_PACKAGE} on the nodes; without it, `pveha heal` switches a node on again, "
+    "from a machine with the agent, the inventory and its secrets",
+    "warning",
+)
 
 
 @check_of_nodes(
@@ -32,3 +43,16 @@ def bmcs_respond(observer: Observer, nodes: Nodes) -> Answer:
         if isinstance(state, SiteError)
     ]
     return unless([*silent, *without_dead_man(observer, nodes)], yes(f"the BMCs of {', '.join(bmcs)} respond"))
+
+
+def without_dead_man(observer: Observer, nodes: Nodes) -> list[Finding]:
+    """Return a warning for each agent that switches one of these nodes, and that none of the other nodes has.
+
+    Their dead-man timers need the agent to switch the node on.
+    """
+    site, alone = observer.site, dict[str, list[str]]()
+    for node in nodes:
+        others = site.nodes - {node}
+        if isinstance(node.bmc, PowerOnly) and all(lacks_agent(one, node) for one in others):
+            alone.setdefault(node.bmc.program, []).append(node.name)
+    return [NOT_ON_NODES(agent=agent, nodes=names) for agent, names in alone.items()]

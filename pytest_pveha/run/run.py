@@ -26,6 +26,7 @@ from pytest_pveha.errors import (
     Unrecorded,
     UnsafeTarget,
 )
+from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.sim_client.process import Embedded, start_or_attach
@@ -66,6 +67,7 @@ from pytest_pveha.record.kinds import (
     EarlierRuns,
     GateLine,
     HistoryLine,
+    LastRestore,
     ListedTest,
     Note,
     Provable,
@@ -83,6 +85,7 @@ from pytest_pveha.record.open_runs import OpenRuns, awaited_node, open_runs
 from pytest_pveha.record.operator_questions import OperatorInbox
 from pytest_pveha.results.comparison.changes import updates
 from pytest_pveha.results.history import History
+from pytest_pveha.results.history.restores import last_restores
 from pytest_pveha.results.history.software import software_of
 from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.backup_jobs import wait_for_backups
@@ -94,7 +97,6 @@ from pytest_pveha.run.gate import Gate
 from pytest_pveha.run.guard import Guard
 from pytest_pveha.run.heal_register import HealRegister
 from pytest_pveha.run.permission import Permission
-from pytest_pveha.run.proven_restores import proven_restores
 from pytest_pveha.run.ready_checks import other_checks
 from pytest_pveha.run.run_journal import RunJournal
 from pytest_pveha.run.run_list import ListedRun
@@ -289,7 +291,7 @@ class Run:
         )
         if not self.declared.updating:
             self.observer.found_software = software_at_opening(opening)
-        earlier, restores = EarlierRuns.from_json(history.to_json()), proven_restores(self.declared, history)
+        earlier, restores = EarlierRuns.from_json(history.to_json()), _proven_restores(self.declared, history)
         HistoryLine(earlier, Provable.each(plan.wanted), restores).write_to(journal.write)
         SnapshotLine("found", self.found.to_json()).write_to(journal.write)
         if plan.destructive and plan.staging.guests:
@@ -748,3 +750,13 @@ class Run:
             if stop_site and not self._embedded.paced and not others:
                 self._embedded.stop()
         self._lease.give_back()
+
+
+def _proven_restores(inventory: InventoryFile, history: History) -> list[LastRestore] | None:
+    """Return a row for each guest that needs a backup; None unless the inventory asks for complete restores."""
+    backup = inventory.model.backup
+    if backup is None or backup.restore is None or not (backup.restore.budget or backup.restore.whole_tiers):
+        return None
+    known = {row.guest: row for row in last_restores(history, GuestRestored.kind)}
+    due = (guest.id for guest in inventory.model.ha_guests if not backup.tiers or guest.tier in backup.tiers)
+    return [known.get(sid, LastRestore(sid)) for sid in due]

@@ -5,7 +5,8 @@ Ask before a fault. Where nothing could be proven, the answer skips the test and
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections import Counter
+from collections.abc import Iterable, Mapping
 from functools import cached_property
 
 import pytest
@@ -15,13 +16,11 @@ from pytest_pveha.handles.cluster.ha_homes import company, keepable
 from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes, Stranded
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.storage.replicas import Replicas
+from pytest_pveha.handles.storage.replicas import JobReport, Replicas
 from pytest_pveha.handles.storage.storage_server import Served
 from pytest_pveha.observe.failover.mobility import against_migration, against_relocation, neighbours
 from pytest_pveha.observe.failover.model import suitable
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
-from pytest_pveha.scenario.migration_targets import untried
-from pytest_pveha.scenario.replicated_guests import replicas_on
 from pytest_pveha.terms.guest_id import GuestId
 
 
@@ -197,3 +196,41 @@ def protected(guest: Guest, site: Site, restore_rto: float | None) -> Guest:
 
 def _several(nodes: Nodes | Node) -> Nodes:
     return Nodes([nodes]) if isinstance(nodes, Node) else nodes
+
+
+def untried(
+    sid: str, running: Mapping[str, str], networks: Mapping[str, frozenset[str]], may: Mapping[str, frozenset[str]]
+) -> frozenset[str]:
+    """Return the nodes that this guest tries: those on which no guest of one of its networks runs.
+
+    Any node's switch port may lack a VLAN. The guests of a network share these nodes, so that each is tried once.
+
+    Args:
+        running: each guest's node.
+        networks: the bridges of each guest's cards, with their VLANs.
+        may: the nodes on which each guest may run and stay.
+    """
+    targets = set()
+    for network in networks.get(sid, ()):
+        members = sorted(guest for guest in running if network in networks.get(guest, ()))
+        tried = {running[guest] for guest in members}
+        tries = Counter[str]()
+        for node in sorted(frozenset().union(*(may[guest] for guest in members)) - tried):
+            visitor = min((guest for guest in members if node in may[guest]), key=lambda guest: tries[guest])
+            tries[visitor] += 1
+            if visitor == sid:
+                targets.add(node)
+    return frozenset(targets)
+
+
+def replicas_on(site: Site, guests: Guests, nodes: Iterable[Node]) -> Replicas:
+    """Return those of the guests that have an enabled replication job on these nodes; maybe none."""
+    states = {}
+    for node in nodes:
+        jobs = site.replication.on(node.name).values()
+        clock = node.clock_offset()
+        for guest in guests:
+            own = tuple(job for job in jobs if f"{job.vmid}" == GuestId.of(guest.sid).number and not job.disabled)
+            if own:
+                states[guest.sid] = JobReport(node.name, own, clock)
+    return Replicas((guest for guest in guests if guest.sid in states), states, site.clock.now())

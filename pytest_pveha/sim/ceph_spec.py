@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-TIB = 1 << 40
-
 RELEASES = {"pacific": "16.2.15", "quincy": "17.2.8", "reef": "18.2.7", "squid": "19.2.3", "tentacle": "20.2.0"}
 """Ceph's releases, and the simulated version of each."""
 COMPLAINTS = {

@@ -36,7 +36,7 @@ from pytest_pveha.handles.wire.bmc_login import RefusedLogins
 from pytest_pveha.handles.wire.ssh import Ssh, quote
 from pytest_pveha.inventory import load
 from pytest_pveha.observe.site_facts.fence_paths import Unprovable, survey
-from pytest_pveha.readiness.fence_agents import without_dead_man
+from pytest_pveha.readiness.bmcs import without_dead_man
 from tests.contract.test_ssh import Bench
 
 CLOCK = LiveClock()

@@ -12,8 +12,7 @@ import pytest
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, Unreachable, UsageError
 from pytest_pveha.handles.backup.pbs import Pbs, may_restore
-from pytest_pveha.handles.wire.pbs_api import pbs_api
-from pytest_pveha.handles.wire.pve_api import PveApi, Trust
+from pytest_pveha.handles.wire.pve_api import PveApi, Trust, pbs_api
 from pytest_pveha.sim.servers.certs import Authority
 from pytest_pveha.sim.servers.pbs_api import PbsServer
 from tests.contract.https_kit import Answer, Server, Site, drip, reply, reset, stall

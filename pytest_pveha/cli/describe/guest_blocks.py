@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from ipaddress import ip_address
 from typing import Any
@@ -12,12 +12,13 @@ from typing import Any
 from pytest_pveha.cli.describe.applications import SSH, Proposal, proposal
 from pytest_pveha.cli.describe.draft import Draft
 from pytest_pveha.cli.describe.forwards import Place
-from pytest_pveha.cli.describe.open_ports import open_ports
 from pytest_pveha.cli.describe.source import Source
 from pytest_pveha.cli.describe.yaml_text import in_line
+from pytest_pveha.clock import SECOND, Clock
 from pytest_pveha.errors import PvehaError, SiteError
 from pytest_pveha.handles.cluster.cluster import Rules
 from pytest_pveha.handles.json_reply import JsonObject, some_rows
+from pytest_pveha.handles.network.port_probe import knock
 from pytest_pveha.handles.network.services import reported
 from pytest_pveha.handles.wire.ping import pinged
 from pytest_pveha.handles.wire.pve_api import api_path
@@ -34,6 +35,8 @@ _KNOCKING, _PINGING = 2.0, 2.0
 _MAC = re.compile(r"(?:[0-9a-f]{2}:){5}[0-9a-f]{2}")
 GOLD, SILVER = "gold", "silver"
 
+_PORTS_AT_ONCE = 256
+
 
 def guests(source: Source, draft: Draft) -> None:
     """Describe each guest that HA keeps running."""
@@ -48,7 +51,7 @@ def guests(source: Source, draft: Draft) -> None:
             for port in (*PORTS, SSH)
             if (place := source.access.forwards.to(address, port)) is not None
         }
-        answering = open_ports(reached.values(), source.clock, _KNOCKING)
+        answering = _open_ports(reached.values(), source.clock, _KNOCKING)
         doors = {
             sid: [
                 (port, reached[address, port])
@@ -205,3 +208,25 @@ def _best(nodes: str) -> str:
     priorities = {node: int(priority or 0) for node, _, priority in (word.partition(":") for word in nodes.split(","))}
     best = [node for node, priority in priorities.items() if priority == max(priorities.values())]
     return best[0] if len(best) == 1 else ""
+
+
+def _open_ports(places: Iterable[Place], clock: Clock, seconds: float) -> frozenset[Place]:
+    """Return the places that accept a connection within that time. Each is tried once."""
+    wanted, found = list(dict.fromkeys(places)), set[Place]()
+    for start in range(0, len(wanted), _PORTS_AT_ONCE):
+        found |= _knock_at_once(wanted[start : start + _PORTS_AT_ONCE], clock, seconds)
+    return frozenset(found)
+
+
+def _knock_at_once(places: list[Place], clock: Clock, seconds: float) -> set[Place]:
+    tried = {place: knock(clock, *place) for place in places}
+    sockets = {place: attempt[0] for place, attempt in tried.items() if attempt is not None}
+    try:
+        pending = {sock.fileno(): place[1] for place, sock in sockets.items()}
+        decided = clock.connected(pending, clock.now().mono + round(seconds * SECOND))
+        return {
+            place for place, sock in sockets.items() if sock.fileno() in decided and decided[sock.fileno()].connected
+        }
+    finally:
+        for sock in sockets.values():
+            sock.close()

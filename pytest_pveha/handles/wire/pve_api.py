@@ -672,4 +672,9 @@ def _plain(value: Any) -> Any:
     return value
 
 
-__all__ = ["Endpoint", "PveApi", "Reply", "Trust", "api_path"]
+def pbs_api(host: str, port: int, token_id: str, secret: Callable[[], str], trust: Trust, clock: Clock) -> PveApi:
+    """Return a client for a Proxmox Backup Server, whose REST API works like that of Proxmox VE."""
+    return PveApi([Endpoint("the backup server", host, port)], token_id, secret, trust, clock, service="PBS")
+
+
+__all__ = ["Endpoint", "PveApi", "Reply", "Trust", "api_path", "pbs_api"]

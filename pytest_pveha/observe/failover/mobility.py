@@ -223,3 +223,25 @@ def _against_start(facts: MobilityFacts, sid: str, node: str) -> Iterator[MoveOb
         remedy = EJECT if drive.medium else "make that disk available again"
         yield MoveObstacle(f"{drive.volume} in {drive.key} is no longer available", remedy)
     yield from map(MoveObstacle, facts.lacks(sid, node))
+
+
+def routed_bridges(facts: MobilityFacts, sid: str) -> list[str]:
+    """Return the guest's bridges on which its node probably routes for it. We don't read routes or NAT rules.
+
+    Rented servers usually route (Administration Guide: "Routed Configuration", "Masquerading (NAT) with iptables").
+    """
+    home, hardware = facts.state.running[sid], facts.hardware(sid)
+    private = facts.private_bridges(home)
+    found = {bridge for bridge, gateway in hardware.gateways if gateway in facts.addresses(home, bridge)}
+    for bridge in {nic.link.bridge for nic in hardware.nics} & private:
+        has_gateway = any(name == bridge for name, _ in hardware.gateways)
+        if facts.addresses(home, bridge) or (has_gateway and not _has_router(facts, sid, bridge)):
+            found.add(bridge)
+    return sorted(found)
+
+
+def _has_router(facts: MobilityFacts, sid: str, bridge: str) -> bool:
+    """Return whether another guest of its node joins that bridge to a second one."""
+    running = facts.state.running
+    beside = (facts.hardware(other).bridges for other in running if other != sid and running[other] == running[sid])
+    return any(bridge in bridges and len(bridges) > 1 for bridges in beside)

@@ -93,7 +93,7 @@ def compared(node: Node, bmc: Mapping[str, str], seen: Mapping[str, str]) -> Ans
 
 
 def _shown_by_the_cut(node: Node, device: PowerOnly) -> Answer:
-    """Allow a device that tells no identity: faults/wrong_machine.py checks which machine it switched."""
+    """Allow a device that tells no identity: faults/power.py checks which machine it switched."""
     return yes(f"{device.program} can't tell whose power it switches; a cut must show that it is {node.name}'s")
 
 

@@ -22,8 +22,7 @@ from pytest_pveha.run.selection.suite_test import Pin, SuiteTest
 from pytest_pveha.scenario.footprint import Risk, StorageLoss
 from pytest_pveha.scenario.objectives import tier_of_test_guest
 from pytest_pveha.scenario.roles import LED, Fit, Fits, place_of
-from pytest_pveha.staging.provision.ceph_writer import with_writer_elsewhere
-from pytest_pveha.staging.provision.layout import OwnGuest, lay_out
+from pytest_pveha.staging.provision.layout import OwnGuest, lay_out, with_writer_elsewhere
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.guest_id import GuestId

@@ -7,7 +7,7 @@ from typing import Any
 
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile, grants
-from pytest_pveha.observe.failover.routing import routed_bridges
+from pytest_pveha.observe.failover.mobility import routed_bridges
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
 from pytest_pveha.run.assignment import Staging
 from pytest_pveha.run.read_only import visited

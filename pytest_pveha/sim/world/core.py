@@ -18,9 +18,11 @@ from pytest_pveha.sim.points import DefectRecorder, Points
 from pytest_pveha.sim.spec import GuestSpec, SiteSpec
 from pytest_pveha.sim.timeline import ScheduledEvent, Timeline
 from pytest_pveha.sim.world import access
-from pytest_pveha.sim.world.journal import UNIT_OF
 from pytest_pveha.sim.world.model import Guest, JournalLine, Node, PveTask, UnitState
 from pytest_pveha.sim.world.watchdog import Watchdog
+
+_UNIT_OF = {"pmxcfs": "pve-cluster", "kernel": "", "pve-guests": "pve-guests", "systemd-logind": "systemd-logind"}
+"""Journal identifier → its systemd unit, where the two differ. The kernel's lines belong to no unit."""
 
 
 class Recorder(DefectRecorder, Protocol):
@@ -161,7 +163,7 @@ class Core(ABC):
         """
         if not self.points.ask("journal_stores", True, node):
             return
-        unit = unit or UNIT_OF.get(ident, ident)
+        unit = unit or _UNIT_OF.get(ident, ident)
         main = node.units.get(unit)
         number = pid if pid is not None else main.pid if main else 0
         node.journal.append(JournalLine(self.timeline.now, unit, number, text, ident, node.boot_id, command=command))

@@ -308,11 +308,6 @@ class Node:
         return self.lrm.mode if self.lrm else ""
 
     @property
-    def lrm_timestamp(self) -> int:
-        """When the LRM last wrote its status, in epoch seconds by the node's clock; 0 if it hasn't."""
-        return self.lrm.timestamp if self.lrm else 0
-
-    @property
     def watchdog_active(self) -> bool:
         """Whether the LRM has the watchdog open: only such a node resets itself without quorum."""
         return self.watchdog.active

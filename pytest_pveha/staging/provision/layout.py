@@ -5,11 +5,12 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from itertools import islice
 from typing import NamedTuple
 
-from pytest_pveha.errors import SiteError
+from pytest_pveha.errors import PreflightRefused, SiteError
 from pytest_pveha.handles.cluster import next_id
 from pytest_pveha.handles.guests import machine_types
 from pytest_pveha.handles.guests.guest_devices import hardware
@@ -17,6 +18,7 @@ from pytest_pveha.handles.nodes.processor_types import LEVELS
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage.storages import Defined, StorageOnNode
 from pytest_pveha.inventory.own_guests import OwnGuests
+from pytest_pveha.observe.ceph_facts.ceph_clients import ceph_storages
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
 from pytest_pveha.passes import in_parallel, one_pass
 from pytest_pveha.staging.provision import disk_image
@@ -251,3 +253,23 @@ def _connected(site: Site, block: OwnGuests, guests: Sequence[OwnGuest]) -> tupl
         guest if site.simulated else replace(guest, address=address, gateway=block.gateway or "")
         for guest, address in zip(linked, block.addresses, strict=False)
     )
+
+
+def with_writer_elsewhere(site: Site, guests: tuple[OwnGuest, ...], allowed: Iterable[str]) -> tuple[OwnGuest, ...]:
+    """Return the layout with one more guest on Ceph if it has them on only one node; unchanged if none fits.
+
+    That guest shows how writes to Ceph fare elsewhere, if faults may hit only one node.
+
+    Args:
+        allowed: the nodes on which test guests may run, as they do after a failover.
+    """
+    on_ceph = ceph_storages(site.storages.defined()) if site.has_ceph else set()
+    if len({guest.node for guest in guests if guest.storage in on_ceph}) != 1:
+        return guests
+    homes = {guest.node for guest in guests}
+    for node in (node for node in allowed if node not in homes):
+        with suppress(PreflightRefused):
+            wider = lay_out(site, [*homes, node])
+            for writer in (guest for guest in wider if guest.node == node and guest.storage in on_ceph):
+                return (*(guest for guest in wider if guest.node in homes), writer)
+    return guests

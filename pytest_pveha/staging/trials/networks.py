@@ -3,18 +3,24 @@
 from __future__ import annotations
 
 import hashlib
+import re
 from collections.abc import Collection, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from typing import NamedTuple
+from ipaddress import IPv4Interface
+from typing import Final, NamedTuple
 
+from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.cluster.cluster import Rules
 from pytest_pveha.handles.guests import guest_process
 from pytest_pveha.handles.guests.guest_devices import WIDEST_TRUNK, NicLink, hardware
 from pytest_pveha.observe.failover.placement import after_one_failure
 from pytest_pveha.passes import one_pass
 from pytest_pveha.record.kinds import Trial
-from pytest_pveha.staging.trials.gateways import likely_gateways
 from pytest_pveha.staging.trials.survey import TrialSurvey
+
+_MOST_GATEWAYS: Final = 4
+_CONFIGURED_GATEWAY: Final = re.compile(r"\bgw=(\d+\.\d+\.\d+\.\d+)")
 
 
 class Port(NamedTuple):
@@ -138,7 +144,7 @@ class _Reading:
             left_out=left_out,
             mtu_is_set=any((link.bridge, mtu) in self.hardware[sid].mtus for sid in guests),
             meant_to_span=meant_to_span,
-            gateways=likely_gateways(self._survey, link, guests) if meant_to_span else (),
+            gateways=_likely_gateways(self._survey, link, guests) if meant_to_span else (),
         )
 
     def _against_joining(self, node: str, link: NicLink) -> str:
@@ -185,3 +191,29 @@ def _kept_together(rules: Rules, sids: Collection[str]) -> bool:
         if rule["type"] == "resource-affinity" and rule.get("affinity") == "positive"
     ]
     return len(sids) > 1 and any(bundle.issuperset(sids) for bundle in bundles)
+
+
+def _likely_gateways(survey: TrialSurvey, link: NicLink, guests: Mapping[str, str]) -> list[str]:
+    """Return the IPv4 gateways in these guests' configurations, then the first and last address of their subnets.
+
+    A wrong guess does no harm, because only an address that responds counts.
+    """
+    named, own = list[str](), list[IPv4Interface]()
+    for sid, node in guests.items():
+        config = survey.production.get(sid, {})  # a guest that is down has no address
+        for key, nic in config.items():
+            if link in hardware({key: nic}).links:
+                cloud_init = config.get(key.replace("net", "ipconfig"), "")
+                named += _CONFIGURED_GATEWAY.findall(f"{nic},{cloud_init}")
+                own += _addresses(survey, sid, node, nic)
+    subnets = sorted({address.network for address in own if not (address.is_loopback or address.is_link_local)})
+    usual = [str(subnet[place]) for subnet in subnets if subnet.num_addresses > 2 for place in (1, -2)]
+    of_guests = {str(address.ip) for address in own}
+    return [address for address in dict.fromkeys(named + usual) if address not in of_guests][:_MOST_GATEWAYS]
+
+
+def _addresses(survey: TrialSurvey, sid: str, node: str, nic: str) -> Iterator[IPv4Interface]:
+    with suppress(SiteError):  # a VM without an agent tells none
+        for (_, mac), addresses in survey.site.cluster.cards(sid, node).items():
+            if mac in nic.lower():
+                yield from (address for address in addresses if isinstance(address, IPv4Interface))

@@ -10,7 +10,7 @@ import pytest
 
 from pytest_pveha.faults.ceph import ceph_network_cut
 from pytest_pveha.observe.ceph_facts.ceph_clients import guests_on_ceph
-from pytest_pveha.staging.provision.ceph_writer import with_writer_elsewhere
+from pytest_pveha.staging.provision.layout import with_writer_elsewhere
 from tests.support.provision_kit import ZFS, Played
 
 GUESTS = [

@@ -13,7 +13,7 @@ from pytest_pveha.handles.node import ClockOffset
 from pytest_pveha.handles.storage.replication import Replication
 from pytest_pveha.observe.replication import synced, too_rare
 from pytest_pveha.readiness.checks import CHECKS
-from pytest_pveha.scenario.replicated_guests import replicas_on
+from pytest_pveha.scenario.site_guests import replicas_on
 from tests.support.api_kit import FIRST, PlayedApi, observer_of
 from tests.support.fake_site import fake_node, fake_observer, manager, membership
 from tests.support.servers_kit import PlayingGate, small_site, told

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_pveha.scenario.migration_targets import untried
+from pytest_pveha.scenario.site_guests import untried
 
 NODES = frozenset(("pve1", "pve2", "pve3", "pve4"))
 PLAIN, VLAN = frozenset(("vmbr0",)), frozenset(("vmbr0 VLAN 20",))
