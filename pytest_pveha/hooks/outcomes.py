@@ -190,7 +190,7 @@ class Outcomes:
         self._foresee(run, test)
         if lacks_prerequisite(self._foreseen(test).refused):  # the fault would notice that only when it is armed
             _obey(self._foreseen(test))
-        known = self._knowledge(run)
+        known = self._decision_facts(run)
         targets = candidates(run.declared, known.scene, subject_of(test))
         with run.deciding.open():
             decision = known.decide(test, targets, self._judged)
@@ -212,7 +212,7 @@ class Outcomes:
         """
         if down_for:
             run.await_backups(down_for)
-        known = replace(self._knowledge(run), running=False)
+        known = replace(self._decision_facts(run), running=False)
         targets = candidates(run.declared, known.scene, subject_of(test))
         with one_pass(run.clock):
             decision = known.decide(test, targets, self._judged)
@@ -221,14 +221,14 @@ class Outcomes:
             first_way, *_ = ways(test, targets, known.scene, known.osds_on)
             run.guard.interlock(first_way[0], ())
 
-    def _knowledge(self, run: Run) -> DecisionFacts:
+    def _decision_facts(self, run: Run) -> DecisionFacts:
         return replace(before_a_test(run), keep_going=self._keeps_going(run))
 
     def _tell_cancelled(self, run: Run, test: SuiteTest) -> None:
         """Say which later tests the result of this one stops, and why."""
         if not self._judged or self._judged[-1].test is not test or self._judged[-1].verdict == "accepted":
             return
-        known, items = self._knowledge(run), test.item.session.items
+        known, items = self._decision_facts(run), test.item.session.items
         stopped: dict[str, list[Finding]] = {}
         for later in suite_tests(items[items.index(test.item) + 1 :]):
             reasons = [why for why in known.stops(later, self._judged) if why.fields.get("test") == test.id]

@@ -57,9 +57,9 @@ from pytest_pveha.staging.moves.undo import (
 from pytest_pveha.staging.provision.creation import back_up, create
 from pytest_pveha.staging.provision.own_guest import CONTENT_FILE, OwnGuest
 from pytest_pveha.staging.provision.removal import remove
-from pytest_pveha.staging.trials.bench import TROUBLES, Bench, told
-from pytest_pveha.staging.trials.hearing import lost_by_move
+from pytest_pveha.staging.trials.received_frames import lost_by_move
 from pytest_pveha.staging.trials.trial import PlannedTrial
+from pytest_pveha.staging.trials.trial_run import TROUBLES, TrialRun, told
 from pytest_pveha.terms.finding import Finding, carrying, in_words
 from pytest_pveha.terms.refusals import ALREADY_DOWN, DOWNTIME_SPENT, NOT_EMPTIED, PRODUCTION_THERE, RUN_ENDED, refusal
 
@@ -417,19 +417,19 @@ class Stage:
             return results
         heed_interrupt(self._site.clock)
         self._broken_off.pop(trial.name, None)
-        bench = Bench(self._changes, self._inventory.never_touch, may_go, self._tried())
+        trial_run = TrialRun(self._changes, self._inventory.never_touch, may_go, self._tried())
         name = self._numbered(trial.step(node))
         self._observer.tell("", f"{trial.name} trial on {node or 'all nodes'}")
         with self._as_test(TestOpen(name, trial.title, {}, trial.seconds(node), trial=True)):
             try:
-                for result in trial.run(bench, node):
+                for result in trial.run(trial_run, node):
                     record(result)
             except TROUBLES as error:
                 record(Trial(trial.name, "all that was planned", node or "", Trial.UNKNOWN, (), told(error)))
                 if not isinstance(error, PreflightRefused):
                     self._broken_off[trial.name] = error
                     self._observer.tolerate(f"the {trial.name} trial broke off", error)
-            bench.clear()  # after any other error, production comes first, and the run's end removes them
+            trial_run.clear()  # after any other error, production comes first, and the run's end removes them
         return results
 
     def _try_before_moves(self, node: str | None, may_go: Callable[[], None]) -> None:

@@ -63,7 +63,7 @@ def runs_on_two_nodes(test: TestFacts) -> Iterator[Breach]:
         managed = guest.ha and test.update is None  # an update may take guests out of HA for a while
         moves = history.moves(test, sid) + ([] if managed else history.tasks(test, sid, ChangeKind.MOVED))
         if test.tasks is not None:
-            yield from _unseen_twins(test, sid, stays, moves)
+            yield from _unseen_duplicates(test, sid, stays, moves)
             for node, parties in history.outsiders(test, sid):
                 yield Breach(
                     sid, 1, f"{node} ran it while it migrated between {' and '.join(sorted(parties))}", THIRD_NODE
@@ -94,7 +94,9 @@ def _lives_at_once(test: TestFacts, sid: str) -> int:
     return int(twice.low)
 
 
-def _unseen_twins(test: TestFacts, sid: str, stays: Mapping[str, list[Span]], moves: list[Span]) -> Iterator[Breach]:
+def _unseen_duplicates(
+    test: TestFacts, sid: str, stays: Mapping[str, list[Span]], moves: list[Span]
+) -> Iterator[Breach]:
     """Yield a breach for each second process of the guest that only a node's journal shows, outside any move."""
     for end in history.unseen_ends(test, sid):
         here = history.node_of(end)

@@ -702,7 +702,7 @@ def _learn(
     terms: Terms | None = None,
     unborn: Sequence[OwnGuest] = (),
 ) -> DecisionFacts:
-    """Return knowledge that asks the site each question once. ``unborn`` are the test guests that don't exist yet."""
+    """Return facts that ask the site each question once. ``unborn`` are the test guests that don't exist yet."""
     objections = DryRun(observer, terms or site_terms(inventory, gate)).objections
     asked, preflights = TargetSurvey(inventory.model, observer), Preflights(observer, objections)
     return DecisionFacts(

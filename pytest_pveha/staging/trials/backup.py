@@ -16,14 +16,14 @@ from pytest_pveha.staging.provision import creation
 from pytest_pveha.staging.provision.batches import ASKING, Command, flags
 from pytest_pveha.staging.provision.own_guest import CONTENT_FILE
 from pytest_pveha.staging.provision.ownership import StoredVolume, has_mark, volumes_at
-from pytest_pveha.staging.trials import twins
+from pytest_pveha.staging.trials import guest_steps
 from pytest_pveha.staging.trials.baseline import passed_on
-from pytest_pveha.staging.trials.bench import Bench
+from pytest_pveha.staging.trials.guest_steps import PASSED, StepResult, TrialGuest
 from pytest_pveha.staging.trials.hardware_kinds import Kind, VmKind, fewest
 from pytest_pveha.staging.trials.originals import ProductionGuest, has_storages, kinds_in_use, originals
 from pytest_pveha.staging.trials.survey import TrialSurvey
 from pytest_pveha.staging.trials.trial import PlannedTrial
-from pytest_pveha.staging.trials.twins import PASSED, StepResult, Twin
+from pytest_pveha.staging.trials.trial_run import TrialRun
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.production import GUEST_TRIALS
 
@@ -75,63 +75,65 @@ class BackupTrial(PlannedTrial):
             return 0.0
         return AROUND + PER_GUEST * len(_kinds([one for one in self.originals if node in (None, *one.nodes)]))
 
-    def run(self, bench: Bench, node: str | None) -> Iterator[Trial]:
-        survey = bench.survey
+    def run(self, trial_run: TrialRun, node: str | None) -> Iterator[Trial]:
+        survey = trial_run.survey
         able = [name for name in survey.nodes if node in (None, name) and self.storage in survey.active(name)]
         if not able:
             yield Trial(self.name, self.storage, node or "", Trial.UNKNOWN, (), "that storage isn't active")
             return
         able.sort(key=lambda name: -len([one for one in self.originals if name in one.nodes]))
         node = max(able, key=survey.versions.__getitem__)
-        before = self._listed(bench, node)
+        before = self._listed(trial_run, node)
         saved = {str(volume.owner) for volume in before}
         here = [one for one in self.originals if node in one.nodes and GuestId.of(one.sid).number in saved]
-        kinds = _kinds(here, _passed_before(bench, node)) or [VmKind(survey.first_storage(node))]
+        kinds = _kinds(here, _passed_before(trial_run, node)) or [VmKind(survey.first_storage(node))]
         while kinds:
-            group = _next_group(bench, node, kinds)
+            group = _next_group(trial_run, node, kinds)
             kinds = kinds[len(group) :]
-            for twin, result in self._try(bench, group, before):
-                guests = [one.sid for one in here if one.kind.backup_features <= group[twin].backup_features]
-                yield Trial(self.name, str(group[twin]), node, result.outcome, guests, result.detail)
+            for tested, result in self._try(trial_run, group, before):
+                guests = [one.sid for one in here if one.kind.backup_features <= group[tested].backup_features]
+                yield Trial(self.name, str(group[tested]), node, result.outcome, guests, result.detail)
             if kinds:
-                bench.clear()
-                before = self._listed(bench, node)
+                trial_run.clear()
+                before = self._listed(trial_run, node)
 
     def _try(
-        self, bench: Bench, group: Mapping[Twin, Kind], before: set[StoredVolume]
-    ) -> Iterator[tuple[Twin, StepResult]]:
-        absent = bench.create([twin.guest for twin in group])
-        boots = twins.boot(bench, {twin: twin.node for twin in group if twin.guest.sid not in absent})
-        backups: dict[Twin, _Backup] = {}
-        for twin in group:  # a node makes one backup at a time
-            if not twin.works:
-                yield twin, StepResult(Trial.UNKNOWN, absent.get(twin.guest.sid) or boots[twin].detail)
+        self, trial_run: TrialRun, group: Mapping[TrialGuest, Kind], before: set[StoredVolume]
+    ) -> Iterator[tuple[TrialGuest, StepResult]]:
+        absent = trial_run.create([tested.guest for tested in group])
+        boots = guest_steps.boot(trial_run, {tested: tested.node for tested in group if tested.guest.sid not in absent})
+        backups: dict[TrialGuest, _Backup] = {}
+        for tested in group:  # a node makes one backup at a time
+            if not tested.works:
+                yield tested, StepResult(Trial.UNKNOWN, absent.get(tested.guest.sid) or boots[tested].detail)
                 continue
-            content = _content(bench, twin)
-            if (result := self._back_up(bench, twin)) != PASSED:
-                yield twin, result
+            content = _content(trial_run, tested)
+            if (result := self._back_up(trial_run, tested)) != PASSED:
+                yield tested, result
                 continue
-            new = [one for one in self._listed(bench, twin.node) - before if str(one.owner) == twin.guest.number]
-            if len(new) == 1 and has_mark(bench.site, new[0], twin.guest.mark(bench.run_id)):
-                backups[twin] = _Backup(group[twin], new[0].id, content)
+            new = [
+                one for one in self._listed(trial_run, tested.node) - before if str(one.owner) == tested.guest.number
+            ]
+            if len(new) == 1 and has_mark(trial_run.site, new[0], tested.guest.mark(trial_run.run_id)):
+                backups[tested] = _Backup(group[tested], new[0].id, content)
             else:
-                yield twin, StepResult(Trial.UNKNOWN, f"we can't tell which backup on {self.storage} is the new one")
+                yield tested, StepResult(Trial.UNKNOWN, f"we can't tell which backup on {self.storage} is the new one")
         if backups:
-            yield from _restore(bench, backups)
+            yield from _restore(trial_run, backups)
 
-    def _back_up(self, bench: Bench, twin: Twin) -> StepResult:
-        guest = twin.guest
-        live = guest.is_vm or bench.site.storages.defined()[guest.storage].type in _WITH_SNAPSHOTS
-        commands = creation.backing_up(bench.site, guest, twin.node, self.storage, bench.run_id, live=live)
-        if (made := twins.attempt(bench, f"{guest.sid} is backed up", {twin: commands})[twin]) != PASSED:
+    def _back_up(self, trial_run: TrialRun, tested: TrialGuest) -> StepResult:
+        guest = tested.guest
+        live = guest.is_vm or trial_run.site.storages.defined()[guest.storage].type in _WITH_SNAPSHOTS
+        commands = creation.backing_up(trial_run.site, guest, tested.node, self.storage, trial_run.run_id, live=live)
+        if (made := guest_steps.attempt(trial_run, f"{guest.sid} is backed up", {tested: commands})[tested]) != PASSED:
             return made
-        creation.note_backup(bench.observer, guest, self.storage)
-        if (after := twins.writes(bench, twin)) != PASSED:
+        creation.note_backup(trial_run.observer, guest, self.storage)
+        if (after := guest_steps.writes(trial_run, tested)) != PASSED:
             return StepResult(after.outcome, f"after its backup, {after.detail}")
         return PASSED
 
-    def _listed(self, bench: Bench, node: str) -> set[StoredVolume]:
-        return {volume for volume in volumes_at(bench.site, self.storage, node) if volume.is_backup}
+    def _listed(self, trial_run: TrialRun, node: str) -> set[StoredVolume]:
+        return {volume for volume in volumes_at(trial_run.site, self.storage, node) if volume.is_backup}
 
 
 def _kinds(found: Sequence[ProductionGuest], given: Sequence[Kind] = ()) -> list[Kind]:
@@ -141,43 +143,50 @@ def _kinds(found: Sequence[ProductionGuest], given: Sequence[Kind] = ()) -> list
     return [*given, *fewest(offers, lacking)]
 
 
-def _passed_before(bench: Bench, node: str) -> list[Kind]:
+def _passed_before(trial_run: TrialRun, node: str) -> list[Kind]:
     """Return the kinds that have passed on the node, and that production still has."""
-    subjects = sorted(passed_on(bench.earlier, BackupTrial.name, node))
-    kinds = [kinds_in_use(bench.survey).get(subject) for subject in subjects]
-    return [kind for kind in kinds if kind and has_storages(bench.survey, kind, node)]
+    subjects = sorted(passed_on(trial_run.earlier, BackupTrial.name, node))
+    kinds = [kinds_in_use(trial_run.survey).get(subject) for subject in subjects]
+    return [kind for kind in kinds if kind and has_storages(trial_run.survey, kind, node)]
 
 
-def _next_group(bench: Bench, node: str, kinds: Sequence[Kind]) -> dict[Twin, Kind]:
+def _next_group(trial_run: TrialRun, node: str, kinds: Sequence[Kind]) -> dict[TrialGuest, Kind]:
     """Return guests of the first kinds: as many as fit, and at least one. The copy of each needs a VMID too."""
     storages = [kind.storage for kind in kinds] * 2
-    plain = bench.survey.plain_guests([node] * len(storages), storages, least=2)
-    guests = [kind.twin(guest) for kind, guest in zip(kinds, plain[: len(plain) // 2], strict=False)]
-    while len(guests) > 1 and bench.without_room(guests):
+    plain = trial_run.survey.plain_guests([node] * len(storages), storages, least=2)
+    guests = [kind.applied_to(guest) for kind, guest in zip(kinds, plain[: len(plain) // 2], strict=False)]
+    while len(guests) > 1 and trial_run.without_room(guests):
         guests.pop()
-    return {Twin(guest, node): kind for guest, kind in zip(guests, kinds, strict=False)}
+    return {TrialGuest(guest, node): kind for guest, kind in zip(guests, kinds, strict=False)}
 
 
-def _restore(bench: Bench, backups: Mapping[Twin, _Backup]) -> Iterator[tuple[Twin, StepResult]]:
+def _restore(trial_run: TrialRun, backups: Mapping[TrialGuest, _Backup]) -> Iterator[tuple[TrialGuest, StepResult]]:
     """Restore each guest under a new number. The copies take the memory of the originals."""
-    twins.attempt(bench, "the test guests are stopped", {twin: [twin.command("stop")] for twin in backups})
-    plain = bench.survey.plain_guests([twin.node for twin in backups], [twin.guest.storage for twin in backups])
-    copies = {Twin(backups[twin].kind.twin(guest), twin.node): twin for twin, guest in zip(backups, plain, strict=True)}
-    bench.reserve([copy.guest for copy in copies])
-    work = {
-        copy: [_restoring(copy, backups[twin].volume, bench.run_id), copy.command("start")]
-        for copy, twin in copies.items()
+    guest_steps.attempt(
+        trial_run, "the test guests are stopped", {tested: [tested.command("stop")] for tested in backups}
+    )
+    plain = trial_run.survey.plain_guests(
+        [tested.node for tested in backups], [tested.guest.storage for tested in backups]
+    )
+    copies = {
+        TrialGuest(backups[tested].kind.applied_to(guest), tested.node): tested
+        for tested, guest in zip(backups, plain, strict=True)
     }
-    for copy, result in twins.attempt(bench, "the test guests are restored", work).items():
-        twin = copies[copy]
-        yield twin, _compared(bench, copy, backups[twin].content) if result == PASSED else result
+    trial_run.reserve([copy.guest for copy in copies])
+    work = {
+        copy: [_restoring(copy, backups[tested].volume, trial_run.run_id), copy.command("start")]
+        for copy, tested in copies.items()
+    }
+    for copy, result in guest_steps.attempt(trial_run, "the test guests are restored", work).items():
+        tested = copies[copy]
+        yield tested, _compared(trial_run, copy, backups[tested].content) if result == PASSED else result
 
 
-def _compared(bench: Bench, copy: Twin, content: str) -> StepResult:
-    if why := bench.silence(copy.guest, copy.node):
+def _compared(trial_run: TrialRun, copy: TrialGuest, content: str) -> StepResult:
+    if why := trial_run.silence(copy.guest, copy.node):
         return StepResult(Trial.FAILED, f"after its restore, {why}")
     try:
-        restored = _content(bench, copy)
+        restored = _content(trial_run, copy)
     except SiteError as error:
         return StepResult(Trial.UNKNOWN, f"its restored {CONTENT_FILE} can't be read: {error}")
     if restored != content:
@@ -185,7 +194,7 @@ def _compared(bench: Bench, copy: Twin, content: str) -> StepResult:
     return PASSED
 
 
-def _restoring(copy: Twin, backup: str, run_id: str) -> Command:
+def _restoring(copy: TrialGuest, backup: str, run_id: str) -> Command:
     guest = copy.guest
     options = {"storage": guest.storage, "unique": "1", "description": guest.mark(run_id)}
     if guest.is_vm:
@@ -193,6 +202,6 @@ def _restoring(copy: Twin, backup: str, run_id: str) -> Command:
     return copy.command("create", backup, *flags({"restore": "1", "hostname": guest.name, **options}))
 
 
-def _content(bench: Bench, twin: Twin) -> str:
-    inside = bench.site.inside(twin.guest.sid, twin.node)
-    return checksum(inside, CONTENT_FILE, bench.site.clock.deadline(ASKING), windows=False)
+def _content(trial_run: TrialRun, tested: TrialGuest) -> str:
+    inside = trial_run.site.inside(tested.guest.sid, tested.node)
+    return checksum(inside, CONTENT_FILE, trial_run.site.clock.deadline(ASKING), windows=False)

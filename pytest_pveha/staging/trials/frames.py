@@ -16,11 +16,11 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.kinds import Trial
 from pytest_pveha.staging.provision.batches import ASKING
 from pytest_pveha.staging.provision.own_guest import OwnGuest
-from pytest_pveha.staging.trials.bench import Bench
-from pytest_pveha.staging.trials.hearing import Hearing, judge
 from pytest_pveha.staging.trials.networks import GuestNetwork, networks_of, untried
+from pytest_pveha.staging.trials.received_frames import ReceivedFrames, judge
 from pytest_pveha.staging.trials.survey import TrialSurvey
 from pytest_pveha.staging.trials.trial import PlannedTrial
+from pytest_pveha.staging.trials.trial_run import TrialRun
 from pytest_pveha.terms.finding import some
 from pytest_pveha.terms.production import NETWORK_TRIALS
 
@@ -93,20 +93,20 @@ class NetworkTrial(PlannedTrial):
     def seconds(self, node: str | None = None) -> float:
         return _USUAL * len(_in_turns(self.announced))
 
-    def run(self, bench: Bench, node: str | None) -> Iterator[Trial]:
+    def run(self, trial_run: TrialRun, node: str | None) -> Iterator[Trial]:
         """The site is read anew, because a reboot may have changed a node's bridges."""
         macs = {port.mac for network in self.announced for port in network.ports.values()}
-        networks = [network.limited_to(macs) for network in networks_of(bench.survey)]
+        networks = [network.limited_to(macs) for network in networks_of(trial_run.survey)]
         if node is None:
             yield from self.remains
         named = {one.subject for one in self.remains}
         networks = [network for network in networks if str(network.link) not in named]
-        hearing = Hearing()
+        received = ReceivedFrames()
         for turn, joined in enumerate(_in_turns(_shared(networks))):
             if turn:
-                bench.clear()
-            _Exchange(bench, joined, hearing).run()
-        yield from (result for result in judge(networks, hearing, bench.earlier) if node in (None, result.node))
+                trial_run.clear()
+            _Exchange(trial_run, joined, received).run()
+        yield from (result for result in judge(networks, received, trial_run.earlier) if node in (None, result.node))
 
 
 def _shared(networks: Sequence[GuestNetwork]) -> list[GuestNetwork]:
@@ -129,10 +129,10 @@ def _argument(network: GuestNetwork, node: str) -> str:
 
 
 class _Exchange:
-    """One guest on each node with a NIC in each of these networks. What they report is added to ``hearing``."""
+    """One guest on each node with a NIC in each of these networks. What they report is added to ``received``."""
 
-    def __init__(self, bench: Bench, networks: Sequence[GuestNetwork], hearing: Hearing) -> None:
-        self._bench, self._networks, self._hearing = bench, networks, hearing
+    def __init__(self, trial_run: TrialRun, networks: Sequence[GuestNetwork], received: ReceivedFrames) -> None:
+        self._trial_run, self._networks, self._received = trial_run, networks, received
         self._guests: list[OwnGuest] = []
         self._first_round: dict[str, int] = {}
         """Node → its guest's count of rounds when all were sending."""
@@ -146,17 +146,17 @@ class _Exchange:
             except Unreachable:  # that says nothing about the guest, so the trial breaks off and is repeated
                 raise
             except SiteError as error:
-                self._hearing.absent[guest.node] = str(error)
+                self._received.absent[guest.node] = str(error)
         heard = Condition("the test guests have listened to each other", self._listen)
-        wait_until(heard, 3 * SILENCE, self._bench.observer, every=3.0)
+        wait_until(heard, 3 * SILENCE, self._trial_run.observer, every=3.0)
 
     def _launch(self) -> None:
-        survey, absent = self._bench.survey, self._hearing.absent
+        survey, absent = self._trial_run.survey, self._received.absent
         nodes = [node for node in survey.nodes if self._networks_on(node)]
         absent |= {node: f"no storage for new disks is active on {node}" for node in nodes if not survey.storages(node)}
         plain = survey.plain_guests([node for node in nodes if node not in absent])
         self._guests = [replace(guest, extra=self._nics(guest.node)) for guest in plain]
-        silent = self._bench.launch(self._guests)
+        silent = self._trial_run.launch(self._guests)
         absent |= {guest.node: silent[guest.sid] for guest in self._guests if guest.sid in silent}
 
     def _nics(self, node: str) -> dict[str, str]:
@@ -169,9 +169,9 @@ class _Exchange:
 
     def _listen(self, _: Observer) -> Answer:
         """Silence is counted in the guests' own rounds, so one that hangs is never taken for a broken network."""
-        self._bench.may_go()
+        self._trial_run.may_go()
         rounds = {guest.sid: self._read_report(guest) for guest in self._present()}
-        if all(map(self._hearing.is_complete, self._networks)):
+        if all(map(self._received.is_complete, self._networks)):
             return yes("they hear each other")
         if waiting := [sid for sid, count in rounds.items() if count < SILENCE]:
             return no(f"{', '.join(waiting)} sent fewer than {SILENCE} rounds of frames")
@@ -182,13 +182,13 @@ class _Exchange:
         report = self._program(guest, "report", _REPORT)
         if (counted := _ROUNDS.match(report)) is None:
             raise ProtocolError(f"{guest.sid} reported {report[:80]!r}")
-        self._hearing.sizes |= {(own, other): int(size) for own, other, size in _HEARD.findall(report)}
-        self._hearing.answers.update(_ANSWERED.findall(report))
+        self._received.sizes |= {(own, other): int(size) for own, other, size in _HEARD.findall(report)}
+        self._received.answers.update(_ANSWERED.findall(report))
         rounds = int(counted[1])
         return rounds - self._first_round.setdefault(guest.node, rounds)
 
     def _program(self, guest: OwnGuest, verb: str, *words: str) -> str:
-        site, text = self._bench.site, programs.text("frames.pl")
+        site, text = self._trial_run.site, programs.text("frames.pl")
         inside, deadline = site.inside(guest.sid, guest.node), site.clock.deadline(ASKING)
         ran = inside.run(deadline, "perl", "-", verb, *words, input=text, reads=verb == "report")
         if ran.status:
@@ -199,4 +199,4 @@ class _Exchange:
         return [network for network in self._networks if node in network.ports]
 
     def _present(self) -> list[OwnGuest]:
-        return [guest for guest in self._guests if guest.node not in self._hearing.absent]
+        return [guest for guest in self._guests if guest.node not in self._received.absent]

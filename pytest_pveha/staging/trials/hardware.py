@@ -13,9 +13,9 @@ from pytest_pveha.observe.failover.mobility import unequal_processors
 from pytest_pveha.record.kinds import Trial
 from pytest_pveha.staging.provision.layout import SPARE
 from pytest_pveha.staging.provision.own_guest import OwnGuest
-from pytest_pveha.staging.trials import twins
+from pytest_pveha.staging.trials import guest_steps
 from pytest_pveha.staging.trials.baseline import passed_on
-from pytest_pveha.staging.trials.bench import Bench
+from pytest_pveha.staging.trials.guest_steps import StepResult, TrialGuest
 from pytest_pveha.staging.trials.hardware_kinds import VM_MEMORY, Kind, VmKind, fewest, never_copied, other_storages
 from pytest_pveha.staging.trials.originals import (
     ProductionGuest,
@@ -26,7 +26,7 @@ from pytest_pveha.staging.trials.originals import (
 )
 from pytest_pveha.staging.trials.survey import TrialSurvey
 from pytest_pveha.staging.trials.trial import PlannedTrial
-from pytest_pveha.staging.trials.twins import StepResult, Twin
+from pytest_pveha.staging.trials.trial_run import TrialRun
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.production import GUEST_TRIALS
 
@@ -122,18 +122,18 @@ class HardwareTrial(PlannedTrial):
         turns = [lengths[first : first + self.at_once] for first in range(0, len(lengths), self.at_once)]
         return sum(AROUND + PER_NODE * max(turn) for turn in turns) or AROUND
 
-    def run(self, bench: Bench, node: str | None) -> Iterator[Trial]:
+    def run(self, trial_run: TrialRun, node: str | None) -> Iterator[Trial]:
         if node is None:
             yield from self.remains
         models = [model for model in self.models if node in (None, *model.guests)]
         if node is not None:
-            models += _passed_before(bench, node, models)
-        tours = [_Tour.of(bench.survey, model, node) for model in models]
+            models += _passed_before(trial_run, node, models)
+        tours = [_Tour.of(trial_run.survey, model, node) for model in models]
         while tours:
-            group = _next_group(bench, tours[:SIDE_BY_SIDE])
+            group = _next_group(trial_run, tours[:SIDE_BY_SIDE])
             tours = tours[len(group) :]
-            yield from (line for line in _travel(bench, group, ring=node is None) if node in (None, line.node))
-            bench.clear()
+            yield from (line for line in _travel(trial_run, group, ring=node is None) if node in (None, line.node))
+            trial_run.clear()
 
 
 def _choose(found: Sequence[ProductionGuest]) -> dict[Kind, set[Hashable]]:
@@ -159,16 +159,16 @@ def _models(survey: TrialSurvey, found: Sequence[ProductionGuest]) -> tuple[Mode
     return tuple(models)
 
 
-def _passed_before(bench: Bench, node: str, planned: Sequence[Model]) -> list[Model]:
+def _passed_before(trial_run: TrialRun, node: str, planned: Sequence[Model]) -> list[Model]:
     """Return the further test guests that have passed on the node, in an earlier run with another choice of kinds."""
-    survey, models = bench.survey, []
-    migrated = {one.subject for one in bench.earlier if one.what == "migration"}
+    survey, models = trial_run.survey, []
+    migrated = {one.subject for one in trial_run.earlier if one.what == "migration"}
     repeated = {str(model.kind) for model in planned if model.migrates or str(model.kind) not in migrated}
-    for subject in sorted(passed_on(bench.earlier, "hardware", node) - repeated):
+    for subject in sorted(passed_on(trial_run.earlier, "hardware", node) - repeated):
         kind = kinds_in_use(survey).get(subject)
         if kind is None or not has_storages(survey, kind, node):
             continue
-        results = [one for one in bench.earlier if one.subject == subject and one.what != "backup"]
+        results = [one for one in trial_run.earlier if one.subject == subject and one.what != "backup"]
         visited = {name: one.guests for one in results for name in (one.peer, one.node)}
         guests = {name: sids for name, sids in visited.items() if has_storages(survey, kind, name)}
         models.append(Model.of(survey, kind, guests, guests[node], migrates=subject in migrated))
@@ -231,7 +231,7 @@ class _Tour:
         kind = self.model.kind
         if isinstance(kind, VmKind) and kind.replicated_disks:
             plain = replace(plain, replicas=tuple(self.nodes[1:]), schedule=SELDOM)
-        return kind.twin(plain, self.model.bridge)
+        return kind.applied_to(plain, self.model.bridge)
 
 
 def _migrates(survey: TrialSurvey, model: Model, source: str, target: str, *, any_kernel: bool) -> bool:
@@ -253,46 +253,51 @@ def _migrates(survey: TrialSurvey, model: Model, source: str, target: str, *, an
     return not any(unequal_processors(cpu, {node: survey.facts.features(node) for node in (source, target)}))
 
 
-def _next_group(bench: Bench, tours: Sequence[_Tour]) -> dict[Twin, _Tour]:
+def _next_group(trial_run: TrialRun, tours: Sequence[_Tour]) -> dict[TrialGuest, _Tour]:
     """Return the guests of the first tours: as many as have VMIDs and fit on their nodes, and at least one."""
     homes, storages = [tour.nodes[0] for tour in tours], [tour.model.kind.storage for tour in tours]
-    group: dict[Twin, _Tour] = {}
+    group: dict[TrialGuest, _Tour] = {}
     visits = []
-    for tour, plain in zip(tours, bench.survey.plain_guests(homes, storages, least=1), strict=False):
+    for tour, plain in zip(tours, trial_run.survey.plain_guests(homes, storages, least=1), strict=False):
         guest = tour.guest(plain)
         visits += [replace(guest, node=node) for node in tour.nodes]
-        if group and bench.without_room(visits):
+        if group and trial_run.without_room(visits):
             break
-        group[Twin(guest, guest.node)] = tour
+        group[TrialGuest(guest, guest.node)] = tour
     return group
 
 
-def _travel(bench: Bench, group: Mapping[Twin, _Tour], *, ring: bool) -> Iterator[Trial]:
+def _travel(trial_run: TrialRun, group: Mapping[TrialGuest, _Tour], *, ring: bool) -> Iterator[Trial]:
     """Take the guests along their nodes. In a ring, they finally migrate to their first node."""
-    absent = bench.create([twin.guest for twin in group])
-    for twin, tour in group.items():
-        if why := absent.get(twin.guest.sid):
+    absent = trial_run.create([tested.guest for tested in group])
+    for tested, tour in group.items():
+        if why := absent.get(tested.guest.sid):
             for node in tour.nodes:
                 yield from tour.model.lines("hardware", node, StepResult(Trial.UNKNOWN, why))
-    tours = {twin: tour for twin, tour in group.items() if twin.guest.sid not in absent}
+    tours = {tested: tour for tested, tour in group.items() if tested.guest.sid not in absent}
     for turn in range(max((len(tour.nodes) for tour in tours.values()), default=0)):
-        targets = {twin: tour.nodes[turn] for twin, tour in tours.items() if turn < len(tour.nodes)}
-        yield from _migrations(bench, tours, targets, any_kernel=not ring)
-        for twin, result in twins.boot(bench, targets).items():
-            yield from tours[twin].model.lines("hardware", targets[twin], result)
+        targets = {tested: tour.nodes[turn] for tested, tour in tours.items() if turn < len(tour.nodes)}
+        yield from _migrations(trial_run, tours, targets, any_kernel=not ring)
+        for tested, result in guest_steps.boot(trial_run, targets).items():
+            yield from tours[tested].model.lines("hardware", targets[tested], result)
     if ring:
-        yield from _migrations(bench, tours, {twin: tour.nodes[0] for twin, tour in tours.items()})
+        yield from _migrations(trial_run, tours, {tested: tour.nodes[0] for tested, tour in tours.items()})
 
 
 def _migrations(
-    bench: Bench, tours: Mapping[Twin, _Tour], targets: Mapping[Twin, str], *, any_kernel: bool = False
+    trial_run: TrialRun,
+    tours: Mapping[TrialGuest, _Tour],
+    targets: Mapping[TrialGuest, str],
+    *,
+    any_kernel: bool = False,
 ) -> Iterator[Trial]:
-    can_migrate = partial(_migrates, bench.survey, any_kernel=any_kernel)
-    able = [twin for twin in targets if can_migrate(tours[twin].model, twin.node, targets[twin])]
-    sources = {twin: twin.node for twin in able}
+    can_migrate = partial(_migrates, trial_run.survey, any_kernel=any_kernel)
+    able = [tested for tested in targets if can_migrate(tours[tested].model, tested.node, targets[tested])]
+    sources = {tested: tested.node for tested in able}
     results = {
-        twin: StepResult(Trial.UNKNOWN, f"it had not booted on {twin.node}, so it didn't migrate") for twin in able
+        tested: StepResult(Trial.UNKNOWN, f"it had not booted on {tested.node}, so it didn't migrate")
+        for tested in able
     }
-    results |= twins.migrate(bench, {twin: targets[twin] for twin in able if twin.works})
-    for twin, result in results.items():
-        yield from tours[twin].model.lines("migration", targets[twin], result, sources[twin])
+    results |= guest_steps.migrate(trial_run, {tested: targets[tested] for tested in able if tested.works})
+    for tested, result in results.items():
+        yield from tours[tested].model.lines("migration", targets[tested], result, sources[tested])

@@ -106,7 +106,7 @@ class VmKind:
             return "a node has no KVM, which its CPU type may need"
         return ""
 
-    def twin(self, plain: OwnGuest, bridge: str = "") -> OwnGuest:
+    def applied_to(self, plain: OwnGuest, bridge: str = "") -> OwnGuest:
         """Return that test guest with this hardware. Its NICs are disconnected."""
         settings, drives = {"machine": self.machine, "ostype": self.ostype}, {}
         settings |= {f"net{index}": self._nic(model, bridge) for index, model in enumerate(self.nics)}
@@ -121,10 +121,10 @@ class VmKind:
             drives["ide2"] = f"{self._storage_of(_CLOUD_INIT)}:cloudinit"
         if self.replicated_disks:  # on this bus, Linux never gives it the boot disk's name
             drives["virtio1"] = f"{self.storage}:{DISK / 2**30:g},backup=0"
-        twin = replace(plain, memory=VM_MEMORY, iothread=self.iothread, extra=settings, extra_drives=drives)
+        guest = replace(plain, memory=VM_MEMORY, iothread=self.iothread, extra=settings, extra_drives=drives)
         if self.controller in ("virtio", "sata", "ide"):
-            return replace(twin, bus=self.controller)
-        return replace(twin, controller=self.controller)
+            return replace(guest, bus=self.controller)
+        return replace(guest, controller=self.controller)
 
     def _nic(self, model: str, bridge: str) -> str:
         """Only VirtIO gets the bridge, because QEMU announces a migrated VM on each NIC whose link is up.
@@ -194,7 +194,7 @@ class ContainerKind:
     def needs_bridge(self) -> bool:
         return self.has_nic
 
-    def twin(self, plain: OwnGuest, bridge: str = "") -> OwnGuest:
+    def applied_to(self, plain: OwnGuest, bridge: str = "") -> OwnGuest:
         """Proxmox never plugs a disconnected NIC into its bridge (pve-container 6.1.10, LXC.pm, net_tap_plug)."""
         settings = {"unprivileged": str(int(self.unprivileged))}
         if self.has_nic and bridge:

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from typing import ClassVar, Self
 
 from pytest_pveha.record.kinds import Trial
-from pytest_pveha.staging.trials.bench import Bench
 from pytest_pveha.staging.trials.survey import TrialSurvey
+from pytest_pveha.staging.trials.trial_run import TrialRun
 
 
 class PlannedTrial(ABC):
@@ -50,10 +50,10 @@ class PlannedTrial(ABC):
         """Return how long ``run`` usually takes to create, try and remove its guests, or 0 if it has no work."""
 
     @abstractmethod
-    def run(self, bench: Bench, node: str | None) -> Iterator[Trial]:
+    def run(self, trial_run: TrialRun, node: str | None) -> Iterator[Trial]:
         """Yield each result as soon as it is known; with a node, only those that concern it.
 
-        The caller removes the guests afterwards, and records any of ``bench.TROUBLES`` as "unknown".
+        The caller removes the guests afterwards, and records any of ``trial_run.TROUBLES`` as "unknown".
         """
 
     @classmethod

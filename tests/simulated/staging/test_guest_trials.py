@@ -29,10 +29,10 @@ from pytest_pveha.staging.provision.own_guest import CONTENT_FILE, volumes_in
 from pytest_pveha.staging.trials import backup
 from pytest_pveha.staging.trials.backup import BackupTrial
 from pytest_pveha.staging.trials.baseline import still_required
-from pytest_pveha.staging.trials.bench import Bench
 from pytest_pveha.staging.trials.hardware import SIDE_BY_SIDE, HardwareTrial
 from pytest_pveha.staging.trials.hardware_kinds import kind_of
 from pytest_pveha.staging.trials.survey import TrialSurvey
+from pytest_pveha.staging.trials.trial_run import TrialRun
 from tests.simulated.staging.moves.night_kit import INVENTORY
 from tests.support.provision_kit import RUN, ZFS, Played
 
@@ -105,19 +105,19 @@ def where(results, what, outcome):
     ]
 
 
-def test_twin_has_the_hardware_and_boots_and_migrates_on_each_node():
+def test_trial_guest_has_the_hardware_and_boots_and_migrates_on_each_node():
     tried, booted = Tried(WINDOWS), {}
     tried.sim.on("guest_started", lambda guest, node, seconds: booted.update({node.name: tried.config(guest)}))
     results = tried.prove()
     assert where(results, "hardware", Trial.PASSED) == [*booted] == [*NODES]
     assert where(results, "migration", Trial.PASSED) == [("pve1", "pve2"), ("pve2", "pve3"), ("pve3", "pve1")]
-    twin = booted["pve3"]
-    assert (twin["bios"], twin["machine"], twin["ostype"]) == ("ovmf", "q35", "win11")
+    config = booted["pve3"]
+    assert (config["bios"], config["machine"], config["ostype"]) == ("ovmf", "q35", "win11")
     options = {"efidisk0": "efitype=4m", "tpmstate0": "version=v2.0", "scsi0": "iothread=1", "ide2": "cloudinit"}
-    assert [key for key, option in options.items() if option not in twin[key]] == []
+    assert [key for key, option in options.items() if option not in config[key]] == []
 
 
-def test_twin_follows_the_replicas_of_its_guest():
+def test_trial_guest_follows_the_replicas_of_its_guest():
     tried = Tried({}, storage="tank", replication=[{"guest": "vm:101", "target": "pve3"}])
     assert where(tried.prove(), "migration", Trial.PASSED) == [("pve1", "pve3"), ("pve3", "pve1")]
 
@@ -127,7 +127,7 @@ def with_two_replicated_disks():
     return Tried({"scsi1": "tank:vm-101-disk-1"}, storage="tank", replication=jobs)
 
 
-def test_twin_migrates_with_several_replicated_disks_like_its_guest():
+def test_trial_guest_migrates_with_several_replicated_disks_like_its_guest():
     tried, seen = with_two_replicated_disks(), []
 
     def note(guest, node, target):
@@ -139,24 +139,24 @@ def test_twin_migrates_with_several_replicated_disks_like_its_guest():
     assert seen == [(2, 2)] * 3
 
 
-def test_twin_that_cannot_be_replicated_fails_nothing():
+def test_trial_guest_that_cannot_be_replicated_fails_nothing():
     tried = with_two_replicated_disks()
     tried.sim.replace("replication_error", lambda *_: "out of space")
     assert (where(tried.prove(node="pve2"), "migration", Trial.UNKNOWN), tried.stage.harm) == ([("pve1", "pve2")], "")
 
 
-def test_guest_whose_features_others_have_gets_no_twin():
+def test_guest_whose_features_others_have_gets_no_trial_guest():
     models = Tried(WINDOWS, UEFI | {"ostype": "win11"}, {}, {}, CONTAINER).plan().models
     assert [model.guests["pve2"] for model in models] == [["vm:101", "vm:102"], ["ct:105"], ["vm:103", "vm:104"]]
 
 
-def test_every_kind_gets_a_twin_also_without_ha():
+def test_every_kind_gets_a_trial_guest_also_without_ha():
     plan = Tried(*({"cpu": f"custom-{number}"} for number in range(SIDE_BY_SIDE + 1)), ha=False).plan()
     assert ([[*model.guests] for model in plan.models], plan.remains) == ([[*NODES]] * (SIDE_BY_SIDE + 1), ())
     assert plan.seconds("pve1") > replace(plan, models=plan.models[:1]).seconds("pve1")
 
 
-def test_twin_has_each_nic_model_and_is_never_connected():
+def test_trial_guest_has_each_nic_model_and_is_never_connected():
     nics = {"net0": "bridge=vmbr0,tag=5,firewall=1,queues=8,virtio=BC:24:11:00:00:01", "net1": "vmxnet3,bridge=vmbr0"}
     tried = Tried(nics, CONTAINER)
     started = tried.started_guests()
@@ -169,14 +169,14 @@ def test_twin_has_each_nic_model_and_is_never_connected():
     }
 
 
-def test_twin_gets_no_bridge_whose_mtu_would_fail_its_migration():
+def test_trial_guest_gets_no_bridge_whose_mtu_would_fail_its_migration():
     tried = Tried({})
     tried.sim.replace("bridge_mtu", lambda mtu, node: 9000 if node.name == "pve1" else mtu)
     plan = tried.plan()
     assert (plan.models[0].bridge, [one.subject for one in plan.remains]) == ("", ["the bridged NIC of vm:101"])
 
 
-def test_twin_of_guests_that_cannot_leave_boots_on_their_nodes_without_migrating():
+def test_trial_guest_of_guests_that_cannot_leave_boots_on_their_nodes_without_migrating():
     tried = Tried({}, {"node": "pve2"}, storage="tank", ha=False)
     assert [(one.what, one.node, one.outcome, one.guests) for one in tried.prove()] == [
         ("hardware", "pve1", "passed", ["vm:101"]),
@@ -184,7 +184,7 @@ def test_twin_of_guests_that_cannot_leave_boots_on_their_nodes_without_migrating
     ]
 
 
-def test_twin_has_its_small_drives_on_their_own_storages():
+def test_trial_guest_has_its_small_drives_on_their_own_storages():
     tried = Tried(WINDOWS | {"tpmstate0": "tank:vm-1-disk-2,version=v2.0", "ide0": "tank:vm-1-cloudinit,media=cdrom"})
     started = tried.started_guests()
     assert [one.outcome for one in tried.prove(node="pve1")] == [Trial.PASSED]
@@ -198,7 +198,7 @@ def test_storage_of_a_further_disk_is_named():
 
 
 @pytest.mark.parametrize(("kind", "vmids"), [(HardwareTrial, 1), (BackupTrial, 2)])
-def test_twins_take_turns_if_vmids_are_short(kind, vmids):
+def test_trial_guests_take_turns_if_vmids_are_short(kind, vmids):
     tried = Tried({}, CONTAINER)
     tried.leave_vmids(vmids)
     results = tried.prove(kind, "pve1")
@@ -237,7 +237,7 @@ def test_kind_is_what_the_vm_runs_with(config, part, value):
 
 
 @pytest.mark.parametrize(
-    ("config", "without", "twins"),
+    ("config", "without", "count"),
     [
         (UEFI, ["uefi"], 0),
         ({"scsihw": "megasas"}, ["megaraid_sas"], 0),
@@ -251,14 +251,14 @@ def test_kind_is_what_the_vm_runs_with(config, part, value):
         (UEFI | {"efidisk0": "nas:vm-1-disk-1,efitype=4m,pre-enrolled-keys=1"}, [], 1),
     ],
 )
-def test_limit_of_our_disk_is_named_and_not_tried(config, without, twins):
+def test_limit_of_our_disk_is_named_and_not_tried(config, without, count):
     tried = Tried(config)
     tried.sim.replace("disk_built_without", lambda none, node: without if node.name == "pve3" else none)
     plan = tried.plan()
-    assert (len(plan.models), [(one.outcome, one.guests) for one in plan.remains]) == (twins, [("unknown", ["vm:101"])])
+    assert (len(plan.models), [(one.outcome, one.guests) for one in plan.remains]) == (count, [("unknown", ["vm:101"])])
 
 
-def test_nodes_of_another_architecture_get_no_twin():
+def test_nodes_of_another_architecture_get_no_trial_guest():
     tried = Tried({}, CONTAINER)
     tried.sim.replace("architecture", lambda machine, node: "aarch64")
     plan = tried.plan()
@@ -266,14 +266,14 @@ def test_nodes_of_another_architecture_get_no_twin():
     assert plan.risks == ["No test guest has all the hardware of ct:102, vm:101."]
 
 
-def test_twin_stays_off_protected_nodes_and_those_that_lack_its_cpu():
+def test_trial_guest_stays_off_protected_nodes_and_those_that_lack_its_cpu():
     tried = Tried({"cpu": "Haswell"})
     tried.sim.replace("processor_flags", lambda flags, node: "pni" if node.name == "pve3" else flags)
     assert [*tried.plan(never_touch={"pve2"}).models[0].guests] == ["pve1"]
 
 
 @pytest.mark.parametrize("config", [UEFI, CONTAINER], ids=["vm", "ct"])
-def test_node_that_cannot_start_the_twin_is_named_and_nothing_moves(config):
+def test_node_that_cannot_start_the_trial_guest_is_named_and_nothing_moves(config):
     tried = Tried(config)
     tried.sim.replace("start_error", lambda why, guest, node: "it is broken" if node.name == "pve2" else why)
     results = tried.prove()
@@ -298,8 +298,8 @@ def test_lock_of_somebody_else_fails_nothing():
 
 
 @pytest.mark.parametrize(("disk_boots", "outcome"), [(True, "failed"), (False, "unknown")])
-def test_silent_twin_counts_only_if_our_disk_is_known_to_boot(monkeypatch, disk_boots, outcome):
-    monkeypatch.setattr(Bench, "our_disk_boots", disk_boots)
+def test_silent_trial_guest_counts_only_if_our_disk_is_known_to_boot(monkeypatch, disk_boots, outcome):
+    monkeypatch.setattr(TrialRun, "our_disk_boots", disk_boots)
     tried = Tried(UEFI)
     tried.sim.replace("guest_boots", lambda boots, guest: False)
     assert where(tried.prove(node="pve2"), "hardware", outcome) == ["pve2"]
@@ -315,7 +315,7 @@ def test_full_node_is_left_out():
 @pytest.mark.parametrize(
     ("node", "routes"), [(None, [("pve2", "pve3"), ("pve3", "pve1")]), ("pve2", [("pve3", "pve2")])]
 )
-def test_twin_never_migrates_to_older_software(monkeypatch, node, routes):
+def test_trial_guest_never_migrates_to_older_software(monkeypatch, node, routes):
     tried = Tried({})
     monkeypatch.setattr(tried.world, "version_of", lambda one: "9.2.1" if one.name == "pve1" else "9.1.9")
     assert [(one.peer, one.node) for one in tried.prove(node=node) if one.peer] == routes
@@ -328,7 +328,7 @@ def test_the_proof_of_a_node_with_its_previous_kernel_has_a_migration(monkeypatc
     assert where(Tried({}).prove(node="pve3"), "migration", "passed") == [("pve1", "pve3")]
 
 
-def test_twin_with_the_nodes_cpu_boots_on_an_unequal_node_without_migrating():
+def test_trial_guest_with_the_nodes_cpu_boots_on_an_unequal_node_without_migrating():
     tried = Tried({"cpu": "host"})
     tried.sim.replace("processor_flags", lambda flags, node: "pni" if node.name == "pve3" else flags)
     assert [(one.what, one.outcome) for one in tried.prove(node="pve3")] == [("hardware", "passed")]
@@ -350,10 +350,10 @@ def test_the_content_of_a_test_guest_lies_where_vzdump_saves_it():
 def test_a_copy_that_cannot_be_read_hides_no_other_result(monkeypatch):
     usual = backup._content
 
-    def content(bench, twin):
-        if twin.guest.is_vm and not twin.has_booted:
+    def content(trial_run, tested):
+        if tested.guest.is_vm and not tested.has_booted:
             raise SiteError("sha256sum failed")
-        return usual(bench, twin)
+        return usual(trial_run, tested)
 
     monkeypatch.setattr(backup, "_content", content)
     outcomes = {one.guests[0]: one.outcome for one in Tried({}, CONTAINER).prove(BackupTrial)}

@@ -17,10 +17,10 @@ from pytest_pveha.sim.world.frames import Frames
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.provision.batches import Batch
 from pytest_pveha.staging.trials import frames
-from pytest_pveha.staging.trials.bench import TROUBLES, Bench
 from pytest_pveha.staging.trials.frames import NetworkTrial
-from pytest_pveha.staging.trials.hearing import lost_by_move
+from pytest_pveha.staging.trials.received_frames import lost_by_move
 from pytest_pveha.staging.trials.survey import TrialSurvey
+from pytest_pveha.staging.trials.trial_run import TROUBLES, TrialRun
 from tests.simulated.staging.moves.night_kit import HOME, Night, guest, local
 from tests.support.provision_kit import RUN, Played
 
@@ -56,9 +56,9 @@ class Cluster:
     def not_passed(self, node=None, planned=None):
         """Run the trial, and return the outcome of each network and node that didn't pass."""
         changes = OpenChanges(self.played.observer, DeadMen(self.played.site, RUN))
-        bench = Bench(changes, (), lambda: None, self.results)
-        self.results = list((planned or self.plan()).run(bench, node))
-        bench.clear()
+        trial_run = TrialRun(changes, (), lambda: None, self.results)
+        self.results = list((planned or self.plan()).run(trial_run, node))
+        trial_run.clear()
         return {(one.subject, one.node): one.outcome for one in self.results if one.outcome != "passed"}
 
 

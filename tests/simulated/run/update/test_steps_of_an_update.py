@@ -54,7 +54,7 @@ class Update:
         """Give the run one trial with this outcome. Return a list that gets ``at_home`` whenever it runs."""
         seen = []
 
-        def run(bench, node):
+        def run(trial_run, node):
             seen.append(self.at_home)
             yield Trial("hardware", "UEFI", node, outcome, ("vm:201",), "as the test says")
 

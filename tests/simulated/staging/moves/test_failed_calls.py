@@ -127,7 +127,7 @@ def test_production_returns_only_after_its_way_was_tried_to_the_end(monkeypatch,
     night = Night(guest(201, ha=True))
     night.prefer_home("vm:201")
     night.empty()
-    site = SimpleNamespace(run=lambda bench, node: [Trial("network", "vmbr0", HOME, Trial.PASSED)])
+    site = SimpleNamespace(run=lambda trial_run, node: [Trial("network", "vmbr0", HOME, Trial.PASSED)])
     with_trial(night, lambda *given: site.run(*given))
     night.stage.prove()
     FaultInject("reboot-1", 0, 0).write_to(night.observer.write)
@@ -159,7 +159,7 @@ def test_no_trial_begins_after_a_signal_that_came_while_the_last_one_cleaned_up(
 
     monkeypatch.setattr(night.site.clock, "sleep", interruptible)
     for _ in range(2):
-        with_trial(night, lambda bench, node: begun.append(node) or [])
+        with_trial(night, lambda trial_run, node: begun.append(node) or [])
     with pytest.raises(Interrupted):
         night.stage.prove()
     assert len(begun) == 1
@@ -245,7 +245,7 @@ def test_no_node_goes_into_maintenance_after_a_signal(monkeypatch):
 def test_a_first_trial_that_broke_off_is_repeated_before_production_leaves(errors, leaves):
     night, tries = Night(guest(201)), []
 
-    def run(bench, node):
+    def run(trial_run, node):
         tries.append(night.where(201))
         if len(tries) <= len(errors):
             raise errors[len(tries) - 1]

@@ -15,7 +15,7 @@ from pytest_pveha.staging.trials.networks import GuestNetwork
 
 
 @dataclass(slots=True)
-class Hearing:
+class ReceivedFrames:
     """What the test guests have reported."""
 
     sizes: dict[tuple[str, str], int] = field(default_factory=dict)
@@ -63,12 +63,14 @@ class _Standing(NamedTuple):
     runs_production: bool
 
 
-def judge(networks: Sequence[GuestNetwork], hearing: Hearing, earlier: Collection[Trial] = ()) -> Iterator[Trial]:
+def judge(
+    networks: Sequence[GuestNetwork], received: ReceivedFrames, earlier: Collection[Trial] = ()
+) -> Iterator[Trial]:
     """Yield a line for each network and node. ``earlier`` are the lines that this run already has."""
     passed = [result for result in earlier if result.what == "network" and result.outcome == Trial.PASSED]
     for network in networks:
         name = str(network.link)
-        case = _Case(network, networks, hearing, {result.node for result in passed if result.subject == name})
+        case = _Case(network, networks, received, {result.node for result in passed if result.subject == name})
         for node in sorted({*network.ports, *network.unplugged, *network.left_out}):
             outcome, detail, peer = case.result(node)
             yield Trial("network", name, node, outcome, tuple(network.guests), detail, peer)
@@ -85,7 +87,7 @@ def lost_by_move(results: Iterable[Trial], sid: str, home: str, target: str) -> 
 class _Case:
     network: GuestNetwork
     all_networks: Sequence[GuestNetwork]
-    hearing: Hearing
+    received: ReceivedFrames
     passed_before: set[str]
 
     def result(self, node: str) -> _Result:
@@ -93,9 +95,9 @@ class _Case:
         if node in network.unplugged:
             why = f"{node} has no bridge {network.link.bridge} with a link to the outside"
             return _Result(Trial.FAILED if node in self.passed_before else Trial.UNKNOWN, why)
-        if reason := network.left_out.get(node) or self.hearing.absent.get(node):
+        if reason := network.left_out.get(node) or self.received.absent.get(node):
             return _Result(Trial.UNKNOWN, reason)
-        peers = self._peers(self.hearing.nodes(network), 1)
+        peers = self._peers(self.received.nodes(network), 1)
         if missed := self._missed(node, peers):
             return self._silent(node, missed, anywhere=any(peers.values()))
         if not peers[node]:
@@ -110,9 +112,9 @@ class _Case:
         if anywhere:
             return self._blame(node, missed, missed, seen, excuse)
         home = next((peer for peer in missed if self._lacks_only_this_vlan(node, peer)), None)
-        if home is None or self.hearing.gateways(self.network, node):
+        if home is None or self.received.gateways(self.network, node):
             return self._blame(node, missed, [], seen, excuse)
-        if lost := self.hearing.gateways(self.network, home):
+        if lost := self.received.gateways(self.network, home):
             return self._blame(node, missed, [home], f"{seen}, and {lost[0]} responds only on {home}", excuse)
         doubt = self._blame(node, missed, [], seen, "no gateway shows whether the VLAN is routed, local or missing")
         return doubt._replace(peer=home)
@@ -141,7 +143,7 @@ class _Case:
 
     def _peers(self, nodes: Sequence[str], size: int) -> dict[str, list[str]]:
         return {
-            node: [other for other in nodes if other != node and self.hearing.passes(self.network, node, other, size)]
+            node: [other for other in nodes if other != node and self.received.passes(self.network, node, other, size)]
             for node in nodes
         }
 
@@ -154,4 +156,4 @@ class _Case:
         """Return whether production has the VLAN only on the peer, with which the node shares another network."""
         if not self.network.meant_to_span or set(self.network.guests.values()) != {peer}:
             return False
-        return any(self.hearing.passes(other, node, peer) for other in self.all_networks)
+        return any(self.received.passes(other, node, peer) for other in self.all_networks)

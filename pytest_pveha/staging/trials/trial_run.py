@@ -33,7 +33,7 @@ def boot_limit(guest: OwnGuest) -> float:
     return BOOT if guest.kvm else STALLED
 
 
-class Bench:
+class TrialRun:
     """The guests of one run of one trial.
 
     Args:

@@ -1,0 +1,199 @@
+"""Boot and migrate test guests that resemble production, and tell the site's failures from our own limits.
+
+Each step takes several guests side by side. Sources: qemu-server 9.2.6 (CLI/qm.pm, QemuServer/OVMF.pm) and
+pve-container 6.1.10 (CLI/pct.pm).
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Final, NamedTuple
+
+from pytest_pveha.errors import CantTell, NotMet, SiteError, Unreachable
+from pytest_pveha.handles.guests.agent import AgentAway
+from pytest_pveha.handles.guests.guest_system import run_program
+from pytest_pveha.observe.answer import Answer, no, yes
+from pytest_pveha.observe.condition import Condition, wait_until
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.record.kinds import Trial
+from pytest_pveha.staging.provision import creation
+from pytest_pveha.staging.provision.batches import ASKING, Batch, BatchState, Command, flags
+from pytest_pveha.staging.provision.own_guest import OwnGuest
+from pytest_pveha.staging.trials.trial_run import TrialRun, boot_limit
+
+SETTLES: Final = 5.0
+"""Seconds for which a guest runs after a migration before we look at it."""
+
+_BUSY = re.compile(r"is locked \(|can't (?:acquire )?lock|cfs-lock|no quorum|Cannot allocate memory")
+"""Proxmox's errors that tell of other work or of a full node, and not of the guest's hardware."""
+_NO_FIRMWARE = re.compile(r"EFI (?:base|vars) image .* not found")
+
+
+class StepResult(NamedTuple):
+    outcome: str
+    detail: str = ""
+
+    @classmethod
+    def of(cls, state: BatchState) -> StepResult:
+        """Return what the end of a batch says about the site."""
+        if state.done:
+            return PASSED
+        if _BUSY.search(state.log) or not state.command:
+            return cls(Trial.UNKNOWN, str(state))
+        if state.running:
+            return cls(Trial.FAILED, f"it makes no progress: {state}")
+        return cls(Trial.UNKNOWN if state.command in state.cut else Trial.FAILED, str(state))
+
+
+PASSED: Final = StepResult(Trial.PASSED)
+
+
+@dataclass(eq=False, slots=True)
+class TrialGuest:
+    """A test guest during a trial."""
+
+    guest: OwnGuest
+    node: str
+    works: bool = False
+    has_booted: bool = False
+    replication: StepResult | None = None
+
+    def command(self, verb: str, *more: str) -> Command:
+        return self.guest.tool, verb, self.guest.number, *more
+
+
+def attempt(
+    trial_run: TrialRun, goal: str, work: Mapping[TrialGuest, Sequence[Command]]
+) -> dict[TrialGuest, StepResult]:
+    """Run each guest's commands on its node, and note where it is afterwards."""
+    by_batch = {Batch(tested.guest, tested.node, trial_run.run_id): tested for tested in work}
+    states = trial_run.run(goal, {batch: work[tested] for batch, tested in by_batch.items()})
+    for tested in work:
+        if any("migrate" in command for command in work[tested]):
+            if (row := trial_run.site.cluster.guests().get(tested.guest.sid)) is None:
+                raise SiteError(f"the cluster doesn't list the test guest {tested.guest.sid}")
+            tested.node = row.node
+    return dict.fromkeys(work, PASSED) | {by_batch[batch]: StepResult.of(state) for batch, state in states.items()}
+
+
+def passing(results: Mapping[TrialGuest, StepResult]) -> list[TrialGuest]:
+    return [tested for tested, result in results.items() if result == PASSED]
+
+
+def boot(trial_run: TrialRun, targets: Mapping[TrialGuest, str]) -> dict[TrialGuest, StepResult]:
+    """Start each guest anew on its target, and see that it writes to its disk."""
+    results = _room(trial_run, targets)
+    preparing = {tested: _stopped_on(trial_run, tested, targets[tested]) for tested in passing(results)}
+    results |= attempt(trial_run, "the test guests are stopped on their next nodes", preparing)
+    equipping = {tested: _with_drives(trial_run, tested) for tested in passing(results)}
+    results |= attempt(trial_run, "the test guests have their devices", equipping)
+    for tested, result in results.items():
+        tested.works = False
+        if result != PASSED and not _NO_FIRMWARE.search(result.detail):  # a failover needs none of these steps
+            results[tested] = StepResult(Trial.UNKNOWN, result.detail)
+    results |= attempt(
+        trial_run, "the test guests start", {tested: [tested.command("start")] for tested in passing(results)}
+    )
+    for tested in passing(results):
+        results[tested] = writes(trial_run, tested)
+        tested.has_booted |= tested.works
+        if not (tested.has_booted or trial_run.our_disk_boots):
+            results[tested] = StepResult(
+                Trial.UNKNOWN, f"our disk has never booted on this site: {results[tested].detail}"
+            )
+    return results
+
+
+def migrate(trial_run: TrialRun, targets: Mapping[TrialGuest, str]) -> dict[TrialGuest, StepResult]:
+    """Migrate each VM live, and see that it writes afterwards without having booted again."""
+    results = _room(trial_run, targets)
+    results |= {tested: _replicate(trial_run, tested) for tested in passing(results)}
+    boots = {tested: _boot_id(trial_run, tested) for tested in passing(results)}
+    if not boots:
+        return results
+    work = {
+        tested: [tested.command("migrate", targets[tested], "--online=1", "--with-local-disks=1")] for tested in boots
+    }
+    results |= attempt(trial_run, "the test guests have migrated", work)
+    trial_run.site.clock.sleep(SETTLES)
+    for tested in passing(results):
+        results[tested] = writes(trial_run, tested)
+        if tested.works and _boot_id(trial_run, tested) != boots[tested]:
+            results[tested] = StepResult(Trial.FAILED, f"{tested.guest.sid} has booted again")
+    return results
+
+
+def writes(trial_run: TrialRun, tested: TrialGuest) -> StepResult:
+    """Wait until the guest has written to its disk."""
+    sid = tested.guest.sid
+
+    def ask(observer: Observer) -> Answer:
+        inside = observer.site.inside(sid, tested.node)
+        try:
+            inside.ping()
+            try:
+                error = creation.write_content(observer.site, sid, tested.node)
+            except Unreachable:
+                inside.ping()  # raises if it is the node that we can't reach
+                error = "the write doesn't end"
+        except AgentAway as away:
+            return no(f"{sid} doesn't respond: {away}")
+        return no(f"{sid} can't write to its disk: {error}") if error else yes(f"{sid} writes")
+
+    tested.works = False
+    try:
+        wait_until(Condition(f"{sid} writes on {tested.node}", ask), boot_limit(tested.guest), trial_run.observer)
+    except NotMet as error:
+        return StepResult(Trial.FAILED, error.last_seen)
+    except CantTell as error:
+        return StepResult(Trial.UNKNOWN, error.last_seen)
+    tested.works = True
+    return PASSED
+
+
+def _room(trial_run: TrialRun, targets: Mapping[TrialGuest, str]) -> dict[TrialGuest, StepResult]:
+    arriving = {tested: replace(tested.guest, node=node) for tested, node in targets.items() if node != tested.node}
+    full = trial_run.without_room(list(arriving.values()))
+    unknown = {
+        tested: StepResult(Trial.UNKNOWN, full[tested.guest.sid]) for tested in arriving if tested.guest.sid in full
+    }
+    return dict.fromkeys(targets, PASSED) | unknown
+
+
+def _replicate(trial_run: TrialRun, tested: TrialGuest) -> StepResult:
+    """Give the guest its planned replicas, once. Whether the site's replication works, the readiness checks judge."""
+    guest = tested.guest
+    if guest.replicas and tested.replication is None:
+        others = tuple(node for node in (guest.node, *guest.replicas) if node != tested.node)
+        batch = Batch(replace(guest, node=tested.node, replicas=others), tested.node, trial_run.run_id)
+        try:
+            creation.replicate(trial_run.observer, [batch])
+            tested.replication = PASSED
+        except (NotMet, CantTell) as error:
+            tested.replication = StepResult(Trial.UNKNOWN, error.last_seen)
+    return tested.replication or PASSED
+
+
+def _stopped_on(trial_run: TrialRun, tested: TrialGuest, node: str) -> list[Command]:
+    commands = []
+    if tested.guest.sid in trial_run.site.nodes[tested.node].running_guests():
+        commands.append(tested.command("stop"))
+    if node != tested.node:
+        commands.append(tested.command("migrate", node))
+    return commands
+
+
+def _with_drives(trial_run: TrialRun, tested: TrialGuest) -> list[Command]:
+    """They are added this late so that a node without OVMF's files is named, and the next node is still tried."""
+    if tested.has_booted or not tested.guest.extra_drives:
+        return []
+    present = trial_run.site.copies.settings(tested.guest.sid, tested.node) or {}
+    lacking = {key: drive for key, drive in tested.guest.extra_drives.items() if key not in present}
+    return [tested.command("set", *flags(lacking))] if lacking else []
+
+
+def _boot_id(trial_run: TrialRun, tested: TrialGuest) -> str:
+    inside, deadline = trial_run.site.inside(tested.guest.sid, tested.node), trial_run.site.clock.deadline(ASKING)
+    return run_program(inside, deadline, "cat", "/proc/sys/kernel/random/boot_id").out
