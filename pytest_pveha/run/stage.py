@@ -41,11 +41,11 @@ from pytest_pveha.scenario.measured_moves import MeasuredMoves
 from pytest_pveha.scenario.objectives import Objectives
 from pytest_pveha.staging.moves import maintenance, rebalancing
 from pytest_pveha.staging.moves.changes import Created, Moved, Stopped, Unproven
-from pytest_pveha.staging.moves.convoy import Convoy
 from pytest_pveha.staging.moves.departure import depart, hold_settings, who_brought
 from pytest_pveha.staging.moves.downtime_limit import DowntimeLimit
-from pytest_pveha.staging.moves.escort import SELDOM
 from pytest_pveha.staging.moves.failback import barred_from_home, keep_ha_away
+from pytest_pveha.staging.moves.guarded_moves import GuardedMoves
+from pytest_pveha.staging.moves.move_watch import SELDOM
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.moves.undo import (
     recover,
@@ -92,7 +92,9 @@ class Stage:
         self._site = site = changes.observer.site
         self._listed = site.guests, site.without_ha, site.services
         rto = Objectives(inventory, "evacuation").rto
-        self._convoy = Convoy(changes, {guest.sid: rto.of(guest) for guest in (*site.guests, *site.without_ha)})
+        self._guarded_moves = GuardedMoves(
+            changes, {guest.sid: rto.of(guest) for guest in (*site.guests, *site.without_ha)}
+        )
         self._emptied: Evacuation | None = None
         self._shut_down = frozenset[str]()
         self._has_begun = False
@@ -122,23 +124,23 @@ class Stage:
     @property
     def harm(self) -> str:
         """What a move has done to a guest, and which trials have failed; empty if the run may go on."""
-        return in_words([*self._convoy.harm, *self._failed_trials])
+        return in_words([*self._guarded_moves.harm, *self._failed_trials])
 
     @property
     def harm_in_short(self) -> str:
         """The same for the tests that no longer run. The trial's own result has the details."""
-        return in_words(self._convoy.harm) or self._first_failure
+        return in_words(self._guarded_moves.harm) or self._first_failure
 
     @property
     def harmed_on(self) -> set[str]:
         """The nodes on which a trial has failed, or a production guest was harmed that we had moved there."""
-        suffered = [harm for harm in self._convoy.harm if harm.subject not in self._inventory.own_ids]
+        suffered = [harm for harm in self._guarded_moves.harm if harm.subject not in self._inventory.own_ids]
         return {str(harm.fields["target"]) for harm in suffered} | {one.subject for one in self._failed_trials}
 
     @property
     def watched_nodes(self) -> set[str]:
         """The nodes with a production guest that ``watch`` asks."""
-        return self._convoy.moved.nodes
+        return self._guarded_moves.moved.nodes
 
     def announced(self, price: Mapping[str, Any]) -> None:
         """Hold the guests that the plan shuts down to the downtime in its price."""
@@ -371,14 +373,16 @@ class Stage:
     def _ask_moved_guests(self, older_than: float = SELDOM) -> list[str]:
         """Record what the moved guests have suffered since, and start crashed ones. Return whom we couldn't ask."""
         emptied = self._emptied.node if self._emptied else ""
-        seen = self._convoy.moved.ask(older_than=older_than, emptied=emptied, excused=self._hit_production(emptied))
+        seen = self._guarded_moves.moved.ask(
+            older_than=older_than, emptied=emptied, excused=self._hit_production(emptied)
+        )
         self._asked_at = len(self._journal.lines)
         for harm in seen.harmed:
-            with self._as(self._moved_in.get(harm.trip.sid, self._step)):
-                self._convoy.record_late(harm)
+            with self._as(self._moved_in.get(harm.move.sid, self._step)):
+                self._guarded_moves.record_late(harm)
         if seen.harmed:
             with self._changes.undoing():
-                start_stopped(self._changes, only={harm.trip.sid for harm in seen.harmed})
+                start_stopped(self._changes, only={harm.move.sid for harm in seen.harmed})
         for text in seen.unseen:
             Note(text).write_to(self._observer.write)
         return seen.unseen
@@ -396,7 +400,7 @@ class Stage:
         with self._changes.undoing():
             self._ask_moved_guests()
             with self._as(self._step):
-                recover(self._convoy)
+                recover(self._guarded_moves)
 
     def _refuse_after_harm(self) -> None:
         if self.harm:
@@ -493,7 +497,7 @@ class Stage:
             tolerated = self._observer.tolerating("the return starts the guests", PvehaError, AssertionError)
             with tolerated, self._changes.undoing(), self._measured("start", title, replace(emptied, moves={})):
                 start_stopped(self._changes)
-                danger = self._convoy.confirm_starts().danger
+                danger = self._guarded_moves.confirm_starts().danger
         return danger
 
     def _production_on(self, node: str) -> set[str]:
@@ -554,7 +558,7 @@ class Stage:
         hold_settings(self._changes, leaving)
         if leaving.guests:
             with self._measured("evacuation", f"The production guests leave {node}, and work on other nodes.", leaving):
-                depart(self._convoy, leaving, self._may_leave)
+                depart(self._guarded_moves, leaving, self._may_leave)
         for stopped in self._changes.of(Stopped):
             self.downtime.stopped(stopped.sid, stopped.since)
             self._observer.add_listener(self._start_when_due)
@@ -592,7 +596,7 @@ class Stage:
         self._list_guests()
         restore = partial(
             restore_production,
-            self._convoy,
+            self._guarded_moves,
             within,
             barred=self._bars_return(emptied),
             ask_moved=self._ask_moved_guests,

@@ -15,7 +15,7 @@ from pytest_pveha.record.kinds import AuditLine
 from pytest_pveha.scenario.claims import Claims
 from pytest_pveha.scenario.objectives import Default, Objectives
 from pytest_pveha.scenario.watch import Watch
-from pytest_pveha.staging.moves.convoy import AUDIT
+from pytest_pveha.staging.moves.guarded_moves import AUDIT
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.finding import in_words

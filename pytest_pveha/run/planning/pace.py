@@ -26,7 +26,7 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.site_facts.boots import USUAL, read_boot_time
 from pytest_pveha.passes import one_pass
 from pytest_pveha.scenario.footprint import Footprint
-from pytest_pveha.staging.moves.trips import at_once
+from pytest_pveha.staging.moves.planned_moves import at_once
 from pytest_pveha.staging.provision.layout import OwnGuest
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.shutdown_policies import Handling, handlings

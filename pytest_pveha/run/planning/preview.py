@@ -89,7 +89,7 @@ from pytest_pveha.scenario.ceph import osds_on, outlook, read_osd_map
 from pytest_pveha.scenario.footprint import loses_a_node
 from pytest_pveha.scenario.roles import NO_TURNS, Fits, Turns, any_node, is_single
 from pytest_pveha.scenario.target_needs import TargetSurvey, ha_guests, no_ha_guests
-from pytest_pveha.staging.moves.signs import unseen
+from pytest_pveha.staging.moves.liveness import unseen
 from pytest_pveha.staging.provision.layout import OwnGuest
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.estimates import as_range, longest

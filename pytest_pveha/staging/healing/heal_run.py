@@ -27,7 +27,7 @@ from pytest_pveha.staging.healing.failure_message import failure_message
 from pytest_pveha.staging.healing.since_the_run import recall
 from pytest_pveha.staging.healing.site_as_found import accepted, heal_site
 from pytest_pveha.staging.moves.changes import Unproven, left_in, name_of
-from pytest_pveha.staging.moves.convoy import Convoy
+from pytest_pveha.staging.moves.guarded_moves import GuardedMoves
 from pytest_pveha.staging.moves.maintenance import keep_unproven_out
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.moves.undo import remove_test_guests, require_undone, restore_production
@@ -188,7 +188,9 @@ def _undo_changes(changes: OpenChanges, lines: list[Line], *, within: float, acc
     if any(of_kind(lines, StageLine)):  # from now on the journal tells of each change by itself
         for line in (*changes.lines, StageLine()):
             line.write_to(observer.write)
-    restore_production(Convoy(changes, {}), within, accept=accept, barred="a fault isn't healed" if unhealed else "")
+    restore_production(
+        GuardedMoves(changes, {}), within, accept=accept, barred="a fault isn't healed" if unhealed else ""
+    )
     for left in remove_test_guests(changes):
         observer.tell(left, "")
     keep_unproven_out(changes)

@@ -9,12 +9,12 @@ from pytest_pveha.clock import SECOND, heed_interrupt
 from pytest_pveha.observe.failover.evacuation import Evacuation
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.staging.moves.changes import Stopped
-from pytest_pveha.staging.moves.convoy import Convoy, Trouble
 from pytest_pveha.staging.moves.failback import with_versions
+from pytest_pveha.staging.moves.guarded_moves import GuardedMoves, MoveTrouble
 from pytest_pveha.staging.moves.held_settings import hold, to_hold
 from pytest_pveha.staging.moves.mover import Goal, Mover
 from pytest_pveha.staging.moves.open_changes import OpenChanges
-from pytest_pveha.staging.moves.trips import Trip
+from pytest_pveha.staging.moves.planned_moves import PlannedMove
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.refusals import NOT_EMPTIED, RUN_ENDED, refusal
 from pytest_pveha.terms.startup import start_order
@@ -33,30 +33,30 @@ def hold_settings(changes: OpenChanges, evacuation: Evacuation) -> None:
         hold(site, setting)
 
 
-def depart(convoy: Convoy, evacuation: Evacuation, may_go: Callable[[], None]) -> None:
+def depart(guarded_moves: GuardedMoves, evacuation: Evacuation, may_go: Callable[[], None]) -> None:
     """Move the node's guests away, and shut down those that can't move. ``may_go`` raises if the run is to end.
 
     Raises:
         PreflightRefused: a guest couldn't leave or was harmed. What was done so far is among the open changes.
     """
-    node, cluster = evacuation.node, convoy.changes.observer.site.cluster
+    node, cluster = evacuation.node, guarded_moves.changes.observer.site.cluster
 
-    def require(trouble: Trouble) -> None:
+    def require(trouble: MoveTrouble) -> None:
         if why := str(trouble):
             raise refusal(RUN_ENDED if trouble.harm else NOT_EMPTIED, f"{node} couldn't be emptied", details=why)
 
-    def still_there(targets: dict[str, str]) -> list[Trip]:
+    def still_there(targets: dict[str, str]) -> list[PlannedMove]:
         rows, states = cluster.guests(), cluster.guests_on(node)
         groups = {sid: group[0] for group in evacuation.together for sid in group}
         running = [sid for sid in targets if sid in rows and states.get(sid) == "running"]
-        return [convoy.prepare(rows[sid], targets[sid], groups.get(sid, "")) for sid in running]
+        return [guarded_moves.prepare(rows[sid], targets[sid], groups.get(sid, "")) for sid in running]
 
-    require(convoy.scout(node, evacuation.moves.values(), may_go))
-    require(convoy.carry(still_there(dict(evacuation.moves)), leaving=True, may_go=may_go))
+    require(guarded_moves.try_routes(node, evacuation.moves.values(), may_go))
+    require(guarded_moves.move_all(still_there(dict(evacuation.moves)), leaving=True, may_go=may_go))
     staying = sorted(still_there(dict.fromkeys(evacuation.shutdowns, node)), key=_turn, reverse=True)
     for _, guests in groupby(staying, key=_turn):
         may_go()
-        require(_shut_down(convoy, list(guests)))
+        require(_shut_down(guarded_moves, list(guests)))
 
 
 def who_brought(observer: Observer, sids: Iterable[str]) -> str:
@@ -72,18 +72,18 @@ def who_brought(observer: Observer, sids: Iterable[str]) -> str:
     return "; ".join(told)
 
 
-def _turn(trip: Trip) -> float:
-    return start_order(trip.startup)
+def _turn(move: PlannedMove) -> float:
+    return start_order(move.startup)
 
 
-def _shut_down(convoy: Convoy, guests: Sequence[Trip]) -> Trouble:
-    changes = convoy.changes
+def _shut_down(guarded_moves: GuardedMoves, guests: Sequence[PlannedMove]) -> MoveTrouble:
+    changes = guarded_moves.changes
     heed_interrupt(changes.observer.site.clock)
     now = changes.observer.site.clock.now().utc / SECOND
-    changes.open(*(Stopped(trip.sid, trip.source, now, trip.startup, stays=True) for trip in guests))
-    for trip in guests:
-        convoy.moved.forget(trip.sid)
-    convoy.shut_down |= {trip.sid: trip for trip in guests}
-    mover = Mover(changes.observer, changes.dead_men, {trip.sid: Goal(state="stopped") for trip in guests})
+    changes.open(*(Stopped(move.sid, move.source, now, move.startup, stays=True) for move in guests))
+    for move in guests:
+        guarded_moves.moved.forget(move.sid)
+    guarded_moves.shut_down |= {move.sid: move for move in guests}
+    mover = Mover(changes.observer, changes.dead_men, {move.sid: Goal(state="stopped") for move in guests})
     mover.reach("the guests that can't move are shut down")
-    return Trouble(failed=mover.failed)
+    return MoveTrouble(failed=mover.failed)

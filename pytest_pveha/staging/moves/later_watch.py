@@ -14,9 +14,9 @@ from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import in_parallel, one_pass
 from pytest_pveha.staging.moves.colleagues import interrupted_on_purpose
-from pytest_pveha.staging.moves.escort import SELDOM, SLACK, Escort
-from pytest_pveha.staging.moves.signs import learn
-from pytest_pveha.staging.moves.trips import Trip
+from pytest_pveha.staging.moves.liveness import learn
+from pytest_pveha.staging.moves.move_watch import SELDOM, SLACK, MoveWatch
+from pytest_pveha.staging.moves.planned_moves import PlannedMove
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.guest_id import GuestId
@@ -52,7 +52,7 @@ class _Sight(NamedTuple):
 class _Guest:
     """A watched guest. Times are epoch seconds."""
 
-    trip: Trip
+    move: PlannedMove
     node: str
     pid: int
     """0 if it isn't known."""
@@ -67,7 +67,7 @@ class LateHarm(NamedTuple):
     """What a guest has suffered after it had worked on its new node."""
 
     finding: Finding
-    trip: Trip
+    move: PlannedMove
     node: str
     since: float
     """When it last responded (epoch seconds)."""
@@ -91,12 +91,12 @@ class LaterWatch:
         self._observer, self._site = observer, observer.site
         self._guests: dict[str, _Guest] = {}
 
-    def add(self, escort: Escort, boot_limit: float) -> None:
+    def add(self, watch: MoveWatch, boot_limit: float) -> None:
         """Watch a guest that works. It may be silent for ``boot_limit`` seconds, since it may reboot by itself."""
-        # an escort doesn't follow a container's process, so a crash since its first response is ours to find
-        arrived = escort.first_good if GuestId.of(escort.trip.sid).is_container else self._now
-        guest = _Guest(escort.trip, escort.node, escort.pid, boot_limit, arrived, escort.last_good)
-        self._guests.setdefault(escort.trip.sid, guest)
+        # a MoveWatch doesn't follow a container's process, so a crash since its first response is ours to find
+        arrived = watch.first_good if GuestId.of(watch.move.sid).is_container else self._now
+        guest = _Guest(watch.move, watch.node, watch.pid, boot_limit, arrived, watch.last_good)
+        self._guests.setdefault(watch.move.sid, guest)
 
     def forget(self, sid: str) -> None:
         """Stop watching a guest that we are about to move or stop."""
@@ -161,15 +161,15 @@ class LaterWatch:
                 return _Sight(_Is.ENDED, f"its process ended on {row.node}", runs_anew=state.status != "stopped")
             if state.status != "running":
                 return _Sight(_Is.PAUSED, f"it is {state.status}")
-            sight = self._by_signs(guest)
+            sight = self._by_probes(guest)
         except SiteError as error:
             return _Sight(_Is.UNKNOWN, str(error))
         if sight.state is _Is.WELL:
             return sight
-        # Its owner may have stopped a service or changed an address since the move. Any other sign is as good.
-        signs = learn(self._observer, row.sid, row.node, emptied)
-        if signs.show_life(by_network=guest.trip.signs.by_network):
-            guest.trip = replace(guest.trip, signs=signs)
+        # Its owner may have stopped a service or changed an address since the move. Any other probe is as good.
+        liveness = learn(self._observer, row.sid, row.node, emptied)
+        if liveness.show_life(by_network=guest.move.liveness.by_network):
+            guest.move = replace(guest.move, liveness=liveness)
             return _Sight(_Is.WELL)
         return sight
 
@@ -178,21 +178,21 @@ class LaterWatch:
 
         If so, its last response before that start is what counts.
         """
-        tasks = self._site.cluster.guest_tasks(guest.trip.sid, guest.node, guest.arrived)
+        tasks = self._site.cluster.guest_tasks(guest.move.sid, guest.node, guest.arrived)
         starts = [task.began for task in tasks if task.type in STARTS and not task.error]
         guest.last_good = min([guest.last_good, *starts])
         return bool(starts)
 
-    def _by_signs(self, guest: _Guest) -> _Sight:
+    def _by_probes(self, guest: _Guest) -> _Sight:
         try:
-            missing = guest.trip.signs.missing()
+            missing = guest.move.liveness.missing()
         except SiteError as error:
             return _Sight(_Is.UNKNOWN, str(error))
         return _Sight(_Is.SILENT, f"{missing} doesn't respond") if missing else _Sight(_Is.WELL)
 
     def _is_decided(self, guest: _Guest, sight: _Sight, waited: float, result: Round, *, excused: bool) -> bool:
         """Put what the sight shows into the result. Return False if the guest must be asked again."""
-        sid = guest.trip.sid
+        sid = guest.move.sid
         if sight.state is not _Is.UNKNOWN:
             guest.missed = guest.missed or self._now
         if sight.state is _Is.WELL:
@@ -222,7 +222,7 @@ class LaterWatch:
         """A stop or a pause lasts, so an old task explains it. A snapshot only explains a silence, and not for long."""
 
         def by_task(how: ChangeKind, since: float) -> bool:
-            return interrupted_on_purpose(self._site, guest.trip.sid, guest.node, max(since, guest.arrived), how=how)
+            return interrupted_on_purpose(self._site, guest.move.sid, guest.node, max(since, guest.arrived), how=how)
 
         if sight.state is _Is.ENDED:
             # a backup in the mode `stop` asks the guest to power off, and starts it again
@@ -235,11 +235,11 @@ class LaterWatch:
         return by_task(ChangeKind.INTERRUPTED, self._now - EXPLAINS)
 
     def _harm(self, guest: _Guest, sight: _Sight) -> LateHarm:
-        code, trip = CRASHED if sight.state is _Is.ENDED else SILENCED, guest.trip
+        code, move = CRASHED if sight.state is _Is.ENDED else SILENCED, guest.move
         details = f"{sight.details}; we noticed that {length(self._now - guest.arrived)} later"
-        finding = code(trip.sid, details, source=trip.source, target=trip.target)
-        if trip.source == trip.target:
-            headline = f"{trip.sid} failed on {trip.target}, where we had shut it down and started it again"
-            remedy = f"Look at the guest's console, and read the journal of {trip.target}"
+        finding = code(move.sid, details, source=move.source, target=move.target)
+        if move.source == move.target:
+            headline = f"{move.sid} failed on {move.target}, where we had shut it down and started it again"
+            remedy = f"Look at the guest's console, and read the journal of {move.target}"
             finding = replace(finding, headline=headline, remedy=remedy)
-        return LateHarm(finding, trip, guest.node, guest.last_good, guest.missed)
+        return LateHarm(finding, move, guest.node, guest.last_good, guest.missed)

@@ -22,12 +22,12 @@ from pytest_pveha.record.kinds import ChangeLine
 from pytest_pveha.staging.moves import maintenance, rebalancing
 from pytest_pveha.staging.moves.changes import Change, Created, Maintained, Moved, Silent, Stopped, Unproven
 from pytest_pveha.staging.moves.colleagues import interrupted_on_purpose, placed_by_others, stopped_by_others
-from pytest_pveha.staging.moves.convoy import Convoy, Trouble
 from pytest_pveha.staging.moves.failback import barred_from_home, keep_ha_away
+from pytest_pveha.staging.moves.guarded_moves import GuardedMoves, MoveTrouble
 from pytest_pveha.staging.moves.held_settings import Held, is_held, release
+from pytest_pveha.staging.moves.liveness import learn
 from pytest_pveha.staging.moves.mover import Goal, Mover
 from pytest_pveha.staging.moves.open_changes import OpenChanges
-from pytest_pveha.staging.moves.signs import learn
 from pytest_pveha.staging.provision.removal import remove
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.startup import start_delay, start_order
@@ -41,7 +41,7 @@ RETRY = 60.0
 
 
 def restore_production(
-    convoy: Convoy,
+    guarded_moves: GuardedMoves,
     within: float,
     *,
     accept: bool = False,
@@ -56,7 +56,7 @@ def restore_production(
         barred: why no guest may move, such as a fault that isn't healed.
         ask_moved: records what the guests have suffered while they were away.
     """
-    changes = convoy.changes
+    changes = guarded_moves.changes
     with changes.undoing():
         _await_requests(changes)
         start_stopped(changes)
@@ -68,7 +68,7 @@ def restore_production(
         start_stopped(changes)
         danger = barred or "we can't tell whether the guests that we have started respond"
         with _trying(changes, []):
-            danger = convoy.confirm_starts().danger or barred
+            danger = guarded_moves.confirm_starts().danger or barred
         older = _hold_for_older_homes(changes)
         _end_maintenance(changes, accept=accept)
         if accept:
@@ -76,7 +76,7 @@ def restore_production(
             _accept(changes, [*changes.of(Moved), *changes.of(Silent), *changes.of(Unproven), *protecting])
         for home in sorted({move.home for move in changes.of(Moved)}):
             with _trying(changes, changes.of(Moved)), _protecting_after_error(changes, home):
-                _move_home(convoy, home, danger, unclear | older)
+                _move_home(guarded_moves, home, danger, unclear | older)
         start_stopped(changes)
         if accept:
             _accept(changes, changes.of(Stopped))
@@ -84,11 +84,11 @@ def restore_production(
         _release_settings(changes)
 
 
-def recover(convoy: Convoy) -> None:
+def recover(guarded_moves: GuardedMoves) -> None:
     """Wait for the guests that we have started again, and end the silence of those that respond."""
-    with _trying(convoy.changes, []):
-        convoy.confirm_starts()
-    _hear_silent(convoy.changes)
+    with _trying(guarded_moves.changes, []):
+        guarded_moves.confirm_starts()
+    _hear_silent(guarded_moves.changes)
 
 
 def start_stopped(changes: OpenChanges, only: Collection[str] | None = None) -> None:
@@ -287,17 +287,17 @@ def _hold_for_older_homes(changes: OpenChanges) -> dict[str, str]:
     return older
 
 
-def _move_home(convoy: Convoy, home: str, danger: str, staying: Mapping[str, str]) -> None:
+def _move_home(guarded_moves: GuardedMoves, home: str, danger: str, staying: Mapping[str, str]) -> None:
     """Move the node's guests back, unless there is a ``danger``. ``staying`` has why single guests must not move."""
-    changes, observer = convoy.changes, convoy.changes.observer
+    changes, observer = guarded_moves.changes, guarded_moves.changes.observer
     if Unproven(home) in changes:
         danger = str(Unproven(home))
-    trouble = Trouble(unseen=danger)
+    trouble = MoveTrouble(unseen=danger)
     moves = _still_away(changes, home)
     if (going := [move for move in moves if move.sid not in staying]) and not danger:
         if why := _unfit(observer, home):
             raise SiteError(why)
-        trouble = _travel_home(convoy, going, home)
+        trouble = _travel_home(guarded_moves, going, home)
         moves = _still_away(changes, home)
     why = f"{trouble.harm[0].subject} was harmed on its way there" if trouble.harm else trouble.unseen
     for move in moves:
@@ -341,8 +341,8 @@ def _still_away(changes: OpenChanges, home: str) -> list[Moved]:
     return away
 
 
-def _travel_home(convoy: Convoy, moves: Sequence[Moved], home: str) -> Trouble:
-    changes, cluster = convoy.changes, convoy.changes.observer.site.cluster
+def _travel_home(guarded_moves: GuardedMoves, moves: Sequence[Moved], home: str) -> MoveTrouble:
+    changes, cluster = guarded_moves.changes, guarded_moves.changes.observer.site.cluster
     rows, online = cluster.guests(), cluster.online_nodes()
     reachable = [move for move in moves if move.sid in rows and rows[move.sid].node in online]
     running = [move for move in reachable if cluster.guest_status(move.sid, rows[move.sid].node) != "stopped"]
@@ -351,26 +351,28 @@ def _travel_home(convoy: Convoy, moves: Sequence[Moved], home: str) -> Trouble:
     mover.reach(f"the stopped guests are back on {home}")
     if stopped:
         start_stopped(changes)
-    trouble = _scout_way_home(convoy, home, [rows[move.sid].node for move in running])
+    trouble = _try_routes_home(guarded_moves, home, [rows[move.sid].node for move in running])
     if not trouble.danger:
-        trouble = convoy.carry([convoy.prepare(rows[move.sid], home, move.group) for move in running], leaving=False)
+        trouble = guarded_moves.move_all(
+            [guarded_moves.prepare(rows[move.sid], home, move.group) for move in running], leaving=False
+        )
     trouble.failed |= mover.failed
     return trouble
 
 
-def _scout_way_home(convoy: Convoy, home: str, nodes: Sequence[str]) -> Trouble:
+def _try_routes_home(guarded_moves: GuardedMoves, home: str, nodes: Sequence[str]) -> MoveTrouble:
     """Let a test guest try the routes, and once more after an error. One that can't migrate at all is no danger."""
-    known, unseen = len(convoy.harm), ""
+    known, unseen = len(guarded_moves.harm), ""
     for _ in range(2):
         try:
-            unseen = convoy.scout(home, nodes).unseen
+            unseen = guarded_moves.try_routes(home, nodes).unseen
             break
         except SiteError as error:
-            convoy.changes.observer.tolerate(f"the test guest didn't finish its way to {home}", error)
+            guarded_moves.changes.observer.tolerate(f"the test guest didn't finish its way to {home}", error)
             unseen = f"no test guest could try the way there: {error}"
-        if convoy.harm[known:]:
+        if guarded_moves.harm[known:]:
             break
-    return Trouble(convoy.harm[known:], unseen)
+    return MoveTrouble(guarded_moves.harm[known:], unseen)
 
 
 def _hear_silent(changes: OpenChanges) -> None:

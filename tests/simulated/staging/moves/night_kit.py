@@ -16,7 +16,7 @@ from pytest_pveha.run.evacuations import Evacuations
 from pytest_pveha.run.stage import Stage
 from pytest_pveha.sim.defects.site import Site
 from pytest_pveha.staging.moves.changes import left_in
-from pytest_pveha.staging.moves.convoy import Convoy
+from pytest_pveha.staging.moves.guarded_moves import GuardedMoves
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.moves.undo import remove_test_guests, restore_production
 from tests.support.provision_kit import RUN, Played
@@ -90,7 +90,7 @@ class Night:
     def heal(self, **how):
         """Undo what the journal has, as another process does, and return the same."""
         self.changes = OpenChanges(Observer(self.site, self._write), DeadMen(self.site, RUN), left_in(self.lines))
-        restore_production(Convoy(self.changes, {}), 300, **how)
+        restore_production(GuardedMoves(self.changes, {}), 300, **how)
         remove_test_guests(self.changes)
         return sorted(line.change for line in self.changes.lines)
 

@@ -13,11 +13,11 @@ from pytest_pveha.observe.progress import TRIES
 from pytest_pveha.observe.state.snapshot import take
 from pytest_pveha.record.kinds import FaultInject, Trial
 from pytest_pveha.staging.healing.site_as_found import heal_site
-from pytest_pveha.staging.moves import convoy, maintenance, undo
+from pytest_pveha.staging.moves import guarded_moves, maintenance, undo
 from pytest_pveha.staging.moves.changes import Unproven
+from pytest_pveha.staging.moves.liveness import learn
 from pytest_pveha.staging.moves.mover import Goal, Mover
-from pytest_pveha.staging.moves.signs import learn
-from pytest_pveha.staging.moves.trips import at_once
+from pytest_pveha.staging.moves.planned_moves import at_once
 from tests.simulated.staging.moves.night_kit import HOME, TEST_GUEST, Night, freeze, guest, local
 from tests.support.provision_kit import Played
 
@@ -39,7 +39,7 @@ def test_production_does_not_follow_a_harmed_test_guest_after_an_error(monkeypat
     night = Night(guest(201), guest(202))
     night.empty()
     night.on_arrival(lambda one, node: node == HOME and freeze(one))
-    fail_once(monkeypatch, convoy, "release")
+    fail_once(monkeypatch, guarded_moves, "release")
     night.end()
     assert [subject for _, subject in night.harm] == [f"vm:{TEST_GUEST}"]
     assert HOME not in (night.where(201), night.where(202))
@@ -59,7 +59,7 @@ def test_failback_stays_off_after_harm_on_the_way_home_and_an_error(monkeypatch)
 def test_no_guest_returns_if_an_error_hides_whether_the_started_ones_respond(monkeypatch):
     night = Night(guest(201), local(202))
     night.empty()
-    fail_once(monkeypatch, convoy.Convoy, "confirm_starts")
+    fail_once(monkeypatch, guarded_moves.GuardedMoves, "confirm_starts")
     assert night.end()
     assert night.where(201) != HOME
     assert night.heal() == []
@@ -131,7 +131,7 @@ def test_production_returns_only_after_its_way_was_tried_to_the_end(monkeypatch,
     with_trial(night, lambda *given: site.run(*given))
     night.stage.prove()
     FaultInject("reboot-1", 0, 0).write_to(night.observer.write)
-    fail_once(monkeypatch, *((site, "run") if step == "trial" else (convoy, "hold")), times=errors)
+    fail_once(monkeypatch, *((site, "run") if step == "trial" else (guarded_moves, "hold")), times=errors)
     assert (night.end() == []) == returns
     night.gate.play(60)
     assert (night.where(201) == HOME) == returns
@@ -168,7 +168,7 @@ def test_no_trial_begins_after_a_signal_that_came_while_the_last_one_cleaned_up(
 @pytest.mark.parametrize("production", [guest(201), local(201)], ids=["migration", "shutdown"])
 def test_no_guest_leaves_after_a_signal_that_came_during_the_last_checks(monkeypatch, production):
     night, signals, is_prepared = Night(production), [], []
-    sleep, ask, prepare = night.site.clock.sleep, night.stage.require_unharmed, convoy.Convoy.prepare
+    sleep, ask, prepare = night.site.clock.sleep, night.stage.require_unharmed, guarded_moves.GuardedMoves.prepare
 
     def asking(**limits):
         ask(**limits)
@@ -184,7 +184,7 @@ def test_no_guest_leaves_after_a_signal_that_came_during_the_last_checks(monkeyp
         is_prepared.extend([row.sid] if row.sid == "vm:201" else [])
         return prepare(self, row, *more)
 
-    monkeypatch.setattr(convoy.Convoy, "prepare", preparing)
+    monkeypatch.setattr(guarded_moves.GuardedMoves, "prepare", preparing)
     monkeypatch.setattr(night.stage, "require_unharmed", asking)
     monkeypatch.setattr(night.site.clock, "sleep", interruptible)
     with pytest.raises(Interrupted):

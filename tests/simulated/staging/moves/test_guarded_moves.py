@@ -10,10 +10,10 @@ from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.results.history import History
 from pytest_pveha.run.guard import Guard
 from pytest_pveha.scenario.measured_moves import note_lost_nodes
-from pytest_pveha.staging.moves import trips
-from pytest_pveha.staging.moves.escort import Escort
+from pytest_pveha.staging.moves import planned_moves
+from pytest_pveha.staging.moves.liveness import learn
+from pytest_pveha.staging.moves.move_watch import MoveWatch
 from pytest_pveha.staging.moves.mover import Goal, Mover
-from pytest_pveha.staging.moves.signs import learn
 from pytest_pveha.terms.finding import carried_by
 from tests.simulated.plugin.test_production import CONSENT
 from tests.simulated.staging.moves.night_kit import HOME, TEST_GUEST, Night, freeze, guest, local
@@ -200,7 +200,7 @@ def test_guests_stop_and_start_in_their_order():
 
 @pytest.mark.parametrize(("links", "count"), [(1, 1), (2, 4)])
 def test_guests_move_one_at_a_time_over_corosyncs_only_nic(links, count):
-    assert trips.at_once(Night(links=links).site, [HOME, "pve1"]) == count
+    assert planned_moves.at_once(Night(links=links).site, [HOME, "pve1"]) == count
 
 
 def test_no_two_migrations_overlap_on_corosyncs_only_nic():
@@ -305,7 +305,7 @@ def test_an_ha_guest_waits_until_the_lrm_of_its_target_works():
 def test_one_look_at_a_vm_asks_its_node_for_its_state_once(monkeypatch):
     played, asked, guest_state = Played(), [], Cluster.guest_state
     row = played.site.cluster.guests()["vm:101"]
-    escort = Escort(played.observer, trips.prepare(played.observer, row, row.node), settles=0, boots=None)
+    watch = MoveWatch(played.observer, planned_moves.prepare(played.observer, row, row.node), settles=0, boots=None)
     monkeypatch.setattr(Cluster, "guest_state", lambda *words: asked.append(words[1]) or guest_state(*words))
-    escort.look(row, moving=False)
-    assert (escort.works, asked) == (True, ["vm:101"])
+    watch.look(row, moving=False)
+    assert (watch.works, asked) == (True, ["vm:101"])

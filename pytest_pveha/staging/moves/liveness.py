@@ -24,15 +24,15 @@ ADDRESSES = 4
 ECHO = 1.5
 """Seconds for the runner's ping."""
 
-Sign = Callable[[], bool]
+LivenessProbe = Callable[[], bool]
 """Returns whether the guest responds now. Raises SiteError if it can't be asked."""
 
 
 @dataclass(frozen=True, slots=True)
-class Signs:
+class LivenessProbes:
     """The ways in which one guest responded, each by its name. Without any, only its process can be seen."""
 
-    ways: dict[str, Sign]
+    ways: dict[str, LivenessProbe]
     by_network: bool = False
 
     def show_life(self, *, by_network: bool) -> bool:
@@ -48,28 +48,28 @@ class Signs:
         return next((name for name, responds in self.ways.items() if not responds()), "")
 
 
-def learn(observer: Observer, sid: str, node: str, target: str = "") -> Signs:
+def learn(observer: Observer, sid: str, node: str, target: str = "") -> LivenessProbes:
     """Ask the guest on that node in every way. Its agent counts only if nothing reaches it over the network."""
     if ways := dict(_probes(observer, sid)) or dict(_pings(observer, sid, node, target)):
-        return Signs(ways, by_network=True)
+        return LivenessProbes(ways, by_network=True)
     agent = partial(_agent_responds, observer, sid, {})
     responds = partial(_works, observer, agent, f"we don't watch {sid} by its agent")
-    return Signs({"its agent": agent} if responds() or responds() else {})
+    return LivenessProbes({"its agent": agent} if responds() or responds() else {})
 
 
 def unseen(observer: Observer, evacuations: Iterable[Evacuation]) -> Iterator[str]:
     """Yield the plan's line about the guests that will move, and of which only the process can be seen."""
     routes = {sid: (one.node, target) for one in evacuations for sid, target in one.moves.items()}
-    signs = in_parallel(sorted(routes), lambda sid: learn(observer, sid, *routes[sid]))
-    if blind := [sid for sid, found in signs.items() if not found.ways]:
+    liveness = in_parallel(sorted(routes), lambda sid: learn(observer, sid, *routes[sid]))
+    if blind := [sid for sid, found in liveness.items() if not found.ways]:
         yield f"we can't see into {', '.join(blind)}: no agent or address responds, so we would miss a freeze"
-    if inside := [sid for sid, found in signs.items() if found.ways and not found.by_network]:
+    if inside := [sid for sid, found in liveness.items() if found.ways and not found.by_network]:
         yield f"we can't reach {', '.join(inside)} over the network, so we would miss a lost VLAN"
 
 
-def _works(observer: Observer, sign: Sign, otherwise: str) -> bool:
+def _works(observer: Observer, responds: LivenessProbe, otherwise: str) -> bool:
     """Return whether the guest responds in that way. One lost call must not leave it unwatched for the whole run."""
-    return bool(with_second_try(sign, observer.tolerate, otherwise))
+    return bool(with_second_try(responds, observer.tolerate, otherwise))
 
 
 def _responds(probe: SlowProbe) -> bool:
@@ -85,18 +85,18 @@ def _agent_responds(observer: Observer, sid: str, probes: dict[str, AgentProbe])
     return _responds(probes.setdefault(row.node if row else "", AgentProbe(observer, sid)))
 
 
-def _probes(observer: Observer, sid: str) -> Iterator[tuple[str, Sign]]:
+def _probes(observer: Observer, sid: str) -> Iterator[tuple[str, LivenessProbe]]:
     """Yield the inventory's probes that reach the guest over the network."""
     for guest in (*observer.site.guests, *observer.site.without_ha):
         if guest.sid == sid:
             outside = replace(guest, agent=False, process=False, slow_ports=(*guest.probes, *guest.slow_ports))
             for probe in slow_probes(observer, outside):
-                sign = partial(_responds, probe)
-                if _works(observer, sign, f"we don't watch {sid} by its probe {probe.name}"):
-                    yield f"its probe {probe.name}", sign
+                responds = partial(_responds, probe)
+                if _works(observer, responds, f"we don't watch {sid} by its probe {probe.name}"):
+                    yield f"its probe {probe.name}", responds
 
 
-def _pings(observer: Observer, sid: str, node: str, target: str) -> Iterator[tuple[str, Sign]]:
+def _pings(observer: Observer, sid: str, node: str, target: str) -> Iterator[tuple[str, LivenessProbe]]:
     """Yield the addresses that answer the runner or a third node. A guest's own node reaches it without a switch."""
     site = observer.site
     thirds = site.nodes.named({*site.cluster.online_nodes()} - {node, target}).names

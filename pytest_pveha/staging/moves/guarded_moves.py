@@ -11,14 +11,14 @@ from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.observe.progress import STALLED
 from pytest_pveha.observe.site_facts import routes
 from pytest_pveha.record.kinds import AuditLine, Note, Seen
-from pytest_pveha.staging.moves import trips
+from pytest_pveha.staging.moves import planned_moves
 from pytest_pveha.staging.moves.changes import Created, Moved, Silent, Stopped
-from pytest_pveha.staging.moves.escort import SILENCE, Escort
 from pytest_pveha.staging.moves.held_settings import hold, out_of_ha, release
 from pytest_pveha.staging.moves.later_watch import LateHarm, LaterWatch
+from pytest_pveha.staging.moves.move_watch import SILENCE, MoveWatch
 from pytest_pveha.staging.moves.mover import Goal, Mover
 from pytest_pveha.staging.moves.open_changes import OpenChanges
-from pytest_pveha.staging.moves.trips import Trip
+from pytest_pveha.staging.moves.planned_moves import PlannedMove
 from pytest_pveha.staging.provision.own_guest import OwnGuest
 from pytest_pveha.terms.finding import Finding, in_words
 from pytest_pveha.terms.identity import one_way
@@ -32,8 +32,8 @@ FIRST_SETTLES, SETTLES = 20.0, 10.0
 
 
 @dataclass(slots=True)
-class Trouble:
-    """What went wrong on some trips."""
+class MoveTrouble:
+    """What went wrong while some guests moved."""
 
     harm: list[Finding] = field(default_factory=list)
     unseen: str = ""
@@ -50,7 +50,7 @@ class Trouble:
         return self.danger or "; ".join(dict.fromkeys(self.failed.values()))
 
 
-class Convoy:
+class GuardedMoves:
     """The guarded moves of one run.
 
     Args:
@@ -62,20 +62,20 @@ class Convoy:
         self._observer, self._site = changes.observer, changes.observer.site
         self.harm: list[Finding] = []
         """All that guests have suffered in this run."""
-        self.shut_down: dict[str, Trip] = {}
+        self.shut_down: dict[str, PlannedMove] = {}
         """How each guest responded before we shut it down."""
         self.moved = LaterWatch(self._observer)
 
-    def prepare(self, row: GuestRow, target: str, group: str = "") -> Trip:
-        """Return the trip of a running guest. Raises SiteError."""
+    def prepare(self, row: GuestRow, target: str, group: str = "") -> PlannedMove:
+        """Return the planned move of a running guest. Raises SiteError."""
         self._observer.keep_lease()
-        return trips.prepare(self._observer, row, target, self._rtos.get(row.sid, math.inf), group)
+        return planned_moves.prepare(self._observer, row, target, self._rtos.get(row.sid, math.inf), group)
 
-    def scout(self, node: str, others: Iterable[str], may_go: Callable[[], None] = lambda: None) -> Trouble:
+    def try_routes(self, node: str, others: Iterable[str], may_go: Callable[[], None] = lambda: None) -> MoveTrouble:
         """Migrate a test guest from the node to each of the others and back, until that fails. Raises SiteError."""
-        trouble, tours = Trouble(), dict[str, list[str]]()
+        trouble, tours = MoveTrouble(), dict[str, list[str]]()
         for other in self._there_and_back(node, set(others)):
-            if sid := self._scout_for(node, other):
+            if sid := self._test_guest_for(node, other):
                 tours.setdefault(sid, []).append(other)
             else:
                 self._note(f"no test guest can try the route between {node} and {other}")
@@ -86,53 +86,57 @@ class Convoy:
                 may_go()
                 row = self._site.cluster.guests().get(sid)
                 if row is not None and row.node != target and not str(trouble):
-                    self._travel([self._escort(self.prepare(row, target), SETTLES)], [], trouble)
+                    self._travel([self._start_watch(self.prepare(row, target), SETTLES)], [], trouble)
             release(self._site, held)
             self.changes.close(held)
         return trouble
 
-    def carry(self, planned: Sequence[Trip], *, leaving: bool, may_go: Callable[[], None] = lambda: None) -> Trouble:
+    def move_all(
+        self, planned: Sequence[PlannedMove], *, leaving: bool, may_go: Callable[[], None] = lambda: None
+    ) -> MoveTrouble:
         """Move production guests in batches, and record that. A harmed guest goes back, and no other follows it.
 
         Args:
             leaving: whether they leave their home. A failed migration, or a target that has filled up, then stops all.
             may_go: raises if no further guest may move.
         """
-        waiting, escorts, trouble = list(planned), list[Escort](), Trouble()
-        nodes = {node for trip in planned for node in (trip.source, trip.target)}
-        at_once = trips.at_once(self._site, nodes, self._observer.tolerate)
+        waiting, watches, trouble = list(planned), list[MoveWatch](), MoveTrouble()
+        nodes = {node for move in planned for node in (move.source, move.target)}
+        at_once = planned_moves.at_once(self._site, nodes, self._observer.tolerate)
         while waiting and not trouble.danger and not (leaving and trouble.failed):
             may_go()
-            responding = [one for one in escorts if one.works or one.is_settling]
-            arrived = [one.trip for one in responding if one.node == one.trip.target]
-            batch = trips.next_batch(waiting, arrived, at_once)
-            waiting = [trip for trip in waiting if trip not in batch]
-            silent = trips.still_silent(self._observer, batch, max(self._boot_limit(trip.sid) for trip in batch))
+            responding = [one for one in watches if one.works or one.is_settling]
+            arrived = [one.move for one in responding if one.node == one.move.target]
+            batch = planned_moves.next_batch(waiting, arrived, at_once)
+            waiting = [move for move in waiting if move not in batch]
+            silent = planned_moves.still_silent(
+                self._observer, batch, max(self._boot_limit(move.sid) for move in batch)
+            )
             trouble.failed |= silent
             if silent and leaving:
                 break
-            if batch := [trip for trip in batch if trip.sid not in silent and self._is_as_planned(trip)]:
-                if leaving and (lacking := trips.without_room(self._site, batch)):
+            if batch := [move for move in batch if move.sid not in silent and self._is_as_planned(move)]:
+                if leaving and (lacking := planned_moves.without_room(self._site, batch)):
                     trouble.failed |= lacking
                     break
                 heed_interrupt(self._site.clock)  # the checks above may have taken long
                 self._announce(batch, leaving=leaving)
-                is_first = trips.is_first(batch[0], arrived)
-                going = [self._escort(trip, FIRST_SETTLES if is_first else SETTLES) for trip in batch]
+                is_first = planned_moves.is_first(batch[0], arrived)
+                going = [self._start_watch(move, FIRST_SETTLES if is_first else SETTLES) for move in batch]
                 another_waits = at_once == 1 and bool(waiting)
-                self._travel(going, escorts, trouble, settle_later=another_waits and not is_first)
-                escorts += going
-        if not trouble.harm and any(one.is_settling for one in escorts):
-            self._travel([], [one for one in escorts if one.works or one.is_settling], trouble)
+                self._travel(going, watches, trouble, settle_later=another_waits and not is_first)
+                watches += going
+        if not trouble.harm and any(one.is_settling for one in watches):
+            self._travel([], [one for one in watches if one.works or one.is_settling], trouble)
         return trouble
 
-    def confirm_starts(self) -> Trouble:
+    def confirm_starts(self) -> MoveTrouble:
         """Wait until the guests that we had shut down and have started respond as before."""
         ours = [sid for sid in self.shut_down if sid not in self._observer.left_to_others]
         started = [sid for sid in ours if not self.changes.of(Stopped, sid)]
-        escorts, trouble = [self._escort(self.shut_down[sid], 0.0) for sid in started], Trouble()
-        if escorts:
-            self._travel([], escorts, trouble)
+        watches, trouble = [self._start_watch(self.shut_down[sid], 0.0) for sid in started], MoveTrouble()
+        if watches:
+            self._travel([], watches, trouble)
         for sid in started:  # after an error they must be asked again
             del self.shut_down[sid]
         return trouble
@@ -140,21 +144,21 @@ class Convoy:
     def record_late(self, harm: LateHarm) -> None:
         """Record what a guest has suffered since its move, and that it must run and respond again."""
         self._record(harm.finding)
-        trip = replace(harm.trip, source=harm.node, target=harm.node)
+        move = replace(harm.move, source=harm.node, target=harm.node)
         with self.changes.undoing():
             if harm.finding.code == CRASHED.name:
-                self.changes.open(Stopped(trip.sid, harm.node, harm.since, trip.startup))
-                row = self._site.cluster.guests().get(trip.sid)
-                self.shut_down[trip.sid] = replace(trip, source=row.node, target=row.node) if row else trip
+                self.changes.open(Stopped(move.sid, harm.node, harm.since, move.startup))
+                row = self._site.cluster.guests().get(move.sid)
+                self.shut_down[move.sid] = replace(move, source=row.node, target=row.node) if row else move
             else:
-                self.changes.open(Silent(trip.sid, harm.node, harm.since, trip.signs.by_network))
+                self.changes.open(Silent(move.sid, harm.node, harm.since, move.liveness.by_network))
                 self._record_silence(harm)
 
     def _record_silence(self, harm: LateHarm) -> None:
         """Write between which moments the guest fell silent, so that the verdict lists its downtime."""
         now = self._site.clock.now()
         low, high = (round(moment * SECOND) - now.utc + now.mono for moment in (harm.since, harm.missed))
-        Seen(f"responds/{harm.trip.sid}", "yes", "no", low, high, "move").write_to(self._observer.write)
+        Seen(f"responds/{harm.move.sid}", "yes", "no", low, high, "move").write_to(self._observer.write)
 
     def _there_and_back(self, node: str, others: set[str]) -> list[str]:
         """Return the nodes to which a guest may go, and from which it may return. A trial tries a one-way route."""
@@ -169,7 +173,7 @@ class Convoy:
 
         return sorted(filter(is_open, others))
 
-    def _scout_for(self, node: str, other: str) -> str:
+    def _test_guest_for(self, node: str, other: str) -> str:
         """Return a running test guest that can migrate between both nodes, if possible one on shared storage."""
         rows, harmed = self._site.cluster.guests(), {finding.subject for finding in self.harm}
 
@@ -187,53 +191,58 @@ class Convoy:
             return True
         return row.node in cluster.online_nodes() and cluster.guest_status(row.sid, row.node) == "running"
 
-    def _is_as_planned(self, trip: Trip) -> bool:
+    def _is_as_planned(self, move: PlannedMove) -> bool:
         """Return whether the guest still runs on its node. Somebody may have stopped or moved it while it waited."""
-        return self._site.cluster.guests_on(trip.source).get(trip.sid) == "running"
+        return self._site.cluster.guests_on(move.source).get(move.sid) == "running"
 
-    def _announce(self, batch: Sequence[Trip], *, leaving: bool) -> None:
+    def _announce(self, batch: Sequence[PlannedMove], *, leaving: bool) -> None:
         now = self._site.clock.now().utc / SECOND
-        moves = [Moved(trip.sid, trip.source, trip.target, now, trip.group) for trip in batch if leaving]
-        stops = [Stopped(trip.sid, trip.source, now, trip.startup) for trip in batch if trip.restarts]
+        moves = [Moved(move.sid, move.source, move.target, now, move.group) for move in batch if leaving]
+        stops = [Stopped(move.sid, move.source, now, move.startup) for move in batch if move.restarts]
         self.changes.open(*moves, *stops)
-        for trip in batch:
-            self.moved.forget(trip.sid)
-        if unseen := [UNSEEN(trip.sid) for trip in batch if not trip.signs.ways]:
+        for move in batch:
+            self.moved.forget(move.sid)
+        if unseen := [UNSEEN(move.sid) for move in batch if not move.liveness.ways]:
             AuditLine(AUDIT, "no", in_words(unseen), unseen).write_to(self._observer.write)
 
-    def _escort(self, trip: Trip, settles: float, *, down: bool = False) -> Escort:
-        limit = self._boot_limit(trip.sid)
-        return Escort(self._observer, trip, settles, limit if trip.restarts or down else None, limit)
+    def _start_watch(self, move: PlannedMove, settles: float, *, down: bool = False) -> MoveWatch:
+        limit = self._boot_limit(move.sid)
+        return MoveWatch(self._observer, move, settles, limit if move.restarts or down else None, limit)
 
     def _boot_limit(self, sid: str) -> float:
         """Return the guest's RTO, or the longest one, but at least the time after which any work has stalled."""
         return max(STALLED, self._rtos.get(sid) or max(self._rtos.values(), default=0.0))
 
     def _travel(
-        self, going: Sequence[Escort], earlier: Sequence[Escort], trouble: Trouble, *, settle_later: bool = False
+        self,
+        going: Sequence[MoveWatch],
+        earlier: Sequence[MoveWatch],
+        trouble: MoveTrouble,
+        *,
+        settle_later: bool = False,
     ) -> None:
         """Move these guests, and check that they and the earlier ones work. Record any failure in ``trouble``.
 
         Args:
             settle_later: if all goes well, return when they respond. The caller must then go on watching them.
         """
-        goals = {one.trip.sid: Goal(one.trip.target, "running" if one.trip.restarts else "") for one in going}
+        goals = {one.move.sid: Goal(one.move.target, "running" if one.move.restarts else "") for one in going}
         mover = Mover(self._observer, self.changes.dead_men, goals)
-        escorts = {one.trip.sid: one for one in (*earlier, *going)}
-        retreating: dict[str, Escort] = {}
-        kinds = {one.trip.restarts for one in escorts.values()}  # a VM may fall silent at the end of a container's boot
-        within = len(kinds) * max(map(self._boot_limit, escorts)) + SILENCE
-        name = ", ".join(f"{one.trip.sid} works on {one.trip.target}" for one in going or earlier)
+        watches = {one.move.sid: one for one in (*earlier, *going)}
+        retreating: dict[str, MoveWatch] = {}
+        kinds = {one.move.restarts for one in watches.values()}  # a VM may fall silent at the end of a container's boot
+        within = len(kinds) * max(map(self._boot_limit, watches)) + SILENCE
+        name = ", ".join(f"{one.move.sid} works on {one.move.target}" for one in going or earlier)
 
-        def can_wait(escort: Escort) -> bool:
-            return settle_later and escort.is_settling and not trouble.harm
+        def can_wait(watch: MoveWatch) -> bool:
+            return settle_later and watch.is_settling and not trouble.harm
 
         def undecided() -> list[str]:
-            self._watch(mover, escorts, retreating, trouble)
+            self._watch(mover, watches, retreating, trouble)
             for one in going:
-                if can_wait(one) and one.node == one.trip.target:
-                    mover.goals.pop(one.trip.sid, None)  # HA needs up to two more rounds to note its arrival
-            watched = (escorts | retreating).items()
+                if can_wait(one) and one.node == one.move.target:
+                    mover.goals.pop(one.move.sid, None)  # HA needs up to two more rounds to note its arrival
+            watched = (watches | retreating).items()
             return [f"{sid} is being checked" for sid, one in watched if not (one.is_decided or can_wait(one))]
 
         mover.reach(name, within, undecided)
@@ -242,57 +251,59 @@ class Convoy:
             trouble.unseen = mover.failed[sid]
         for sid in sorted(retreating.keys() & mover.failed.keys()):
             self._note(mover.failed[sid])
-        for sid, escort in (escorts | retreating).items():
-            if escort.works or escort.theirs:
-                self._conclude(escort)
-            elif not (escort.harm or sid in mover.failed or can_wait(escort)):
-                trouble.unseen = escort.unseen or f"we can't tell whether {sid} works on {escort.node}"
+        for sid, watch in (watches | retreating).items():
+            if watch.works or watch.theirs:
+                self._conclude(watch)
+            elif not (watch.harm or sid in mover.failed or can_wait(watch)):
+                trouble.unseen = watch.unseen or f"we can't tell whether {sid} works on {watch.node}"
 
-    def _conclude(self, escort: Escort) -> None:
+    def _conclude(self, watch: MoveWatch) -> None:
         """End the outage of a guest that works or that a colleague has taken over, and keep watching ours."""
-        trip, changes = escort.trip, self.changes
-        silences = changes.of(Silent, trip.sid)
-        ended = [one for one in silences if escort.theirs or trip.signs.show_life(by_network=one.by_network)]
-        changes.close(*changes.of(Stopped, trip.sid), *ended)
-        is_well = escort.works and ended == silences
-        is_recovering = trip.source == trip.target and any(harm.subject == trip.sid for harm in self.harm)
-        if is_well and not is_recovering and not changes.of(Created, trip.sid):
-            self.moved.add(escort, self._boot_limit(trip.sid))
+        move, changes = watch.move, self.changes
+        silences = changes.of(Silent, move.sid)
+        ended = [one for one in silences if watch.theirs or move.liveness.show_life(by_network=one.by_network)]
+        changes.close(*changes.of(Stopped, move.sid), *ended)
+        is_well = watch.works and ended == silences
+        is_recovering = move.source == move.target and any(harm.subject == move.sid for harm in self.harm)
+        if is_well and not is_recovering and not changes.of(Created, move.sid):
+            self.moved.add(watch, self._boot_limit(move.sid))
 
-    def _watch(self, mover: Mover, escorts: dict[str, Escort], retreating: dict[str, Escort], trouble: Trouble) -> None:
+    def _watch(
+        self, mover: Mover, watches: dict[str, MoveWatch], retreating: dict[str, MoveWatch], trouble: MoveTrouble
+    ) -> None:
         """Look at each guest, and turn a harmed one round with its group."""
         rows = self._site.cluster.guests()
-        watched = escorts | retreating
-        restarting = any(one.trip.restarts and not one.is_decided for one in watched.values())
-        for sid, escort in watched.items():
-            escort.look(rows.get(sid), moving=sid in mover.goals, others_restart=restarting)
-            if escort.theirs:
+        watched = watches | retreating
+        restarting = any(one.move.restarts and not one.is_decided for one in watched.values())
+        for sid, watch in watched.items():
+            watch.look(rows.get(sid), moving=sid in mover.goals, others_restart=restarting)
+            if watch.theirs:
                 mover.goals.pop(sid, None)
-            if escort.harm is None or sid in retreating or escort.harm in trouble.harm:
+            if watch.harm is None or sid in retreating or watch.harm in trouble.harm:
                 continue
-            trouble.harm.append(escort.harm)
-            self._record(escort.harm)
+            trouble.harm.append(watch.harm)
+            self._record(watch.harm)
             if self.changes.of(Created, sid):
                 mover.goals.pop(sid, None)
                 continue
-            self._open_outage(escort)
-            for member in _with_group(escort, escorts.values()):
-                retreating[member.trip.sid] = self._turn_round(member, rows, mover)
+            self._open_outage(watch)
+            for member in _with_group(watch, watches.values()):
+                retreating[member.move.sid] = self._turn_round(member, rows, mover)
 
-    def _turn_round(self, escort: Escort, rows: Mapping[str, GuestRow], mover: Mover) -> Escort:
-        """Send the guest back to where it worked, and return who watches that. It stays if that node is older."""
-        trip = escort.trip
-        self.moved.forget(trip.sid)
-        mover.goals[trip.sid] = Goal(trip.source, "running", rescue=True)
-        back = replace(trip, source=rows[trip.sid].node if trip.sid in rows else escort.node, target=trip.source)
-        return self._escort(back, SETTLES, down=escort.harm is not None and escort.harm.code == CRASHED.name)
+    def _turn_round(self, watch: MoveWatch, rows: Mapping[str, GuestRow], mover: Mover) -> MoveWatch:
+        """Send the guest back to where it worked, and return the watch of that move. It stays if that node is older."""
+        move = watch.move
+        self.moved.forget(move.sid)
+        mover.goals[move.sid] = Goal(move.source, "running", rescue=True)
+        back = replace(move, source=rows[move.sid].node if move.sid in rows else watch.node, target=move.source)
+        return self._start_watch(back, SETTLES, down=watch.harm is not None and watch.harm.code == CRASHED.name)
 
-    def _open_outage(self, escort: Escort) -> None:
-        trip, since = escort.trip, escort.last_good
+    def _open_outage(self, watch: MoveWatch) -> None:
+        move, since = watch.move, watch.last_good
         with self.changes.undoing():
-            self.changes.open(Stopped(trip.sid, trip.source, since, trip.startup))
-            if trip.signs.ways:
-                self.changes.open(Silent(trip.sid, trip.source, since, trip.signs.by_network))
+            self.changes.open(Stopped(move.sid, move.source, since, move.startup))
+            if move.liveness.ways:
+                self.changes.open(Silent(move.sid, move.source, since, move.liveness.by_network))
 
     def _record(self, harm: Finding) -> None:
         self.harm.append(harm)
@@ -304,8 +315,8 @@ class Convoy:
         self._observer.tell("", text)
 
 
-def _with_group(harmed: Escort, escorts: Iterable[Escort]) -> list[Escort]:
+def _with_group(harmed: MoveWatch, watches: Iterable[MoveWatch]) -> list[MoveWatch]:
     """Return the guests that must go back with the harmed one. A guest that was only started has nowhere to go."""
-    if harmed.trip.source == harmed.trip.target:
+    if harmed.move.source == harmed.move.target:
         return []
-    return [one for one in escorts if one is harmed or (one.trip.group and one.trip.group == harmed.trip.group)]
+    return [one for one in watches if one is harmed or (one.move.group and one.move.group == harmed.move.group)]

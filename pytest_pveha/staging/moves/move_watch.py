@@ -7,7 +7,7 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.cluster.cluster import GuestRow, GuestState
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.staging.moves.colleagues import interrupted_on_purpose
-from pytest_pveha.staging.moves.trips import Trip
+from pytest_pveha.staging.moves.planned_moves import PlannedMove
 from pytest_pveha.terms.finding import Code, Finding
 from pytest_pveha.terms.move_harm import CRASHED, NOT_BACK, SILENCED
 from pytest_pveha.terms.tasks import MIGRATIONS, ChangeKind
@@ -25,7 +25,7 @@ SLACK, DRIFT = 3.0, 0.001
 """Seconds, and the share of its age, by which a process may look younger than it is."""
 
 
-class Escort:
+class MoveWatch:
     """What we know of one guest since its move began.
 
     Args:
@@ -35,11 +35,11 @@ class Escort:
     """
 
     def __init__(
-        self, observer: Observer, trip: Trip, settles: float, boots: float | None, reboots: float = SILENCE
+        self, observer: Observer, move: PlannedMove, settles: float, boots: float | None, reboots: float = SILENCE
     ) -> None:
         site = observer.site
         self._observer, self._site, self._clock = observer, site, site.clock
-        self.trip, self._settles, self._boots = trip, settles, boots
+        self.move, self._settles, self._boots = move, settles, boots
         self._reboots, self._has_worked = reboots, False
         self._began = site.clock.now().utc / SECOND
         self.works = False
@@ -53,7 +53,7 @@ class Escort:
         """When it last responded (epoch seconds)."""
         self.first_good = 0.0
         """When it first responded after its move or start (epoch seconds); 0 if it hasn't."""
-        self.node = trip.source
+        self.node = move.source
         self._there_since = site.clock.now().mono
         self._pids: dict[str, int] = {}
         self._page_faults = self._count_page_faults() if boots is None else 0
@@ -92,7 +92,7 @@ class Escort:
             asked = self._clock.now()
             state = self._check_process(row)
             if not (self.harm or self.theirs):
-                self._check_signs(row, asked, state, moving=moving, may_wait=others_restart and self._boots is None)
+                self._check_liveness(row, asked, state, moving=moving, may_wait=others_restart and self._boots is None)
         except SiteError as error:
             if not moving and self._is_overdue():
                 self.unseen = f"we can't tell whether {row.sid} works on {row.node}: {error}"
@@ -104,7 +104,7 @@ class Escort:
             SiteError: its node doesn't say.
         """
         if row.node != self.node:
-            if row.node != self.trip.target:
+            if row.node != self.move.target:
                 self._suffers(CRASHED if self._boots is None else SILENCED, f"HA took it to {row.node}", left=True)
                 return None
             self.node, self._there_since = row.node, self._clock.now().mono
@@ -118,13 +118,13 @@ class Escort:
             self._suffers(CRASHED, f"its process ended on {row.node}", how=ChangeKind.DOWN | ChangeKind.ASKED_OFF)
         return None if ended else state
 
-    def _check_signs(
+    def _check_liveness(
         self, row: GuestRow, asked: Instant, state: GuestState | None, *, moving: bool, may_wait: bool
     ) -> None:
         trouble = self._trouble(state or self._site.cluster.guest_state(row.sid, row.node))
-        if self.trip.signs.ways:
+        if self.move.liveness.ways:
             self._observer.note(f"responds/{row.sid}", "no" if trouble else "yes", asked, self._clock.now(), "move")
-        if moving and row.node == self.trip.source:
+        if moving and row.node == self.move.source:
             if not trouble:
                 self.last_good = asked.utc / SECOND
         elif not trouble:
@@ -142,12 +142,12 @@ class Escort:
         elif self._is_asked_for(lasting):
             self.theirs = True
         elif not (may_be_silent and (self._has_worked or self._is_asked_for(ChangeKind.SILENT))):
-            self._suffers(NOT_BACK if self.trip.source == self.trip.target else SILENCED, trouble, how=lasting)
+            self._suffers(NOT_BACK if self.move.source == self.move.target else SILENCED, trouble, how=lasting)
 
     def _trouble(self, state: GuestState) -> str:
         if state.status != "running":
             return f"it is {state.status}"
-        missing = self.trip.signs.missing()
+        missing = self.move.liveness.missing()
         return missing and f"{missing} doesn't respond"
 
     def _responded(self, *, moving: bool) -> None:
@@ -171,22 +171,22 @@ class Escort:
 
     def _count_page_faults(self) -> int:
         """Return what the VM's balloon driver has counted since its boot; 0 if that is unknown."""
-        with self._observer.tolerating(f"we would miss a reboot inside {self.trip.sid}", SiteError):
-            if counts := self._site.cluster.vm_counts(self.node).get(self.trip.sid):
+        with self._observer.tolerating(f"we would miss a reboot inside {self.move.sid}", SiteError):
+            if counts := self._site.cluster.vm_counts(self.node).get(self.move.sid):
                 return counts.page_faults or 0
         return 0
 
     def _is_asked_for(self, how: ChangeKind, *, left: bool = False) -> bool:
         # after our own arrival only others migrate it; HA also does if it can't start the guest
         ours = () if left and self.works else MIGRATIONS
-        return interrupted_on_purpose(self._site, self.trip.sid, self.node, self._began, but=ours, how=how)
+        return interrupted_on_purpose(self._site, self.move.sid, self.node, self._began, but=ours, how=how)
 
     def _suffers(
         self, code: Code, details: str, *, left: bool = False, how: ChangeKind = ChangeKind.INTERRUPTED
     ) -> None:
         """Note the harm, unless somebody has asked for it with a task that does one of these things."""
-        trip = self.trip
+        move = self.move
         if self._is_asked_for(how, left=left):
             self.theirs = True
         else:
-            self.works, self.harm = False, code(trip.sid, details, source=trip.source, target=trip.target)
+            self.works, self.harm = False, code(move.sid, details, source=move.source, target=move.target)

@@ -20,7 +20,7 @@ from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.failover import memory
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.second_try import Tolerate, unrecorded
-from pytest_pveha.staging.moves.signs import Signs, learn
+from pytest_pveha.staging.moves.liveness import LivenessProbes, learn
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.startup import start_order
 
@@ -43,13 +43,13 @@ class Importance(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Trip:
+class PlannedMove:
     """A guest that is about to move. One that is shut down or started has the same source and target."""
 
     sid: str
     source: str
     target: str
-    signs: Signs
+    liveness: LivenessProbes
     importance: Importance
     networks: frozenset[str] = frozenset()
     startup: str = ""
@@ -60,92 +60,92 @@ class Trip:
         return GuestId.of(self.sid).is_container or self.source == self.target
 
 
-def prepare(observer: Observer, row: GuestRow, target: str, rto: float = math.inf, group: str = "") -> Trip:
+def prepare(observer: Observer, row: GuestRow, target: str, rto: float = math.inf, group: str = "") -> PlannedMove:
     """Read the running guest's configuration, and learn how it responds. Raises SiteError."""
     settings = observer.site.copies.settings(row.sid, row.node) or {}
     nics = [",".join(sorted(_NETWORK.findall(text))) for key, text in settings.items() if _NIC.fullmatch(key)]
-    signs, startup = learn(observer, row.sid, row.node, target), settings.get("startup", "")
+    liveness, startup = learn(observer, row.sid, row.node, target), settings.get("startup", "")
     importance = Importance(
-        unseen=not signs.ways,
+        unseen=not liveness.ways,
         restarts=GuestId.of(row.sid).is_container,
         others_wait_for_it=len(nics) > 1 or start_order(startup) < math.inf,
         urgency=1 / max(rto, 1.0),
         under_ha=bool(row.ha_state),
         memory=row.memory,
     )
-    return Trip(row.sid, row.node, target, signs, importance, frozenset(nics), startup, group)
+    return PlannedMove(row.sid, row.node, target, liveness, importance, frozenset(nics), startup, group)
 
 
-def is_first(trip: Trip, arrived: Collection[Trip]) -> bool:
+def is_first(move: PlannedMove, arrived: Collection[PlannedMove]) -> bool:
     """Return whether no guest has taken this route yet."""
-    return not any((one.source, one.target) == (trip.source, trip.target) for one in arrived)
+    return not any((one.source, one.target) == (move.source, move.target) for one in arrived)
 
 
-def next_batch(waiting: Sequence[Trip], arrived: Collection[Trip], at_once: int) -> list[Trip]:
+def next_batch(waiting: Sequence[PlannedMove], arrived: Collection[PlannedMove], at_once: int) -> list[PlannedMove]:
     """Return the guests that move next, with their groups.
 
     The least important guest tries each route alone. Only one guest at a time tries a VLAN on its target.
     """
-    turn = min((start_order(trip.startup) for trip in waiting if trip.restarts), default=math.inf)
-    ready = [trip for trip in waiting if not trip.restarts or start_order(trip.startup) == turn]
-    ready.sort(key=lambda trip: trip.importance)
-    batch = [trip for trip in ready if is_first(trip, arrived)][:1]
+    turn = min((start_order(move.startup) for move in waiting if move.restarts), default=math.inf)
+    ready = [move for move in waiting if not move.restarts or start_order(move.startup) == turn]
+    ready.sort(key=lambda move: move.importance)
+    batch = [move for move in ready if is_first(move, arrived)][:1]
     if not batch:
         batch = _on_different_networks(ready, arrived)[:at_once]
-    groups = {trip.group for trip in batch if trip.group}
-    return [trip for trip in waiting if trip in batch or trip.group in groups]
+    groups = {move.group for move in batch if move.group}
+    return [move for move in waiting if move in batch or move.group in groups]
 
 
-def _on_different_networks(ready: Sequence[Trip], arrived: Collection[Trip]) -> list[Trip]:
+def _on_different_networks(ready: Sequence[PlannedMove], arrived: Collection[PlannedMove]) -> list[PlannedMove]:
     """Leave out the guests that can wait until another one has shown that their network works on the target."""
 
-    def needs(trip: Trip) -> set[tuple[str, str]]:
-        return {(trip.target, network) for network in trip.networks}
+    def needs(move: PlannedMove) -> set[tuple[str, str]]:
+        return {(move.target, network) for network in move.networks}
 
-    shown = {need for trip in arrived if trip.signs.by_network for need in needs(trip)}
+    shown = {need for move in arrived if move.liveness.by_network for need in needs(move)}
     tried, batch = set[tuple[str, str]](), []
-    for trip in sorted(ready, key=lambda trip: not trip.signs.by_network):
-        if needs(trip).isdisjoint(tried):
-            batch.append(trip)
-            if trip.signs.by_network:
-                tried |= needs(trip) - shown
+    for move in sorted(ready, key=lambda move: not move.liveness.by_network):
+        if needs(move).isdisjoint(tried):
+            batch.append(move)
+            if move.liveness.by_network:
+                tried |= needs(move) - shown
     return batch
 
 
-def still_silent(observer: Observer, batch: Sequence[Trip], within: float) -> dict[str, str]:
+def still_silent(observer: Observer, batch: Sequence[PlannedMove], within: float) -> dict[str, str]:
     """Wait until the running guests respond as before. Return those that must stay, each with the reason.
 
     A guest may reboot or be paused while it waits for its turn, and its move would then be blamed for the silence.
     """
     cluster, waiting = observer.site.cluster, list(batch)
 
-    def is_silent(trip: Trip) -> bool:
-        if cluster.guests_on(trip.source).get(trip.sid) != "running":
+    def is_silent(move: PlannedMove) -> bool:
+        if cluster.guests_on(move.source).get(move.sid) != "running":
             return False
-        return cluster.guest_status(trip.sid, trip.source) != "running" or bool(trip.signs.missing())
+        return cluster.guest_status(move.sid, move.source) != "running" or bool(move.liveness.missing())
 
     def respond(_: Observer) -> Answer:
-        waiting[:] = [trip for trip in waiting if is_silent(trip)]
+        waiting[:] = [move for move in waiting if is_silent(move)]
         return no(f"{waiting[0].sid} is paused or doesn't respond") if waiting else yes("")
 
     try:
         wait_until(Condition("the guests respond before they move", respond), within, observer, every=5.0)
     except (NotMet, CantTell) as error:
-        groups = {trip.group for trip in waiting if trip.group}
-        staying = [trip for trip in batch if trip in waiting or trip.group in groups]
-        return {trip.sid: f"{trip.sid} stays on {trip.source}, because {error.last_seen}" for trip in staying}
+        groups = {move.group for move in waiting if move.group}
+        staying = [move for move in batch if move in waiting or move.group in groups]
+        return {move.sid: f"{move.sid} stays on {move.source}, because {error.last_seen}" for move in staying}
     return {}
 
 
-def without_room(site: Site, batch: Sequence[Trip]) -> dict[str, str]:
+def without_room(site: Site, batch: Sequence[PlannedMove]) -> dict[str, str]:
     """Return the guests whose target lacks the memory for them now, each with the reason. Raises SiteError."""
     rows, free, lacking = site.cluster.guests(), memory.free_memory(site.memory()), dict[str, str]()
 
     def held(sid: str) -> int:
         return guest_process.held_memory(site.nodes[rows[sid].node], sid)
 
-    for target in sorted({trip.target for trip in batch}):
-        sids, room = [trip.sid for trip in batch if trip.target == target and trip.sid in rows], free.get(target, 0)
+    for target in sorted({move.target for move in batch}):
+        sids, room = [move.sid for move in batch if move.target == target and move.sid in rows], free.get(target, 0)
         if sum(memory.needs(rows[sid]) for sid in sids) <= room:
             continue
         needed = sum(memory.needs_to_move(rows[sid], held) for sid in sids)
