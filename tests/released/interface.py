@@ -325,7 +325,9 @@ def vocabulary(package: Path) -> set[str]:
 
     The simulator's own words are left out: nobody types them but in its inventory, which is read elsewhere.
     """
-    texts = {path.read_text(encoding="utf-8") for path in package.glob("programs/*") if path.suffix in (".sh", ".pl")}
+    texts = {
+        path.read_text(encoding="utf-8") for path in package.glob("handles/programs/*") if path.suffix in (".sh", ".pl")
+    }
     names: set[str] = set()
     for path in package.rglob("*.py"):
         if "sim" in path.relative_to(package).parts:
