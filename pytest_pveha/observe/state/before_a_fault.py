@@ -33,8 +33,8 @@ def remember_peoples_changes(observer: Observer, found: Snapshot, guests: Mappin
     before = as_before_faults(observer, found)
     places = {sid: str(Placement(row.status, row.node)) for sid, row in guests.items() if sid in before.guests}
     unchanged = before.guests.items() & places.items()
-    for at_rest in unchanged:
-        observer.undisturbed_until[at_rest] = max(present - QUEUED, observer.undisturbed_until.get(at_rest, 0.0))
+    for in_place in unchanged:
+        observer.undisturbed_until[in_place] = max(present - QUEUED, observer.undisturbed_until.get(in_place, 0.0))
     production = {sid: row for sid, row in guests.items() if not _is_ours(row)}
     if len(unchanged) == len(places) and all(_is_known(before, row) for row in production.values()):
         return
