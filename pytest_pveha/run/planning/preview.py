@@ -75,7 +75,7 @@ from pytest_pveha.run.planning.pace import Pace, read_pace
 from pytest_pveha.run.planning.preflights import Preflights
 from pytest_pveha.run.planning.prerequisites import ask_trials
 from pytest_pveha.run.planning.price import Rates, price
-from pytest_pveha.run.planning.readiness import ask_configuration
+from pytest_pveha.run.planning.readiness import ask_configuration, risks_of_versions
 from pytest_pveha.run.planning.rights import ask_rights
 from pytest_pveha.run.planning.strikes import Strikes
 from pytest_pveha.run.planning.targets import sharing_a_storage
@@ -591,7 +591,9 @@ class Preview:
                 answers += ask_trials(inventory, site, own, asked.staging.trials)
                 troubles = [answer for answer in answers if answer.verdict in ("no", "cant_tell")]
                 scene, gate = with_failovers(scene, Gate.of(blocking_checks(observer), inventory), inventory, observer)
-                troubles += [answer for answer in ask_configuration(inventory, observer) if answer.rejects]
+                configured = list(ask_configuration(inventory, observer))
+                troubles += [answer for answer in configured if answer.rejects]
+                risks += [] if inventory.updating else risks_of_versions(configured)
                 known = _learn(inventory, asked.history, observer, with_ceph(scene, observer, tests), gate, unborn=own)
                 document = self.document(asked, tests, scene, known)
                 hands_over = any(len({*map(one.fit, inventory.model.nodes)}) > 1 for one in _subjects(tests, known))

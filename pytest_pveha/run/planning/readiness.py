@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from pytest_pveha.inventory import InventoryFile
@@ -26,6 +26,13 @@ def ask_configuration(inventory: InventoryFile, observer: Observer) -> Iterator[
         for finding in findings:
             fails = finding.counts and finding.verdict == "rejected"
             yield replace(PreflightAnswer.of(title, finding, blocks=False), warns=not fails, rejects=fails)
+
+
+def risks_of_versions(answers: Iterable[PreflightAnswer]) -> list[str]:
+    """Return what the approver of a run must know if the nodes' versions differ."""
+    if not any(answer.finding and answer.finding.code == "versions" for answer in answers):
+        return []
+    return ["The nodes' versions differ, so guests may migrate to older packages. Proxmox doesn't guarantee that."]
 
 
 def _of_standby(inventory: InventoryFile, observer: Observer) -> Iterator[CheckResult]:

@@ -8,7 +8,10 @@ from pytest_pveha.errors import HealFailed, PreflightRefused, SiteError, Unreach
 from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.observe.site_facts import routes
 from pytest_pveha.observe.state.snapshot import take
+from pytest_pveha.readiness import alike
 from pytest_pveha.run.evacuations import Evacuations
+from pytest_pveha.run.planning.answer import PreflightAnswer
+from pytest_pveha.run.planning.readiness import risks_of_versions
 from pytest_pveha.staging.healing.site_as_found import heal_site
 from pytest_pveha.staging.moves.mover import Goal, Mover
 from tests.simulated.staging.moves.night_kit import HOME, Night, freeze, guest
@@ -100,6 +103,14 @@ def test_an_ordinary_run_uses_a_cluster_whose_versions_differ():
     night.observer.found_software = {node: routes.software(night.site, node) for node in night.world.nodes}
     night.empty()
     assert (night.end(), night.told("guest_migrated"), night.where(201)) == ([], [201, 201], HOME)
+
+
+@pytest.mark.parametrize(("version", "risks"), [("9.1.9", 0), ("9.1.12", 1)])
+def test_the_plan_announces_migrations_to_older_packages(version, risks):
+    nodes = [{"name": f"pve{at}", "nodeid": at, "version": version if at == 1 else "9.1.9"} for at in (1, 2, 3)]
+    check = alike._versions
+    findings = check.ask(Played(nodes=nodes).observer).found(check.code, check.title)
+    assert len(risks_of_versions(PreflightAnswer.of(check.title, one) for one in findings)) == risks
 
 
 def test_a_harmed_vm_does_not_retreat_to_older_software():
