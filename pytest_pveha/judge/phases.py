@@ -97,7 +97,8 @@ def _moments(test: TestFacts) -> dict[str, _Moment]:
     moments["fence"] = last("node_status/", victims, lambda seen: seen.new == "fence")
     moments["acknowledged"] = _latest(_acknowledged(test, node, begin) for node in victims)
     moments["recovery"] = last("", services, lambda seen: _state(seen.new) == "recovery")
-    moments["start"] = last("", services, lambda seen: _placed(seen, victims))
+    managed = [what for what in services if not _was_left_to_people(test, what, begin)]
+    moments["start"] = last("", managed, lambda seen: _placed(seen, victims))
     moments["running"] = _latest(_started(test, what.partition("/")[2], begin, victims) for what in services)
     moments["agent"] = last("", _names(test, "agent/"), lambda seen: seen.new in ("yes", "up", "good"))
     moments["application"] = _application(test)
@@ -172,6 +173,13 @@ def _placed(seen: Seen, victims: Sequence[str]) -> bool:
     return state in ("started", "starting") and node not in ("", *victims)
 
 
+def _was_left_to_people(test: TestFacts, service: str, begin: int) -> bool:
+    """Return whether HA ignored the service during the fault: the manager's status was read, and didn't list it."""
+    looks = [seen.low for what in _names(test, "node_status/") for seen in test.told(what) if seen.source == "api"]
+    gaps = [seen for seen in _since(test, service, begin) if seen.low < begin]
+    return any(gap.low < look < gap.high for gap in gaps for look in looks)
+
+
 def reassigned(test: TestFacts, subject: str) -> tuple[str, int] | None:
     """Return the lost node of a guest, and by when (mono ns) HA had given it another; None if it didn't fail over."""
     begin = begin_of(test)
@@ -179,7 +187,7 @@ def reassigned(test: TestFacts, subject: str) -> tuple[str, int] | None:
     changes = _since(test, f"service/{subject}", begin)
     lost = next((Placement.of(seen.old).node for seen in changes if _was_on(seen, victims)), None)
     placed = _first(changes, lambda seen: _placed(seen, victims))
-    if not lost or placed is None:
+    if not lost or placed is None or _was_left_to_people(test, f"service/{subject}", begin):
         return None
     moved = any(_state(seen.new) in ("migrate", "relocate") for seen in changes if seen.high <= placed.high)
     return None if moved else (lost, placed.high)

@@ -107,6 +107,15 @@ def test_the_row_has_the_sum_with_the_masters_wait() -> None:
     assert (row.nodes, row.expected.splitlines()[0]) == ("pve2", "2 min 26 s to 3 min 50 s")
 
 
+def test_a_start_by_hand_is_no_failover_of_ha() -> None:
+    entries = [one for one in accepted_run() if one.data.get("what") != "service/vm:101" or not one.data["old"]]
+    entries.insert(-4, seen("service/vm:101", "started@pve1", "started@pve2", -10, 140))
+    assert measured(gather(chained(entries))).failovers == {}
+    phases = [phase["name"] for test in verdict(entries)["tests"] for phase in test["phases"]]
+    assert "running" in phases
+    assert "start" not in phases
+
+
 def test_a_crash_teaches_later_runs_failover_and_boot() -> None:
     entries = journal(RecoveryTimes(), seen("master", "pve1", "pve2", 120, 121))
     times = HistoryEntry.from_json(entry("folder", chained(entries), verdict(entries)).to_json()).times
