@@ -16,6 +16,7 @@ from pytest_pveha.judge.records import mapping
 from pytest_pveha.results.history.software import software_of
 from pytest_pveha.results.overview.due import SiteState, differences
 from pytest_pveha.run.present import PresentSite
+from pytest_pveha.scenario.objectives import drills
 
 
 @dataclass(frozen=True)
@@ -30,7 +31,7 @@ class Staleness:
 
     def of(self, result: ResultInRun) -> str:
         """Return why the result no longer counts; empty if it does."""
-        if why := self.of_runs[result.run]:
+        if why := self.of_runs[result.run] or self._other_drill(result):
             return why
         names = tightened(result, self.inventory)
         return f"It misses the present value of {', '.join(names)}." if names else ""
@@ -71,6 +72,13 @@ class Staleness:
                 told = mapping(opened.get(key))
                 nodes |= {node: told[node] for node in self.nodes & told.keys() if told[node] != "unknown"}
         return known
+
+    def _other_drill(self, result: ResultInRun) -> str:
+        then, now = mapping(mapping(result.run.opened.get("objectives")).get("drills")), drills(self.inventory)
+        taken_over = then.keys() & now.keys() & {claim["subject"] for claim in result.test["claims"]}
+        if changed := sorted(sid for sid in taken_over if then[sid] != now[sid]):
+            return f"The inventory has changed how the standby restores or checks {', '.join(changed)}."
+        return ""
 
     def _other_nodes(self, run: SourceRun) -> str:
         if added := self.nodes - run.nodes:

@@ -34,7 +34,7 @@ UNPROVEN: Final = (
 TITLE: Final = "Guests that the standby takes over"
 COLUMNS: Final = {"Guest": 22, "Result": 15, "Age of its backup (RPO)": 22, "Back after (RTO)": 22, "Date and run": 19}
 
-_PARTLY_SHOWN: Final = ("standby-boot-unseen", "standby-disk-left-out", "standby-guest-tied")
+_PARTLY_SHOWN: Final = ("standby-boot-unseen", "standby-disk-left-out", "standby-guest-tied", "standby-other-name")
 """The warnings about a guest of which a drill can show only a part."""
 
 

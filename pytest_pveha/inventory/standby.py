@@ -18,7 +18,7 @@ class StandbyGuest(Block):
     """A guest of the first site."""
 
     name: Label | None = None
-    """Its name in reports."""
+    """Its name at the first site. A backup with another name is a warning, because VMIDs get reused."""
     tier: Slug
     """Its tier in `objectives.tiers`. The tier's `rto` and `rpo` apply to the takeover."""
     storage: StorageId | None = None

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from itertools import pairwise
 
 from pytest_pveha.errors import Unreachable
-from pytest_pveha.handles.backup.isolation import configured_memory, new_volumes, ties
+from pytest_pveha.handles.backup.isolation import configured_memory, ties
 from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage.storages import LVM, Defined
@@ -14,7 +14,7 @@ from pytest_pveha.inventory.standby import SCENARIO
 from pytest_pveha.inventory.workload import Objectives
 from pytest_pveha.observe.answer import Answer, unless, wrong, yes
 from pytest_pveha.observe.copies import can_respond
-from pytest_pveha.observe.failover.memory import free_memory, never_placed, unplaced
+from pytest_pveha.observe.failover.memory import Unplaced, free_memory, never_placed, unplaced
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.standby import LACKING, Takeover
 from pytest_pveha.readiness.check import Check
@@ -77,6 +77,12 @@ TIED = define(
     "{subject} uses something of its node at the first site ({keys}), and no drill starts it with that",
     "Write into the runbook what it gets on the standby instead. If the drill is refused for that, give it a tier of "
     "its own",
+    "warning",
+)
+OTHER_NAME = define(
+    "standby-other-name",
+    "the newest backup of {subject} is of a guest named {name}, so the first site may have reused its VMID",
+    "If it is the guest that you mean, write that name into `standby.guests`. Otherwise list the right guest there",
     "warning",
 )
 NO_MEMORY = define(
@@ -171,7 +177,10 @@ class _Tier:
         if obstacle := self._takeover.obstacle(sid):
             yield obstacle
             return
-        settings = self._takeover.saved(sid).contents.settings
+        contents = self._takeover.saved(sid).contents
+        settings, name = contents.settings, self._takeover.block.guests[sid].name
+        if name and contents.name and name != contents.name:
+            yield OTHER_NAME(sid, name=contents.name)
         if not can_respond(sid, settings):
             yield BOOT_UNSEEN(sid)
         if disks := [drive.key for drive in hardware(settings).drives if not (drive.backed_up or drive.medium)]:
@@ -201,7 +210,7 @@ class _Tier:
         unused = {node: total - used for node, (total, used) in memory.items()}
         figures = self._figures(configured, sum(unused.values()))
         found = []
-        if over := never_placed(least, unused, places):
+        if over := _left_over(least, unused, places):
             found.append(NO_MEMORY(self._name, f"{figures}; no node has room for {', '.join(one.sid for one in over)}"))
         elif unplaced(configured, free_memory(memory), places):
             found.append(TIGHT(self._name, figures))
@@ -212,28 +221,30 @@ class _Tier:
         storage = takeover.storage(takeover.terms.storage)
         handle = takeover.site.storages.backups(storage.name)
         nodes = sorted({node for some in places.values() for node in some})
-        rooms = {node: handle.room(storage.name, node) for node in (nodes[:1] if storage.shared else nodes)}
-        free = {node: room.total - room.used for node, room in rooms.items() if room.active}
+        free = {node: takeover.free_space(node) for node in (nodes[:1] if storage.shared else nodes)}
         allowed = None if storage.shared else places
-        needed = {sid: self._size(sid, whole_volumes=storage.type == LVM) for sid in places}
+        needed = {sid: takeover.size(sid) for sid in places}
         figures = self._figures(needed, sum(free.values()))
         if not unplaced(needed, free, allowed):
             return yes(figures)
         # ZFS reserves a VM's whole disk unless the storage is sparse (pve-storage 9.1.7, ZFSPoolPlugin.pm)
         reserves_disks = storage.replicable and handle.storage().get("sparse", "0") == "0"
         reserved = {sid: size for sid, size in needed.items() if reserves_disks and GuestId.of(sid).is_vm}
-        if never_placed(needed if storage.type == LVM else reserved, free, allowed):
+        if _left_over(needed if storage.type == LVM else reserved, free, allowed):
             return wrong(NO_SPACE(self._name, figures, storage=storage.name))
         headline = f"tier {self._name} fits on storage {storage.name} only if thin provisioning saves enough"
         return wrong(NO_SPACE.unknown(headline, self._name, figures).advising(_THIN))
 
-    def _size(self, sid: str, *, whole_volumes: bool) -> int:
-        """Return the most bytes that the guest's restore takes. On a thin storage, a container takes only its data."""
-        saved = self._takeover.saved(sid)
-        backup = saved.usable[0]
-        if GuestId.of(sid).is_container and not (whole_volumes or backup.is_file):
-            return backup.size
-        return max(backup.size, sum(new_volumes(saved.contents.settings, saved.contents.saved)))
+
+def _left_over(
+    sizes: Mapping[str, int], room: Mapping[str, int], allowed: Mapping[str, list[str]] | None
+) -> list[Unplaced]:
+    """Return guests without room if no placement has room for all. A guest can't use the leftovers of two nodes."""
+    for size in set(sizes.values()) - {0}:
+        large = sum(other >= size for other in sizes.values())
+        if large > sum(max(0, free) // size for free in room.values()):
+            return unplaced(sizes, room, allowed)
+    return never_placed(sizes, room, allowed)
 
 
 def _gib(size: int) -> str:

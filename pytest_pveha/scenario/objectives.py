@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping
 from dataclasses import dataclass
+from hashlib import sha256
 
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.registry import HasSid
@@ -124,7 +126,24 @@ def as_json(inventory: InventoryFile) -> dict[str, object]:
         "guests": guests,
         "others": others,
         **_in_use(inventory),
+        **({"drills": drills(inventory)} if model.standby else {}),
     }
+
+
+def drills(inventory: InventoryFile) -> dict[str, str]:
+    """Return a checksum of how a standby restores and checks each guest.
+
+    It is too short to confirm a guess at a password in the guest's command.
+    """
+    standby, backup = inventory.model.standby, inventory.model.backup
+    if standby is None or backup is None or (restore := backup.restore) is None:
+        return {}
+    checksums = {}
+    for sid, guest in standby.guests.items():
+        source, command = guest.storage or backup.storage, restore.of(sid).command
+        terms = [guest.name, source, restore.storage, restore.node, command, standby.by_operator]
+        checksums[sid] = sha256(json.dumps(terms).encode()).hexdigest()[:4]
+    return checksums
 
 
 def _in_use(inventory: InventoryFile) -> dict[str, object]:

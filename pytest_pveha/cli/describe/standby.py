@@ -111,7 +111,7 @@ def _guest(source: Source, backup: Backup, node: str) -> _Found | None:
         own = RestoredGuests(source.api).settings(backup.sid, row.node, source.deadline())
         if not contents.is_of_another_site(own or {}):
             return None
-    return _Found(backup, contents.settings.get("name") or contents.settings.get("hostname", ""), contents.is_template)
+    return _Found(backup, contents.name, contents.is_template)
 
 
 def _drop_ha(draft: Draft) -> None:

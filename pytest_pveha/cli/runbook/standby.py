@@ -5,6 +5,7 @@ Sources: qmrestore(1), pct(1), and for the columns of ``pvesm list`` pve-storage
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import count
@@ -32,10 +33,30 @@ class TakeoverSteps:
     """The settings that name things of the first site. The command doesn't start such a guest."""
 
 
+class _Room:
+    """The memory and disk space that the nodes have left, while one guest after the other is taken over."""
+
+    def __init__(self, takeover: Takeover) -> None:
+        self._takeover = takeover
+        self._memory = Counter(free_memory(takeover.site.memory()))
+        self._written = Counter[str]()
+
+    def take(self, sid: str) -> str:
+        """Return the guest's node: of those with space for its disks, the one with the most free memory."""
+        takeover = self._takeover
+        nodes, size = takeover.nodes_for(sid), takeover.size(sid)
+        if len(nodes) > 1 and not takeover.storage(takeover.terms.storage).shared:
+            nodes = [node for node in nodes if self._written[node] + size <= takeover.free_space(node)] or nodes
+        node = max(nodes, key=lambda node: self._memory[node])
+        self._memory[node] -= configured_memory(takeover.saved(sid).contents.settings)
+        self._written[node] += size
+        return node
+
+
 def restores(site: Site, model: Inventory) -> dict[str, list[TakeoverSteps]]:
     """Return each tier with its guests in start order. The tier with the shortest RTO is first."""
     takeover = Takeover(site)
-    block, free = takeover.block, free_memory(site.memory())
+    block, room = takeover.block, _Room(takeover)
     own = {GuestId.of(sid).vmid for sid in site.cluster.guests()}
     used = own | {GuestId.of(sid).vmid for sid in (*block.guests, *block.left_out)}
     unused = (number for number in count(takeover.terms.ids[1] + 1) if number not in used)
@@ -46,9 +67,7 @@ def restores(site: Site, model: Inventory) -> dict[str, list[TakeoverSteps]]:
             if obstacle := takeover.obstacle(sid):
                 yield TakeoverSteps(name, remark=obstacle.headline)
                 continue
-            node = max(takeover.nodes_for(sid), key=lambda node: free.get(node, 0))
-            settings = takeover.saved(sid).contents.settings
-            free[node] = free.get(node, 0) - configured_memory(settings)
+            node, settings = room.take(sid), takeover.saved(sid).contents.settings
             number, remark = GuestId.of(sid).vmid, ""
             if number in own:
                 number, remark = next(unused), "the standby has a guest with its number"

@@ -78,6 +78,11 @@ class Contents:
     """Epoch seconds."""
 
     @property
+    def name(self) -> str:
+        """The guest's name; empty if it has none."""
+        return self.settings.get("name") or self.settings.get("hostname", "")
+
+    @property
     def is_template(self) -> bool:
         return self.settings.get("template") == "1"
 

@@ -14,11 +14,12 @@ from dataclasses import dataclass, replace
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import ProtocolError, SiteError
 from pytest_pveha.handles.backup.backups import NOT_OWNER, WRONG_KEY, Backup, Contents
+from pytest_pveha.handles.backup.isolation import new_volumes
 from pytest_pveha.handles.guests import guest_process
 from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.handles.nodes.processor_types import needed_features
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.storage.storages import Defined, volumes
+from pytest_pveha.handles.storage.storages import LVM, Defined, volumes
 from pytest_pveha.observe.site_facts.backups import SEARCHED
 from pytest_pveha.observe.site_facts.guest_needs import Needs
 from pytest_pveha.terms.finding import Finding, define
@@ -113,6 +114,21 @@ class Takeover:
             return start_order(self.saved(sid).contents.settings.get("startup", "")), GuestId.of(sid).vmid
 
         return sorted(sids, key=turn)
+
+    def size(self, sid: str) -> int:
+        """Return the most bytes that the guest's restore takes. On a thin storage, a container takes only its data."""
+        saved = self.saved(sid)
+        backup = saved.usable[0]
+        takes_whole_volumes = self.storage(self.terms.storage).type == LVM
+        if GuestId.of(sid).is_container and not (takes_whole_volumes or backup.is_file):
+            return backup.size
+        return max(backup.size, sum(new_volumes(saved.contents.settings, saved.contents.saved)))
+
+    def free_space(self, node: str) -> int:
+        """Return the free bytes of the storage for the restored disks, as that node sees it."""
+        name = self.terms.storage
+        room = self.site.storages.backups(name).room(name, node)
+        return room.total - room.used if room.active else 0
 
     def nodes_for(self, sid: str) -> list[str]:
         """Return the nodes that have all that the guest needs, apart from room."""

@@ -20,6 +20,7 @@ from pytest_pveha.errors import InventoryError, NotMet, Unreachable
 from pytest_pveha.faults.backup_restore import chosen
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.observe.copies import BOOTS, Original, RestoredCopy, comes_up
+from pytest_pveha.scenario.objectives import drills
 from pytest_pveha.scenario.standby import standby_tier
 from pytest_pveha.sim.world.pbs import DAY
 from tests.support.fake_site import fake
@@ -207,6 +208,8 @@ def test_a_vm_without_an_agent_only_warns():
         ("vm:101", {"scsi1": "ceph:vm-101-disk-1,backup=0,size=500G"}, ["standby-disk-left-out"]),
         ("ct:102", {"mp0": "ceph:vm-102-disk-1,mp=/srv,size=8G"}, ["standby-disk-left-out"]),
         ("vm:101", {"hostpci0": "mapping=gpu"}, ["standby-guest-tied"]),
+        ("vm:101", {"name": "test-box"}, ["standby-other-name"]),
+        ("ct:102", {"hostname": "test-box"}, ["standby-other-name"]),
     ],
 )
 def test_what_a_drill_cant_show_of_a_guest_warns(sid, settings, codes):
@@ -246,6 +249,15 @@ def test_a_tier_may_be_spread_over_the_nodes():
     assert {one.node for one in restores(standby.site, standby.inventory.model)["gold"][:2]} == {"pve1", "pve2"}
 
 
+@pytest.mark.parametrize(
+    ("memory", "found"), [("24 GiB", set()), ("36 GiB", {("standby-too-little-memory", "gold", "rejected")})]
+)
+def test_no_vm_fits_into_the_leftovers_of_two_nodes(memory, found):
+    blocks = {"nodes": {"pve1": {}, "pve2": {}}, "standby": {"guests": GUESTS | {"vm:104": {"tier": "gold"}}}}
+    large = [{"id": sid, "memory": memory} for sid in ("vm:101", "vm:103", "vm:104")]
+    assert Standby(blocks, first_site=large).found() == found
+
+
 def test_disks_that_fit_only_if_they_are_thin_cant_be_judged():
     assert Standby(backup={"space": "20 GiB"}).found() == {("standby-too-little-space", "gold", "inconclusive")}
 
@@ -267,6 +279,22 @@ def test_disks_that_fit_only_if_they_are_thin_cant_be_judged():
 def test_a_wrong_inventory_is_refused(blocks, error):
     with pytest.raises(InventoryError, match=error):
         inventory_of(blocks)
+
+
+@pytest.mark.parametrize(
+    ("blocks", "changed"),
+    [
+        ({"backup": {"storage": "copy", "restore": RESTORE}}, [*GUESTS]),
+        ({"backup": {"storage": "offsite", "restore": RESTORE | {"storage": "shared"}}}, [*GUESTS]),
+        ({"backup": {"storage": "offsite", "restore": RESTORE | {"guests": {}}}}, ["vm:101"]),
+        ({"standby": {"guests": GUESTS, "by_operator": True}}, [*GUESTS]),
+        ({"standby": {"guests": GUESTS | {"ct:102": {"name": "ntp", "tier": "gold"}}}}, ["ct:102"]),
+        ({"standby": {"guests": GUESTS, "left_out": ["vm:130"]}}, []),
+    ],
+)
+def test_a_drill_is_another_if_a_guest_is_restored_or_checked_differently(blocks, changed):
+    before, after = drills(inventory_of()), drills(inventory_of(blocks))
+    assert [sid for sid in GUESTS if before[sid] != after[sid]] == changed
 
 
 # --- init
@@ -341,6 +369,15 @@ def test_the_runbook_has_the_commands_in_order_and_overwrites_no_guest():
         ("gold", 'qmrestore "$(newest offsite 101 vm)" 101 --storage local-lvm && qm start 101'),
         ("silver", 'qmrestore "$(newest offsite 103 vm)" 9010 --storage local-lvm && qm start 9010'),
     ]
+
+
+def test_the_runbook_restores_a_guest_where_its_disks_fit():
+    first = {"id": "ct:102", "memory": "16 GiB", "settings": {"startup": "order=1"}}
+    standby = Standby({"nodes": {"pve1": {}, "pve2": {}}}, first_site=[first])
+    for backup in (*standby.backups("vm:101"), *standby.backups("vm:103")):
+        backup.size = 300 * 2**30
+    assert standby.found() == set()
+    assert {one.node for one in restores(standby.site, standby.inventory.model)["gold"][1:]} == {"pve1", "pve2"}
 
 
 def test_the_runbook_starts_no_guest_with_a_device_of_the_first_site():

@@ -69,13 +69,16 @@ def test_a_drill_with_an_operator_is_recorded_and_repeated_when_it_is_due():
         runbook = (here.folder / "runbook.md").read_text()
         assert runbook.index("that Berlin is off") < runbook.index("pct restore 102") < runbook.index("qm start 101")
 
-        def reasons(days):
+        def reasons(days, inventory=inventory):
             now = datetime.now(UTC) + timedelta(days)
             return why_due(here.reports, inventory, PresentSite(), now, [drill("gold")], []).reasons
 
         assert reasons(30) == []
         assert "tests are repeated within" in reasons(92)[0]
         assert "nothing is due" in here.type("run", SITE, "--if-due", healthy=True).output
+
+        elsewhere = load(here.inventory(blocks | {"backup": BLOCKS["backup"] | {"storage": "copy"}}, **played))
+        assert "restores or checks ct:102, vm:101, vm:103" in reasons(0, elsewhere)[0]
 
         blocks["standby"]["guests"] = BLOCKS["standby"]["guests"] | {"vm:104": {"tier": "gold"}}
         here.inventory(blocks, **played, defects=["standby-sync-stopped"])
