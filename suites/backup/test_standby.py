@@ -13,7 +13,10 @@ from pytest_pveha.observe.copies import comes_up, restored, runs, still_up, unlo
 from pytest_pveha.readiness.copies import apart
 from pytest_pveha.readiness.inside_copies import application
 
-BLAST = "no guest goes down at either site; writing copies at full speed may slow the standby's own guests"
+BLAST = (
+    "no guest goes down at either site; writing copies at full speed may slow the standby's own guests; a sync that "
+    "runs meanwhile fails for the guest that is being restored"
+)
 
 
 def take_over(guest, steps, faults, run, objectives):

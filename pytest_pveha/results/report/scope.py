@@ -47,9 +47,9 @@ def facts(
         proven = sum(one.state == states.PROVEN for one in guests)
         others = f"HA doesn't restart {words.listed(without_ha)}." if without_ha else ""
         value = f"{proven} of {len(guests)}" if guests else "no guest is under HA"
-        yield Fact(
-            "Guests proven to return", value, words.joined(_FORECAST if proven else "", _not_proven(guests), others)
-        )
+        tests_ha = nodes or source.get("come_back")  # a standby's drill measures each guest, and forecasts nothing
+        forecast = _FORECAST if proven and tests_ha else ""
+        yield Fact("Guests proven to return", value, words.joined(forecast, _not_proven(guests), others))
     if source.get("stops") or source.get("stalls"):
         yield _production(source, names)
 

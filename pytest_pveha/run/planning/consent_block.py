@@ -86,7 +86,8 @@ def consent_block(
     yield f"  node_digest: {document['node_digest']}"
     yield "  granted_by:   # who allows it"
     yield "  ticket:   # the change ticket"
-    yield f"  purpose: {purpose}  # {PURPOSES[purpose]}"
+    meaning = PURPOSES[purpose] if model.standby is None else "the drill of each tier"
+    yield f"  purpose: {purpose}  # {meaning}"
     if purpose == NIGHT:
         yield f"  scope: {document['scope']}"
     yield f"  not_before: {begin.isoformat(timespec='seconds')}"

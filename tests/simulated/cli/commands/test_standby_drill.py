@@ -45,6 +45,8 @@ def test_init_describes_a_single_node_as_a_standby_that_can_be_planned(tmp_path)
     consent = planned.out.partition("\nconsent:\n")[2]
     assert "faults: [restore]" in consent, planned.out + planned.err
     assert all(sid in consent for sid in ("vm:101", "ct:102"))
+    assert "purpose: quick  # the drill of each tier" in consent
+    assert "a sync that runs meanwhile fails for the guest" in " ".join(planned.out.split())
 
 
 @pytest.mark.usefixtures("in_process")
