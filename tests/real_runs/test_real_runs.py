@@ -166,3 +166,8 @@ def test_guests_that_stay_down_prove_no_failover(name: str, verdict: str) -> Non
 def test_spared_guests_only_migrated() -> None:
     moved = {sid: stops for sid, stops in judged("17445738").stops.items() if any(stops[:3])}
     assert moved == dict.fromkeys(("vm:101", "vm:102", "vm:103"), (0, 0, 2, True))
+
+
+def test_a_stopped_sync_is_named_as_the_cause() -> None:
+    findings = judged("63287eae").tests["test_tier_taken_over[gold]"]["findings"]
+    assert findings[0]["code"] == "standby-sync-stopped"
