@@ -101,6 +101,6 @@ def test_a_stop_and_a_signal_wait_for_the_command_however_long_it_takes(tmp_path
 def test_the_command_waits_for_a_daily_refresh_of_the_package_lists(tmp_path, monkeypatch, lasts, ending):
     played = Played()
     over = played.site.clock.deadline(lasts)
-    monkeypatch.setattr(NodeUpdated, "work", lambda *_: "" if over.expired() else "apt runs")
+    monkeypatch.setattr(NodeUpdated, "_work_on_node", lambda *_: "" if over.expired() else "apt runs")
     with ending:
         update_of(played, tmp_path).preflight(played.observer)
