@@ -5,11 +5,14 @@ They only warn: a site may be tested half-way through an update, and with any wa
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from pytest_pveha.handles.guests.guest import Nodes
-from pytest_pveha.handles.nodes import watchdog
-from pytest_pveha.observe.answer import Answer, not_there, unless, yes
+from pytest_pveha.handles.nodes import software, watchdog
+from pytest_pveha.observe.answer import Answer, no, not_there, unless, yes
 from pytest_pveha.observe.failover.mobility import unequal_processors
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts import routes
 from pytest_pveha.observe.upkeep import same_version
 from pytest_pveha.passes import in_parallel
 from pytest_pveha.readiness.check import by_subject, check, check_of_nodes
@@ -41,7 +44,11 @@ def _versions(observer: Observer, nodes: Nodes) -> Answer:
     if not site.cluster.proxmox:
         return not_there()
     alike = same_version(compared).ask(observer)
-    if alike.verdict != "yes" or not site.expected_version:
+    if alike.verdict != "yes":
+        return alike
+    if unequal := _unequal_packages(observer.found_software or compared.each(software.installed)):
+        return no("; ".join(unequal))
+    if not site.expected_version:
         return alike
     unexpected = [
         UNEXPECTED_VERSION(version=version, expected=site.expected_version)
@@ -49,6 +56,17 @@ def _versions(observer: Observer, nodes: Nodes) -> Answer:
         if not f"{version}.".startswith(f"{site.expected_version}.")
     ]
     return unless(unexpected, alike)
+
+
+def _unequal_packages(installed: Mapping[str, routes.Software]) -> list[str]:
+    """Name each package that counts for a migration and differs. Proxmox often updates one without pve-manager."""
+    unequal = []
+    for package in routes.PACKAGES:
+        versions = {node: packages[package] for node, packages in installed.items() if package in packages}
+        if len(set(versions.values())) > 1:
+            listed = ", ".join(f"{version} on {node}" for node, version in versions.items())
+            unequal.append(f"{package} is {listed}")
+    return unequal
 
 
 @check_of_nodes(

@@ -11,7 +11,9 @@ from pytest_pveha.cli.describe.storage_blocks import free_range
 from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.handles.backup.backups import Contents
 from pytest_pveha.handles.cluster import configuration
+from pytest_pveha.handles.nodes import software
 from pytest_pveha.observe.failover.evacuation import evacuation
+from pytest_pveha.observe.site_facts import routes
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
 from pytest_pveha.readiness import alike
 from pytest_pveha.readiness.releases import both_ways, releases
@@ -120,3 +122,21 @@ def test_another_version_than_the_inventory_expects_is_a_warning(expected: str, 
     played.site.expected_version = expected
     found = alike._versions.ask(played.observer).findings
     assert [(one.code, one.level) for one in found] == ([("unexpected-version", "warning")] if warns else [])
+
+
+@pytest.mark.parametrize(
+    ("package", "verdict"), [("pve-qemu-kvm", "no"), ("qemu-server", "no"), ("openssh-server", "yes")]
+)
+def test_each_package_that_counts_for_a_migration_is_compared(
+    monkeypatch: pytest.MonkeyPatch, package: str, verdict: str
+) -> None:
+    real, older = software.installed, {"pve2": {package: "1.0-1"}}
+    monkeypatch.setattr(software, "installed", lambda node: real(node) | older.get(node.name, {}))
+    assert alike._versions.ask(Played().observer).verdict == verdict
+
+
+def test_a_run_compares_the_packages_that_it_found() -> None:
+    played = Played()
+    packages = routes.software(played.site, "pve1")
+    played.observer.found_software = {"pve1": packages, "pve2": {**packages, "pve-qemu-kvm": "10.0.2-4"}}
+    assert alike._versions.ask(played.observer).verdict == "no"
