@@ -99,7 +99,7 @@ def _lay_out(site: Site, block: OwnGuests, homes: Sequence[str], *, updating: bo
     if not spots:
         where = ", ".join(homes)
         if any(one != states for one in peers.values()):
-            where += " and on another node of that release"
+            where += " and on another node of that release, so finish the update first"
         raise refusal(NO_STORAGE, f"no shared or replicated storage for new disks is active on {where}")
     members = site.cluster.membership().online.keys()
     guests = []
