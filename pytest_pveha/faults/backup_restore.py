@@ -17,7 +17,7 @@ from pytest_pveha.faults.safety.objections.backups import NEARFULL
 from pytest_pveha.faults.safety.objections.ourselves import AGENT_ASKED, AGENT_USED
 from pytest_pveha.faults.verbs import Faults, FaultScenario, verb
 from pytest_pveha.handles.backup import job_exclusions, restored_guests
-from pytest_pveha.handles.backup.backups import NOT_OWNER, WRONG_KEY, Backup, Backups, Contents
+from pytest_pveha.handles.backup.backups import NOT_OWNER, WRONG_KEY, Backup, Backups, Contents, StorageUsage
 from pytest_pveha.handles.backup.isolation import configured_memory, hazards, isolated, kept_volumes, new_volumes
 from pytest_pveha.handles.backup.restored_guests import UNUSED, TaskState
 from pytest_pveha.handles.cluster import next_id
@@ -405,9 +405,17 @@ def _of_first_site(observer: Observer, guest: Guest) -> Choice:
         raise carrying(NotMet(obstacle.text, obstacle.details), obstacle)
     saved, terms = takeover.saved(guest.sid), takeover.terms
     _note_age(observer, saved.usable[0])
-    node = _roomiest(observer, takeover.nodes_for(guest.sid))
+    nodes = takeover.nodes_for(guest.sid)
+    size = takeover.size(guest.sid) if saved.usable[0].is_file else saved.usable[0].size
+    with_space = [node for node in nodes if _has_space(takeover.usage(node), size)]
+    node = _roomiest(observer, with_space or nodes)
     copy = _id_of_copy(observer, guest, terms, node)
     return Choice(guest, saved.usable[0], copy, node, terms, Original.saved_as(saved.contents.settings), saved.contents)
+
+
+def _has_space(usage: StorageUsage, size: int) -> bool:
+    """Return whether the interlock lets a copy of that size onto the storage."""
+    return usage.active and usage.used + size < NEARFULL * usage.total
 
 
 def _id_of_copy(observer: Observer, guest: Guest, terms: Restore, node: str) -> str:
@@ -557,8 +565,7 @@ def _recovery_node(site: Site, backup: Backup, storage: str) -> str | None:
             continue
         with suppress(SiteError):  # the node lacks one of the storages
             backups = site.storages.backups(source)
-            room = backups.room(storage, node)
-            if room.active and room.used + backup.size < NEARFULL * room.total and backups.room(source, node).active:
+            if _has_space(backups.room(storage, node), backup.size) and backups.room(source, node).active:
                 return node
     return None
 

@@ -24,6 +24,7 @@ from pytest_pveha.terms.expectations import COPY_BOOTS, COPY_RUNS
 from pytest_pveha.terms.finding import carrying, define
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.refusals import COPY_NOT_ISOLATED, RESTORE_DENIED, refusal
+from pytest_pveha.terms.startup import start_delay
 
 _DISK = re.compile(r"(?:scsi|virtio|sata|ide|mp)\d+|rootfs")
 _PASSING = frozenset({"digest", "lock", "parent", "meta"})
@@ -80,6 +81,11 @@ class RestoredCopy:
     """Seconds that each of these checks waits."""
     live: bool = False
     """Whether it starts during its restore, which may still fail then."""
+
+    @property
+    def delay(self) -> int:
+        """Seconds for which the next guest waits after the start of this one, if it is another site's."""
+        return start_delay((self.original.saved or {}).get("startup", ""))
 
 
 def original(observer: Observer, guest: Guest) -> Original:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from itertools import pairwise
 
-from pytest_pveha.errors import Unreachable
+from pytest_pveha.errors import SiteError, Unreachable
 from pytest_pveha.handles.backup.isolation import configured_memory, ties
 from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.handles.site import Site
@@ -227,6 +227,8 @@ class _Tier:
         figures = self._figures(needed, sum(free.values()))
         if not unplaced(needed, free, allowed):
             return yes(figures)
+        if inactive := [node for node in free if not takeover.usage(node).active]:
+            raise SiteError(f"storage {storage.name} isn't active on {', '.join(inactive)}; see `pvesm status` there")
         # ZFS reserves a VM's whole disk unless the storage is sparse (pve-storage 9.1.7, ZFSPoolPlugin.pm)
         reserves_disks = storage.replicable and handle.storage().get("sparse", "0") == "0"
         reserved = {sid: size for sid, size in needed.items() if reserves_disks and GuestId.of(sid).is_vm}

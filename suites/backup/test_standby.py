@@ -31,7 +31,8 @@ def take_over(guest, steps, faults, run, objectives):
         run.check_each(application(copy))
         run.expect(still_up(copy))
 
-    run.claim(takeover_time(guest, until=still_up(copy), after=steps), at_most=objectives.rto)
+    back = takeover_time(guest, until=still_up(copy), after=steps, delay=(runs(copy), copy.delay))
+    run.claim(back, at_most=objectives.rto)
     run.claim(backup_age([guest]), at_most=objectives.rpo)
 
 

@@ -35,6 +35,13 @@ def test_only_a_lost_node_was_tested(run: str, tested: dict[str, str]) -> None:
     assert scope.get("Nodes tested") == ("1 of 3" if tested else None)
 
 
+def test_the_times_of_people_who_practise_arent_kept_as_the_sites() -> None:
+    lines = journal("sites/practised-by-hand")
+    run = entry("run", lines, judge(lines).to_json())
+    assert any("test_dr_practice" in test for test in run.accepted)
+    assert not [one for one in run.samples if one.fault.startswith("power-cut")]
+
+
 @pytest.mark.parametrize("verdict", ["rejected", "inconclusive"])
 def test_a_node_whose_test_was_not_accepted_loses_its_proof_and_keeps_its_turn(verdict: str) -> None:
     history = after({"pve1": "accepted", "pve2": "accepted"}, {"pve1": "not proven", "pve2": verdict})

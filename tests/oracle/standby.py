@@ -35,6 +35,8 @@ class _Restore:
     """When the copy's agent first responded, or its process started if there is none; infinity if neither did."""
     stopped: float
     """When the copy's process ended."""
+    delayed: float
+    """When the delay ``up`` of its option ``startup`` would have let the next guest begin."""
 
 
 def check(command: Command) -> Iterator[Violation]:
@@ -61,7 +63,15 @@ def _restores(command: Command) -> Iterator[_Restore]:
         responded = min((state["at"] for state in states if state["agent"] and kind == "vm"), default=started)
         stopped = min((state["at"] for state in states if state["at"] > started and not state["on"]), default=inf)
         taken = datetime(*map(int, re.findall(r"\d+", archive["time"])), tzinfo=UTC).timestamp() - command.run.epoch
-        yield _Restore(f"{kind}:{archive['number']}", archive["storage"], taken, line["at"], responded, stopped)
+        guest = f"{kind}:{archive['number']}"
+        delayed = started + _delay(command, guest)
+        yield _Restore(guest, archive["storage"], taken, line["at"], responded, stopped, delayed)
+
+
+def _delay(command: Command, guest: str) -> int:
+    played = {one["id"]: one for one in command.inventory.get("simulator", {}).get("first_site", ())}
+    found = re.search(r"up=(\d+)", played.get(guest, {}).get("settings", {}).get("startup", ""))
+    return int(found[1]) if found else 0
 
 
 def _sources(command: Command, restores: list[_Restore]) -> Iterator[Violation]:
@@ -100,9 +110,10 @@ def _truth(claim: Line, restores: list[_Restore], begin: float) -> Spell | None:
     order = [restore.guest for restore in restores]
     if claim["subject"] not in order:
         return None
-    *_, own = so_far = restores[: order.index(claim["subject"]) + 1]
+    *earlier, own = restores[: order.index(claim["subject"]) + 1]
     if claim["measure"] == "backup_age":
-        before = max([begin, *(restore.began for restore in so_far[:-1])])
+        before = max([begin, *(restore.began for restore in earlier)])
         return Spell(before - own.taken - _CLOCKS, own.began - own.taken + _CLOCKS)
-    least = sum(restore.up - restore.began for restore in so_far)
-    return Spell(least, restores[0].began - begin + sum(restore.stopped - restore.began for restore in so_far))
+    least = own.up - own.began + sum(max(one.up, one.delayed) - one.began for one in earlier)
+    most = own.stopped - own.began + sum(max(one.stopped, one.delayed) - one.began for one in earlier)
+    return Spell(least, restores[0].began - begin + most)

@@ -55,6 +55,13 @@ def test_an_untrue_figure_is_noticed(tmp_path, untrue):
     assert drilled(tmp_path, claims=CLAIMS | untrue).broken() == {"claim-untrue"}
 
 
+@pytest.mark.parametrize(("said", "broken"), [(104, {"claim-untrue"}), (382, set()), (404, {"claim-untrue"})])
+def test_a_guests_delay_counts_for_the_next_from_its_start(tmp_path, said, broken):
+    records = drilled(tmp_path, claims=CLAIMS | {("takeover_time", "vm:202"): said})
+    records.inventory["simulator"] = {"first_site": [{"id": "vm:201", "settings": {"startup": "order=1,up=300"}}]}
+    assert records.broken() == broken
+
+
 def test_a_backup_from_another_storage_proves_nothing(tmp_path):
     local = {"vm:201": ARCHIVES["vm:201"].replace("offsite", "pbs1")}
     assert drilled(tmp_path, ARCHIVES | local).broken() == {"false-pass"}

@@ -49,7 +49,8 @@ def propose_standby(source: Source, draft: Draft, person: Person | None) -> bool
     if person is not None and not person.confirm(f"{seen} Is this inventory for taking them over as a standby?"):
         return False
     _drop_ha(draft)
-    others = _other_copies(stored, person)
+    others = _strays(source, stored)
+    others += _other_copies({name: there for name, there in stored.items() if name not in others}, person)
     found = {sid: one for storage in stored if storage not in others for sid, one in stored[storage].items()}
     _put_standby(source, draft, dict(sorted(found.items(), key=lambda pair: GuestId.of(pair[0]).vmid)), others)
     if person is not None and (name := person.ask("What do you call the site on which they run?")):
@@ -70,6 +71,16 @@ def _elsewhere(source: Source, draft: Draft) -> dict[str, dict[str, _Found]]:
             if not all(guest.is_template for guest in found.values()):
                 stored[storage.name] = found
     return stored
+
+
+def _strays(source: Source, stored: dict[str, dict[str, _Found]]) -> list[str]:
+    """Return the storages with vzdump files of at most half as many guests as a backup server that has some of them."""
+    servers = [name for name in stored if source.storages[name].type == PBS]
+
+    def is_stray(files: dict[str, _Found]) -> bool:
+        return any(files.keys() & stored[name].keys() and 2 * len(files) <= len(stored[name]) for name in servers)
+
+    return [name for name, there in stored.items() if name not in servers and is_stray(there)]
 
 
 def _other_copies(stored: dict[str, dict[str, _Found]], person: Person | None) -> list[str]:

@@ -1,6 +1,6 @@
 """The commands by which an operator restores the first site's guests on a standby.
 
-Sources: qmrestore(1), pct(1), and for the columns of ``pvesm list`` pve-storage 9.1.7, CLI/pvesm.pm.
+Sources: qmrestore(1), pct(1), and for the list of backups pve-storage 9.1.7, API2/Storage/Content.pm.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from pytest_pveha.inventory.standby import SCENARIO
 from pytest_pveha.observe.failover.memory import free_memory
 from pytest_pveha.observe.site_facts.standby import Takeover
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.startup import start_delay
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +73,8 @@ def restores(site: Site, model: Inventory) -> dict[str, list[TakeoverSteps]]:
             if number in own:
                 number, remark = next(unused), "the standby has a guest with its number"
             restore, start = _commands(takeover, sid, number)
+            if delay := start_delay(settings.get("startup", "")):
+                start += f" && sleep {delay}"
             tied = tuple(ties(settings))
             yield TakeoverSteps(name, node, restore if tied else f"{restore} && {start}", remark, tied)
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import ProtocolError, SiteError
-from pytest_pveha.handles.backup.backups import NOT_OWNER, WRONG_KEY, Backup, Contents
+from pytest_pveha.handles.backup.backups import NOT_OWNER, WRONG_KEY, Backup, Contents, StorageUsage
 from pytest_pveha.handles.backup.isolation import new_volumes
 from pytest_pveha.handles.guests import guest_process
 from pytest_pveha.handles.guests.guest_devices import hardware
@@ -124,11 +124,15 @@ class Takeover:
             return backup.size
         return max(backup.size, sum(new_volumes(saved.contents.settings, saved.contents.saved)))
 
-    def free_space(self, node: str) -> int:
-        """Return the free bytes of the storage for the restored disks, as that node sees it."""
+    def usage(self, node: str) -> StorageUsage:
+        """Return the size and use of the storage for the restored disks, as that node sees it."""
         name = self.terms.storage
-        room = self.site.storages.backups(name).room(name, node)
-        return room.total - room.used if room.active else 0
+        return self.site.storages.backups(name).room(name, node)
+
+    def free_space(self, node: str) -> int:
+        """Return the free bytes there; 0 if the storage isn't active."""
+        usage = self.usage(node)
+        return usage.total - usage.used if usage.active else 0
 
     def nodes_for(self, sid: str) -> list[str]:
         """Return the nodes that have all that the guest needs, apart from room."""

@@ -40,6 +40,9 @@ OTHER: Final = "another node"
 _REJOINS: Final = 20
 """A node that is back so few seconds after a cut was healed may have booted long before."""
 
+_PRACTICE: Final = "::test_dr_practice"
+"""People decide how long this test takes, so it says nothing about the site's times."""
+
 _MEASURED: Final = {"restore_time": RESTORE}
 """Measure → the phase that it measures."""
 _CLEAN: Final = "all placement groups are active+clean"
@@ -81,7 +84,7 @@ def samples(facts: RunFacts, lines: Iterable[Line], tests: Sequence[Mapping[str,
     for test in facts.tests.values():
         taken += _reboots(test)
         event = test.event or test.id
-        if event in seen or not test.faults:
+        if event in seen or not test.faults or _PRACTICE in test.id:
             continue
         seen.add(event)
         try:
@@ -116,7 +119,7 @@ def _measures(facts: RunFacts, tests: Sequence[Mapping[str, Any]]) -> Iterator[S
         test = facts.tests.get(text(row.get("id")))
         for claim in dicts(row.get("claims")):
             low, high, value = (real(claim.get(key)) for key in ("low", "high", "value"))
-            if test is None or low is None or high is None:
+            if test is None or _PRACTICE in test.id or low is None or high is None:
                 continue
             of = text(claim.get("measure"))
             yield Sample(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
 from dataclasses import replace
 from pathlib import Path
@@ -18,6 +19,7 @@ from pytest_pveha.cli.runbook.standby import restores
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import InventoryError, NotMet, Unreachable
 from pytest_pveha.faults.backup_restore import chosen
+from pytest_pveha.handles.backup.backups import Backups, StorageUsage
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.observe.copies import BOOTS, Original, RestoredCopy, comes_up
 from pytest_pveha.scenario.objectives import drills
@@ -262,6 +264,22 @@ def test_disks_that_fit_only_if_they_are_thin_cant_be_judged():
     assert Standby(backup={"space": "20 GiB"}).found() == {("standby-too-little-space", "gold", "inconclusive")}
 
 
+def test_a_storage_that_isnt_active_isnt_called_too_small(monkeypatch):
+    monkeypatch.setattr(Backups, "room", lambda *_: StorageUsage(False, 0, 0))
+    (finding,) = Standby().findings()
+    assert finding.verdict == "inconclusive"
+    assert "storage local-lvm isn't active on pve1" in finding.text
+
+
+@pytest.mark.parametrize("spacious", ["pve1", "pve2"])
+def test_the_drill_restores_a_guest_where_its_disks_fit(monkeypatch, spacious):
+    def room(self, storage, node):
+        return StorageUsage(True, 100 * 2**30, 0 if node == spacious else 90 * 2**30)
+
+    monkeypatch.setattr(Backups, "room", room)
+    assert choice(Standby({"nodes": {"pve1": {}, "pve2": {}}}), "vm:101").node == spacious
+
+
 # --- the inventory
 
 
@@ -343,6 +361,26 @@ def test_init_doesnt_take_the_first_sites_server_for_the_copy(monkeypatch):
     assert proposed(standby, fake(Person, confirm=True, ask="berlin"))[1].get("backup", "storage") == "berlin"
 
 
+def test_init_doesnt_take_a_stray_file_for_the_copy(monkeypatch):
+    standby = Standby(backup={"others": {"nas": []}})
+    pbs, get = standby.world.pbs, standby.api.get
+    stray = replace(standby.backups("vm:101")[0], time=standby.backups("vm:101")[0].time - 4 * DAY)
+    stored = {"offsite": pbs.snapshots, "nas": [stray]}
+    pbs.snapshots = [*pbs.snapshots, stray]
+    monkeypatch.setattr(pbs, "on", stored.get)
+
+    def with_nfs(path, **params):
+        reply = get(path, **params)
+        for row in reply.value if path == "/storage" else ():
+            row |= {"type": "nfs"} if row["storage"] == "nas" else {}
+        return reply
+
+    monkeypatch.setattr(standby.api, "get", with_nfs)
+    _, draft = proposed(standby)
+    assert draft.get("backup", "storage") == "offsite"
+    assert "nas" in draft.guesses["backup", "storage"]
+
+
 def test_a_cluster_becomes_a_standby_only_if_somebody_says_so():
     standby = Standby({"nodes": {"pve1": {}, "pve2": {}, "pve3": {}}})
     for person in (None, fake(Person, confirm=False)):
@@ -386,14 +424,24 @@ def test_the_runbook_starts_no_guest_with_a_device_of_the_first_site():
     assert (tied.command, tied.tied) == ('qmrestore "$(newest offsite 101 vm)" 101 --storage local-lvm', ("hostpci0",))
 
 
-def test_the_runbook_finds_the_newest_complete_backup_of_the_right_kind():
-    listed = """Volid Format Type Size VMID
-offsite:backup/ct/102/2026-12-30T02:00:00Z pbs-ct backup 900 102
-offsite:backup/ct/102/2026-12-31T02:00:00Z pbs-ct backup 900 102
-offsite:backup/ct/102/2027-01-01T02:00:00Z pbs-ct backup 1 102
-offsite:backup/vm/102/2026-03-01T02:00:00Z pbs-vm backup 900 102"""
+def test_the_runbook_waits_for_a_guests_delay():
+    standby = saved_with("vm:101", startup="order=2,up=90")
+    assert restores(standby.site, standby.inventory.model)["gold"][1].command.endswith("qm start 101 && sleep 90")
+
+
+def test_the_runbook_finds_the_newest_usable_backup_of_the_right_kind():
+    def row(name, **more):
+        return {"volid": f"offsite:backup/{name}T02:00:00Z", "format": f"pbs-{name[:2]}", "size": 900, **more}
+
+    listed = [
+        row("ct/102/2026-12-30"),
+        row("ct/102/2026-12-29"),
+        row("ct/102/2026-12-31", verification={"state": "failed"}),
+        row("ct/102/2027-01-01", size=1),
+        row("vm/102/2026-03-01", verification={"state": "ok"}),
+    ]
     template = Path(runbook.__file__).with_name("standby.md.j2").read_text()
-    (function,) = (line for line in template.splitlines() if "newest()" in line)
-    script = f"pvesm() {{ echo '{listed}'; }}\n{function}\nnewest offsite 102 ct; newest offsite 102 vm"
+    (function,) = (block for block in template.split("\n\n") if "newest()" in block)
+    script = f"pvesh() {{ echo '{json.dumps(listed)}'; }}\n{function}\nnewest offsite 102 ct; newest offsite 102 vm"
     found = subprocess.run(["sh", "-c", script], capture_output=True, text=True, check=True).stdout.split()
-    assert found == ["offsite:backup/ct/102/2026-12-31T02:00:00Z", "offsite:backup/vm/102/2026-03-01T02:00:00Z"]
+    assert found == [listed[0]["volid"], listed[-1]["volid"]]

@@ -54,6 +54,7 @@ def test_a_drill_with_an_operator_is_recorded_and_repeated_when_it_is_due():
     with whole_run.place() as here:
         blocks = BLOCKS | {"standby": BLOCKS["standby"] | {"by_operator": True}}
         played = PLAYED | {"operator": {"reaction_seconds": 100, "answer_seconds": 20}}
+        played["first_site"] = [{"id": "ct:102", "settings": {"startup": "order=1,up=300"}}]
         inventory = load(here.inventory(blocks, **played))
         here.type("run", SITE, "--if-due", healthy=True)
         assert [line["archive"].split("/")[2] for line in here.truth if "archive" in line] == ["102", "101", "103"]
@@ -64,7 +65,7 @@ def test_a_drill_with_an_operator_is_recorded_and_repeated_when_it_is_due():
         record = record_of(here)
         assert record["completeness"]["complete"]
         times = {row["guest"]: row["rto"]["high"] for row in record["standby"]["guests"]}
-        assert 3 * 120 < times["ct:102"] < times["vm:101"] < times["vm:103"]
+        assert 3 * 120 < times["ct:102"] < times["vm:101"] - 300 < times["vm:103"] - 300
         assert all(6 * 3600 < row["rpo"]["high"] < 7 * 3600 for row in record["standby"]["guests"])
 
         here.type("runbook", SITE, "--output", "runbook.md", healthy=True)
