@@ -104,7 +104,8 @@ class Server:
                 threading.Thread(target=self._serve, args=(sock,), daemon=True).start()
 
     def _serve(self, sock: socket.socket) -> None:
-        with contextlib.suppress(OSError, ValueError):
+        with contextlib.suppress(OSError, ValueError), sock:
+            sock.getpeername()  # it fails if the client has reset the connection, and wrap_socket would then leak
             tls = self._context.wrap_socket(sock, server_side=True)
             self._open.append(tls)
             with tls, tls.makefile("rb") as lines:
