@@ -62,6 +62,15 @@ def test_an_unlisted_guest_that_loses_its_network_goes_back_and_none_follows(kin
     assert (night.world.guest_answering(110), night.end()) == (True, [])
 
 
+def test_no_guest_follows_one_that_freezes_on_its_way_home():
+    night = Night(guest(110), guest(111))
+    night.empty()
+    night.truth.clear()
+    night.on_arrival(lambda one, node: one.vmid != TEST_GUEST and node == HOME and freeze(one))
+    night.end()
+    assert len({110, 111}.intersection(night.told("guest_migrated"))) == 1
+
+
 def test_a_vlan_that_is_missing_on_one_node_cuts_off_one_guest():
     tagged = {vmid: {"net0": f"virtio=BC:24:11:00:01:{vmid - 100},bridge=vmbr0,tag=20"} for vmid in range(112, 118)}
     night = Night(*(guest(vmid, ha=vmid in tagged) for vmid in range(110, 118)), config=tagged, links=2)

@@ -131,6 +131,15 @@ def test_a_dead_node_keeps_only_its_own_undos_open():
     assert (night.heal(), {night.where(vmid) for vmid in ALL}, settings(night)) == ([], {HOME}, AS_FOUND)
 
 
+def test_ha_does_not_get_a_guest_with_local_disks_back_while_its_node_is_dead():
+    night = Night(local(113, ha=True))
+    night.empty()
+    night.gate.kill(HOME)
+    night.gate.play(240)
+    assert night.end()
+    assert night.resource("vm:113")["state"] == "ignored"
+
+
 def test_guests_start_first_and_one_that_cannot_holds_up_no_other_undo():
     night = mixed()
     night.empty()
