@@ -135,10 +135,11 @@ class Partition(Fault):
         down."""
         if self.brief or self.pair:
             return self._links_down(observer)
-        votes = {}
-        # these answers time the minority's loss of quorum, so it doesn't wait for questions to the others
+        # These answers time a loss of quorum. So each look asks all that may lose it, and the others only afterwards.
+        nodes = observer.site.nodes
+        votes = {name: observer.votes(nodes[name]) for name in self._may_lose_quorum}
         for name in (*self.cut_off, *self.rest):
-            counted = votes[name] = observer.votes(observer.site.nodes[name])
+            counted = votes[name] if name in votes else observer.votes(nodes[name])
             size = 1 if self.apart and name in self.cut_off else len(self._side(name))
             if counted.nodes > size:
                 return no(f"{name} still counts {counted.nodes} nodes, and its side has {size}")

@@ -36,6 +36,13 @@ def test_only_the_minority_is_asked_until_it_has_noticed_the_cut() -> None:
     assert asked == ["n3"]
 
 
+def test_both_halves_are_asked_each_time_because_either_may_lose_quorum() -> None:
+    asked: list[str] = []
+    split = Partition("pveha-0a1b2c3d-partition-1", ("n1",), ("n2",), (), halves=True)
+    assert split.took_effect(site({"n1": 2, "n2": 2}, asked)).verdict == "no"
+    assert sorted(asked) == ["n1", "n2"]
+
+
 def test_the_minority_loses_quorum_when_it_says_so_and_the_effect_needs_all_nodes() -> None:
     members = {"n1": 2, "n2": 3, "n3": 1}
     observer = site(members, [])
