@@ -98,6 +98,8 @@ class Run:
         target = params.get("sid") or params.get("node") or params.get("victim") or ""
         takes_down = frozenset(about.get("down") or ())
         reaches = takes_down.union([target], about.get("of", ()), params.get("nodes", ()), params.get("cut_off", ()))
+        if params.get("halves"):  # the quorum device chooses the half that resets itself
+            reaches |= frozenset(params["rest"])
         kind = re.sub(rf"-({re.escape(target)}|\d+(-trial)?)$", "", data["fault"])
         spell = Spell(self.at(planned), min(closes, default=inf))
         return Fault(kind, planned["test"], target, reaches, takes_down, spell)
