@@ -29,7 +29,7 @@ class Standby(Block):
     """What this cluster takes over if the first site is lost."""
 
     first_site: Label = "the first site"
-    """What the runbook and the record call the site on which the guests normally run."""
+    """The name of the site where the guests normally run. The runbook and the record use it."""
     guests: Annotated[Mapping[GuestIdText, StandbyGuest], Field(min_length=1)]
     """The guests to take over, by their ids at the first site. Their backups arrive on `backup.storage`."""
     left_out: tuple[GuestIdText, ...] = ()

@@ -33,7 +33,7 @@ E = TypeVar("E", bound=BaseException)
 
 
 class Premise(Flag):
-    """What a test relies on, and a finding can disprove. ``run/selection/hazards.py`` has the words for each."""
+    """Something that a test relies on, such as a working watchdog. A finding can disprove it."""
 
     NOTHING = 0
     HEALED = auto()

@@ -86,7 +86,7 @@ def _strays(source: Source, stored: dict[str, dict[str, _Found]]) -> list[str]:
 def _other_copies(stored: dict[str, dict[str, _Found]], person: Person | None) -> list[str]:
     """Return the storages that don't count, because the standby's own has backups of the same guests.
 
-    One of them may be the first site's server, which would hide a dead sync. A copy is never ahead of that.
+    One of them may be the first site's own server. It has new backups even if the sync is dead, so it must not count.
     """
     copies = Counter(sid for there in stored.values() for sid in there)
     rivals = [name for name, there in stored.items() if any(copies[sid] > 1 for sid in there)]

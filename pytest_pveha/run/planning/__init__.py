@@ -1,4 +1,4 @@
-"""What a run would do and needs: the preview of its plan, the consent block, and the questions before it begins.
+"""Work out a run's plan and its consent block, and check beforehand that the site has what the run needs.
 
 It may import ``run``, ``run.selection``, ``run.forecast`` and the layers below.
 """

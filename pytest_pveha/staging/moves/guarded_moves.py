@@ -67,7 +67,7 @@ class GuardedMoves:
         self.moved = LaterWatch(self._observer)
 
     def prepare(self, row: GuestRow, target: str, group: str = "") -> PlannedMove:
-        """Return the planned move of a running guest. Raises SiteError."""
+        """Plan how a running guest moves to the target. Raises SiteError if the site doesn't respond."""
         self._observer.keep_lease()
         return planned_moves.prepare(self._observer, row, target, self._rtos.get(row.sid, math.inf), group)
 
