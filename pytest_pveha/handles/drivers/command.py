@@ -11,7 +11,7 @@ from pytest_pveha.clock import Clock
 from pytest_pveha.errors import ProtocolError, PvehaError, Unreachable
 from pytest_pveha.handles.driver import PduDriver, Place
 from pytest_pveha.handles.pdu import FromNodes
-from pytest_pveha.handles.wire import redaction
+from pytest_pveha.handles.wire import redaction, transcript
 from pytest_pveha.inventory.base import Block
 from pytest_pveha.inventory.secrets import SecretRef
 from pytest_pveha.inventory.values import Argv, PositiveDuration
@@ -94,8 +94,12 @@ class CommandPdu:
     def _run(self, verb: str) -> str:
         who = f"the PDU command {verb} of {self._node}"
         login = {name: os.environ[name] for name in self._variables if name in os.environ}
+        # arguments and output stay out of the transcript: they may hold a login that we don't know
+        request = f"{verb} (by {self._commands[verb][0]})"
         try:
-            ended = run_command(self._commands[verb], self._clock.deadline(self._timeout), environment=login)
+            with transcript.Call(self._clock, "pdu", self._node, request, changes=verb != "status") as call:
+                ended = run_command(self._commands[verb], self._clock.deadline(self._timeout), environment=login)
+                call.exited(ended.status)
         except OSError as error:
             raise ProtocolError(f"{who} cannot be run: {error.strerror}; look at nodes.{self._node}.pdu") from None
         if ended.status is None:

@@ -22,7 +22,7 @@ from pytest_pveha.errors import ProtocolError, SiteError, Unreachable
 from pytest_pveha.handles.bmc import NOT_INSTALLED, Bmc, NodeCommands, PowerCommand, PowerOnly, PowerReading
 from pytest_pveha.handles.driver import BmcDriver, Place
 from pytest_pveha.handles.shell import quote
-from pytest_pveha.handles.wire import redaction
+from pytest_pveha.handles.wire import redaction, transcript
 from pytest_pveha.inventory.secrets import SecretRef
 from pytest_pveha.inventory.values import PositiveDuration
 from pytest_pveha.site_commands import CommandEnd, run_command
@@ -290,8 +290,12 @@ class AgentPower(PowerOnly):
         )
 
     def _run(self, action: str, lines: str, deadline: Deadline) -> CommandEnd:
+        request = " ".join(re.findall(r"^(?:action|plug)=.*", lines, re.MULTILINE))  # other options may be secret
+        changes = action in _ACTIONS.values()
         try:
-            ended = run_command([_installed(self.program) or self.program], deadline, text=lines)
+            with transcript.Call(self._clock, "agent", self._who, request, changes=changes) as call:
+                ended = run_command([_installed(self.program) or self.program], deadline, text=lines)
+                call.exited(ended.status, ended.output, ended.errors, good=(0, OFF) if action == "status" else (0,))
         except OSError as error:
             raise ProtocolError(f"{self._who} cannot be run: {error.strerror}") from None
         if ended.status is None:

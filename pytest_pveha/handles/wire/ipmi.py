@@ -28,7 +28,7 @@ from typing import Any, TypeVar
 from pytest_pveha import linux
 from pytest_pveha.clock import SECOND, Clock, Deadline, Instant
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, TimedOut, Unreachable
-from pytest_pveha.handles.wire import ipmi_commands
+from pytest_pveha.handles.wire import ipmi_commands, transcript
 from pytest_pveha.handles.wire.bmc import AfterOutage, BmcAccess, NodeCommands, PowerCommand, PowerReading, SelEntry
 from pytest_pveha.handles.wire.bmc_login import Login, RefusedLogins
 from pytest_pveha.handles.wire.ipmi_cipher import cipher_zero_opens
@@ -51,7 +51,6 @@ TOOL_FAREWELL_SECONDS = 1.0
 STARTED_WITHIN = 30.0
 """Real seconds in which pyghmi must be loaded and a helper started; a backstop."""
 
-_CONTROL: dict[PowerCommand, int] = {"off": 0, "on": 1, "cycle": 2, "reset": 3, "soft": 5}
 _SUITES = (17, 3)
 """The cipher suites to try, the better first: newer BMCs allow only 17, older ones know only 3."""
 _ATTEMPTS = 3
@@ -267,6 +266,7 @@ class IpmiBmc:
     ) -> None:
         self._address = address
         self._port = port
+        self._who = f"BMC {address}:{port}"
         self._user = user
         self._login = Login(address, port, user, password, refusals or RefusedLogins(clock))
         self._clock = clock
@@ -321,7 +321,7 @@ class IpmiBmc:
         def control(ask: Ask) -> None:
             ask(CHASSIS, CHASSIS_STATUS)  # a session that still answers a question will also take the command
             call.sent = True
-            ask(CHASSIS, CHASSIS_CONTROL, _CONTROL[command], once=True)
+            ask(CHASSIS, CHASSIS_CONTROL, ipmi_commands.CONTROL[command], once=True)
 
         with self._bounded(deadline) as call:
             self._use(call, control)
@@ -331,7 +331,9 @@ class IpmiBmc:
 
         The keys: guid (the system's), device_guid (the BMC's own), manufacturer, product, firmware, mac, ip.
         """
-        return self._read(deadline, ipmi_commands.identity)
+        identity = self._read(deadline, ipmi_commands.identity)
+        transcript.note_bmc(self._who, identity)
+        return identity
 
     def sel(self, deadline: Deadline) -> tuple[SelEntry, ...]:
         """Return the system event log, oldest entry first."""
@@ -351,7 +353,10 @@ class IpmiBmc:
 
     def cipher_zero(self, deadline: Deadline) -> bool:
         """Return whether cipher suite 0 lets our user in without a password."""
-        return cipher_zero_opens(self._address, self._port, self._user, self._clock, deadline)
+        with transcript.Call(self._clock, "ipmi", self._who, f"log in as {self._user} with cipher suite 0") as logged:
+            opens = cipher_zero_opens(self._address, self._port, self._user, self._clock, deadline)
+            logged.answered("accepted" if opens else "refused, as it should be")
+        return opens
 
     def close(self) -> None:
         """Close every session at the BMC, if that still listens, and end the processes. Running calls fail."""
@@ -443,15 +448,17 @@ class IpmiBmc:
                 return result
 
     def _open(self, child: IpmiSession) -> None:
-        child.ask(
-            op="open",
-            address=self._address,
-            port=self._port,
-            user=self._user,
-            password=self._login.password(),
-            privilege=PRIVILEGES[self._privilege],
-            cipher=self._cipher,
-        )
+        with transcript.Call(self._clock, "ipmi", self._who, f"log in as {self._user} ({self._privilege})") as logged:
+            child.ask(
+                op="open",
+                address=self._address,
+                port=self._port,
+                user=self._user,
+                password=self._login.password(),
+                privilege=PRIVILEGES[self._privilege],
+                cipher=self._cipher,
+            )
+            logged.answered("ok")
         self._login.accepted()
 
     def _new_child(self) -> IpmiSession:
@@ -485,14 +492,32 @@ class IpmiBmc:
         if not self._by_tool:
             call.via = NEW_SESSION if fresh else SESSION
             try:
-                return self._on_session(call, lambda child: use(partial(_command, child)), fresh=fresh)
+                return self._on_session(call, lambda child: use(self._logged(partial(_command, child))), fresh=fresh)
             except Refused as refusal:
                 if refusal.kind not in ("start", "suite", "protocol") or call.sent or shutil.which("ipmitool") is None:
                     raise
                 _log.info("%r: pyghmi cannot be used (%s), ipmitool takes over", self, refusal.text)
                 self._by_tool = True
         call.via = IPMITOOL
-        return use(partial(self._tool, call))
+        return use(self._logged(partial(self._tool, call)))
+
+    def _logged(self, ask: Ask) -> Ask:
+        """Return a function like ``ask`` that also writes each command into the transcript."""
+
+        def ask_and_log(netfn: int, command: int, *data: int, once: bool = False) -> list[int]:
+            request = ipmi_commands.described(netfn, command, data)
+            changes = (netfn, command) == (CHASSIS, CHASSIS_CONTROL)
+            with transcript.Call(self._clock, "ipmi", self._who, request, changes=changes) as logged:
+                try:
+                    answer = ask(netfn, command, *data, once=once)
+                except Refused as refusal:
+                    if refusal.kind == "completion":
+                        logged.answered(f"completion code {refusal.code:#04x}: {refusal.text}", failed=True)
+                    raise
+                logged.answered("ok", bytes(answer).hex(" "))
+            return answer
+
+        return ask_and_log
 
     # ipmitool
 

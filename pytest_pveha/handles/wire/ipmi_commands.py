@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Protocol
 from uuid import UUID
 
-from pytest_pveha.handles.wire.bmc import AfterOutage, BmcAccess, SelEntry, boot_flags
+from pytest_pveha.handles.wire.bmc import AfterOutage, BmcAccess, PowerCommand, SelEntry, boot_flags
 from pytest_pveha.handles.wire.ipmi_sel import FIRST, LAST, MOST_ENTRIES, RECORD_LENGTH, decoded
 from pytest_pveha.handles.wire.ipmi_words import LACKS_PRIVILEGE, Refused
 
@@ -14,6 +14,20 @@ CHASSIS, APPLICATION, STORAGE, TRANSPORT = 0x00, 0x06, 0x0A, 0x0C
 """Network functions."""
 
 CHASSIS_STATUS, CHASSIS_CONTROL = 0x01, 0x02
+CONTROL: dict[PowerCommand, int] = {"off": 0, "on": 1, "cycle": 2, "reset": 3, "soft": 5}
+
+_NAMES = {
+    (CHASSIS, CHASSIS_STATUS): "Get Chassis Status",
+    (CHASSIS, 0x06): "List Power Restore Policies",
+    (CHASSIS, 0x09): "Get System Boot Options",
+    (APPLICATION, 0x01): "Get Device ID",
+    (APPLICATION, 0x08): "Get Device GUID",
+    (APPLICATION, 0x37): "Get System GUID",
+    (APPLICATION, 0x44): "Get User Access",
+    (APPLICATION, 0x46): "Get User Name",
+    (STORAGE, 0x43): "Get SEL Entry",
+    (TRANSPORT, 0x02): "Get LAN Configuration Parameters",
+}
 
 _BOOT_FLAGS = 5
 _NOT_PRESENT = 0xCB
@@ -32,6 +46,16 @@ class Ask(Protocol):
         Args:
             once: never send it a second time, even if no answer comes.
         """
+
+
+def described(netfn: int, command: int, data: tuple[int, ...]) -> str:
+    """Return a command's name, and its bytes as ``ipmitool raw`` takes them."""
+    name = _NAMES.get((netfn, command), "command")
+    for word, code in CONTROL.items():
+        if (netfn, command, *data) == (CHASSIS, CHASSIS_CONTROL, code):
+            name = f"chassis power {word}"
+    raw = " ".join(f"{byte:#04x}" for byte in (netfn, command, *data))
+    return f"{name} (raw {raw})"
 
 
 def identity(ask: Ask) -> dict[str, str]:

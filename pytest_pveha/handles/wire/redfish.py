@@ -26,7 +26,7 @@ from sushy.connector import Connector
 
 from pytest_pveha.clock import Clock, Deadline
 from pytest_pveha.errors import AuthRefused, ProtocolError, PvehaError, SiteError, TimedOut, Unreachable, UsageError
-from pytest_pveha.handles.wire import redaction
+from pytest_pveha.handles.wire import redaction, transcript
 from pytest_pveha.handles.wire.bmc import (
     NO_OVERRIDE,
     AfterOutage,
@@ -190,7 +190,9 @@ class RedfishBmc:
 
         The keys: uuid and serial (the system's), manufacturer, product, firmware, mac, ip.
         """
-        return self._call(deadline, lambda service: service.identity())
+        identity = self._call(deadline, lambda service: service.identity())
+        transcript.note_bmc(self.who, identity)
+        return identity
 
     def sel(self, deadline: Deadline) -> tuple[SelEntry, ...]:
         """Return the system event log, oldest entry first."""
@@ -281,6 +283,8 @@ class _Once(Connector):  # type: ignore[misc]
 
     def __init__(self, bmc: RedfishBmc, line: KeptConnection) -> None:
         super().__init__(bmc.url)
+        self._who = bmc.who
+        self._clock = bmc._clock
         self._server_side_retries = 1  # sushy's name for attempts
         self._session.auth = bmc.login
         self._session.trust_env = False  # no proxy, no .netrc, no REQUESTS_CA_BUNDLE
@@ -290,9 +294,16 @@ class _Once(Connector):  # type: ignore[misc]
         )
 
     def _op(self, method: str, path: str = "", data: Any = None, headers: Any = None, **_: Any) -> requests.Response:
-        answer: requests.Response = super()._op(
-            method, path, data, headers, timeout=BACKSTOP, server_side_retries_left=0, allow_reauth=False
-        )
+        request = f"{method} {path} {json.dumps(data)}" if data else f"{method} {path}"
+        with transcript.Call(self._clock, "redfish", self._who, request, changes=method != "GET") as call:
+            try:
+                answer: requests.Response = super()._op(
+                    method, path, data, headers, timeout=BACKSTOP, server_side_retries_left=0, allow_reauth=False
+                )
+            except exceptions.HTTPError as refusal:
+                call.answered(f"HTTP {int(refusal.status_code)}", refusal.body, failed=True)
+                raise
+            call.answered(f"HTTP {answer.status_code}", answer.content)
         return answer
 
     def fresh(self) -> None:
