@@ -22,6 +22,7 @@ SITES = {
     "db7284c": ("two-nodes-no-bmc", "practice"),
     "a6ed539": ("office", "prod"),
     "58f7dd6e": ("office", "pveha-demo"),
+    "cd5e6294": ("office", "pveha-demo"),
 }
 """The names of the site and of the cluster on which each release made its runs."""
 
@@ -42,7 +43,8 @@ def unpacked(archive: Path, place: Path) -> Path:
     """The oldest run folder in that archive, in ``place``."""
     place.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory() as everything:
-        oldest = min(unpack(archive, Path(everything)).rglob("journal.jsonl")).parent
+        runs = [journal.parent for journal in unpack(archive, Path(everything)).rglob("journal.jsonl")]
+        oldest = min(runs, key=lambda run: run.name)
         return Path(shutil.move(oldest, place))
 
 

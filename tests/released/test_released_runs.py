@@ -40,11 +40,15 @@ PROVEN = {
         ("clean-reboot", "pve1"), ("guest-restored", "vm:101"), ("osd-killed", "pve1"), ("osd-lost", "pve2"),
         ("partition", "pve1"), ("power-cut", "pve1"),
     },
+    "cd5e6294": {
+        ("clean-reboot", "pve1"), ("guest-restored", "vm:101"), ("osd-killed", "pve1"), ("osd-lost", "pve2"),
+        ("partition", "pve1"), ("power-cut", "pve1"),
+    },
 }  # fmt: skip
 """What the oldest sealed run of each release proves."""
-ACCEPTED = {"24db915": 8, "072e436": 4, "db7284c": 6, "a6ed539": 7, "58f7dd6e": 9}
+ACCEPTED = {"24db915": 8, "072e436": 4, "db7284c": 6, "a6ed539": 7, "58f7dd6e": 9, "cd5e6294": 9}
 """How many tests it accepted."""
-EVENTS = {"24db915": 0, "072e436": 2, "db7284c": 2, "a6ed539": 2, "58f7dd6e": 2}
+EVENTS = {"24db915": 0, "072e436": 2, "db7284c": 2, "a6ed539": 2, "58f7dd6e": 2, "cd5e6294": 2}
 """How many events they shared."""
 
 
