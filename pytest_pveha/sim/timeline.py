@@ -61,6 +61,12 @@ class Timeline:
         self.now = event.when
         event.act()
 
+    def skip(self, seconds: int) -> None:
+        """Let that time pass without an event. All future events happen that much later."""
+        self.now += seconds * SECOND
+        for event in self._heap:
+            event.when += seconds * SECOND
+
     def run_until(self, when: int) -> None:
         """Play everything up to and including ``when``, and set the time to it."""
         while (upcoming := self.next_time()) is not None and upcoming <= when:

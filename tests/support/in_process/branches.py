@@ -23,8 +23,7 @@ def fork(folder: Path, seconds: float) -> int | None:
     aside = folder.rename(folder.with_name(f"{folder.name}-trunk"))
     gc.freeze()  # otherwise the branch's collector would copy all shared memory
     if (branch := os.fork()) == 0:
-        shutil.copytree(aside, folder, symlinks=True, ignore=shutil.ignore_patterns("baton"))
-        descriptors.move_over(aside, folder)
+        continue_in_copy(aside, folder)
         for site in HOST.sites.values():
             site.announce()
         return None
@@ -35,6 +34,12 @@ def fork(folder: Path, seconds: float) -> int | None:
     shutil.rmtree(folder)
     aside.rename(folder)
     return os.waitstatus_to_exitcode(status)
+
+
+def continue_in_copy(original: Path, copy: Path) -> None:
+    """Copy the folder without its sockets, and let this process write its open files there."""
+    shutil.copytree(original, copy, symlinks=True, ignore=shutil.ignore_patterns("baton", "resident"))
+    descriptors.move_over(original, copy)
 
 
 def forget_trunk() -> None:

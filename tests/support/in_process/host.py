@@ -61,6 +61,8 @@ class Host(process.ProcessHost):
         self.sites: dict[Path, Site] = {}
         """The running ones, by their runtime directories."""
         self.supervisors: list[Supervisor] = []
+        self.owner: int | None = None
+        """The process of the test for which the site outlives all commands; see ``lasting_site``."""
 
     def launch(self, inventory: InventoryFile, runtime: Path, speed: float | None) -> None:
         if speed:
@@ -80,6 +82,8 @@ class Host(process.ProcessHost):
         return here.clock
 
     def stop(self, site: Embedded) -> None:
+        if self.owner is not None:
+            return
         if self.sites.pop(site.runtime, None) is None:
             super().stop(site)
         else:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import os
+import select
 import socket
 import sys
 from collections.abc import Mapping
@@ -15,12 +16,15 @@ from typing import Any, NoReturn
 
 from _pytest.assertion.rewrite import AssertionRewritingHook
 
+from pytest_pveha import linux
 from tests.support import warm_start
-from tests.support.in_process import commands, descriptors
+from tests.support.in_process import branches, commands, descriptors
 from tests.support.in_process.host import HOST
 
 FORSAKEN = 900
 """Real seconds after which a site stops waiting. Its test ends it long before, unless that test was killed."""
+BRANCH = "branch"
+"""In place of a module: set this site and its folder aside, and go on with a copy of both."""
 
 
 def serve(order: Mapping[str, Any]) -> NoReturn:
@@ -29,11 +33,14 @@ def serve(order: Mapping[str, Any]) -> NoReturn:
     caller = None
     while True:
         imported = set(sys.modules)
-        code = commands.run(order["module"], order["words"])
-        commands.supervise()
-        sys.stdout.flush()
-        sys.stderr.flush()
-        listener = _fork_successor() if HOST.sites else None
+        if order["module"] == BRANCH:
+            code, listener = 0, _fork_trunk_and_branch(Path(order["cwd"]), Path(order["words"][0]))
+        else:
+            code = commands.run(order["module"], order["words"])
+            commands.supervise()
+            sys.stdout.flush()
+            sys.stderr.flush()
+            listener = _fork_successor() if HOST.sites else None
         if listener is None:
             if caller is not None:
                 caller.send(b"%d" % code)
@@ -42,6 +49,15 @@ def serve(order: Mapping[str, Any]) -> NoReturn:
             caller.close()
         _forget_tests(imported)
         caller, order = _next_order(listener)
+
+
+def _fork_trunk_and_branch(folder: Path, aside: Path) -> socket.socket | None:
+    """Fork two successors. The trunk's socket moves aside with its folder, so it gets no order until that is back."""
+    if (listener := _fork_successor()) is not None:
+        return listener
+    folder.rename(aside)
+    branches.continue_in_copy(aside, folder)
+    return _fork_successor()
 
 
 def _fork_successor() -> socket.socket | None:
@@ -69,12 +85,20 @@ def _forget_tests(imported: set[str]) -> None:
             del sys.modules[name]
 
 
-def _next_order(listener: socket.socket) -> tuple[socket.socket, dict[str, Any]]:
-    listener.settimeout(FORSAKEN)
-    try:
-        caller, _ = listener.accept()
-    except TimeoutError:
+def _next_caller(listener: socket.socket) -> socket.socket:
+    """Wait for the next command. End this process if none can come any more."""
+    if HOST.owner is None:
+        ready, _, _ = select.select([listener], [], [], FORSAKEN)
+    else:
+        with os.fdopen(linux.pidfd_open(HOST.owner)) as owner_ends:
+            ready, _, _ = select.select([listener, owner_ends], [], [])
+    if listener not in ready:
         os._exit(1)
+    return listener.accept()[0]
+
+
+def _next_order(listener: socket.socket) -> tuple[socket.socket, dict[str, Any]]:
+    caller = _next_caller(listener)
     Path(listener.getsockname()).unlink()
     listener.close()
     text, streams, _, _ = socket.recv_fds(caller, 1 << 20, 3)
