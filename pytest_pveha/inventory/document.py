@@ -181,7 +181,7 @@ def _bytes(path: Path) -> bytes:
         descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
     except FileNotFoundError:
         raise InventoryError(
-            f"{name}: there is no such file; name your inventory, or try inventories/sim-3node.yml"
+            f"{name}: there is no such file; name your inventory, or create one with `pveha init`"
         ) from None
     except (OSError, ValueError) as error:
         raise InventoryError(f"{name}: cannot be read: {_why(error)}; expected a readable YAML file") from None
@@ -207,13 +207,20 @@ def _why(error: Exception) -> str:
     return (error.strerror or type(error).__name__) if isinstance(error, OSError) else "not a usable file name"
 
 
+def encoding_of(raw: bytes) -> str:
+    """Return the file's codec, which keeps a byte order mark. Editors on Windows may save in UTF-16."""
+    if raw.startswith((b"\xfe\xff", b"\0")):
+        return "utf-16-be"
+    if raw.startswith(b"\xff\xfe") or raw[1:2] == b"\0":
+        return "utf-16-le"
+    return "utf-8"
+
+
 def _text(document: Document, raw: bytes) -> str:
-    """Decode the file. Editors on Windows may save it in UTF-16."""
-    wide = {b"\xff\xfe": "utf-16", b"\xfe\xff": "utf-16"}.get(raw[:2])
-    if wide is None and b"\0" in raw[:2]:
-        wide = "utf-16-be" if raw[:1] == b"\0" else "utf-16-le"
+    encoding = encoding_of(raw)
+    wide = encoding != "utf-8"
     try:
-        return raw.decode(wide or "utf-8-sig")
+        return raw.decode(encoding).removeprefix("\ufeff")
     except UnicodeDecodeError as error:
         line = raw.count(b"\n", 0, error.start) + 1
         what = f"byte {error.start} is not {'UTF-16' if wide else 'UTF-8'}"

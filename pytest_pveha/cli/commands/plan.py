@@ -8,7 +8,9 @@ import shlex
 import subprocess
 import sys
 from pathlib import Path
+from tempfile import NamedTemporaryFile
 
+from pytest_pveha.cli.output import say
 from pytest_pveha.terms.production import MODES
 from pytest_pveha.terms.purposes import SCOPES
 
@@ -47,7 +49,9 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         "--json", metavar="FILE", help="write the plan to this file, for pveha approve and for programs"
     )
     parser.add_argument(
-        "--consent", action="store_true", help="also print the inventory's block consent that this plan needs"
+        "--consent",
+        action="store_true",
+        help="also print the consent that this plan needs; on a terminal, offer to write it into the inventory",
     )
     parser.add_argument(
         "--standing",
@@ -70,10 +74,37 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Print the plan; return pytest's exit code."""
+    from pytest_pveha.run.selection.rest import CONSENT_FILE
+
+    if not (options.consent or options.standing) or not _is_at_a_terminal():
+        return _plan(options, {})
+    with NamedTemporaryFile("r", encoding="utf-8") as proposal:
+        code = _plan(options, {CONSENT_FILE: proposal.name})
+        block = proposal.read()
+    if code in (0, 1) and block.startswith("consent:"):
+        _offer(options, block)
+    return code
+
+
+def _plan(options: argparse.Namespace, variables: dict[str, str]) -> int:
     from pytest_pveha.run.selection.rest import TYPED
 
     sys.stdout.flush()
-    return subprocess.run(command(options), check=False, env={**os.environ, TYPED: planned_run(options)}).returncode
+    environment = {**os.environ, TYPED: planned_run(options), **variables}
+    return subprocess.run(command(options), check=False, env=environment).returncode
+
+
+def _is_at_a_terminal() -> bool:
+    return sys.stdin is not None and sys.stdin.isatty() and sys.stdout.isatty()
+
+
+def _offer(options: argparse.Namespace, block: str) -> None:
+    from pytest_pveha.cli.grant_consent import offer
+
+    say()
+    if offer(options.inventory, block):
+        say(f"written: {options.inventory}")
+        say(f"next:    {planned_run(options)}")
 
 
 def planned_run(options: argparse.Namespace) -> str:

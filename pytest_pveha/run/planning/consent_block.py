@@ -26,6 +26,8 @@ from pytest_pveha.terms.purposes import NIGHT, PURPOSES
 STEP = timedelta(minutes=30)
 YEAR = timedelta(days=366)
 MAY_RESTART = "tag:pveha-restart"
+_NO_APPROVER = "  granted_by:   # who allows it"
+_NO_TICKET = "  ticket:   # the change ticket"
 _NOT_TEXTS = frozenset({"true", "false", "yes", "no", "on", "off", "null"})
 """Words that YAML reads as other values."""
 
@@ -84,8 +86,8 @@ def consent_block(
     yield "  destructive: true"
     yield f"  cluster: {_text(document['cluster'])}"
     yield f"  node_digest: {document['node_digest']}"
-    yield "  granted_by:   # who allows it"
-    yield "  ticket:   # the change ticket"
+    yield _NO_APPROVER
+    yield _NO_TICKET
     meaning = PURPOSES[purpose] if model.standby is None else "the drill of each tier"
     yield f"  purpose: {purpose}  # {meaning}"
     if purpose == NIGHT:
@@ -135,6 +137,12 @@ def consent_block(
         yield "  approval:"
         yield f"    file: {_text(str(given.approval.file))}"
         yield f"    allowed_signers: {_text(str(given.approval.allowed_signers))}"
+
+
+def approved(block: str, approver: str, ticket: str) -> str:
+    """Return the block with the two values that a person must fill in."""
+    filled = {_NO_APPROVER: f"  granted_by: {_text(approver)}", _NO_TICKET: f"  ticket: {_text(ticket)}"}
+    return "\n".join(filled.get(line, line) for line in block.splitlines())
 
 
 def families_asked(document: Document, *, hands_over: bool) -> set[str]:
@@ -210,7 +218,7 @@ def _text(value: str) -> str:
     is_word = re.fullmatch(r"[A-Za-z][A-Za-z0-9._/-]*( [A-Za-z0-9._/-]+)*", value)
     if is_word and value.lower() not in _NOT_TEXTS:
         return value
-    return json.dumps(value)
+    return json.dumps(value, ensure_ascii=not value.isprintable())
 
 
 def _list(values: Iterable[str]) -> str:

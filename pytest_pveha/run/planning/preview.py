@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import tempfile
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -82,6 +83,7 @@ from pytest_pveha.run.planning.targets import sharing_a_storage
 from pytest_pveha.run.planning.trials import risks_of
 from pytest_pveha.run.read_only import visited
 from pytest_pveha.run.run import Run
+from pytest_pveha.run.selection.rest import CONSENT_FILE
 from pytest_pveha.run.selection.suite_test import NODE_OPTION, SuiteTest
 from pytest_pveha.run.selection.targets import switches
 from pytest_pveha.run.stop_requests import WINDOW_END
@@ -476,6 +478,8 @@ class Preview:
             next_step=next_step if refused else "",
         )
         block = ["", *self._proposal(asked, tests, seen, standing)] if asking else []
+        if block and (handed_over := os.environ.get(CONSENT_FILE)):
+            Path(handed_over).write_text("\n".join(block).strip(), encoding="utf-8")
         lines = page.lines(details=self._config.get_verbosity() > 0, width=width, following=block)
         return [*lines, *block], not (missing or ungranted or hindered)
 

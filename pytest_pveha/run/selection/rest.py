@@ -14,6 +14,8 @@ import pytest
 from pytest_pveha.terms.verdicts import UNCOUNTED
 
 OPTION: Final = "--pveha-continue"
+CONSENT_FILE: Final = "PVEHA_CONSENT_FILE"
+"""The variable that names a file for the proposed consent, so that ``pveha plan`` can offer to write it."""
 TYPED: Final = "PVEHA_TYPED"
 """The variable in which ``pveha`` tells pytest the command that starts the run."""
 

@@ -279,7 +279,7 @@ def test_missing_file(tmp_path: Path) -> None:
     with pytest.raises(InventoryError) as caught:
         load(tmp_path / "none.yml")
     assert str(caught.value) == (
-        f"{tmp_path}/none.yml: there is no such file; name your inventory, or try inventories/sim-3node.yml"
+        f"{tmp_path}/none.yml: there is no such file; name your inventory, or create one with `pveha init`"
     )
 
 

@@ -1,0 +1,88 @@
+"""Write the consent that a plan proposes into the inventory, after a person has confirmed it."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+from pytest_pveha.cli.output import say
+from pytest_pveha.cli.questions import ask, confirm
+from pytest_pveha.errors import InventoryError, UsageError
+from pytest_pveha.inventory import load
+from pytest_pveha.inventory.document import encoding_of
+from pytest_pveha.run.planning.consent_block import approved
+from pytest_pveha.whole_files import rewrite
+
+_CONSENT_KEY = re.compile(r"""\ufeff?["']?consent["']?[ \t]*:""")
+_END_OF_DOCUMENT = re.compile(r"\.\.\.(\s|$)")
+
+
+def offer(inventory: Path, block: str) -> bool:
+    """Ask who grants the block, and write it into the inventory. Return whether it was written."""
+    cluster = load(inventory).model.cluster.name
+    try:
+        if not confirm(f"Write this consent into {inventory}?"):
+            return False
+        approver = _required("Who allows these tests")
+        ticket = _required("The change ticket")
+        typed = ask(f"To allow these faults on {cluster}, type the cluster's name")
+    except UsageError:  # Ctrl-D
+        say()
+        return False
+    if typed != cluster:
+        say(f"The cluster's name is {cluster}, so nothing was written. You can still paste the block.")
+        return False
+    write(inventory, approved(block, approver, ticket))
+    return True
+
+
+def _required(question: str) -> str:
+    answer = ""
+    while not answer:
+        answer = ask(question)
+    return answer
+
+
+def write(inventory: Path, block: str) -> None:
+    """Put the block in place of the inventory's consent. All other lines, the encoding and the line ends stay."""
+    try:
+        before = inventory.read_bytes()
+        encoding = encoding_of(before)
+        after = _with_block(before.decode(encoding), block).encode(encoding)
+        load(inventory, after)
+        rewrite(inventory, after)
+    except (InventoryError, OSError, UnicodeError) as error:
+        raise UsageError(f"{inventory} is unchanged, so paste the block yourself. Writing it failed: {error}") from None
+
+
+def _with_block(text: str, block: str) -> str:
+    line_end = "\r\n" if "\r\n" in text else "\n"
+    lines = re.findall(r"[^\n]*\n", text if text.endswith("\n") else text + line_end)
+    first, end = _lines_of_consent(lines)
+    key, *values = (line + line_end for line in block.splitlines())
+    if first == 0 and text.startswith("\ufeff"):
+        key = f"\ufeff{key}"
+    comments = [line for line in lines[first:end] if line.lstrip().startswith("#") and line not in values]
+    return "".join([*lines[:first], key, *comments, *values, *lines[end:]])
+
+
+def _lines_of_consent(lines: list[str]) -> tuple[int, int]:
+    """Return where the present consent begins and ends; without one, the end of the document twice."""
+    for first, line in enumerate(lines):
+        if _END_OF_DOCUMENT.match(line):
+            return first, first
+        if _CONSENT_KEY.match(line):
+            return first, _end_of_block(lines, first)
+    return len(lines), len(lines)
+
+
+def _end_of_block(lines: list[str], first: int) -> int:
+    end = first + 1
+    for number in range(first + 1, len(lines)):
+        line = lines[number]
+        if not line.strip() or line.lstrip().startswith("#"):
+            continue
+        if not line.startswith((" ", "}")):
+            break
+        end = number + 1
+    return end

@@ -1,0 +1,74 @@
+"""A consent gets into the inventory only with the cluster's name, and changes nothing else in the file."""
+
+import io
+
+import pytest
+
+from pytest_pveha.cli import grant_consent
+from pytest_pveha.errors import UsageError
+from pytest_pveha.inventory import load, node_digest
+
+HEAD = """\
+# Jürgen's cluster
+site:    {name: lab}   # as in the wiki
+cluster: {name: prod}
+nodes: {pve1: {}, pve2: {}, pve3: {}}
+"""
+TAIL = """
+# what we promise
+objectives: {tiers: {gold: {rto: 5 min}}}
+simulator: {}
+"""
+BLOCK = f"""\
+consent:
+  destructive: true
+  cluster: prod
+  node_digest: {node_digest(["pve1", "pve2", "pve3"])}
+  granted_by:   # who allows it
+  ticket:   # the change ticket
+  not_before: 2027-01-01T22:00:00+00:00
+  not_after: 2027-01-02T00:00:00+00:00
+  faults: [power]
+  targets: all"""
+OLD = grant_consent.approved(BLOCK, "Old", "T-1").replace("  faults", "  # ask Ann first\n  faults") + "\n"
+
+
+@pytest.fixture
+def answered(tmp_path, monkeypatch):
+    def offer(content, answers):
+        inventory = tmp_path / "site.yml"
+        inventory.write_bytes(content)
+        monkeypatch.setattr("sys.stdin", io.StringIO(answers))
+        return grant_consent.offer(inventory, BLOCK), inventory
+
+    return offer
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("line_end", ["\n", "\r\n"])
+@pytest.mark.parametrize(
+    "text",
+    [HEAD + TAIL, HEAD + TAIL.rstrip(), HEAD + TAIL + "...\n", HEAD + OLD + TAIL, OLD + HEAD + TAIL],
+    ids=["new", "no last line end", "end of document", "replaced", "at the top"],
+)
+def test_the_file_keeps_its_other_lines(answered, text, line_end, encoding):
+    written, inventory = answered(text.replace("\n", line_end).encode(encoding), "y\n\nBjörn: #1\n0815\nprod\n")
+    consent = load(inventory).model.consent
+    assert (written, consent.granted_by, consent.ticket) == (True, "Björn: #1", "0815")
+    after = inventory.read_bytes().decode(encoding)
+    assert HEAD.replace("\n", line_end) in after
+    assert TAIL.replace("\n", line_end) in after
+    assert after.count("ask Ann first") == text.count("ask Ann first")
+    assert after.count("\n") == after.count(line_end)
+
+
+@pytest.mark.parametrize("answers", ["\n", "n\n", "y\nAnn\n", "y\nAnn\nT-2\n\n", "y\nAnn\nT-2\nlab\n"])
+def test_nothing_is_written_without_the_name_of_the_cluster(answered, answers):
+    written, inventory = answered((HEAD + TAIL).encode(), answers)
+    assert (written, inventory.read_text()) == (False, HEAD + TAIL)
+
+
+def test_an_answer_that_the_inventory_refuses_leaves_the_file_alone(answered, tmp_path):
+    with pytest.raises(UsageError):
+        answered((HEAD + TAIL).encode(), f"y\n{'A' * 5000}\nT-2\nprod\n")
+    assert (tmp_path / "site.yml").read_text() == HEAD + TAIL
