@@ -7,10 +7,10 @@ import signal
 import subprocess
 from importlib import import_module
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
 from pytest_pveha.cli.commands import acceptance
 from pytest_pveha.cli.output import say
+from pytest_pveha.errors import UsageError
 
 REPORTS = Path("reports")
 _FOR_THE_RECORD = ("pytest_pveha.acceptance.folder", "pytest_pveha.run.present", "pytest_pveha.run.result_files")
@@ -33,28 +33,36 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    from pytest_pveha.record.evidence.sshsig import throwaway_key
     from pytest_pveha.run.selection.suite_files import SUITES
 
     name, selection = _site_and_tests(options)
     inventory = SUITES.parent / "inventories" / name
     say("The site is simulated: nothing real is touched, or proven. A THROW-AWAY key")
     say("signs the evidence, so its seal reveals changes, but nobody vouches for it.")
-    with TemporaryDirectory() as folder:
-        throwaway_key(key := Path(folder) / "key", "throw-away key of the demo")
-        files = [
-            f"--pveha-inventory={inventory}",
-            f"--pveha-signing-key={key}",
-            f"--pveha-reports={REPORTS.absolute()}",
-        ]
-        code = _pytest(["--quiet", *files, *selection])
-        if code == 0 and not options.k:
-            say()
-            asked = argparse.Namespace(
-                inventory=inventory, reports=REPORTS, signing_key=key, no_connect=False, accept=[]
-            )
-            acceptance.run(asked, brief=True)
+    key = _key()
+    files = [f"--pveha-inventory={inventory}", f"--pveha-signing-key={key}", f"--pveha-reports={REPORTS.absolute()}"]
+    code = _pytest(["--quiet", *files, *selection])
+    if code == 0 and not options.k:
+        say()
+        asked = argparse.Namespace(inventory=inventory, reports=REPORTS, signing_key=key, no_connect=False, accept=[])
+        acceptance.run(asked, brief=True)
     return code
+
+
+def _key() -> Path:
+    """Return the demo's signing key, and create it the first time. It stays, because the printed commands name it."""
+    from pytest_pveha.record.evidence.sshsig import throwaway_key
+
+    key = REPORTS / "demo.signing-key"
+    if not key.exists():
+        try:
+            REPORTS.mkdir(exist_ok=True)
+        except OSError as error:
+            raise UsageError(
+                f"{REPORTS}: cannot be created ({error.strerror}); run the demo in another folder"
+            ) from None
+        throwaway_key(key, "throw-away key of the demo")
+    return key
 
 
 def _site_and_tests(options: argparse.Namespace) -> tuple[str, list[str]]:
@@ -66,7 +74,7 @@ def _site_and_tests(options: argparse.Namespace) -> tuple[str, list[str]]:
 
 
 def _pytest(words: list[str]) -> int:
-    """Run pytest and return its exit code. Signals end only pytest, because it needs the key until it has sealed."""
+    """Run pytest and return its exit code. Signals go to pytest, which heals and seals before it ends."""
     from pytest_pveha.cli.pytest_command import pytest_command
 
     handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)}

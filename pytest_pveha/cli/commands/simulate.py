@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import argparse
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.output import say
 from pytest_pveha.errors import UsageError
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.pasting import shell_word
+
+if TYPE_CHECKING:
+    from pytest_pveha.inventory.people import Consent
 
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -54,8 +58,21 @@ def run(options: argparse.Namespace) -> int:
     write_new(output, text)
     say(f"written: {output} (SIMULATED, {len(site.model.nodes)} nodes, {counted(len(guests), 'guest')})")
     if not options.start:
-        say(f"next:    pveha run {shell_word(output)} --pveha-scope covering")
+        say(f"next:    {_first_command(shell_word(output), site.model.consent)}")
         return 0
     from pytest_pveha.cli.commands import sim
 
     return sim.run(argparse.Namespace(what=str(output.absolute()), speed=None))
+
+
+def _first_command(copy: str, consent: Consent | None) -> str:
+    """Return the command that rehearses what the site's consent allows. The copy has the same consent."""
+    from pytest_pveha.terms.purposes import NIGHT, UPDATE
+
+    if consent is None or consent.purpose is None:
+        return f"pveha run {copy} --pveha-scope covering"
+    if consent.purpose == NIGHT:
+        return f"pveha run {copy} --pveha-scope {consent.scope or 'covering'}"
+    if consent.purpose == UPDATE:
+        return f"pveha update {copy} --plan"
+    return f"pveha run {copy} --preset {consent.purpose}"

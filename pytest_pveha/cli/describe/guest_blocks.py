@@ -79,8 +79,13 @@ def as_rules(draft: Draft, *, keep_list: bool) -> None:
     draft.put("find_guests", "tier", value=GOLD)
     if draft.get("objectives", "tiers", SILVER):
         draft.put("find_guests", "rules", value=[{"replicated": True, "tier": SILVER}])
-    if not keep_list:
-        draft.data.pop("guests", None)
+    if keep_list:
+        return
+    for sid, guest in draft.data.pop("guests", {}).items():
+        # A container's shell responds before its services do, so only a probe from outside can time its boot.
+        is_probed_from_outside = any(probe.keys() - {"agent", "process"} for probe in guest.get("probes", ()))
+        if GuestId.of(sid).is_container and is_probed_from_outside:
+            draft.put("guests", sid, "probes", value=guest["probes"])
 
 
 def affordable(proposals: Mapping[str, Proposal]) -> dict[str, Proposal]:
