@@ -120,7 +120,7 @@ class Restore(Block):
     live: bool = False
     """Also test live restores of VMs."""
     checksum_file: Label | None = None
-    """A file that must be the same in the guest and in its copy. Without it, the content is *not proven*."""
+    """A file that must be the same in the guest and in its copy. Default: a few system files."""
     required: bool = False
     """Take no node down unless restores are proven."""
     check_inside: bool = False

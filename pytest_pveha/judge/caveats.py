@@ -40,6 +40,11 @@ def content_checked(test: TestFacts) -> bool:
     return bool(copies) and all(copies)
 
 
+def content_checks(test: TestFacts) -> tuple[str, ...]:
+    """Return what the test saw in the data of its restored copies."""
+    return tuple(audit.saw for audit in test.audits if audit.audit in _OF_CONTENT and audit.answer == "yes")
+
+
 def caveat(test: Mapping[str, Any]) -> str:
     """Return the caveat of a test in a verdict.json of any version; empty if it has none, or isn't accepted."""
     if test["verdict"] != "accepted":

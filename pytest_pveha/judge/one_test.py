@@ -17,7 +17,7 @@ from pytest_pveha.judge import (
     trials,
     watched_update,
 )
-from pytest_pveha.judge.caveats import content_checked
+from pytest_pveha.judge.caveats import content_checked, content_checks
 from pytest_pveha.judge.claims import ClaimVerdict, evaluate
 from pytest_pveha.judge.forecasts import ForecastCheck, checked
 from pytest_pveha.judge.measures.harm import violations
@@ -73,6 +73,8 @@ class TestVerdict:
     forecasts: tuple[ForecastCheck, ...] = ()
     content_checked: bool = False
     """Whether it checked the data of each guest that it restored."""
+    content_checks: tuple[str, ...] = ()
+    """What those checks saw."""
 
     @classmethod
     def of(cls, test: str, title: str, findings: Sequence[Finding], accepted: str = "") -> TestVerdict:
@@ -105,6 +107,7 @@ class TestVerdict:
             "repaired": list(self.repaired),
             **({"means": list(self.means)} if self.means else {}),
             **({"content_checked": True} if self.content_checked else {}),
+            **({"content_checks": list(self.content_checks)} if self.content_checks else {}),
             **({"forecasts": [forecast.to_json() for forecast in self.forecasts]} if self.forecasts else {}),
         }
 
@@ -138,6 +141,7 @@ def judged(test: TestFacts, version: int, levels: Levels, test_guests: Collectio
         means=tuple(sorted({fault.means for fault in test.faults if fault.means and fault.effect == "yes"})),
         forecasts=tuple(forecasts),
         content_checked=content_checked(test),
+        content_checks=content_checks(test),
     )
 
 

@@ -286,6 +286,7 @@ def _test() -> dict[str, Any]:
             "repaired": {"type": "array", "items": _TEXT},
             "means": {"type": "array", "items": _TEXT},
             "content_checked": {"type": "boolean"},
+            "content_checks": _TEXTS,
             "forecasts": {"type": "array", "items": _forecast()},
             "phases": {
                 "type": "array",
@@ -294,7 +295,7 @@ def _test() -> dict[str, Any]:
                 ),
             },
         },
-        optional=("repaired", "findings", "means", "forecasts", "content_checked"),
+        optional=("repaired", "findings", "means", "forecasts", "content_checked", "content_checks"),
     )
 
 

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from pytest_pveha.handles.guests.guest_system import checksum
+from pytest_pveha.clock import Clock
+from pytest_pveha.errors import AuthRefused
+from pytest_pveha.handles.guests.agent import CannotRun, Inside
+from pytest_pveha.handles.guests.guest_system import ProgramFailed, checksum
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.copies import RestoredCopy, original, reaches, settings_of
 from pytest_pveha.observe.observer import Observer
@@ -15,6 +18,10 @@ from pytest_pveha.terms.tasks import BACKUP
 
 HASHED = 60.0
 """Seconds allowed for reading and hashing a file in a guest."""
+
+LINUX_FILES = ("/etc/machine-id", "/etc/passwd", "/etc/fstab", "/etc/os-release", "/bin/sh")
+WINDOWS_FILES = (r"C:\Windows\win.ini", r"C:\Windows\System32\drivers\etc\hosts", r"C:\Windows\System32\ntoskrnl.exe")
+"""Files that nearly every such guest has. They seldom change, and one update changes less than half of them."""
 
 NOT_ISOLATED = define(
     "copy-apart",
@@ -72,20 +79,52 @@ def untouched(copy: RestoredCopy) -> Check:
 
 
 def same_content(copy: RestoredCopy) -> Check:
-    """Return the check that the declared file is the same in the original and in the copy."""
+    """Return the check that the declared file, or else the system's files, are the same in original and copy."""
 
     def ask(observer: Observer) -> Answer:
-        if not copy.file:
-            return Answer("not_there", "the inventory names no file to compare; set backup.restore.checksum_file")
         site = observer.site
         both = site.inside(copy.of.sid, copy.original.node), site.inside(copy.sid, copy.node)
         windows = both[1].is_windows()
-        if windows and copy.file.startswith("/"):
-            key = f"backup.restore.guests.{copy.of.sid}.checksum_file"
-            return Answer("not_there", f"{copy.of.sid} runs Windows, which has no {copy.file}; set {key}")
+        if not copy.file or (windows and copy.file.startswith("/")):
+            return _same_system_files(site.clock, *both, windows=windows)
         here, there = (checksum(guest, copy.file, site.clock.deadline(HASHED), windows=windows) for guest in both)
         if here != there:
             return no(f"{copy.file}: {here[:16]}… in {copy.of.sid}, {there[:16]}… in its copy")
         return yes(f"{copy.file} is {here[:16]}… in both")
 
     return Check.of(OTHER_CONTENT, "Restored content", "The copy has the original's content", ask)
+
+
+def _same_system_files(clock: Clock, guest: Inside, restored: Inside, *, windows: bool) -> Answer:
+    """Return yes if most of the guest's system files are the same in its copy.
+
+    The site didn't choose these files, and they may have changed since the backup. So a difference proves nothing.
+    """
+
+    def checksum_in(inside: Inside, path: str) -> str | None:
+        try:
+            return checksum(inside, path, clock.deadline(HASHED), windows=windows)
+        except ProgramFailed:
+            return None
+
+    same: list[str] = []
+    different: list[str] = []
+    try:
+        for path in WINDOWS_FILES if windows else LINUX_FILES:
+            expected = checksum_in(guest, path)
+            if expected is None:
+                continue
+            if checksum_in(restored, path) == expected:
+                same.append(path)
+            else:
+                different.append(path)
+    except (CannotRun, AuthRefused) as error:
+        return Answer("not_there", f"we can't read the files of {guest.sid}: {error}")
+
+    if len(same) > len(different):
+        saw = f"the copy of {guest.sid} has the original's {', '.join(same)}"
+        return yes(f"{saw}, but another {', '.join(different)}" if different else saw)
+    advice = f"set backup.restore.guests.{guest.sid}.checksum_file to a file that never changes"
+    if different:
+        return Answer("not_there", f"the copy of {guest.sid} has another {', '.join(different)}; {advice}")
+    return Answer("not_there", f"{guest.sid} has none of the usual system files; {advice}")

@@ -25,6 +25,10 @@ _WINDOWS_LISTENS = re.compile(r"^ *TCP +\S+:(?P<port>\d{1,5}) +(?:0\.0\.0\.0|\[:
 _UNIT = re.compile(r"(?P<unit>\S+\.[a-z]+) +\S+ +failed\s")
 
 
+class ProgramFailed(ProtocolError):
+    """A program ran in the guest, and ended with an error."""
+
+
 def run_program(inside: Inside, deadline: Deadline, *words: str, reads: bool = True) -> ProgramResult:
     """Run the program in the guest. Raises CannotRun if it can't be started there, in a container too.
 
@@ -81,5 +85,5 @@ def failed_units(inside: Inside, deadline: Deadline) -> frozenset[str]:
     return frozenset(_UNIT.findall(ran.out))
 
 
-def _failed(inside: Inside, command: str, ran: ProgramResult) -> ProtocolError:
-    return ProtocolError(f"{inside.sid}: `{command}` ended with {ran.status}: {(ran.err or ran.out).strip()[:200]}")
+def _failed(inside: Inside, command: str, ran: ProgramResult) -> ProgramFailed:
+    return ProgramFailed(f"{inside.sid}: `{command}` ended with {ran.status}: {(ran.err or ran.out).strip()[:200]}")

@@ -26,7 +26,7 @@ SITES = {
 
 def may_lack_a_proof(site: Site) -> set[str]:
     """Return all that the signer may have to accept by name, for the reasons in the manual."""
-    names = {"restore"}  # the inventory names no file for a checksum
+    names = set()
     if site.simulator["shutdown_policy"] != "migrate":
         names.add("reboot")
     if len(site.nodes) == 3 and site.simulator.get("ceph", {}).get("osds_per_node") == 1:

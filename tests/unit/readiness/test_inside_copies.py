@@ -22,7 +22,7 @@ from pytest_pveha.handles.storage.storages import Defined
 from pytest_pveha.observe.answer import Answer
 from pytest_pveha.observe.condition import ask
 from pytest_pveha.observe.copies import Original, RestoredCopy
-from pytest_pveha.readiness.copies import same_content
+from pytest_pveha.readiness.copies import LINUX_FILES, same_content
 from pytest_pveha.readiness.inside_copies import application
 from pytest_pveha.scenario.restores import Budget
 from pytest_pveha.terms.startup import start_order
@@ -179,7 +179,33 @@ def test_windows_hashes_with_certutil(byte: str, verdict: str) -> None:
 
 
 def test_a_linux_path_is_not_looked_for_on_windows() -> None:
-    assert answers({}, {}, replace(COPY, file="/etc/os-release"), windows=True)[0].verdict == "not_there"
+    programs = {"certutil -hashfile C:": (0, f"{'ab' * 32}\r\n"), "": AssertionError("a Linux path")}
+    assert answers(programs, programs, replace(COPY, file="/etc/os-release"), windows=True)[0].verdict == "yes"
+
+
+def system_files(digits: str) -> Programs:
+    """Return a guest whose system files have these checksums, one digit each. A dash is a missing file."""
+    return {
+        f"sha256sum {path}": (1, "") if digit == "-" else (0, f"{digit * 64}  {path}")
+        for path, digit in zip(LINUX_FILES, digits, strict=True)
+    }
+
+
+@pytest.mark.parametrize(
+    ("original", "restored", "verdict"),
+    [
+        pytest.param(system_files("12345"), system_files("12345"), "yes", id="the same"),
+        pytest.param(system_files("12399"), system_files("12345"), "yes", id="updated since"),
+        pytest.param(system_files("-2--5"), system_files("-2--5"), "yes", id="small system"),
+        pytest.param(system_files("12345"), system_files("67845"), "not_there", id="another guest"),
+        pytest.param(system_files("12345"), system_files("----5"), "not_there", id="lost files"),
+        pytest.param(system_files("-----"), system_files("-----"), "not_there", id="no such files"),
+        pytest.param({"": CannotRun("guest-exec has been disabled")}, {}, "not_there", id="blocked"),
+    ],
+)
+def test_system_files_can_prove_a_restore_but_never_fail_it(original, restored, verdict) -> None:
+    observer = fake_observer(inside=lambda sid, node: system(sid, restored if sid == COPY.sid else original))
+    assert ask(same_content(COPY).ask, observer).verdict == verdict
 
 
 @pytest.mark.parametrize(
