@@ -45,7 +45,11 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         default=None,
         help="which targets: one-per-role (default on simulated sites), covering (on real ones), one-per-room, or all",
     )
-    group.addoption("--pveha-preset", choices=("quick",), help="only the six classic tests, once each")
+    group.addoption(
+        "--pveha-preset",
+        choices=("quick", "acceptance"),
+        help="quick: the six classic tests, once each; acceptance: all that a complete record needs, and that record",
+    )
     group.addoption("--pveha-restore-all", action="store_true", help="restore every HA guest, whatever the budget")
     group.addoption("--pveha-node", metavar="NAME", help="only the tests that break one node, and all on this one")
     group.addoption(

@@ -16,7 +16,7 @@ from pytest_pveha.hooks.interruptions import Interruptions
 from pytest_pveha.hooks.last_failed import LastFailed
 from pytest_pveha.hooks.outcomes import Outcomes
 from pytest_pveha.hooks.pinned_tests import PinnedTests
-from pytest_pveha.hooks.progress import Progress
+from pytest_pveha.hooks.progress import Progress, early_step
 from pytest_pveha.hooks.selected_tests import SelectedTests
 from pytest_pveha.hooks.session import RunSession
 from pytest_pveha.hooks.terminal_prompt import Prompt
@@ -29,9 +29,11 @@ from pytest_pveha.run.found_guests import as_last_seen, with_found_guests
 from pytest_pveha.run.planning.alerts import check_expected
 from pytest_pveha.run.planning.codes import check_levels
 from pytest_pveha.run.planning.preview import only_plans
+from pytest_pveha.run.selection import acceptance
 from pytest_pveha.run.selection.suite_files import default_paths
 from pytest_pveha.run.selection.suite_test import INVENTORY
 from pytest_pveha.run.update.request import UpdateRequest
+from pytest_pveha.terms.purposes import ACCEPTANCE
 
 
 def use_defaults(config: pytest.Config) -> None:
@@ -54,6 +56,11 @@ def _with_guests(config: pytest.Config, inventory: InventoryFile) -> InventoryFi
         return with_found_guests(inventory)
     earlier = history(reports(config), inventory.name, inventory.model.cluster.name, simulated=inventory.simulated)
     return as_last_seen(inventory, earlier)
+
+
+def _takes_preset_of_consent(config: pytest.Config, inventory: InventoryFile) -> bool:
+    """Return whether the consent chooses the tests. A plan for a new consent doesn't inherit that choice."""
+    return acceptance.has_consent(inventory) and acceptance.is_bare(config) and not config.option.pveha_plan_consent
 
 
 def activate(config: pytest.Config, path: Path | None) -> None:
@@ -80,12 +87,16 @@ def activate(config: pytest.Config, path: Path | None) -> None:
         if not config.option.collectonly or only_plans(config):
             refuse_unsafe_plugins(config)
         try:
-            inventory = _with_guests(config, inventory)
+            with early_step("reading the cluster's guests"):
+                inventory = _with_guests(config, inventory)
         except SiteError as error:
             unfound = f"the cluster's guests can't be read: {error}"
         except PvehaError as error:
             raise pytest.UsageError(str(error)) from None
-        staged = PinnedTests(config, inventory, update)
+        if update is None and _takes_preset_of_consent(config, inventory):
+            config.option.pveha_preset = ACCEPTANCE
+        with early_step("planning the test guests and their trials"):
+            staged = PinnedTests(config, inventory, update)
         inventory = config.stash[INVENTORY] = staged.inventory
         config.pluginmanager.register(HtmlPage(config, inventory), "pveha-html-title")
         config.pluginmanager.register(Asserts(), "pveha-asserts")

@@ -27,11 +27,12 @@ from pytest_pveha.run.planning.pace import Pace
 from pytest_pveha.run.planning.preview import Estimate, before_a_test, foresee, seconds_of, subject_of
 from pytest_pveha.run.planning.reaches import ways
 from pytest_pveha.run.run import Run
+from pytest_pveha.run.selection import acceptance
 from pytest_pveha.run.selection.hazards import EarlierResult
 from pytest_pveha.run.selection.suite_test import SuiteTest, suite_test
 from pytest_pveha.scenario.ruled_out import skip_for
-from pytest_pveha.terms.finding import Finding, carrying, in_words, some
-from pytest_pveha.terms.refusals import lacks_prerequisite
+from pytest_pveha.terms.finding import Finding, carried_by, carrying, in_words, some
+from pytest_pveha.terms.refusals import TOO_LATE, lacks_prerequisite
 
 
 class Outcomes:
@@ -181,11 +182,15 @@ class Outcomes:
     def _refuse(self, run: Run, test: SuiteTest, takes: float) -> None:
         """Raise as ``Run.refuse_destructive`` does, or if the test is skipped or refused on all of its targets."""
         run.guard.endangered = ()
+        if test.pin.all_at_home and not run.over:
+            run.stage.empty(None)
         try:
             run.refuse_destructive(takes)
-        except PreflightRefused:
+        except PreflightRefused as error:
             if run.guard.gate.shut:
                 self._foresee(run, test)
+            if acceptance.is_chosen(self._config) and any(why.code == TOO_LATE.name for why in carried_by(error)):
+                test.item.session.shouldfail = "the consent's window is too short for the next step"
             raise
         self._foresee(run, test)
         if lacks_prerequisite(self._foreseen(test).refused):  # the fault would notice that only when it is armed

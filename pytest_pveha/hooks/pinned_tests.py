@@ -21,7 +21,7 @@ from pytest_pveha.run.planning.pace import read_pace
 from pytest_pveha.run.planning.pins import Pins, by_node, hits_production, with_test_guests, without_network
 from pytest_pveha.run.planning.preview import Preview, only_plans, studied
 from pytest_pveha.run.planning.trials import with_trials
-from pytest_pveha.run.selection import preset, rest
+from pytest_pveha.run.selection import acceptance, preset, rest
 from pytest_pveha.run.selection.granted import granted
 from pytest_pveha.run.selection.suite_test import NODE_OPTION, SuiteTest
 from pytest_pveha.run.update import due, turns
@@ -83,7 +83,9 @@ class PinnedTests:
     @property
     def _completes_record(self) -> bool:
         """Whether the run is to answer "Would it come back?" for the record. That answer needs this run's trials."""
-        return self.only_what_is_due or any(map(self._config.getoption, (preset.RESTORE_ALL, rest.OPTION)))
+        if self.only_what_is_due or acceptance.is_chosen(self._config):
+            return True
+        return any(map(self._config.getoption, (preset.RESTORE_ALL, rest.OPTION)))
 
     def arrange(
         self, tests: Sequence[SuiteTest], history: History, *, reorder: bool, one_run: bool = True
@@ -117,6 +119,7 @@ class PinnedTests:
                             emptied=tuple(pins.emptied),
                             later_turns=tuple(pins.later_turns),
                             without_turn=tuple(pins.without_turn),
+                            reuses_trials=acceptance.is_chosen(self._config),
                         )
             except PvehaError as error:
                 self._trouble = error
@@ -180,7 +183,14 @@ class PinnedTests:
         shutdowns = only_plans(self._config) and bool(self._config.getoption("--pveha-plan-shutdowns"))
         evacuations = Evacuations(self.inventory, site, own, assume_shutdowns=shutdowns or not self._new_consent)
         asking = self._new_consent or self.inventory.model.consent is None
-        return Pins(known, evacuations, partial(homes_on, site, own), asking, asks_for_shutdowns=shutdowns)
+        return Pins(
+            known,
+            evacuations,
+            partial(homes_on, site, own),
+            asking,
+            asks_for_shutdowns=shutdowns,
+            master_last=acceptance.is_chosen(self._config),
+        )
 
     @property
     def trouble(self) -> str:

@@ -9,7 +9,8 @@ from __future__ import annotations
 import contextlib
 import os
 import shutil
-from collections.abc import Callable, Generator, Mapping, Sequence
+import sys
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -49,6 +50,21 @@ _NO_WRAP, _WRAP = "\x1b[?7l", "\x1b[?7h"
 _ERASE_LIVE_LINES: Final = f"\r{_ERASE_BELOW}"
 
 
+@contextlib.contextmanager
+def early_step(text: str) -> Iterator[None]:
+    """Show the text on a terminal while the block runs. This works before pytest has its reporter."""
+    if not sys.stdout.isatty() or os.environ.get("TERM", "dumb") == "dumb":
+        yield
+        return
+    sys.stdout.write(f"{_NO_WRAP}{text}{_WRAP}")
+    sys.stdout.flush()
+    try:
+        yield
+    finally:
+        sys.stdout.write(_ERASE_LIVE_LINES)
+        sys.stdout.flush()
+
+
 class Progress:
     """Prints past pytest's capturing. As a plugin it replaces pytest's letters for our tests, except with ``-v``."""
 
@@ -71,6 +87,8 @@ class Progress:
         self._count_again = 0.0
         """When a count is shown next."""
         self._title = ""
+        self.step = ""
+        """What the run does before or after the present test itself, such as a trial. It replaces the test's title."""
         self._outages = outages.Outages()
         self._live = False
         """Whether the terminal ends with lines that change."""
@@ -201,6 +219,16 @@ class Progress:
         else:
             self._log(now, waiting_for, saw, broken)
 
+    @contextlib.contextmanager
+    def busy(self, text: str) -> Iterator[None]:
+        """Show the text on a terminal while the block runs, outside of any test."""
+        if self._can_change:
+            self._draw([(text, "")])
+        try:
+            yield
+        finally:
+            self.clear()
+
     def count(self, what: str, done: int, of: int) -> None:
         """Show the progress of a step before the first test, unless it takes less than a second."""
         now = self._real()
@@ -218,7 +246,8 @@ class Progress:
     def _show(self, now: float, waiting_for: str, saw: str, broken: str) -> None:
         """Draw the present test, what is broken, the wait, and the guests' outages."""
         run = self._config.stash.get(OPEN_RUN, None)
-        lines = [(f"{self._place(now)}{f': {self._title}' if self._title else ''}", "bold")]
+        title = self.step or self._title
+        lines = [(f"{self._place(now)}{f': {title}' if title else ''}", "bold")]
         if broken:  # a recovery time counts from the fault, and a guest that is cut off still responds for a minute
             incident = run.observer.incident if run is not None else None
             age = f", {length(now - incident.broken_at / SECOND)} ago" if incident and incident.in_force else ""

@@ -32,7 +32,7 @@ from pytest_pveha.run.planning.preview import only_plans, seconds_of, to_prove
 from pytest_pveha.run.planning.targets import targets_asked
 from pytest_pveha.run.planning.trials import ungranted_rows
 from pytest_pveha.run.read_only import visited
-from pytest_pveha.run.selection import covering, one_node, preset, rest
+from pytest_pveha.run.selection import acceptance, covering, one_node, preset, rest
 from pytest_pveha.run.selection.granted import granted, grants_more_tests, proposal_grants_more_tests
 from pytest_pveha.run.selection.hazards import restore_required, to_repeat
 from pytest_pveha.run.selection.order import in_order, nights
@@ -48,8 +48,9 @@ from pytest_pveha.scenario.target_needs import backup, ha_guests
 from pytest_pveha.terms import left_out as why
 from pytest_pveha.terms.estimates import longest
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.production import empties_nodes
-from pytest_pveha.terms.purposes import NIGHT, QUICK, SCOPES, UPDATE, Purpose
+from pytest_pveha.terms.purposes import ACCEPTANCE, NIGHT, QUICK, SCOPES, UPDATE, Purpose
 from pytest_pveha.terms.system import System
 
 _Heading = Literal["not applicable", "waived", "unprovable", "covered", "not granted", "not selected", "not collected"]
@@ -114,6 +115,8 @@ class SelectedTests:
     def _default_scope(self) -> str:
         if self.campaign is not None:  # it draws the targets, too
             return "all"
+        if acceptance.is_chosen(self._config):
+            return "covering"
         return "one-per-role" if self._inventory is not None and self._inventory.simulated else "covering"
 
     @property
@@ -168,13 +171,20 @@ class SelectedTests:
             return [guest.id for guest in model.ha_guests]
         systems = self._systems.get(test, {})
         guests, history = riskiest_first(model.ha_guests, systems), history.about(identities(systems))
-        only_one = self._config.getoption("--pveha-preset") and not typed.strip()
+        only_one = self._config.getoption("--pveha-preset") == QUICK and not typed.strip()
         if only_one and (oldest := preset.restored(model, guests, test, history, may)):
             return [oldest]
         restores = restores_in_turn(
             model, guests, test, history, typed, may, lambda sid: self._pace.restores.get(sid, 0.0)
         )
-        return restores or guests_in_turn(guests, test, history, typed, may)
+        if restores:
+            return restores
+        in_turn = guests_in_turn(guests, test, history, typed, may)
+        if not acceptance.is_chosen(self._config):
+            return in_turn
+        # a container's copy tells nothing about its boot, so containers still take turns
+        needed = [guest.id for guest in guests if GuestId.of(guest.id).is_vm or guest.id in in_turn]
+        return list(filter(may, needed)) or in_turn
 
     def _own_guests(self, function: pytest.Function, inventory: InventoryFile, *, every: bool) -> list[str]:
         """Return the test guests of a destructive test. A restore harms no guest, so it takes the site's own if any."""
@@ -224,10 +234,16 @@ class SelectedTests:
         """Interpret the suite tests before ``-m`` selects among them; afterwards draw the campaign from the rest."""
         _ = self._rest  # a wrong folder is an error of the command line
         self._interpret(config, items)
-        result = yield
+        with pytest.MonkeyPatch.context() as patch:
+            if acceptance.is_chosen(config) and config.option.markexpr == "destructive":
+                patch.setattr(config.option, "markexpr", "destructive or readiness")
+                unneeded = {test.item for test in acceptance.asked_elsewhere(suite_tests(items))}
+                items[:] = [item for item in items if item not in unneeded]
+            result = yield
         self._keep_node(items)
         self._take_suitable_guests(items)
         self._keep_preset(items)
+        self._leave_out_unlisted(items)
         self._leave_out_not_granted(items)
         self._leave_out_unprovable(items)
         self._leave_out_site_resets(items)
@@ -287,7 +303,7 @@ class SelectedTests:
                     return sid not in unsuited
 
                 before = self._guests(function, lambda sid: True)
-                if len(before) == len(inventory.model.ha_guests):
+                if len(before) == len(inventory.model.ha_guests) and not acceptance.is_chosen(self._config):
                     continue
                 if backup in needs_of(function):
                     self._systems[name] = site.systems()
@@ -302,9 +318,28 @@ class SelectedTests:
 
     def _keep_preset(self, items: list[pytest.Item]) -> None:
         """Remove the destructive tests that aren't part of the preset."""
-        if name := self._config.getoption("--pveha-preset"):
+        name = self._config.getoption("--pveha-preset")
+        if name is None:
+            return
+        if name == ACCEPTANCE:
+            tests = acceptance.outside(suite_tests(items))
+        else:
             tests = preset.outside(suite_tests(items), restore_all=self._config.getoption(preset.RESTORE_ALL))
-            self._leave_out(items, "not selected", dict.fromkeys(tests, why.OUTSIDE_PRESET(preset=name)))
+        self._leave_out(items, "not selected", dict.fromkeys(tests, why.OUTSIDE_PRESET(preset=name)))
+
+    def _leave_out_unlisted(self, items: list[pytest.Item]) -> None:
+        """Remove the site's own tests that the approver of an acceptance hasn't seen."""
+        consent = self._inventory.model.consent if self._inventory is not None else None
+        if consent is None or consent.purpose != ACCEPTANCE or self._asks_for_consent:
+            return
+        for test in acceptance.with_own_faults(suite_tests(items)):
+            name = acceptance.own_name(test)
+            if name not in consent.own_tests:
+                self._leave_out(items, "not granted", {test: why.OWN_TEST_NOT_GRANTED(test=name)})
+
+    @property
+    def _asks_for_consent(self) -> bool:
+        return only_plans(self._config) and bool(self._config.getoption("--pveha-plan-consent"))
 
     def _leave_out_not_granted(self, items: list[pytest.Item]) -> None:
         """Remove the tests of optional kinds of fault that the site's consent lacks. The run is whole without them."""
@@ -348,7 +383,7 @@ class SelectedTests:
             return
         tests = covering.repeated(suite_tests(items))
         roles_share_a_node = empties_nodes(self._inventory.production)
-        if self.scope == "covering" and not roles_share_a_node:
+        if self.scope == "covering" and not roles_share_a_node and not acceptance.is_chosen(self._config):
             tests += covering.surplus(
                 suite_tests(items), len(self._inventory.model.nodes), lambda: len(self._busy_nodes)
             )
@@ -371,7 +406,7 @@ class SelectedTests:
             return False
         if self.campaign is not None or option("--pveha-preset"):
             return False
-        is_new = only_plans(self._config) and option("--pveha-plan-consent")
+        is_new = self._asks_for_consent
         if is_new and not proposal_grants_more_tests(inventory, standing=bool(option("--pveha-plan-standing"))):
             return False
         if not is_new and not grants_more_tests(inventory, DaemonKilled.family):
@@ -442,13 +477,18 @@ class SelectedTests:
 
     def _stage(self, items: list[pytest.Item]) -> None:
         tests = suite_tests(items)
-        _take_places(items, tests, self._arranged(tests))
+        arranged = self._arranged(tests)
+        if acceptance.is_chosen(self._config) and self._inventory is not None and self.campaign is None:
+            arranged = acceptance.restores_last(arranged, self._longest, one_first=restore_required(self._inventory))
+        _take_places(items, tests, arranged)
 
     def _arranged(self, tests: list[SuiteTest], *, one_run: bool = True) -> list[SuiteTest]:
         """Group the tests by the node that is emptied for them, and leave out those that can't spare production."""
         if self._staged is None or not self._staged.staging.guests:
             return tests
-        kept, gone = self._staged.arrange(tests, self._history, reorder=self.campaign is None, one_run=one_run)
+        earlier = self._history
+        with self._progress.busy("choosing the nodes, and planning the moves of production"):
+            kept, gone = self._staged.arrange(tests, earlier, reorder=self.campaign is None, one_run=one_run)
         for test, reason in gone.items():
             applies = reason.verdict != why.NOT_APPLICABLE.verdict
             self._left_out["not granted" if applies else "not applicable"].append(test.row(reason))
@@ -620,7 +660,14 @@ class SelectedTests:
         if node := self._config.getoption(NODE_OPTION):
             elsewhere = set(one_node.outside(applying, node, list(inventory.model.nodes)))
             applying = [test for test in applying if test not in elsewhere]
-        return QUICK if preset.covers(self._asked, applying) else NIGHT
+        fits_acceptance = self.scope in SCOPES[:2] and acceptance.covers(self._asked, applying)
+        if fits_acceptance and acceptance.is_chosen(self._config):
+            return ACCEPTANCE
+        if preset.covers(self._asked, applying):
+            return QUICK
+        if fits_acceptance and acceptance.has_consent(inventory) and not self._asks_for_consent:
+            return ACCEPTANCE
+        return NIGHT
 
     def _refuse_waivers(self, session: pytest.Session, inventory: InventoryFile, known: Set[str]) -> None:
         """Refuse active waivers that name no test: the test that they were meant for would break the site.

@@ -25,7 +25,7 @@ from pytest_pveha.hooks.progress import ActiveFaults, Progress
 from pytest_pveha.hooks.selected_tests import SelectedTests, suite_tests
 from pytest_pveha.hooks.terminal_prompt import Prompt
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.inventory.consent import purpose_refusal, unnamed_purpose
+from pytest_pveha.inventory.consent import consent_refusal, purpose_refusal, unnamed_purpose
 from pytest_pveha.judge.verdict import Verdict
 from pytest_pveha.observe.site_facts.renewals import expiring, unknown_certificates
 from pytest_pveha.results.overview.index import list_site
@@ -46,9 +46,11 @@ from pytest_pveha.run.planning.pace import read_pace
 from pytest_pveha.run.planning.preview import Preview, estimate, first_loss_notice, only_plans, with_ceph
 from pytest_pveha.run.present import look
 from pytest_pveha.run.run import Run
+from pytest_pveha.run.selection import acceptance
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.run.selection.targets import left_out
 from pytest_pveha.run.selection.waivers import expired
+from pytest_pveha.terms.purposes import ACCEPTANCE, PURPOSES, QUICK
 
 KEPT = (pytest.ExitCode.INTERRUPTED, pytest.ExitCode.INTERNAL_ERROR, pytest.ExitCode.USAGE_ERROR)
 """pytest's exit codes that a verdict does not replace, unless the site is dirty."""
@@ -137,6 +139,7 @@ class RunSession:
                     self._selected.keep_only(session.items, due.only)
                     tests = suite_tests(session.items)
                     asked = self._selected.plan(session, tests)
+                self._refuse_without_consent(asked, tests, self._inventory)
                 self._refuse_wider(asked, self._inventory)
                 self._open(asked, tests, self._inventory, self._run_folder)
         self._tests_began = True
@@ -158,15 +161,39 @@ class RunSession:
             self._notify(inventory, "not proven", pytest.ExitCode.USAGE_ERROR, [f"{inventory.name}: {why}"])
             raise pytest.UsageError(why)
 
+    def _refuse_without_consent(self, asked: Plan, tests: list[SuiteTest], inventory: InventoryFile) -> None:
+        """Say once that no consent is in force, instead of opening a run that refuses each test."""
+        if inventory.simulated or not asked.destructive:
+            return
+        is_acceptance, consent = acceptance.is_chosen(self._config), inventory.model.consent
+        if not is_acceptance and any(test.only_looks for test in tests):  # those were asked for, and need none
+            return
+        steps, now = NextSteps(self._config, inventory, asked.purpose), LiveClock().utc()
+        if consent is None:
+            why = f"{self._progress.path(inventory.path)} has no consent, so nothing may be broken on this site."
+            self._refuse(inventory, why, "next: Read the plan, and have it approved:", f"  {steps.first_consent()}")
+        refused = consent_refusal(inventory, now=now, cluster_name=None, node_names=None, fault=None, target=None)
+        if refused and is_acceptance:
+            advice = steps.after_refusal([refused], now, unsigned=False, hindered=False)
+            self._refuse(inventory, refused, f"next: {advice}")
+
+    def _refuse(self, inventory: InventoryFile, why: str, *advice: str) -> NoReturn:
+        self._progress.prose(why, "red")  # pytest would put exclamation marks after a command
+        for line in advice:
+            self._progress.line(line, bold=True)
+        self._notify(inventory, "not proven", 6, [f"{inventory.name}: not proven: {clean(why)}", *map(clean, advice)])
+        pytest.exit("not proven: no consent grants this. Nothing was touched.", returncode=6)
+
     def _refuse_wider(self, asked: Plan, inventory: InventoryFile) -> None:
         """Refuse a run that is wider than the consent's purpose. Warn if the consent names no purpose."""
         if not asked.destructive:
             return
         if why := purpose_refusal(inventory, asked.purpose, asked.scope):
             refusal = f"{why}. {NextSteps(self._config, inventory, asked.purpose).ask_for_consent()}"
-            self._progress.prose(refusal, "red")  # pytest would put exclamation marks after the command
-            self._notify(inventory, "not proven", 6, [f"{inventory.name}: not proven: {clean(refusal)}"])
-            pytest.exit("not proven: the consent doesn't grant this. Nothing was touched.", returncode=6)
+            consent, advice = inventory.model.consent, []
+            if consent is not None and consent.purpose == QUICK and not inventory.updating:
+                advice.append(f"To keep to the present consent, select the tests only with --pveha-preset {QUICK}")
+            self._refuse(inventory, refusal, *advice)
         if notice := unnamed_purpose(inventory, asked.purpose):
             self._progress.prose(notice, "yellow")
 
@@ -213,7 +240,8 @@ class RunSession:
         pytest.exit(f"not proven: {clean(why)}", returncode=6)
 
     def _tell_plan(self, session: pytest.Session, tests: list[SuiteTest], preview: Preview) -> None:
-        lines, granted = preview.tell(self._selected.plan(session, tests), tests, self._progress.width)
+        with self._progress.busy("asking the readiness checks, and the interlock about each test"):
+            lines, granted = preview.tell(self._selected.plan(session, tests), tests, self._progress.width)
         self._progress.section("plan" if self._progress.verbose else "plan (-v has all details)")
         for line in lines:
             self._progress.line(clean(line))
@@ -224,6 +252,8 @@ class RunSession:
         preview = Preview(self._config, inventory)
         run = Run(inventory, run_folder.root, self._tell, self._prompt)
         self._interruptions.catch()
+        if acceptance.is_chosen(self._config):
+            self._progress.prose(f"preset {ACCEPTANCE}: {PURPOSES[ACCEPTANCE]}; then the record", "bold")
         self._warn(inventory)
         try:
             run_folder.choose_baseline(asked.history, destructive=asked.destructive)
@@ -293,6 +323,7 @@ class RunSession:
 
     def _tell(self, waiting_for: str, saw: str) -> None:
         if (run := self._run) is not None:
+            self._progress.step = run.stage.doing
             self._progress.tell(run.clock.now().mono / 1e9, waiting_for, saw, self._broken.now(run.journal.lines))
 
     # --- after the last test -----------------------------------------------------------------------------------

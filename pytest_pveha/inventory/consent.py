@@ -12,7 +12,7 @@ from pytest_pveha.inventory.load import InventoryFile
 from pytest_pveha.inventory.people import FAULT_KINDS, Consent
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.production import MODES, TEST_GUESTS, exceeds
-from pytest_pveha.terms.purposes import NIGHT, PURPOSES, QUICK, UPDATE, includes, includes_scope
+from pytest_pveha.terms.purposes import ACCEPTANCE, NIGHT, PURPOSES, QUICK, UPDATE, includes, includes_scope
 
 
 def node_digest(names: Sequence[str]) -> str:
@@ -117,7 +117,7 @@ def purpose_refusal(site: InventoryFile, purpose: str, scope: str | None = None)
         else:
             instead = "this run has more or other tests"
         return f"{site.path}: consent.purpose: is {consent.purpose} ({PURPOSES[consent.purpose]}), but {instead}"
-    if purpose != NIGHT or consent.scope is None or scope is None:
+    if purpose not in (ACCEPTANCE, NIGHT) or consent.scope is None or scope is None:
         return None
     several = len(site.model.nodes) >= 5 and not site.simulated  # a rehearsal has one-per-role by default
     if includes_scope(consent.scope, scope, cuts_off_several=several):

@@ -125,8 +125,12 @@ class Consent(Block):
     ticket: Label
     """The change ticket."""
     purpose: Purpose | None = None
-    """What it is for. `quick`: the tests of that preset, or some of them. `night`: any tests. `update`: only `pveha
-    update`. Without it, all three are allowed."""
+    """What it is for. `quick` or `acceptance`: the tests of that preset, or some of them. With `acceptance`, a
+    command that selects no tests runs that preset. `night`: any tests. `update`: only `pveha update`. Without it, all
+    are allowed."""
+    own_tests: tuple[Label, ...] = ()
+    """With the purpose `acceptance`: your own destructive tests that may run, such as `test_shop.py::test_failover`.
+    `pveha plan` prints this line."""
     scope: Scope | None = None
     """The `--scope` of a run that is wider than the preset `quick`. Without it, or with `all`, any is allowed."""
     not_before: Moment

@@ -57,6 +57,8 @@ class Staging:
     """How later runs will empty the other nodes, if a consent is being asked for."""
     without_turn: tuple[Finding, ...] = ()
     """Why other nodes can't be emptied."""
+    reuses_trials: bool = False
+    """Whether the trials before one node's return also count for the next evacuation, if no fault lies between."""
 
     @property
     def continued_run(self) -> str | None:
@@ -69,7 +71,9 @@ class Staging:
         if self.update:
             return at_first + self.wait + sum(self.proof_seconds(one.node) for one in self.emptied)
         nodes = [one.node for one in self.emptied if one.guests]
-        again = [trial.seconds(node) for trial in self.trials if trial.guards_moves for node in (*nodes[1:], *nodes)]
+        if not self.reuses_trials:
+            nodes += nodes[1:]
+        again = [trial.seconds(node) for trial in self.trials if trial.guards_moves for node in nodes]
         return at_first + sum(again)
 
     def proof_seconds(self, node: str) -> float:

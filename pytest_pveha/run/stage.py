@@ -116,6 +116,12 @@ class Stage:
         """Trial → the error that ended its last try."""
         self._tried_at = 0
         """How many lines the journal had after the last ``prove``."""
+        self._returned_at = 0
+        """How many lines the journal had when the last return began."""
+        self._confirmed: set[str] = set()
+        """The trials whose last try for one node also found all other nodes as before."""
+        self.doing = ""
+        """The present trial or move in words, for the progress line."""
         self.addresses: Addresses | None = None
         self.downtime = DowntimeLimit(site.clock, {})
         self.way_home = 0.0
@@ -363,8 +369,8 @@ class Stage:
         observer = self._observer
         heed_interrupt(self._site.clock)
         record(guests)
-        observer.tell("", f"creating test guests: {', '.join(guest.sid for guest in guests)}")
-        create(observer, guests, self._run, self._staging.to_move, record, by_ha=by_ha)
+        with self._announced(f"creating test guests: {', '.join(guest.sid for guest in guests)}"):
+            create(observer, guests, self._run, self._staging.to_move, record, by_ha=by_ha)
         for guest in (guest for guest in guests if guest.sid in self._staging.to_back_up):
             assert self._inventory.model.backup is not None
             back_up(observer, guest, self._inventory.model.backup.storage, self._run)
@@ -423,10 +429,10 @@ class Stage:
         self._broken_off.pop(trial.name, None)
         trial_run = TrialRun(self._changes, self._inventory.never_touch, may_go, self._tried())
         name = self._numbered(trial.step(node))
-        self._observer.tell("", f"{trial.name} trial on {node or 'all nodes'}")
-        with self._as_test(TestOpen(name, trial.title, {}, trial.seconds(node), trial=True)):
+        opening = TestOpen(name, trial.title, {}, trial.seconds(node), trial=True)
+        with self._announced(f"{trial.name} trial on {node or 'all nodes'}"), self._as_test(opening):
             try:
-                for result in trial.run(trial_run, node):
+                for result in self._results(trial, trial_run, node):
                     record(result)
             except TROUBLES as error:
                 record(Trial(trial.name, "all that was planned", node or "", Trial.UNKNOWN, (), told(error)))
@@ -435,6 +441,27 @@ class Stage:
                     self._observer.tolerate(f"the {trial.name} trial broke off", error)
             trial_run.clear()  # after any other error, production comes first, and the run's end removes them
         return results
+
+    def _results(self, trial: PlannedTrial, trial_run: TrialRun, node: str | None) -> Iterator[Trial]:
+        """Yield the trial's results. One that guards moves involves all nodes anyway, so it can confirm the others."""
+        if node is None or not (trial.guards_moves and self._staging.reuses_trials):
+            yield from trial.run(trial_run, node)
+            return
+        self._confirmed.discard(trial.name)
+        before = {(old.subject, old.node): (old.outcome, old.peer) for old in self._tried() if old.what == trial.name}
+        now = {}
+        for result in trial.run(trial_run, None):
+            now[result.subject, result.node] = (result.outcome, result.peer)
+            if result.node == node:
+                yield result
+        if now == before:
+            self._confirmed.add(trial.name)
+
+    def _just_tried(self, node: str) -> set[str]:
+        """Return the nodes whose routes to this one the last return has tried, unless a fault came since."""
+        if not self._staging.reuses_trials or any(of_kind(self._journal.lines[self._returned_at :], FaultInject)):
+            return set()
+        return {other for other in self._site.nodes.names if {node, other} in self._guarded_moves.passed_routes}
 
     def _try_before_moves(self, node: str | None, may_go: Callable[[], None]) -> None:
         """Repeat the trials that guard moves. One that breaks off gets a second try.
@@ -479,6 +506,8 @@ class Stage:
             try:
                 with self._changes.undoing():
                     self._try_before_moves(emptied.node, lambda: None)
+                if self._confirmed.issuperset(trial.name for trial in self._trials_due()):
+                    self._tried_at = len(self._journal.lines)
             except EvidenceError:  # ``undoing`` raises it when the trials are over, and the run ends for it
                 pass
             except PvehaError as error:
@@ -558,7 +587,7 @@ class Stage:
         hold_settings(self._changes, leaving)
         if leaving.guests:
             with self._measured("evacuation", f"The production guests leave {node}, and work on other nodes.", leaving):
-                depart(self._guarded_moves, leaving, self._may_leave)
+                depart(self._guarded_moves, leaving, self._may_leave, self._just_tried(node))
         for stopped in self._changes.of(Stopped):
             self.downtime.stopped(stopped.sid, stopped.since)
             self._observer.add_listener(self._start_when_due)
@@ -591,6 +620,8 @@ class Stage:
         if (emptied := self._emptied) is None:
             return
         self._observer.remove_listener(self._start_when_due)
+        self._returned_at = len(self._journal.lines)
+        self._guarded_moves.passed_routes.clear()
         self.downtime.started()
         self._shut_down = frozenset()
         self._list_guests()
@@ -623,11 +654,20 @@ class Stage:
         observer = self._observer
         self._step = name = self._numbered(f"{kind}[{emptied.node}]")
         self._moved_in |= dict.fromkeys(emptied.moves, name)
-        observer.tell("", f"{kind} of the production guests of {emptied.node}: {', '.join(emptied.guests)}")
-        with self._as_test(TestOpen(name, title, {}, self.way_home, moves=True)):
+        step = f"{kind} of the production guests of {emptied.node}: {', '.join(emptied.guests)}"
+        with self._announced(step), self._as_test(TestOpen(name, title, {}, self.way_home, moves=True)):
             before, objectives = take_with_retries(observer), Objectives(self._inventory, kind)
             with MeasuredMoves(observer, self._run, emptied, before, objectives, self.addresses).watched():
                 yield
+
+    @contextmanager
+    def _announced(self, step: str) -> Iterator[None]:
+        outer, self.doing = self.doing, step
+        try:
+            self._observer.tell("", step)
+            yield
+        finally:
+            self.doing = outer
 
     def _numbered(self, step: str) -> str:
         """Return the journal's name for this time of a step: ``return[pve1]``, then ``return[pve1-2]``."""

@@ -50,6 +50,9 @@ ONLY_LOOKS: Final = _reason(
 NOT_GRANTED: Final = _reason(
     "not-granted", "the consent doesn't grant {kind}", "Have it granted, and add it to consent.faults"
 )
+OWN_TEST_NOT_GRANTED: Final = _reason(
+    "own-test-not-granted", "the consent doesn't list {test}", "Have it granted, and add it to consent.own_tests"
+)
 RESET_NOT_GRANTED: Final = _reason(
     "site-reset-not-granted",
     "the consent doesn't grant site_reset",

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 from typing import Final, Literal, get_args
 
-Purpose = Literal["quick", "night", "update"]
+Purpose = Literal["quick", "acceptance", "night", "update"]
 QUICK: Final = "quick"
+ACCEPTANCE: Final = "acceptance"
 NIGHT: Final = "night"
 UPDATE: Final = "update"
+PRESETS: Final = (QUICK, ACCEPTANCE)
 
 PURPOSES: Final[dict[str, str]] = {
     QUICK: "the six classic tests, once each",
+    ACCEPTANCE: "the classic tests, the loss of each node, and restores",
     NIGHT: "every test with the granted faults",
     UPDATE: "an update of the nodes",
 }
@@ -22,7 +25,7 @@ SCOPES: Final[tuple[str, ...]] = get_args(Scope)
 
 def includes(granted: str, wanted: str) -> bool:
     """Return whether a consent for one purpose also allows the other. An update and tests never include each other."""
-    return granted == wanted or (granted, wanted) == (NIGHT, QUICK)
+    return granted == wanted or (granted, wanted) in ((NIGHT, ACCEPTANCE), (NIGHT, QUICK), (ACCEPTANCE, QUICK))
 
 
 def includes_scope(granted: str, wanted: str, *, cuts_off_several: bool) -> bool:

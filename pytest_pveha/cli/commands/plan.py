@@ -12,7 +12,7 @@ from tempfile import NamedTemporaryFile
 
 from pytest_pveha.cli.output import say
 from pytest_pveha.terms.production import MODES
-from pytest_pveha.terms.purposes import SCOPES
+from pytest_pveha.terms.purposes import PRESETS, SCOPES
 
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -38,7 +38,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         "--scope", "--pveha-scope", metavar="SCOPE", choices=SCOPES, help="which targets are tested, as in a run"
     )
     parser.add_argument(
-        "--preset", "--pveha-preset", metavar="PRESET", choices=("quick",), help="only the classic tests, as in a run"
+        "--preset", "--pveha-preset", metavar="PRESET", choices=PRESETS, help="quick or acceptance, as in a run"
     )
     parser.add_argument("--pveha-restore-all", action="store_true", help="restore every HA guest, as in a run")
     parser.add_argument("--node", "--pveha-node", metavar="NAME", help="only the tests of this node, as in a run")

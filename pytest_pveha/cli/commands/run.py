@@ -11,7 +11,7 @@ from pathlib import Path
 from pytest_pveha.terms.purposes import SCOPES
 
 _SHORT = {
-    "--preset": ("PRESET", "quick: only the six classic tests, once each"),
+    "--preset": ("PRESET", "quick: the six classic tests, once each; acceptance: all for a complete record"),
     "--scope": ("SCOPE", f"which targets are broken: {', '.join(SCOPES)}"),
     "--node": ("NAME", "only the tests that break one node, and all on this one"),
     "--production": ("MODE", "spare, once or all: how often production guests crash; default: the inventory's"),

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from datetime import datetime, timedelta
 from math import ceil
 
@@ -21,7 +21,7 @@ from pytest_pveha.run.stop_requests import WINDOW_END
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.estimates import longest
 from pytest_pveha.terms.production import MODES, TEST_GUESTS, empties_nodes, never_crashes
-from pytest_pveha.terms.purposes import NIGHT, PURPOSES
+from pytest_pveha.terms.purposes import ACCEPTANCE, NIGHT, PURPOSES
 
 STEP = timedelta(minutes=30)
 YEAR = timedelta(days=366)
@@ -43,6 +43,7 @@ def consent_block(
     only: str | None,
     hands_over: bool,
     standing: Window | None = None,
+    own_tests: Collection[str] = (),
 ) -> Iterator[str]:
     """Yield the block's lines. What a person must decide is left empty, so that the inventory is refused until then.
 
@@ -57,6 +58,7 @@ def consent_block(
         only: the node for which the run is, if it is for one.
         hands_over: whether a run may have to make another node CRM master, so that one that suits gets a role.
         standing: the recurring window, if the consent is also for the runs of the coming year.
+        own_tests: the names of the site's own tests that add a fault.
     """
     given, model = inventory.written.consent, inventory.model
     tests = [test for test in document["tests"] if test["destructive"]]
@@ -92,10 +94,12 @@ def consent_block(
     yield f"  purpose: {purpose}  # {meaning}"
     if purpose == NIGHT:
         yield f"  scope: {document['scope']}"
+    if purpose == ACCEPTANCE and own_tests:
+        yield f"  own_tests: {_list(sorted(own_tests))}"
     yield f"  not_before: {begin.isoformat(timespec='seconds')}"
     yield f"  not_after: {end.isoformat(timespec='seconds')}"
     if standing:
-        yield from _recurring(standing, seconds, begin)
+        yield from _recurring(standing, seconds, begin, purpose)
     families = families_asked(document, hands_over=hands_over or standing is not None)
     families |= {TEST_GUESTS} if model.test_guests else set()
     families |= {trial["consent"] for trial in document.get("trials", ())}
@@ -121,8 +125,11 @@ def consent_block(
     crashing = frozenset[str]() if spares else scene.stay_down
     if waiting := crashing.union(given.stay_down if given else ()) - never:
         yield f"  stay_down: {_list(sorted(waiting))}  # HA's rules leave them no other node"
-    if standing and not (given and given.after_first_loss):
-        yield "  after_first_loss: continue  # nobody is there to be asked"
+    if not (given and given.after_first_loss):
+        if standing:
+            yield "  after_first_loss: continue  # nobody is there to be asked"
+        elif goes_on_unasked(inventory, purpose):
+            yield "  after_first_loss: continue  # or ask, if somebody watches the run"
     if given is None:
         return
     if given.never_touch.guests or given.never_touch.nodes:
@@ -143,6 +150,11 @@ def approved(block: str, approver: str, ticket: str) -> str:
     """Return the block with the two values that a person must fill in."""
     filled = {_NO_APPROVER: f"  granted_by: {_text(approver)}", _NO_TICKET: f"  ticket: {_text(ticket)}"}
     return "\n".join(filled.get(line, line) for line in block.splitlines())
+
+
+def goes_on_unasked(inventory: InventoryFile, purpose: str) -> bool:
+    """Return whether the block for a single run lets it go on after the first loss of a node."""
+    return purpose == ACCEPTANCE and never_crashes(inventory.production)
 
 
 def families_asked(document: Document, *, hands_over: bool) -> set[str]:
@@ -191,13 +203,14 @@ def _max_downtime(inventory: InventoryFile, document: Document) -> str:
     return f"{10 * ceil(2 * needed / 600)} min"
 
 
-def _recurring(window: Window, seconds: float, now: datetime) -> Iterator[str]:
+def _recurring(window: Window, seconds: float, now: datetime, purpose: str) -> Iterator[str]:
     weeks = f"weeks: {list(window.weeks)}, " if window.weeks else ""
     hours = f"opens: {_text(window.opens)}, closes: {_text(window.closes)}"
     yield f"  window: {{days: {_list(window.days)}, {weeks}{hours}, zone: {_text(window.zone)}}}"
     begin, end = window.opening(now)
     if (needed := longest(seconds) + WINDOW_END) > (end - begin).total_seconds():
-        yield f"  # These tests may need {length(needed)}. Choose a longer window, or spread them with --pveha-within."
+        option = "--if-due" if purpose == ACCEPTANCE else "--pveha-within"
+        yield f"  # These tests may need {length(needed)}. Choose a longer window, or spread them with {option}."
 
 
 def _window(inventory: InventoryFile, seconds: float, now: datetime) -> tuple[datetime, datetime]:

@@ -15,10 +15,11 @@ from pytest_pveha.inventory.consent import window_refusal
 from pytest_pveha.record.evidence.approved import SUFFIX
 from pytest_pveha.run.approval import needed
 from pytest_pveha.run.folder import reports
+from pytest_pveha.run.selection import acceptance
 from pytest_pveha.run.selection.preset import RESTORE_ALL
 from pytest_pveha.run.selection.rest import OPTION as CONTINUE
 from pytest_pveha.run.selection.rest import TYPED
-from pytest_pveha.terms.purposes import QUICK, UPDATE
+from pytest_pveha.terms.purposes import ACCEPTANCE, QUICK, UPDATE
 
 _PLAN_OPTIONS = ("--pveha-plan", "--pveha-no-connect")
 """The beginnings of the options that only a plan has."""
@@ -75,6 +76,12 @@ class NextSteps:
 
     def ask_for_consent(self) -> str:
         return f"To get a consent for this, run: {self._asking()}"
+
+    def first_consent(self) -> str:
+        """Return the command that proposes a consent. Whoever hasn't chosen any tests gets that of an acceptance."""
+        if self._purpose != UPDATE and acceptance.is_bare(self._config):
+            return self._planning(ACCEPTANCE, ["--consent"])
+        return self._asking()
 
     @property
     def _file(self) -> str:

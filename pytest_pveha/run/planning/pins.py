@@ -133,6 +133,7 @@ class _Rank(NamedTuple):
     unfit: Fit
     cannot_be_emptied: bool
     stays_refused: bool
+    has_another_role: bool
     had_this_test: bool
     is_not_due: bool
     fits_only_partly: bool
@@ -168,6 +169,8 @@ class Pins:
     """The tests whose node is decided already."""
     too_costly: Mapping[str, Finding] = field(default_factory=dict)
     """The nodes whose guests would be down for longer than the consent allows."""
+    master_last: bool = False
+    """Whether one node is kept for the loss of the CRM master, so that no node is emptied or lost twice."""
     emptied: list[Evacuation] = field(init=False, default_factory=list)
     """Each time that a node is emptied, in order."""
     left_out: dict[SuiteTest, Finding] = field(init=False, default_factory=dict)
@@ -178,6 +181,8 @@ class Pins:
     """Why some of the other nodes can't be emptied in later runs either."""
     _due: set[str] = field(init=False, default_factory=set)
     """The nodes with the oldest proof that can be tested, until the run has lost one of them."""
+    _master: str = field(init=False, default="")
+    """The node that is kept for the master's loss."""
     _now: str = field(init=False, default="")
     """The node that is empty after the tests so far."""
     _had: dict[str, set[str]] = field(init=False, default_factory=dict)
@@ -193,6 +198,9 @@ class Pins:
         fits = {name: dict(zip(nodes, map(self.known.fits(one), nodes), strict=True)) for name, one in events.items()}
         misfits = cache(lambda node: len([fit for fit in fits.values() if fit[node] is not Fit.GOOD]))
         self._due = self._oldest((events[name][0], fit) for name, fit in fits.items())
+        if self.master_last:
+            losses = {judging[0]: fits[name] for name, judging in events.items() if EVENT in judging[0].fixtures}
+            self._master = self._last_node(losses)
         for name, judging in events.items():
             pin = self._pin(judging, fits[name].__getitem__, misfits)
             for test in judging:
@@ -240,10 +248,22 @@ class Pins:
         provable: set[str] = set()
         for test, fit in tests:
             if test.footprint.crashes_a_node:
-                fitting = [node for node in self._candidates(test) if fit[node] <= Fit.PARTLY]
-                provable.update(node for node in fitting if not self._lasting(self._refusals(test, node), node))
+                provable.update(self._usable(test, fit))
         first = min((self._turns[node] for node in provable), default=0)
         return {node for node in provable if self._turns[node] == first}
+
+    def _usable(self, test: SuiteTest, fit: Mapping[str, Fit]) -> list[str]:
+        fitting = [node for node in self._candidates(test) if fit[node] <= Fit.PARTLY]
+        return [node for node in fitting if not self._lasting(self._refusals(test, node), node)]
+
+    def _last_node(self, losses: Mapping[SuiteTest, Mapping[str, Fit]]) -> str:
+        """Return the node for the master's loss: the present master, if it is among those whose turn it is."""
+        master = self.known.scene.master
+        for test, fit in losses.items():
+            if test.footprint.risk is Risk.MASTER:
+                queue = sorted(self._usable(test, fit), key=lambda node: (self._turns[node], node != master))
+                return max(queue[: len(losses)], key=lambda node: node == master, default="")
+        return ""
 
     def _look_ahead(self, nodes: Iterable[str]) -> None:
         """Note what the nodes that this run doesn't empty will need for their turns."""
@@ -268,7 +288,7 @@ class Pins:
             return self._leave_out(judging, left_out.SPARES_PRODUCTION(mode=self.known.inventory.production))
         needs_further_node = place_of(test.role) > 1 and bool(had)
         if needs_further_node:
-            nodes = [name for name in nodes if name not in had] or nodes
+            nodes = [name for name in nodes if name not in had and name != self._master] or nodes
         node = min(nodes, key=lambda name: self._rank(test, name, fit(name), misfits(name)))
 
         refused = self._lasting(self._refusals(test, node), node)
@@ -296,6 +316,7 @@ class Pins:
             unfit=max(fit, Fit.PARTLY),
             cannot_be_emptied=bool(codes - {STOPS_NOT_GRANTED.name}),
             stays_refused=bool(self._lasting(refused, node)),
+            has_another_role=bool(self._master) and (node == self._master) != (test.footprint.risk is Risk.MASTER),
             had_this_test=takes_every_node(test) and node in self._nodes_had(test),
             is_not_due=node not in self._due,
             fits_only_partly=fit is Fit.PARTLY,

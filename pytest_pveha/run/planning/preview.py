@@ -65,7 +65,7 @@ from pytest_pveha.run.plan import (
 from pytest_pveha.run.planning import watchdogs
 from pytest_pveha.run.planning.answer import PreflightAnswer
 from pytest_pveha.run.planning.coming_guests import armed_watchdogs, lacked, remaining, scene_with
-from pytest_pveha.run.planning.consent_block import consent_block, families_asked, lacks_stops
+from pytest_pveha.run.planning.consent_block import consent_block, families_asked, goes_on_unasked, lacks_stops
 from pytest_pveha.run.planning.decision import GUESTS_NOT_GRANTED, Decision, DecisionFacts
 from pytest_pveha.run.planning.documents import ask_papers
 from pytest_pveha.run.planning.losses import with_failovers
@@ -83,6 +83,7 @@ from pytest_pveha.run.planning.targets import sharing_a_storage
 from pytest_pveha.run.planning.trials import risks_of
 from pytest_pveha.run.read_only import visited
 from pytest_pveha.run.run import Run
+from pytest_pveha.run.selection import acceptance
 from pytest_pveha.run.selection.rest import CONSENT_FILE
 from pytest_pveha.run.selection.suite_test import NODE_OPTION, SuiteTest
 from pytest_pveha.run.selection.targets import switches
@@ -439,7 +440,8 @@ class Preview:
         asks = first_loss_notice(
             self._inventory, asked.history, [one for one in running if _finds_its_scene(one, scene)]
         )
-        if standing and self._inventory.model.consent is None:  # the proposed consent lets the run go on
+        goes_on = standing or (asking and goes_on_unasked(self._inventory, asked.purpose))
+        if goes_on and self._inventory.model.consent is None:  # the proposed consent lets the run go on
             asks = None
         hindered = any(one.refused or one.doubts or one.predicted for one in decisions.values()) or any(
             one.blocks or one.rejects for one in seen.troubles
@@ -498,6 +500,7 @@ class Preview:
             only=self._config.getoption(NODE_OPTION),
             hands_over=seen.hands_over,
             standing=standing,
+            own_tests={acceptance.own_name(test) for test in acceptance.with_own_faults(tests)},
         )
 
     def _standing(self) -> Window | None:
@@ -544,6 +547,8 @@ class Preview:
             remedy = f'--pveha-within "{usable // 60:.0f} min" distributes them over several runs'
             if usable < 60:
                 remedy = "ask for a longer window"
+            elif acceptance.is_chosen(self._config):
+                remedy = "the run then ends between two steps, and --if-due does the rest in the next window"
             elif self._inventory.updating:
                 remedy = "the update then ends between two nodes, and --continue goes on in the next window"
             yield (
@@ -767,6 +772,8 @@ def _lasting(
     """Return each evacuation for these tests, with the most seconds until another node's turn or the run's end."""
     of_node, now, lasting = {one.node: one for one in staging.emptied}, None, list[tuple[Evacuation, float]]()
     for test in played:
+        if test.pin.all_at_home:
+            now = None
         if test.pin.node and (wanted := of_node.get(test.pin.node) if test.pin.emptied else None) is not now:
             now = wanted
             lasting += [(now, _beside_tests(staging, now.node))] if now else []

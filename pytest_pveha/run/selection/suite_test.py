@@ -61,6 +61,8 @@ class Pin:
     """Those that are restarted elsewhere, or shut down, for the same reason."""
     routes: int = 0
     """The number of nodes to which they go."""
+    all_at_home: bool = False
+    """Whether production returns to the emptied node before this test, which hits no node."""
 
 
 class SuiteTest:

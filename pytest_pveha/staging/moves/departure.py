@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from itertools import groupby
 
 from pytest_pveha.clock import SECOND, heed_interrupt
@@ -33,8 +33,13 @@ def hold_settings(changes: OpenChanges, evacuation: Evacuation) -> None:
         hold(site, setting)
 
 
-def depart(guarded_moves: GuardedMoves, evacuation: Evacuation, may_go: Callable[[], None]) -> None:
+def depart(
+    guarded_moves: GuardedMoves, evacuation: Evacuation, may_go: Callable[[], None], just_tried: Collection[str] = ()
+) -> None:
     """Move the node's guests away, and shut down those that can't move. ``may_go`` raises if the run is to end.
+
+    Args:
+        just_tried: the nodes whose routes to and from this one need no further trial.
 
     Raises:
         PreflightRefused: a guest couldn't leave or was harmed. What was done so far is among the open changes.
@@ -51,7 +56,7 @@ def depart(guarded_moves: GuardedMoves, evacuation: Evacuation, may_go: Callable
         running = [sid for sid in targets if sid in rows and states.get(sid) == "running"]
         return [guarded_moves.prepare(rows[sid], targets[sid], groups.get(sid, "")) for sid in running]
 
-    require(guarded_moves.try_routes(node, evacuation.moves.values(), may_go))
+    require(guarded_moves.try_routes(node, set(evacuation.moves.values()).difference(just_tried), may_go))
     require(guarded_moves.move_all(still_there(dict(evacuation.moves)), leaving=True, may_go=may_go))
     staying = sorted(still_there(dict.fromkeys(evacuation.shutdowns, node)), key=_turn, reverse=True)
     for _, guests in groupby(staying, key=_turn):

@@ -65,6 +65,8 @@ class GuardedMoves:
         self.shut_down: dict[str, PlannedMove] = {}
         """How each guest responded before we shut it down."""
         self.moved = LaterWatch(self._observer)
+        self.passed_routes: set[frozenset[str]] = set()
+        """The pairs of nodes between which a test guest has migrated in both directions."""
 
     def prepare(self, row: GuestRow, target: str, group: str = "") -> PlannedMove:
         """Plan how a running guest moves to the target. Raises SiteError if the site doesn't respond."""
@@ -82,11 +84,17 @@ class GuardedMoves:
         for sid, tour in tours.items():
             self.changes.open(held := out_of_ha(sid))
             hold(self._site, held)
+            legs = []
             for target in (stop for other in tour for stop in (other, node)):
                 may_go()
                 row = self._site.cluster.guests().get(sid)
                 if row is not None and row.node != target and not str(trouble):
-                    self._travel([self._start_watch(self.prepare(row, target), SETTLES)], [], trouble)
+                    watch = self._start_watch(self.prepare(row, target), SETTLES)
+                    self._travel([watch], [], trouble)
+                    if watch.works:
+                        legs.append((row.node, target))
+            if not str(trouble):
+                self.passed_routes.update(frozenset(leg) for leg in legs if leg[::-1] in legs)
             release(self._site, held)
             self.changes.close(held)
         return trouble

@@ -1,0 +1,89 @@
+"""The preset ``acceptance``: all that a complete record needs, in one run.
+
+The first node gets the classic tests. Each further node only loses its power, and the last one is CRM master then.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+import pytest
+
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.run.selection import preset
+from pytest_pveha.run.selection.covering import EVENT
+from pytest_pveha.run.selection.suite_files import SUITES
+from pytest_pveha.run.selection.suite_test import Pin, SuiteTest
+from pytest_pveha.scenario.footprint import Risk
+from pytest_pveha.terms.purposes import ACCEPTANCE
+
+_FENCE_PATHS: Final = "fencing/test_fence_paths.py::test_every_node_reaches_every_bmc"
+"""The only readiness test that the preset needs. The gate and the record ask the other checks themselves."""
+
+
+def is_chosen(config: pytest.Config) -> bool:
+    return bool(config.option.pveha_preset == ACCEPTANCE)
+
+
+def is_bare(config: pytest.Config) -> bool:
+    """Return whether the command line asks for the destructive tests, and doesn't choose among them."""
+    option = config.option
+    if option.markexpr != "destructive" or config.args_source is config.ArgsSource.ARGS:
+        return False
+    return not any((option.keyword, option.pveha_preset, option.pveha_scope, option.pveha_node, option.pveha_campaign))
+
+
+def has_consent(inventory: InventoryFile) -> bool:
+    """Return whether the inventory's consent was written for this preset."""
+    consent = inventory.model.consent
+    return consent is not None and consent.purpose == ACCEPTANCE
+
+
+def outside(tests: Sequence[SuiteTest]) -> list[SuiteTest]:
+    """Return the destructive tests that the preset leaves out. ``tests`` are as for ``preset.outside``."""
+    shipped = [test for test in tests if not is_own(test)]
+    events = {test.event for test in shipped if EVENT in test.fixtures}
+    return [test for test in preset.outside(shipped, restore_all=True) if test.event not in events]
+
+
+def asked_elsewhere(tests: Sequence[SuiteTest]) -> list[SuiteTest]:
+    """Return the readiness tests that the preset can do without."""
+    return [test for test in tests if test.only_looks and not is_own(test) and test.place != _FENCE_PATHS]
+
+
+def covers(asked: Sequence[SuiteTest], every: Sequence[SuiteTest]) -> bool:
+    """Return whether the preset has each of the asked tests. ``every`` is as for ``preset.covers``."""
+    left_out = {test.id for test in outside(every)}
+    return left_out.isdisjoint(test.id for test in asked)
+
+
+def is_own(test: SuiteTest) -> bool:
+    """Return whether the site wrote the test. A copy of one of our files counts as ours."""
+    return not (SUITES / test.place.partition("::")[0]).is_file()
+
+
+def own_name(test: SuiteTest) -> str:
+    """Return the test's entry in ``consent.own_tests``, which is the same from any working folder."""
+    return test.place.partition("/")[2]
+
+
+def with_own_faults(tests: Sequence[SuiteTest]) -> list[SuiteTest]:
+    """Return the site's own tests that add a fault to the run."""
+    events = {test.event for test in tests if test.event and not is_own(test)}
+    return [test for test in tests if test.declared is not None and is_own(test) and test.event not in events]
+
+
+def restores_last(
+    tests: Sequence[SuiteTest], takes: Callable[[SuiteTest], float], *, one_first: bool
+) -> list[SuiteTest]:
+    """Return the ordered tests with the restores at their end, the longest last. Production is at home for those.
+
+    Args:
+        one_first: the shortest restore keeps its place, because no node may be lost before a restore has passed.
+    """
+    restores = sorted((test for test in tests if test.footprint.risk is Risk.RESTORE), key=takes)
+    late = restores[1:] if one_first else restores
+    for test in late:
+        test.pin = Pin(all_at_home=True)
+    return [test for test in tests if test not in late] + late
