@@ -27,6 +27,7 @@ for folder in (ROOT, ROOT / "tests" / "daemons"):
 import measured as on_a_clock  # noqa: E402
 from measured import Outcome, Told  # noqa: E402
 
+from benchmarks import presets  # noqa: E402
 from pytest_pveha.results.comparison.noise import compare  # noqa: E402
 from pytest_pveha.results.history import HistoryEntry, read_runs  # noqa: E402
 from pytest_pveha.results.history.folder import read_folder, stamp  # noqa: E402
@@ -56,6 +57,7 @@ PARTS = (
     "ceph",
     "requests",
     "budget",
+    "window",
     "reading",
     "largest",
 )
@@ -313,6 +315,24 @@ def budget() -> bool:
     return all(count <= request_budget.MOST[kind] for kind, count in counts.items())
 
 
+def window() -> bool:
+    """Compare the preset acceptance with one quick run for each node, without restores."""
+    quick, whole = presets.played("quick", 3, nodes=3, guests=30), presets.played("acceptance", 1, nodes=3, guests=30)
+    share, moved_more = whole.seconds / quick.seconds, whole.moves - quick.moves
+    say(
+        f"window, 3 nodes and 30 guests: {whole.seconds / 60:.0f} simulated minutes, {share:.2f} of the "
+        f"{quick.seconds / 60:.0f} of three quick runs (goal: at most 0.65); {whole.moves.total()} moves, and "
+        f"{len(moved_more)} guests move more often (goal: none)"
+    )
+    least, most = presets.planned("acceptance", nodes=16, guests=300)
+    _, most_of_quick = presets.planned("quick", nodes=16, guests=300)
+    say(
+        f"window, 16 nodes and 300 guests, by the plan's estimate: {least / 3600:.1f} to {most / 3600:.1f} hours, "
+        f"{most / (16 * most_of_quick):.2f} of 16 quick runs (no goal)"
+    )
+    return share <= 0.65 and not moved_more
+
+
 def reading(nodes: int, guests: int, goal: float | None, *only: str) -> bool:
     """Requests and time of the commands that read a whole site, if each request takes 40 ms.
 
@@ -442,6 +462,7 @@ def main() -> int:
         "ceph": ceph,
         "requests": requests,
         "budget": budget,
+        "window": window,
         "reading": lambda: all([reading(3, 30, 15), reading(16, 1000, 60)]),
         "largest": lambda: reading(MOST_NODES, MOST_GUESTS, None, "check"),
     }

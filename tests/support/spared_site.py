@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from pathlib import Path
 from typing import Any
 
@@ -44,3 +45,9 @@ def crashes(truth: list[dict[str, Any]]) -> list[int]:
     """Return the number of a production guest for each of its unclean stops, by the simulator's own record."""
     stops = [event for event in truth if event["kind"] == "guest_process_stop" and event["vmid"] < 9000]
     return sorted(stop["vmid"] for stop in stops if stop["why"] not in ("stopped", "shutdown"))
+
+
+def moves(truth: list[dict[str, Any]]) -> Counter[int]:
+    """Return how often each production guest was migrated live or stopped, by the simulator's own record."""
+    kinds = ("guest_migrated", "guest_process_stop")
+    return Counter(event["vmid"] for event in truth if event["kind"] in kinds and event["vmid"] < 9000)

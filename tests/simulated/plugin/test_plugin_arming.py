@@ -187,11 +187,24 @@ def test_without_consent(house: House, project: Bench, way: str) -> None:
     result = project.pytest(*WAYS[way])
     assert result.code == OTHERWISE.get(way, 6), result.text
     assert house.since(before) == [], result.text
-    if result.code == 6:  # so the run did come to its tests
+    if way in ("-m destructive", "-k", "id"):  # no selected test could run
+        assert "pveha plan real.yml" in result.text
+        assert not list(project.root.rglob("journal.jsonl"))
+    elif result.code == 6:  # so the run did come to its tests
         journals = [path.read_text() for path in project.root.rglob("journal.jsonl")]
         assert any('"kind":"test.close"' in journal for journal in journals)
         assert not any('"kind":"fault.plan"' in journal for journal in journals)
     assert project.register == []
+
+
+@pytest.mark.slow
+def test_the_ordered_command_without_a_consent_names_the_plan_of_an_acceptance(house: House, project: Bench) -> None:
+    real(house, project)
+    result = project.pytest(*GIVEN, "-m", "destructive")
+    lines = [line for line in result.text.partition("collected")[2].splitlines()[1:] if line]
+    assert result.code == 6
+    assert len(lines) <= 5, result.text
+    assert "  pveha plan real.yml --preset acceptance --consent" in result.text
 
 
 @pytest.mark.slow

@@ -13,7 +13,7 @@ from pytest_pveha.inventory import load
 from pytest_pveha.run.plan import PlanScene
 from pytest_pveha.run.planning.consent_block import consent_block
 from pytest_pveha.run.planning.pins import Pins, hits_production
-from pytest_pveha.run.selection.covering import WATCHDOG
+from pytest_pveha.run.selection.covering import EVENT, WATCHDOG
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.roles import Fit
 from tests.support.moves_kit import Moving, after, guest
@@ -38,13 +38,21 @@ def loss(site: Moving, role: str = "other-1", name: str = "test_loss", **declare
 
 
 def pinned(
-    site: Moving, *tests: SuiteTest, granted=NODES, asking: bool = False, shutdowns: bool = False, proven=()
+    site: Moving,
+    *tests: SuiteTest,
+    granted=NODES,
+    asking: bool = False,
+    shutdowns: bool = False,
+    proven=(),
+    master=None,
 ) -> Pins:
     fits = dict.fromkeys(NODES, Fit.UNGRANTED) | dict.fromkeys(granted, Fit.GOOD)
     history = after(*({node: "accepted"} for node in proven))
-    known = SimpleNamespace(history=history, inventory=site.inventory(), scene=SCENE, fits=lambda judging: fits.get)
+    known = SimpleNamespace(
+        history=history, inventory=site.inventory(), scene=replace(SCENE, master=master), fits=lambda judging: fits.get
+    )
     evacuations = site.evacuations(assume_shutdowns=shutdowns or not asking)
-    pins = Pins(known, evacuations, lambda storage: [], asking, asks_for_shutdowns=shutdowns)
+    pins = Pins(known, evacuations, lambda storage: [], asking, asks_for_shutdowns=shutdowns, master_last=bool(master))
     pins.give(tests)
     return pins
 
@@ -201,3 +209,22 @@ def test_the_turn_passes_to_a_node_whose_price_fits(tmp_path: Path, seconds, tak
     assert (test.pin.node, test.pin.refused, [one.node for one in pins.emptied]) == (taken, (), [taken])
     assert [why.subject for why in pins.without_turn] == passed_over
     assert first.within(60, [test], lambda _: {"on pve1": 61}) is first, "no other node avoids this downtime"
+
+
+@pytest.mark.parametrize(
+    ("roles", "proven", "stuck", "emptied"),
+    [
+        (("other-1", "other-2"), (), False, ["pve2", "pve3", "pve1"]),
+        (("other-2",), ("pve2",), False, ["pve3", "pve1"]),
+        ((), ("pve1", "pve3"), False, ["pve2"]),
+        (("other-1", "other-2"), (), True, ["pve3", "pve1"]),
+    ],
+)
+def test_an_acceptance_loses_each_open_node_once_and_the_master_last(tmp_path, roles, proven, stuck, emptied) -> None:
+    site = Moving(tmp_path, guest(), guest(120, "pve2", **(LOCAL if stuck else {})), guest(130, "pve3"))
+    tests = [loss(site, role) for role in (*roles, "crm-master")]
+    for test in tests:
+        test.fixtures, test._kind_of_event = {EVENT}, None
+    pins = pinned(site, *tests, asking=True, proven=proven, master="pve1")
+    assert [evacuation.node for evacuation in pins.emptied] == emptied
+    assert [test.pin.node for test in tests if test not in pins.left_out] == emptied

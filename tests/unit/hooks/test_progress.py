@@ -272,3 +272,15 @@ def test_a_prompt_stays_the_last_line_while_the_run_waits(isatty: bool, verbosit
     shown.close_prompt(entered=False)
     shown.line("the end")
     assert screen.lines[-2:] == ["Go on? [y/n] ", "the end"]
+
+
+def test_a_trial_replaces_the_title_of_the_test_that_waits_for_it() -> None:
+    screen = Screen(isatty=True)
+    shown = progress(screen)
+    shown.begin(0.0, 1200.0, "A restore works.")
+    shown.step = "hardware trial on all nodes"
+    shown.tell(1.0, "waiting", "")
+    assert screen.lines[0] == "test 1 of 2: hardware trial on all nodes"
+    shown.step = ""
+    shown.tell(2.0, "waiting", "")
+    assert screen.lines[0] == "test 1 of 2: A restore works."

@@ -58,6 +58,7 @@ def test_a_quick_consent_refuses_a_run_with_more_tests(here: Place) -> None:
     done = whole_run.ended(here.folder / SITE, here, "-o", "testpaths=", suites=POWER_LOSS)
     assert done.returncode == NOT_PROVEN, done.output
     assert "consent.purpose" in done.output
+    assert "--pveha-preset quick" in done.output
     assert not list(here.reports.glob("*/*/journal.jsonl"))
 
 
@@ -69,6 +70,8 @@ def test_a_quick_consent_refuses_a_run_with_more_tests(here: Place) -> None:
         ("--preset quick --scope all", "quick"),
         ("--preset quick --node pve2", "quick"),
         ("-k 'failback and other'", "quick"),
+        ("--preset acceptance", "acceptance"),
+        ("--preset acceptance -k crm-master", "night"),
         ("--preset quick -k crm-master", "night"),
         ("-k 'hang and other'", "night"),
         ("--preset quick -- --pveha-campaign=2", "night"),
@@ -89,6 +92,8 @@ def test_the_selected_tests_decide_the_purpose(here: Place, selection: str, purp
         ({"purpose": "quick"}, "run site.yml", "plan site.yml --consent"),
         ({"purpose": "quick"}, "run site.yml --if-due -k hang", "plan site.yml -k hang --consent"),
         ({"purpose": "quick"}, "soak 1h site.yml -k 'failback and other'", "plan site.yml --consent"),
+        ({"purpose": "quick"}, "run site.yml --preset acceptance", "plan site.yml --preset acceptance --consent"),
+        ({"purpose": "acceptance"}, "run site.yml -k hang", "plan site.yml -k hang --consent"),
         ({"purpose": "night"}, "update site.yml -- echo {node}", "update site.yml --consent"),
         ({"purpose": "update"}, "run site.yml --preset quick", "plan site.yml --preset quick --consent"),
         ({"purpose": "night", "scope": "covering"}, "run site.yml --scope all", "plan site.yml --scope all --consent"),
