@@ -21,7 +21,7 @@ from pytest_pveha.inventory import InventoryFile, consent_refusals, grants, node
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.run.permission import UNSAID
 from pytest_pveha.scenario.destructive_marker import Declared
-from pytest_pveha.scenario.footprint import Footprint
+from pytest_pveha.scenario.footprint import Footprint, announced_kinds
 from pytest_pveha.scenario.roles import Fits, Hits, NodeChooser, Turns, any_node, cast_side, leaders, possible
 from pytest_pveha.terms.placement import Placement
 
@@ -221,7 +221,7 @@ def _tests(inventory: InventoryFile, scene: PlanScene, subjects: Sequence[Planne
             "role": subject.role or _named(taken),
             "destructive": declared is not None,
             "blast": said.blast,
-            "breaks": list(said.breaks),
+            "breaks": announced_kinds(said),
             "spares_guests": taken.spares_guests,
             "may": list(said.may),
             "families": list(said.families),

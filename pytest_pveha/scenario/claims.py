@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace
+from math import isfinite
 
 from pytest_pveha.errors import NoProxmox, UsageError
+from pytest_pveha.inventory import parse_duration
 from pytest_pveha.judge import Measure
 from pytest_pveha.judge.own_measures import origin
 from pytest_pveha.judge.registry import MEASURES, UNWATCHED
@@ -13,6 +15,8 @@ from pytest_pveha.observe.audits import CLUSTER
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.kinds import ClaimLine, Note
 from pytest_pveha.scenario.objectives import Default, Objective, Unset
+
+_PER_SECOND = {"s": 1, "ms": 1000}
 
 
 class Claims:
@@ -28,17 +32,17 @@ class Claims:
         self,
         measure: Measure,
         *,
-        at_most: Objective | float | None = None,
-        at_least: Objective | float | None = None,
+        at_most: Objective | float | str | None = None,
+        at_least: Objective | float | str | None = None,
         none: bool = False,
     ) -> None:
         """Claim that the measure meets the objective, for each of its guests. The judge decides when the test ends."""
         if none:
             self._claim(measure, "none", 0.0)
         elif at_least is not None:
-            self._claim(measure, "at_least", at_least)
+            self._claim(measure, "at_least", _limit(measure, "at_least", at_least))
         else:
-            self._claim(measure, "at_most", at_most)
+            self._claim(measure, "at_most", _limit(measure, "at_most", at_most))
 
     def _claim(self, measure: Measure, op: str, objective: Objective | float | None) -> None:
         """Write a claim for each guest of the measure, or one if it is about none.
@@ -103,3 +107,19 @@ class Claims:
                 left = [name for name in audits if name not in lacking]
                 measure = replace(measure, params={**measure.params, "audits": left})
         yield measure, op, objective
+
+
+def _limit(measure: Measure, argument: str, given: object) -> Objective | float | None:
+    """Return a claim's limit in the measure's unit. A duration may be a text, such as ``"3 min"``."""
+    if given is None or isinstance(given, Objective):
+        return given
+    if isinstance(given, int | float) and not isinstance(given, bool) and isfinite(given):
+        return given
+    if measure.unit not in _PER_SECOND:
+        raise UsageError(f"{argument}={given!r}: {measure.measure} is no duration, so give a number")
+    if not isinstance(given, str):
+        raise UsageError(f'{argument}={given!r}: give a duration such as "3 min", a number or an objective')
+    try:
+        return parse_duration(given) * _PER_SECOND[measure.unit]
+    except ValueError as error:
+        raise UsageError(f"{argument}={given!r}: {error}") from None

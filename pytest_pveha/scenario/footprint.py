@@ -165,7 +165,8 @@ def footprint_of(
     targets = {name: str(params[name]) for name in PARAMETRISED if name in params}
     if declared is None:
         return Footprint(targets=targets)
-    faults = [by_kind()[kind] for kind in declared.breaks]
+    kinds = announced_kinds(declared)
+    faults = [by_kind()[kind] for kind in kinds]
     harmful = [fault for fault in faults if not fault.spares_guests and fault.family not in ("restore", "storage")]
     of_nodes = [fault for fault in harmful if fault.hits != "sid" and fault.effect is not Effect.NONE]
     resets = not any(need in needs for need in _NO_RESET)
@@ -176,7 +177,7 @@ def footprint_of(
         fault.family == "maintenance" or fault in (ServiceRestarted, ServiceStopped) for fault in faults
     )
     taken = Footprint(
-        kinds=frozenset(declared.breaks),
+        kinds=frozenset(kinds),
         families=declared.families,
         site_reset=declared.site_reset,
         combined=declared.combined,
@@ -200,6 +201,21 @@ def footprint_of(
         tries |= Premise.WATCHDOG
         relies_on &= ~Premise.WATCHDOG
     return replace(taken, risk=_risk(taken), tries=tries, relies_on=relies_on)
+
+
+def announced_kinds(declared: Declared) -> list[str]:
+    """Return the kinds of fault that the plan announces: those in ``breaks``, and the optional ones in ``may``.
+
+    A background load and a hand-over of the CRM master's role only prepare a test, and cost no guest anything.
+    """
+    kinds = list(declared.breaks)
+    if not kinds:  # such a test may inject any fault, so it already counts as the loss of a node
+        return kinds
+    for kind in declared.may:
+        only_prepares = kind == ServiceStopped.kind or by_kind()[kind].is_background
+        if not only_prepares and kind not in kinds:
+            kinds.append(kind)
+    return kinds
 
 
 def _tried_by(fault: type[Fault]) -> Premise:

@@ -376,8 +376,8 @@ class Scenario:
         self,
         measure: Measure,
         *,
-        at_most: Objective | float | None = None,
-        at_least: Objective | float | None = None,
+        at_most: Objective | float | str | None = None,
+        at_least: Objective | float | str | None = None,
         none: bool = False,
     ) -> None:
         """Claim that the measure meets the objective, for each of its guests. The judge decides when the test ends."""

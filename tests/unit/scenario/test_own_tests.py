@@ -1,0 +1,41 @@
+"""What a site's own tests may write in their claims and markers."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_pveha.errors import UsageError
+from pytest_pveha.judge import recovery_time
+from pytest_pveha.scenario.claims import Claims
+from pytest_pveha.scenario.destructive_marker import Declared
+from pytest_pveha.scenario.footprint import footprint_of
+
+
+def claimed_limit(**limit):
+    written = []
+    site = SimpleNamespace(cluster=SimpleNamespace(proxmox=True))
+    observer = SimpleNamespace(site=site, write=lambda kind, data: written.append(data))
+    Claims(observer).claim(recovery_time([SimpleNamespace(sid="vm:101", tier="gold")]), **limit)
+    return written[0]["objective"]
+
+
+@pytest.mark.parametrize("argument", ["at_most", "at_least"])
+@pytest.mark.parametrize("limit", ["3 min", "2 min 60 s", 180])
+def test_a_limit_may_have_a_unit(argument, limit):
+    assert claimed_limit(**{argument: limit}) == 180
+
+
+@pytest.mark.parametrize("limit", ["soon", [180], True, float("nan")])
+def test_a_wrong_limit_never_reaches_the_journal(limit):
+    with pytest.raises(UsageError, match="at_most="):
+        claimed_limit(at_most=limit)
+
+
+def test_an_optional_fault_counts_in_the_plan_but_needs_no_consent():
+    footprint = footprint_of(Declared(breaks=("link-loss",), may=("power-cut",)))
+    assert (footprint.crashes_a_node, footprint.spares_guests, footprint.families) == (True, False, ("network",))
+
+
+def test_a_hand_over_of_the_master_changes_no_footprint():
+    declared = Declared(breaks=("link-loss",))
+    assert footprint_of(declared.with_another_master()) == footprint_of(declared)
