@@ -48,6 +48,7 @@ objectives:
   rtt: 5 ms              # between the rooms, 99 of 100 echoes
   rtt_tiebreaker: 100 ms # to the quorum device
   jitter: 1 ms
+  packet_loss: 0         # per cent
 
 evidence:
   operator: demo

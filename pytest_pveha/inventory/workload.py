@@ -247,11 +247,11 @@ class Objectives(Block):
     rtt: PositiveDuration = 0.005
     """Longest round trip between rooms, for 99 of 100 pings."""
     rtt_tiebreaker: PositiveDuration = 0.1
-    """The same between nodes and the quorum device."""
+    """The same between nodes and the quorum device. Exceeding the default is a warning."""
     jitter: PositiveDuration = 0.002
-    """Greatest mean difference between successive round trips between rooms."""
+    """Greatest mean difference between successive round trips between rooms. Exceeding the default is a warning."""
     packet_loss: Annotated[float, Field(ge=0, le=100)] = 0.0
-    """Greatest share of lost pings between rooms."""
+    """Greatest share of lost pings between rooms. Exceeding the default is a warning."""
     settle: PositiveDuration = 1200.0
     """Longest time after healing until the site is as it was before the test. Progress starts it anew."""
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from hashlib import sha256
 
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.inventory.base import Block
 from pytest_pveha.judge.registry import HasSid
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.price import LIVE
@@ -34,6 +35,12 @@ class Default(float):
     """A limit that the inventory doesn't set. The site never promised it, so missing it is a warning."""
 
     __slots__ = ()
+
+
+def preferred(block: Block, key: str, factor: float = 1) -> float:
+    """Return a limit whose default is only our preference: a ``Default`` unless the inventory sets the key."""
+    limit: float = getattr(block, key) * factor
+    return limit if key in block.model_fields_set else Default(limit)
 
 
 class Unset(float):
@@ -76,10 +83,8 @@ class Objectives:
         self.peering = PEERING
         self.peering_with_election = max(PEERING, min(self.write_stall.by_tier.values(), default=0))
         """For the return of a host. Its mon may start elections, which delay both the peering and Ceph's answers."""
-        self.slowdown, self.rebuild_slowdown = (
-            value if key in block.model_fields_set else Default(value)
-            for key, value in (("slowdown", block.slowdown), ("rebuild_slowdown", block.rebuild_slowdown))
-        )
+        self.slowdown = preferred(block, "slowdown")
+        self.rebuild_slowdown = preferred(block, "rebuild_slowdown")
         self.unset = UNSET
         self.rebuild_time = block.rebuild_time or UNSET
         self.host_rebuild_time = block.host_rebuild_time or UNSET
@@ -87,15 +92,15 @@ class Objectives:
         """Milliseconds."""
         self.fence_margin = block.fence_margin
         self.fence_path = block.fence_path
-        self.rtt, self.jitter = block.rtt * 1000, block.jitter * 1000
+        self.rtt, self.jitter = block.rtt * 1000, preferred(block, "jitter", 1000)
         """Milliseconds, between rooms."""
-        self.rtt_tiebreaker = block.rtt_tiebreaker * 1000
+        self.rtt_tiebreaker = preferred(block, "rtt_tiebreaker", 1000)
         """Milliseconds, to the quorum device's machine."""
-        self.packet_loss = block.packet_loss
+        self.packet_loss = preferred(block, "packet_loss")
         """Per cent of the echoes."""
         self.settle = block.settle
         self.restore_rto = block.restore_rto
-        oldest = inventory.model.backup.max_age if inventory.model.backup is not None else 0.0
+        oldest = preferred(inventory.model.backup, "max_age") if inventory.model.backup is not None else 0.0
         self.restore_rpo = Objective("restore_rpo", {name: tier.restore_rpo or oldest for name, tier in tiers.items()})
 
 

@@ -79,7 +79,7 @@ def backup_corrupt(site: Site) -> None:
     verdict="rejected",
     finds="backup_age",
     naming=("vm:101",),
-    site="backups",
+    site="promised backups",
     also=[
         Catch(
             "suites/readiness/test_readiness.py::test_backups_are_ready[backups-recent]",

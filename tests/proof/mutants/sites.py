@@ -122,6 +122,15 @@ SITES: dict[str, Played] = {
     "two links": played(simulator={"links": 2}),
     "ceph": played({"ceph": {}}),
     "backups": played(backups(node="pve1")),
+    "promised backups": played(
+        backups(node="pve1")
+        | {
+            "objectives": {
+                "tiers": {"gold": {"rto": "5 min", "restore_rpo": "26 h"}, "silver": {"rto": "8 min"}},
+                "restore_rto": "15 min",
+            }
+        }
+    ),
     "live restores": played(backups(live=True)),
     "complete restores": played(
         backups(

@@ -3,7 +3,7 @@
 import pytest
 
 from pytest_pveha.inventory import load
-from pytest_pveha.scenario.objectives import Objectives
+from pytest_pveha.scenario.objectives import Default, Objectives
 
 SITE = """\
 site: {name: lab}
@@ -23,3 +23,26 @@ def test_a_host_returns_to_ceph_within_the_strictest_write_stall(tmp_path, write
     inventory = tmp_path / "site.yml"
     inventory.write_text(SITE.replace("STALL", write_stall))
     assert Objectives(load(inventory), "").peering_with_election == limit
+
+
+def objectives_with(tmp_path, more):
+    inventory = tmp_path / "site.yml"
+    inventory.write_text(SITE.replace("STALL", "1 min, restore_rpo: 2 h") + more)
+    return Objectives(load(inventory), "")
+
+
+@pytest.mark.parametrize(
+    ("key", "text", "value"), [("jitter", "2 ms", 2), ("rtt_tiebreaker", "100 ms", 100), ("packet_loss", "0", 0)]
+)
+def test_our_preference_binds_a_site_only_if_the_site_writes_it(tmp_path, key, text, value):
+    unset = getattr(objectives_with(tmp_path, ""), key)
+    written = getattr(objectives_with(tmp_path, f"  {key}: {text}\n"), key)
+    assert (unset, written) == (value, value)
+    assert (isinstance(unset, Default), isinstance(written, Default)) == (True, False)
+
+
+@pytest.mark.parametrize(("max_age", "only_warns"), [("", {"bronze"}), (", max_age: 26 h", set())])
+def test_the_age_of_a_backup_fails_only_where_it_was_promised(tmp_path, max_age, only_warns):
+    limits = objectives_with(tmp_path, f"backup: {{storage: pbs1{max_age}}}\n").restore_rpo.by_tier
+    assert limits == {"bronze": 26 * 3600, "gold": 2 * 3600}
+    assert {tier for tier, limit in limits.items() if isinstance(limit, Default)} == only_warns
