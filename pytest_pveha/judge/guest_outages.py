@@ -16,6 +16,7 @@ from pytest_pveha.judge.intervals import Span, ValuePeriod, changes, spells_of, 
 from pytest_pveha.judge.measured import seconds_down, seconds_up
 from pytest_pveha.judge.outages import asked_by, downtime_probes, hidden, longest_gap, observed, outages, timing_probes
 from pytest_pveha.judge.records import RunFacts, TestFacts
+from pytest_pveha.judge.stops_by_others import stopped_by_others
 from pytest_pveha.record.journal import Line
 from pytest_pveha.record.kinds import NEVER
 from pytest_pveha.terms.guest_id import GuestId
@@ -40,25 +41,26 @@ class Downtime:
 
 def guest_outages(facts: RunFacts) -> list[dict[str, Any]]:
     """Return the rows of verdict.json, in the order of time. An event's outages are listed once, under its id."""
-    rows = [
-        (
-            outage.spell.begin[1],
-            {
-                "guest": sid,
-                "test": name,
-                "cause": _cause(test, sid, home, outage.spell),
-                "began": utc_of(facts.first, outage.spell.begin[1]),
-                "low": seconds_down(outage.low),
-                "high": None if outage.high is None else seconds_up(outage.high),
-                "observed": outage.observed,
-            },
-        )
-        for name, test in broken_tests(facts).items()
-        for sid, home in scene.running(test).items()
-        if sid not in production.own(facts)
-        for outage in (_until_started(facts, sid, one) if test.moves else one for one in _of_guest(test, sid))
-    ]
+    rows = []
+    for name, test in broken_tests(facts).items():
+        for sid in scene.running(test).keys() - production.own(facts):
+            for seen in _of_guest(test, sid):
+                outage = _until_started(facts, sid, seen) if test.moves else seen
+                rows.append((outage.spell.begin[1], {"guest": sid, "test": name, **_row(facts, test, sid, outage)}))
     return [row for _, row in sorted(rows, key=lambda row: (row[0], row[1]["guest"]))]
+
+
+def _row(facts: RunFacts, test: TestFacts, sid: str, outage: Downtime) -> dict[str, Any]:
+    row: dict[str, Any] = {
+        "cause": _cause(test, sid, scene.running(test)[sid], outage.spell),
+        "began": utc_of(facts.first, outage.spell.begin[1]),
+        "low": seconds_down(outage.low),
+        "high": None if outage.high is None else seconds_up(outage.high),
+        "observed": outage.observed,
+    }
+    if stopped_by_others(facts, test, sid, outage.spell.begin):
+        row |= {"cause": "other", "by_others": True}
+    return row
 
 
 def broken_tests(facts: RunFacts) -> dict[str, TestFacts]:

@@ -5,7 +5,7 @@ Method: docs/explanation/method.md, "Downtime of each guest".
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
@@ -14,6 +14,7 @@ from pytest_pveha.judge import production, scene
 from pytest_pveha.judge.guest_outages import broken_tests, live_migrations, stays_of, without_doubles
 from pytest_pveha.judge.intervals import Span, ValuePeriod, changes, touches
 from pytest_pveha.judge.records import PROCESSES, FaultRecord, RunFacts, TestFacts
+from pytest_pveha.judge.stops_by_others import stopped_by_others
 from pytest_pveha.record.kinds import NEVER
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.guest_id import GuestId
@@ -39,9 +40,14 @@ def guest_stops(facts: RunFacts) -> list[dict[str, Any]]:
     """
     tests = [one for one in broken_tests(facts).values() if one.moves or _tried(one)]
     counts: dict[str, Counter[str]] = {}
+    by_others: defaultdict[str, Counter[str]] = defaultdict(Counter)
     for test in tests:
         for sid in _running(facts, test):
-            counts.setdefault(sid, Counter()).update(_stops(test, sid))
+            count = counts.setdefault(sid, Counter())
+            for how, moment in _stops(test, sid):
+                count[how] += 1
+                if how in (CRASH, RESTART) and stopped_by_others(facts, test, sid, moment):
+                    by_others[sid][how] += 1
     for test in tests:  # somebody may start and stop a guest that was off when the test began
         for sid in counts.keys() - _running(facts, test):
             counts[sid][UNKNOWN] += len(history.ends(test, sid))
@@ -49,7 +55,13 @@ def guest_stops(facts: RunFacts) -> list[dict[str, Any]]:
     for sid in counts.keys() & (unwatched or ()):
         counts[sid][UNKNOWN] += 1
     harm = [found for test in tests for audit in test.audits for found in audit.findings]
-    return [_row(sid, count, harm) for sid, count in sorted(counts.items()) if sid not in production.own(facts)]
+    rows = []
+    for sid in sorted(counts.keys() - production.own(facts)):
+        row = _row(sid, counts[sid], harm)
+        if by_others[sid]:
+            row["by_others"] = dict(sorted(by_others[sid].items()))
+        rows.append(row)
+    return rows
 
 
 def _tried(test: TestFacts) -> list[FaultRecord]:
@@ -74,16 +86,17 @@ def _running(facts: RunFacts, test: TestFacts) -> list[str]:
     return [sid for sid, place in places if Placement.of(str(place)).state == "running"]
 
 
-def _stops(test: TestFacts, sid: str) -> Iterator[str]:
-    """Yield how each of the guest's processes ended."""
+def _stops(test: TestFacts, sid: str) -> Iterator[tuple[str, Span]]:
+    """Yield how and when each of the guest's processes ended."""
     stays = without_doubles(stays_of(test, sid))
     if not stays or history.unseen_ends(test, sid) or _may_have_died_on_arrival(test, sid, stays):
-        yield UNKNOWN
+        yield UNKNOWN, (0, NEVER)
     for place, (node, stay) in enumerate(stays):
-        if stay.end[0] == NEVER:
-            yield from [] if _watched_to_the_end(test, node) else [UNKNOWN]
-        else:
-            yield _how(test, sid, node, stay, next((later.begin for _, later in stays[place + 1 :]), None))
+        if stay.end[0] != NEVER:
+            following = next((later.begin for _, later in stays[place + 1 :]), None)
+            yield _how(test, sid, node, stay, following), stay.end
+        elif not _watched_to_the_end(test, node):
+            yield UNKNOWN, stay.end
 
 
 def _may_have_died_on_arrival(test: TestFacts, sid: str, stays: Sequence[tuple[str, ValuePeriod]]) -> bool:

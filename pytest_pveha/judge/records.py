@@ -9,7 +9,7 @@ from typing import Any, Final, TypeVar
 from pytest_pveha.judge import old_plans
 from pytest_pveha.judge.blind_spots import BlindSpots
 from pytest_pveha.record import kinds
-from pytest_pveha.record.journal import Line
+from pytest_pveha.record.journal import Line, of_kind
 from pytest_pveha.record.kinds import (
     KINDS,
     AnswerLine,
@@ -342,6 +342,8 @@ class RunFacts:
     """What a run of version 0.2 had set up last."""
     changes: Sequence[kinds.ChangeLine] = ()
     """The moves, stops, held settings and test guests that aren't undone."""
+    changed_guests: frozenset[str] = frozenset()
+    """The guests that the run has moved, stopped or created, whether or not that is undone."""
     left: SnapshotLine | None = None
     """The comparison of the site at the end with the site at the beginning; None if there was none."""
 
@@ -382,6 +384,7 @@ def gather(lines: Sequence[Line]) -> RunFacts:
     """Return the journal's lines as records. Never raises, whatever the lines contain."""
     facts = RunFacts(first=lines[0] if lines else None, last=lines[-1] if lines else None)
     facts.changes = open_changes(lines)
+    facts.changed_guests = frozenset(change.guest for _, change in of_kind(lines, kinds.ChangeLine) if change.guest)
     by_name: dict[str, FaultRecord] = {}
     for line in lines:
         model = KINDS.get(line.kind)

@@ -172,7 +172,8 @@ def _coverage() -> dict[str, Any]:
 
 def _outage() -> dict[str, Any]:
     texts = dict.fromkeys(("guest", "test", "observed"), _TEXT)
-    return _object({**texts, "cause": {"enum": list(CAUSES)}, "began": _MOMENT, "low": _NUMBER, "high": _MAYBE_NUMBER})
+    cause = {"cause": {"enum": list(CAUSES)}, "by_others": {"type": "boolean"}}
+    return _object({**texts, **cause, "began": _MOMENT, "low": _NUMBER, "high": _MAYBE_NUMBER}, optional=("by_others",))
 
 
 def _stall() -> dict[str, Any]:
@@ -182,9 +183,16 @@ def _stall() -> dict[str, Any]:
 
 def _stops() -> dict[str, Any]:
     counts = {key: {"type": "integer"} for key in (*STOPS, "silences")}
+    by_others = _object({key: {"type": "integer"} for key in STOPS}, optional=STOPS)
     return _object(
-        {"guest": _TEXT, **counts, "complete": {"type": "boolean"}, "unseen": {"type": "boolean"}},
-        optional=("silences", "unseen"),
+        {
+            "guest": _TEXT,
+            **counts,
+            "complete": {"type": "boolean"},
+            "unseen": {"type": "boolean"},
+            "by_others": by_others,
+        },
+        optional=("silences", "unseen", "by_others"),
     )
 
 

@@ -1,0 +1,37 @@
+"""Tells the stops that a colleague, a backup product or a guest itself asked for from those that a run caused."""
+
+from __future__ import annotations
+
+from pytest_pveha.judge import guest_history as history
+from pytest_pveha.judge.intervals import Span, touches
+from pytest_pveha.judge.records import RunFacts, TestFacts
+from pytest_pveha.record.kinds import NEVER
+from pytest_pveha.terms.changes import STAYS
+from pytest_pveha.terms.tasks import ChangeKind, task_type
+
+
+def stopped_by_others(facts: RunFacts, test: TestFacts, sid: str, moment: Span) -> bool:
+    """Return whether a task of somebody else stopped the guest at that moment. In doubt, the stop counts as ours."""
+    if _may_have_touched(facts, test, sid):
+        return False
+    for author, task in history.causes(test, sid, ChangeKind.STOPPED | ChangeKind.ASKED_OFF):
+        is_backup_or_move = task_type(task.type).busy  # a crash may happen meanwhile
+        if author.by not in STAYS or not task.id or is_backup_or_move:
+            continue
+        end = task.end + history.SOON if author.asked_ha else task.end
+        if touches(moment, [(task.begin, end)]):
+            return True
+    return False
+
+
+def _may_have_touched(facts: RunFacts, test: TestFacts, sid: str) -> bool:
+    """Return whether the run moved the guest, or aimed a fault at it or its node. Stored tasks name no user."""
+    if sid in facts.changed_guests:
+        return True
+    if test.moves and not facts.changed_guests:  # earlier versions didn't list each move
+        return True
+    concerned = {sid, *history.places(test, sid, NEVER)}
+    for fault in test.faults:
+        if sid in fault.of or not concerned.isdisjoint((*fault.down, *fault.hung)):
+            return True
+    return test.update is not None  # the update's own command may stop any guest
