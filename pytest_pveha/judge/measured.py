@@ -6,14 +6,12 @@ Method: docs/explanation/method.md, "Values and objectives".
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from typing import Final, Literal
+from typing import Literal
 
+from pytest_pveha.terms.durations import VAGUE
 from pytest_pveha.terms.finding import Finding
 
 Comparison = Literal["accepted", "rejected", "inconclusive", "not proven", "warning"]
-
-VAGUE: Final = 30.0
-"""If the bounds of an outage are more seconds apart than this, their middle would mislead."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,7 +18,7 @@ from pytest_pveha.judge import (
     watched_update,
 )
 from pytest_pveha.judge.caveats import content_checked, content_checks
-from pytest_pveha.judge.claims import ClaimVerdict, evaluate
+from pytest_pveha.judge.claims import NOT_WATCHED, ClaimVerdict, evaluate
 from pytest_pveha.judge.forecasts import ForecastCheck, checked
 from pytest_pveha.judge.measures.harm import violations
 from pytest_pveha.judge.phases import Phase, phases
@@ -26,6 +26,7 @@ from pytest_pveha.judge.recorded import NOT_THERE
 from pytest_pveha.judge.records import TestFacts, text
 from pytest_pveha.judge.rules.harm_found_by_audits import harm_found_by_audits
 from pytest_pveha.record.kinds import AuditLine, ClaimLine
+from pytest_pveha.terms.durations import VAGUE
 from pytest_pveha.terms.finding import Finding, define, in_words, some
 from pytest_pveha.terms.levels import Levels
 from pytest_pveha.terms.verdicts import worst
@@ -170,7 +171,20 @@ def _evaluated(test: TestFacts, claim: ClaimLine) -> ClaimVerdict:
     result = ceph_writes.as_proof(test, evaluate(test, claim))
     if not claim.default or (test.update and (result.measured is None or result.measured.high is None)):
         return result
+    if test.moves and _was_never_seen_down(result):
+        why = f"{claim.subject} wasn't seen to be down during its move, but its probes are too rare to time the pause"
+        return replace(
+            result, verdict="not proven", findings=(NOT_WATCHED(claim.subject, measure=claim.measure, why=why),)
+        )
     return replace(result, findings=tuple(finding.at("warning") for finding in result.findings))
+
+
+def _was_never_seen_down(claim: ClaimVerdict) -> bool:
+    """Return whether a downtime is inconclusive only because of the time between a few probes."""
+    measured = claim.measured
+    if claim.verdict != "inconclusive" or measured is None or measured.high is None:
+        return False
+    return measured.low == 0 and measured.high <= VAGUE
 
 
 def _at_level(claim: ClaimVerdict, version: int, levels: Levels) -> ClaimVerdict:
@@ -209,7 +223,9 @@ def _findings(
         *_of(claim for claim in broken if claim not in causes),
     ]
     if fired := fault_findings.of_dead_men(test):  # the fault ended too early, so what it missed proves nothing
-        findings = [*(finding for finding in findings if finding.verdict == "dirty"), *audited, *fired]
+        dirty = [finding for finding in findings if finding.verdict == "dirty"]
+        why_it_stopped = endings.findings(test) if endings.was_cut_short(test) else []
+        findings = [*dirty, *why_it_stopped, *audited, *fired]
     if endings.was_cut_short(test):
         findings = [finding for finding in findings if finding.verdict not in ("inconclusive", "invalid")]
     return _without_moot(findings, claims)

@@ -4,6 +4,10 @@ from __future__ import annotations
 
 LONG = 120.0
 """Durations of at least so many seconds are written in minutes and hours."""
+CLOSE = 2.0
+"""The middle of two bounds can stand for both if they are at most so many seconds apart."""
+VAGUE = 30.0
+"""The middle of two bounds misleads if they are more seconds apart than this, however long the duration is."""
 
 
 def tenth(value: float) -> str:
@@ -41,3 +45,18 @@ def duration(value: float) -> str:
 def limit(value: float) -> str:
     """Return an objective's duration: ``60 s``, ``10.9 s``, ``5 min``."""
     return duration(value).replace(".0 s", " s")
+
+
+def is_wide(low: float, high: float) -> bool:
+    """Return whether two bounds are so far apart that their middle would mislead."""
+    tenth_of_middle = abs(low + high) / 20
+    return high - low > min(VAGUE, max(CLOSE, tenth_of_middle))
+
+
+def between(low: float, high: float) -> str:
+    """Return a duration of which only the bounds are known: ``9.4 s``, ``16.0 s to 24.2 s``, ``at most 12.2 s``."""
+    if not is_wide(low, high) or duration(low) == duration(high):
+        return duration((low + high) / 2)
+    if low == 0:
+        return f"at most {duration(high)}"
+    return span(low, high) if high >= LONG else f"{seconds(low)} to {seconds(high)}"

@@ -64,6 +64,8 @@ def quantity(value: float, unit: str, *, exact: bool = False) -> str:
 def figure(claim: Mapping[str, Any], *, exact: bool = False) -> str:
     """Return the measured value: ``2 min 37 s``, ``more than 10 min``, ``0 to 2``, or ``unknown``."""
     value, low, high, unit, limit = claim["value"], claim["low"], claim["high"], claim["unit"], claim["objective"]
+    if not exact and _is_wide(claim):
+        return durations.between(low, high)
     if value is not None:
         # a value that missed its objective must not be rounded to it
         hidden = claim["verdict"] != "accepted" and limit is not None and quantity(value, unit) == quantity(limit, unit)
@@ -75,13 +77,22 @@ def figure(claim: Mapping[str, Any], *, exact: bool = False) -> str:
     return _span(low, high, unit, exact=exact)
 
 
+def _is_wide(claim: Mapping[str, Any]) -> bool:
+    """Return whether the value is only a point between distant bounds. A value of 0 means that no outage was seen."""
+    if claim["unit"] != "s" or not claim["value"] or claim["low"] is None or claim["high"] is None:
+        return False
+    return durations.is_wide(claim["low"], claim["high"])
+
+
 def _span(low: float, high: float, unit: str, *, exact: bool = False) -> str:
     first, last = quantity(low, unit, exact=exact), quantity(high, unit, exact=exact)
     return f"{first.removesuffix(f' {unit}') if exact else first} to {last}"
 
 
 def error(claim: Mapping[str, Any]) -> str:
-    """Return the error bounds: ``± 0.3 s``, ``0.0 s to 1.0 s``; empty if the value is exact or unknown."""
+    """Return the error bounds: ``± 0.3 s``, ``0.0 s to 1.0 s``; empty if the value is exact, unknown or a range."""
+    if _is_wide(claim):
+        return ""
     return _error(claim["value"], claim["low"], claim["high"], claim["unit"])
 
 
@@ -107,7 +118,7 @@ def objective(claim: Mapping[str, Any], *, exact: bool = False) -> str:
 
 def _bounded(claim: Mapping[str, Any], *, exact: bool = False) -> str:
     """Return the value with its error bounds: ``2 min 17 s (± 1.1 s)``."""
-    bounds = _error(claim["value"], claim["low"], claim["high"], claim["unit"], exact=exact)
+    bounds = _error(claim["value"], claim["low"], claim["high"], claim["unit"], exact=True) if exact else error(claim)
     return f"{figure(claim, exact=exact)}{f' ({bounds})' if bounds else ''}"
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from pytest_pveha.judge.measured import VAGUE
 from pytest_pveha.results.report import results, words
 from pytest_pveha.terms import durations
 from pytest_pveha.terms.price import STOPS
@@ -33,7 +32,7 @@ _SEEN_BY: Final = {
 
 def table(verdict: Mapping[str, Any], names: Mapping[str, str]) -> dict[str, Any] | None:
     """Return the report's section, with the worst guests first; None if no guest was down and no fault injected."""
-    down, stops = _by_guest(verdict), {row["guest"]: row for row in verdict.get("stops") or ()}
+    down, stops = _by_guest(verdict), {row["guest"]: row for row in our_stops(verdict)}
     hit = [sid for sid, row in stops.items() if not row["complete"] or any(row[key] for key in STOPS)]
     guests = sorted(dict.fromkeys([*down, *hit]), key=lambda sid: -stops.get(sid, _UNCOUNTED)["crashes"])
     if not guests and not stops:
@@ -68,6 +67,22 @@ def table(verdict: Mapping[str, Any], names: Mapping[str, str]) -> dict[str, Any
     }
 
 
+def our_stops(source: Mapping[str, Any]) -> list[Row]:
+    """Return each guest's counts in a verdict or a record, without the stops that somebody else asked for."""
+    rows: list[Row] = []
+    for stored in source.get("stops") or ():
+        row = dict(stored)
+        for key, count in stored.get("by_others", {}).items():
+            row[key] -= count
+        rows.append(row)
+    return rows
+
+
+def our_outages(source: Mapping[str, Any]) -> list[Row]:
+    """Return the outages in a verdict or a record, without those of guests that somebody else stopped."""
+    return [row for row in source.get("downtime") or () if not row.get("by_others")]
+
+
 def lines(verdict: Mapping[str, Any]) -> list[str]:
     """Return the terminal's line about the guests' downtime; none if no guest was down."""
     guests = _by_guest(verdict)
@@ -91,7 +106,7 @@ def _in_short(sid: str, rows: Sequence[Row]) -> str:
 
 def _by_guest(verdict: Mapping[str, Any]) -> dict[str, list[Row]]:
     guests: dict[str, list[Row]] = {}
-    for row in verdict.get("downtime") or ():
+    for row in our_outages(verdict):
         guests.setdefault(row["guest"], []).append(row)
     return dict(sorted(guests.items(), key=lambda guest: -sum(map(middle, guest[1]))))
 
@@ -119,7 +134,7 @@ def length(rows: Sequence[Row], *, unseen: bool = False) -> str:
     if unseen or any(row["high"] is None for row in rows):
         return f"at least {durations.duration(low)}"
     high = sum(row["high"] for row in rows)
-    return durations.span(low, high) if high - low > VAGUE else durations.duration((low + high) / 2)
+    return durations.between(low, high)
 
 
 def lasted(row: Row) -> str:

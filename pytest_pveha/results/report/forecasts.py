@@ -45,4 +45,4 @@ def _measured(guest: Mapping[str, Any]) -> str:
 
 def _when(bounds: Sequence[Any]) -> str:
     low, high = bounds
-    return durations.duration(low if high is None else (low + high) / 2)
+    return durations.duration(low) if high is None else durations.between(low, high)

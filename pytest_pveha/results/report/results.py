@@ -54,6 +54,7 @@ _ROLES: Final = {"crm-master": "CRM master", r"others?-1\b": "", r"others?-\d+":
 _MAIN_MEASURES: Final = frozenset(measure for one in classic.CLASSICS for measure in one.measures)
 
 ONLY_A_WARNING: Final = "It didn't meet its objective, which is only a warning here."
+UNSURE: Final = "We can't tell whether it met its objective, which is only a warning here."
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,8 +85,16 @@ def caveat(test: Json) -> str:
     """Return why an accepted test hasn't proven what its name says; empty if it has."""
     if test["verdict"] != "accepted":
         return ""
-    missed = any(one["verdict"] == "warning" and one["measure"] in _MAIN_MEASURES for one in test["claims"])
-    return words.joined(ONLY_A_WARNING if missed else "", caveats.caveat(test))
+    warned = [claim for claim in test["claims"] if claim["verdict"] == "warning" and claim["measure"] in _MAIN_MEASURES]
+    return words.joined(_warning(warned) if warned else "", caveats.caveat(test))
+
+
+def _warning(claims: Iterable[Json]) -> str:
+    """Return the sentence about main figures that only warn."""
+    for claim in claims:
+        if claim["low"] is not None and claim["objective"] is not None and claim["low"] > claim["objective"]:
+            return ONLY_A_WARNING
+    return UNSURE
 
 
 def word_of(verdict: str, lacking: str) -> str:
@@ -101,13 +110,19 @@ def counted(results: Iterable[str]) -> str:
 
 def name(entry: str) -> str:
     """Return what page one calls a test or a step."""
-    for one in classic.CLASSICS:
-        if any(is_named(path, entry) for path in one.tests):
-            return one.name
+    if shown := _classic_of(entry):
+        return shown.name
     if is_test(entry):
         return "a readiness check" if words.is_readiness_check(entry) else words.scenario(entry)
     kind = entry.partition("[")[0]
     return _STEPS.get(kind, kind.replace("_", " ")).replace("{node}", words.role(entry))
+
+
+def _classic_of(test: str) -> classic.Classic | None:
+    for candidate in classic.CLASSICS:
+        if any(is_named(path, test) for path in candidate.tests):
+            return candidate
+    return None
 
 
 def target(test: str) -> str:
@@ -128,7 +143,7 @@ def with_target(entry: str) -> str:
 
 def of_test(test: Json) -> ResultRow:
     """Return the result of a test or step in verdict.json."""
-    lacking, claim = caveat(test), _main_claim(test)
+    lacking, claim = caveat(test), main_claim(test)
     felt = classic.longest_downtime([test], claim) if claim and claim["measure"] == "time_after_return" else None
     return _result(with_target(test["id"]), word_of(test["verdict"], lacking), claim, felt, lacking)
 
@@ -163,7 +178,7 @@ def of_classic(row: Json) -> ResultRow:
     if row["verdict"] == "waived":
         note = f"It is waived: {words.sentence(note)}"
     if row["shown"] == "warning":
-        note = words.joined(ONLY_A_WARNING, note)
+        note = words.joined(_warning([claim]) if claim else ONLY_A_WARNING, note)
     if claim and claim["verdict"] == "accepted" and row["verdict"] != "accepted":
         claim = None  # a figure that was met must not adorn a failure
     return _result(row["name"], said, claim, row["felt"], note)
@@ -190,10 +205,16 @@ def _figure(claim: Json) -> str:
     return f"{words.measure(claim['measure'])} {figures.figure(claim)}"
 
 
-def _main_claim(test: Json) -> Json | None:
-    """Return the worst claim of the first measure that the test missed, or else claimed. Recovery comes first."""
+def main_claim(test: Json) -> Json | None:
+    """Return the worst claim of the first measure that the test missed, or else claimed.
+
+    The main figure of its classic test comes first, and then a recovery.
+    """
     measured = [one for one in test["claims"] if one["unit"] != "count" and one["low"] is not None]
-    worst = sorted((one for one, _ in words.worst(measured)), key=lambda one: one["measure"] != "recovery_time")
+    shown = _classic_of(test["id"])
+    first = [*(shown.measures if shown else ()), "recovery_time"]
+    worst = [claim for claim, _ in words.worst(measured)]
+    worst.sort(key=lambda claim: first.index(claim["measure"]) if claim["measure"] in first else len(first))
     missed = [one for one in worst if one["verdict"] == "rejected"]
     claimed = [one for one in worst if one["measure"] in MEASURES and test["verdict"] == "accepted"]
     return next(iter(missed or claimed), None)

@@ -1,4 +1,4 @@
-"""The table of scenarios: what was broken, on which node, the tightest margin and the verdict.
+"""The table of scenarios: what was broken, on which node, the main figure and the verdict.
 
 The runs of a scenario (its roles, guests or links) share a row that expands. The table can be filtered by verdict, node
 and guest with CSS alone: the n-th node is the class ``nN`` of an option and of its runs, and the style has a rule for
@@ -31,7 +31,7 @@ _ONLY_LATE: Final = "A guest was late; all else passed."
 
 @dataclass(frozen=True, slots=True)
 class Margin:
-    """The claim that failed worst or came nearest to its objective."""
+    """A figure against its objective."""
 
     drawing: Markup | None
     """None if the objective is no positive number."""
@@ -178,11 +178,16 @@ def _run(
         _where(broken, names),
         results.target(test["id"]),
         verdict,
-        _margin(margins.tightest(test["claims"]), names),
+        _margin(_shown_claim(test), names),
         " ".join(css),
         words.capital(words.scenario(test["id"])),
         _note(test),
     )
+
+
+def _shown_claim(test: Mapping[str, Any]) -> Mapping[str, Any] | None:
+    """Return the test's main figure, as page one has it. A test without one shows what failed, or nearly did."""
+    return results.main_claim(test) or margins.tightest(test["claims"])
 
 
 def _note(test: Mapping[str, Any]) -> str:
@@ -241,8 +246,8 @@ def _guests(tests: Sequence[Mapping[str, Any]]) -> tuple[list[str], int]:
 
 
 def _badness(test: Mapping[str, Any]) -> tuple[int, tuple[int, float]]:
-    """Return a sort key that is greatest for the worst test, or else for the one with the tightest margin."""
-    claim = margins.tightest(test["claims"])
+    """Return a sort key that is greatest for the worst test, or else for the one whose figure is worst."""
+    claim = _shown_claim(test)
     rank = 2 * -WORST_FIRST.index(of_test(test).css) + bool(test["findings"])
     return rank, (0, -1.0) if claim is None else margins.strain(claim)
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from pytest_pveha.results.report import come_back, results, stalls, words
-from pytest_pveha.results.report.downtime import length, middle
+from pytest_pveha.results.report.downtime import length, middle, our_outages, our_stops
 from pytest_pveha.terms import completeness as states
 from pytest_pveha.terms.completeness import GUEST, NODE, AcceptanceCriterion, Completeness
 
@@ -76,7 +76,7 @@ def _not_proven(needs: Sequence[AcceptanceCriterion]) -> str:
 
 def _production(source: Json, names: Mapping[str, str]) -> Fact:
     """What wasn't watched throughout is never called unharmed."""
-    stops = source.get("stops") or ()
+    stops = our_stops(source)
     crashes, restarts, migrations = (sum(row[key] for row in stops) for key in ("crashes", "restarts", "migrations"))
     unwatched = {row["guest"] for row in stops if not row["complete"]}
     uncounted = _uncounted_runs(source)
@@ -88,8 +88,10 @@ def _production(source: Json, names: Mapping[str, str]) -> Fact:
         stalls.in_short(source.get("stalls", ())),
     ]
     silenced = [row["guest"] for row in stops if row.get("silences")]
+    by_others = sorted({row["guest"] for row in stops if row.get("by_others")})
     notes = [
-        _longest_outage(source.get("downtime") or ()),
+        _longest_outage(our_outages(source)),
+        f"Somebody else stopped {words.listed(by_others)}, which isn't counted here." if by_others else "",
         f"{words.listed(silenced)} froze or lost the network after a move." if silenced else "",
         f"We couldn't watch {words.listed(sorted(unwatched))} all the time." if unwatched else "",
         f"These figures lack {words.count(len(uncounted), 'run')} of an earlier version." if uncounted else "",

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from pytest_pveha.results.report import results, words
 from pytest_pveha.results.report.downtime import lasted, middle
-from pytest_pveha.terms.durations import duration
+from pytest_pveha.terms.durations import between
 
 Row = Mapping[str, Any]
 
@@ -69,4 +69,4 @@ def _guests(stall: Row) -> str:
 
 def _length(stall: Row) -> str:
     has_both_bounds = stall["low"] and stall["high"] is not None
-    return duration(middle(stall)) if has_both_bounds else lasted(stall)
+    return between(stall["low"], stall["high"]) if has_both_bounds else lasted(stall)

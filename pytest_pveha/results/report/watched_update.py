@@ -92,7 +92,7 @@ def _reboot(row: Mapping[str, Any]) -> str:
     how = _HOW.get(row["shutdown"], "rebooted or was reset")
     if not row["low"]:
         return f"{node} {how}, and was back within {durations.length(row['high'])}"
-    return f"{node} {how}, and was away for {durations.length((row['low'] + row['high']) / 2)}"
+    return f"{node} {how}, and was away for {durations.between(row['low'], row['high'])}"
 
 
 def _move(row: Mapping[str, Any]) -> str:

@@ -1,0 +1,40 @@
+"""A guest that somebody else stops is no crash of ours. In doubt, a stop is ours."""
+
+import pytest
+
+from pytest_pveha.judge.records import gather
+from pytest_pveha.judge.stops_by_others import stopped_by_others
+from pytest_pveha.results.report import downtime
+from tests.support.journal_builder import TEST, Entry, accepted_run, chained, ns, runs, task
+
+WORKER = "vm:902"
+MOVED = Entry("change", {"change": "move-1", "state": "undone", "guest": WORKER}, None)
+
+
+def is_theirs(kind, node="pve2", at=100, more=()):
+    kept = [entry for entry in accepted_run() if entry.kind != "tasks"]
+    tasks = Entry("tasks", {"tasks": [task(kind, "902", 95, 105, node)]}, TEST)
+    facts = gather(chained([*kept, *runs(WORKER, node, -30, at), tasks, *more]))
+    return stopped_by_others(facts, facts.tests[TEST], WORKER, (ns(at), ns(at)))
+
+
+@pytest.mark.parametrize(
+    ("kind", "theirs"),
+    [("hastop", True), ("poweroff", True), ("qmreboot", True), ("vzdump", False), ("qmstart", False)],
+)
+def test_only_a_task_that_stops_the_guest_explains_its_stop(kind, theirs):
+    assert is_theirs(kind) is theirs
+
+
+@pytest.mark.parametrize("doubt", [{"node": "pve1"}, {"at": 400}, {"more": [MOVED]}], ids=["victim", "later", "moved"])
+def test_a_stop_that_the_run_may_have_caused_is_ours(doubt):
+    assert not is_theirs("poweroff", **doubt)
+
+
+def test_people_read_only_what_the_run_cost():
+    verdict = {
+        "stops": [{"guest": WORKER, "crashes": 2, "restarts": 1, "by_others": {"crashes": 1, "restarts": 1}}],
+        "downtime": [{"low": 200, "by_others": True}, {"low": 30}],
+    }
+    assert [(row["crashes"], row["restarts"]) for row in downtime.our_stops(verdict)] == [(1, 0)]
+    assert downtime.our_outages(verdict) == [{"low": 30}]

@@ -1,0 +1,43 @@
+"""The middle of a wide interval is never printed as a fact."""
+
+import pytest
+
+from pytest_pveha.judge.verdict import judge
+from pytest_pveha.results.report import downtime, results, scenarios
+from pytest_pveha.terms import figures
+from tests.corpus import journals
+
+
+@pytest.mark.parametrize(
+    ("low", "high", "text"),
+    [
+        (0, 12.2, "at most 12.2 s"),
+        (16, 24.2, "16.0 s to 24.2 s"),
+        (120, 190, "2 min to 3 min 10 s"),
+        (139.4, 140.4, "2 min 20 s"),
+        (0.5, 1.5, "1.0 s"),
+    ],
+)
+def test_claims_and_outages_show_distant_bounds(low, high, text):
+    claim = {"value": (low + high) / 2, "low": low, "high": high, "unit": "s", "objective": 300, "verdict": "accepted"}
+    assert figures.figure(claim) == downtime.length([claim]) == text
+
+
+@pytest.fixture(scope="module")
+def real_tests():
+    """A real quick run, in which QEMU paused vm:102 for 56 ms, and two questions to its agent were lost."""
+    return judge(journals.journal("real/326ffc19")).to_json()["tests"]
+
+
+def test_a_guest_that_was_never_seen_down_gets_no_warning(real_tests):
+    (way_home,) = (test for test in real_tests if test["id"] == "return[pve2]")
+    assert (way_home["verdict"], way_home["findings"]) == ("accepted", [])
+    assert [claim["verdict"] for claim in way_home["claims"] if claim["measure"] == "downtime"] == ["not proven"]
+
+
+def test_the_table_of_tests_shows_the_figure_of_page_one(real_tests):
+    measured = [test for test in real_tests if results.of_test(test).claim]
+    assert len(measured) >= 4
+    for test in measured:
+        (scenario,) = scenarios.table([test], {}, {}, {}).scenarios
+        assert scenario.margin.figure == figures.figure(results.of_test(test).claim)
