@@ -177,7 +177,10 @@ def test_a_fault_may_not_last_longer_than_declared(here: Place) -> None:
     run = played(here, here.inventory(), "longer_than_declared")
     assert (run.exit_code, run.verdict["verdict"]) == (6, "not proven"), run.output
     assert "longer than was declared" in reason(run, "longer_than_declared")
-    assert "fault.fired" not in kinds(run)
+    # The node has reset itself, so the fault stays open during its boot, and the dead-men's time runs out meanwhile.
+    (injected, heal) = (line.mono for line in run.journal if line.kind in ("fault.inject", "fault.heal"))
+    assert 60 <= (heal - injected) / 1e9 < 70
+    assert all(line.data["low"] > heal for line in run.journal if line.kind == "fault.fired")
 
 
 def test_the_watchdog_is_never_stopped(here: Place) -> None:

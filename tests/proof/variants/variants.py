@@ -159,13 +159,14 @@ class Variant:
         if "standby" in self.blocks:
             return set(suite_tests()) - {TAKEOVER}
         count, device = len(self.blocks.get("nodes", "123")), self.blocks.get("quorum_device")
-        absent = set() if self.simulator.get("pdus") else {"nodes/test_physical_power_cut.py"}
+        can_cut_mains = self.simulator.get("pdus") or "operator" in self.simulator
+        absent = set() if can_cut_mains else {"nodes/test_physical_power_cut.py"}
         absent.add(TAKEOVER)
         if "production" not in self.blocks:
             absent.add(PRACTICE)
         if "feeds" not in self.blocks:
             absent |= set(STRETCHED_SUITES)
-        if not self.blocks.get("replication", {}).get("manual_failover"):
+        if "feeds" not in self.blocks or not self.blocks.get("replication", {}).get("manual_failover"):
             absent.add("stretched/test_dr_procedure.py")
         if self.name == "stretched-2-2-1-nodes":
             absent |= {f"stretched/{name}" for name in ("test_intersite_cut.py", DEVICE_LOSS)}
@@ -209,6 +210,7 @@ class Variant:
         if count < 3:  # a side of such a cut would be no minority
             absent |= {f"quorum/test_partition.py::{name}" for name in MINORITY}
             absent |= {"quorum/test_quorum_loss.py", "quorum/test_pair_cut.py"}
+        if count < 3 or len(self.blocks.get("guests", THREE)) < 2:
             absent.add("combined/test_during_recovery.py::test_a_guest_dies_meanwhile")
         return absent
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 import sys
 from collections.abc import Callable
@@ -41,7 +42,7 @@ def test_nothing_is_due_after_a_proof_until_an_update(proven: Bench) -> None:
     assert out.startswith("OK          bench (SIMULATED): next test due on ")
     assert pveha(proven, "due", "sim.yml", "--within", "91 days")[0] == 1
     index = (proven.project / "reports" / "index.html").read_text()
-    assert "accepted (partial, simulated)" in index or "accepted (simulated)" in index
+    assert re.search(r'data-th="Last test"><span class="[^"]*\baccepted\b', index)
     proven.file("sim.yml", when("2026-01-03", "9.1.10"))
     proven.armed("-m", "readiness")
     code, out = pveha(proven, "due", "sim.yml")

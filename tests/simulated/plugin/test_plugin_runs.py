@@ -475,7 +475,8 @@ def test_what_to_type_by_hand_is_printed_in_red(dirty: tuple[Bench, Result]) -> 
     asked = SimpleNamespace(selected=(), draw=None)
     run = SimpleNamespace(folder=result.folder, declared=declared, asked=asked)
     verdict = judge(read(result.folder / "journal.jsonl"))
-    conclude(cast("Progress", progress), cast("Run", run), verdict, Estimate(), [], None, [])
+    environment = json.loads((result.folder / "environment.json").read_bytes())
+    conclude(cast("Progress", progress), cast("Run", run), verdict, Estimate(), [], environment)
     red = "\n".join(text for text, is_red in printed if is_red)
     assert "chassis power on" in red
     assert "pveha heal --inventory sim.yml" in red

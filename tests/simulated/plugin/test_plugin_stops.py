@@ -178,7 +178,7 @@ def test_first_failure_stops_with_x(bench: Bench) -> None:
     result = bench.armed("-x")
     assert result.code == 1
     assert result.verdict["verdict"] == "rejected"
-    assert "did not run" in result.test("test_later")["reason"]
+    assert [finding["code"] for finding in result.test("test_later")["findings"]] == ["did-not-run"]
     complete(result)
 
 
