@@ -69,6 +69,8 @@ class ClaimVerdict:
     """The value and its objective in words, if it is accepted."""
     downtime: Measured | None = None
     """How long the guest was down for its users, if the claim's own time counts from another moment."""
+    test_guest: bool = False
+    """Whether the subject is one of the run's test guests, and no guest of the site."""
 
     def to_json(self) -> dict[str, Any]:
         """Return the claim's object in verdict.json."""
@@ -86,6 +88,7 @@ class ClaimVerdict:
             "objective": self.objective,
             "verdict": self.verdict,
             **({"downtime": felt} if felt else {}),
+            **({"test_guest": True} if self.test_guest else {}),
         }
 
 

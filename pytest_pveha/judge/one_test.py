@@ -136,7 +136,7 @@ def judged(test: TestFacts, version: int, levels: Levels, test_guests: Collectio
     accepted = f"with a warning: {warnings}" if warnings else f"every claim holds: {met}"
     return replace(
         TestVerdict.of(test.id, test.title, _with_failed_tasks(test, findings), accepted),
-        claims=(*claims, *always_claimed),
+        claims=tuple(replace(claim, test_guest=claim.subject in test_guests) for claim in (*claims, *always_claimed)),
         phases=tuple(phases(test)),
         repaired=tuple(dict.fromkeys(test.repairs)),
         means=tuple(sorted({fault.means for fault in test.faults if fault.means and fault.effect == "yes"})),

@@ -276,6 +276,7 @@ def _test() -> dict[str, Any]:
                         "high": _MAYBE_NUMBER,
                         "unit": _TEXT,
                         "censored": {"type": "boolean"},
+                        "test_guest": {"type": "boolean"},
                         "op": _TEXT,
                         "objective": _MAYBE_NUMBER,
                         "verdict": {"enum": list(get_args(Comparison))},
@@ -288,7 +289,7 @@ def _test() -> dict[str, Any]:
                             }
                         ),
                     },
-                    optional=("downtime",),
+                    optional=("downtime", "test_guest"),
                 ),
             },
             "repaired": {"type": "array", "items": _TEXT},

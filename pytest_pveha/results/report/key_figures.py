@@ -121,7 +121,7 @@ def _slowest(name: str, measure: str, tests: Sequence[Mapping[str, Any]], names:
         why = "a test ended before it could measure it" if ended_early else "no test of this run measured it"
         return KeyFigure(name, "inconclusive" if ended_early else NOT_TESTED, "not measured", about=why)
     ((worst, count),) = words.worst(claims)
-    subject = names.get(worst["subject"], worst["subject"])
+    subject = words.subject(worst, names)
     about = subject if count == 1 else f"{subject}, the worst of {count}"
     about += f"; observed: {worst['observed']}" if worst.get("observed") else ""
     unsure = ended_early and worst["verdict"] == "accepted"

@@ -196,6 +196,11 @@ def _result(title: str, said: str, claim: Json | None, felt: Json | None, note: 
 
 
 def _figure(claim: Json) -> str:
+    """Return the measurement in words. Nobody may take a test guest's figure for that of their own application."""
+    return f"{_measurement(claim)} for a test guest" if claim.get("test_guest") else _measurement(claim)
+
+
+def _measurement(claim: Json) -> str:
     if claim["measure"] == "downtime" and claim["value"] == 0:
         return "no outage seen"
     if claim["measure"] == "recovery_time" and claim["low"] is not None and claim["high"] is None:

@@ -206,7 +206,7 @@ def _margin(claim: Mapping[str, Any] | None, names: Mapping[str, str]) -> Margin
     if margins.used(claim) is not None:
         value, low, high, limit = claim["value"], claim["low"], claim["high"], claim["objective"]
         drawing = svg.margin(value, low, high, limit, claim["verdict"], origin=margins.origin(claim))
-    subject = "" if claim["subject"] == "cluster" else f" of {names.get(claim['subject'], claim['subject'])}"
+    subject = "" if claim["subject"] == "cluster" else f" of {words.subject(claim, names)}"
     about = f"{words.measure(claim['measure'])}{subject}"
     return Margin(drawing, figures.figure(claim), figures.objective(claim), about)
 

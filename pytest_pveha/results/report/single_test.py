@@ -97,7 +97,7 @@ class _Test:
     def _claim(self, claim: Mapping[str, Any]) -> dict[str, Any]:
         return {
             "measure": words.measure(claim["measure"]),
-            "subject": self._name(claim["subject"]),
+            "subject": words.subject(claim, self._names),
             "observed": claim.get("observed", ""),
             "figure": figures.figure(claim),
             "error": figures.error(claim),
@@ -114,13 +114,14 @@ class _Test:
             every = [claim for claim in drawn if claim["measure"] == name]
             claims = margins.worst(every, _MOST_DRAWN)
             described = "; ".join(
-                f"{self._name(claim['subject'])}: {figures.figure(claim)}, objective {figures.objective(claim)}, "
+                f"{words.subject(claim, self._names)}: {figures.figure(claim)}, "
+                f"objective {figures.objective(claim)}, "
                 f"{badges.answer(claim['verdict']).text}"
                 for claim in claims
             )
             rows = [
                 svg.ValueBar(
-                    self._name(claim["subject"]),
+                    words.subject(claim, self._names),
                     claim["value"],
                     claim["low"],
                     claim["high"],

@@ -115,6 +115,12 @@ def capital(text: str) -> str:
     return text[:1].upper() + text[1:] if text.partition(" ")[0].replace("'", "").isalpha() else text
 
 
+def subject(claim: Mapping[str, Any], names: Mapping[str, str]) -> str:
+    """Return the name of what the claim measured."""
+    sid: str = claim["subject"]
+    return f"test guest {sid}" if claim.get("test_guest") else names.get(sid, sid)
+
+
 def named(text: str, names: Mapping[str, str] | None, *, with_ids: bool = True) -> str:
     """Return the text with the guests' names: ``mail (vm:101)``, or only ``mail``.
 

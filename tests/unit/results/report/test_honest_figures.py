@@ -1,4 +1,4 @@
-"""The middle of a wide interval is never printed as a fact."""
+"""A figure is the same everywhere, says whose it is, and is no more exact than its bounds."""
 
 import pytest
 
@@ -41,3 +41,10 @@ def test_the_table_of_tests_shows_the_figure_of_page_one(real_tests):
     for test in measured:
         (scenario,) = scenarios.table([test], {}, {}, {}).scenarios
         assert scenario.margin.figure == figures.figure(results.of_test(test).claim)
+
+
+def test_a_figure_says_when_it_is_that_of_a_test_guest(real_tests):
+    shown = [result for result in map(results.of_test, real_tests) if result.claim]
+    labelled = {result.claim["subject"]: "test guest" in result.measured for result in shown}
+    assert set(labelled.values()) == {True, False}
+    assert all(is_labelled == sid.startswith("vm:91") for sid, is_labelled in labelled.items())
