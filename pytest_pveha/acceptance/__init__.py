@@ -1,6 +1,6 @@
-"""The acceptance record: all sealed runs of a site in one document to sign.
+"""What all sealed runs of a site prove today, and the record to sign.
 
-This package writes the record and its PDF, and says which proofs are missing. A single run's report is in
-``results/report``. This package may import ``inventory``, ``record``, ``judge``, ``results``, ``scenario``,
-``run`` and ``run.selection``.
+Two files have all rules: ``evidence.py`` decides which results count, and ``requirements.py`` what they prove. The
+record, ``pveha due``, ``--if-due``, the page of all sites and the metrics only read the ``Status`` that they return.
+A single run's report is in ``results/report``. This package may import ``run`` and the parts below it.
 """

@@ -1,72 +1,69 @@
-"""The sentence above the signatures: scope, method, versions, and until when it holds."""
+"""The sentences above the signatures: scope, method, versions, and until when they hold."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from datetime import date, timedelta
 
-from pytest_pveha.acceptance.needs import NeededProof
-from pytest_pveha.acceptance.next_runs import called, in_a_row
-from pytest_pveha.acceptance.situation import SiteRuns
+from pytest_pveha.acceptance.evidence import Evidence
+from pytest_pveha.acceptance.model import Requirement, Status
 from pytest_pveha.results.history.software import PROXMOX
-from pytest_pveha.terms.completeness import EXCEPTED, FAILED, GUEST, NODE, PROVEN, TEST, AcceptanceCriterion
+from pytest_pveha.results.report import words
+from pytest_pveha.terms.completeness import Kind, State
 
 
-def last_day(site: SiteRuns, needs: Sequence[NeededProof]) -> date | None:
-    """Return the last whole day before the oldest proof or a waiver expires; None if neither does."""
-    model, today = site.inventory.model, site.now.astimezone().date()
-    days = [waiver.expires for waiver in model.waivers if today <= waiver.expires]
-    if model.organisation is not None:
-        lasts = timedelta(seconds=model.organisation.revalidate_every) - timedelta(days=1)
-        days += [(need.since.began + lasts).astimezone().date() for need in needs if need.since is not None]
-    return min(days, default=None)
+def attestation(status: Status) -> str:
+    cluster, versions = cluster_of(status.evidence), _versions(status.evidence)
+    if failed := [requirement.label for requirement in status.having(State.FAILED)]:
+        return f"I attest that {cluster} is not accepted. {versions} What failed: {words.listed(failed, 8)}."
+    if status.is_complete:
+        return words.joined(f"I attest that {cluster} is accepted.", versions, *_shown(status), *closing(status))
+    return words.joined(f"I attest that the acceptance of {cluster} is not complete.", versions, *_shown(status))
 
 
-def attestation(site: SiteRuns, needs: Sequence[NeededProof], until: date | None) -> str:
-    requirements = [need.requirement for need in needs]
-    cluster = f"the {'simulated ' * site.inventory.simulated}cluster {site.inventory.model.cluster.name}"
-    if failed := [called(one) for one in requirements if one.state == FAILED and one.kind != NODE]:
-        tested = f"{cluster}, {_versions(site)},"
-        return f"I attest that {tested} is not accepted, because {in_a_row(failed)} failed."
-    proven = f"{cluster}, {_versions(site)}, {in_a_row(list(_scope(requirements)))}, {_method(site, needs)}"
-    if not all(one.is_settled for one in requirements):
-        return f"I attest that this acceptance is not complete: so far {proven}."
-    excepted = [called(one) for one in requirements if one.state == EXCEPTED]
-    without_proof = f"; I accept {in_a_row(excepted)} without proof" if excepted else ""
-    end = f"until {until.isoformat()}, but no longer than " if until else ""
-    return f"I attest that {proven}{without_proof}; this holds {end}until a node is updated, added or removed."
+def cluster_of(site: Evidence) -> str:
+    name = site.inventory.model.cluster.name
+    return f"the simulated cluster {name}" if site.inventory.simulated else f"the cluster {name}"
 
 
-def _scope(requirements: Sequence[AcceptanceCriterion]) -> Iterator[str]:
-    def share(kind: str, one: str, several: str) -> str:
-        states = [requirement.state for requirement in requirements if requirement.kind == kind]
-        if len(states) == 1:
-            return f"the one {one}" if states == [PROVEN] else f"no {one}"
-        if states and states.count(PROVEN) == len(states):
-            return f"both {several}" if len(states) == 2 else f"all {len(states)} {several}"
-        return f"{states.count(PROVEN)} of {len(states)} {several}"
-
-    yield f"has passed {share(TEST, 'applicable classic test', 'applicable classic tests')}"
-    lost = [one for one in requirements if one.kind == NODE and one.state == PROVEN]
-    yield f"has survived the loss of {share(NODE, 'node', 'nodes')}{' in turn' * (len(lost) > 1)}"
-    if any(requirement.kind == GUEST for requirement in requirements):
-        yield f"would bring back {share(GUEST, 'HA guest', 'HA guests')} within the RTO"
+def closing(status: Status) -> Iterator[str]:
+    """Yield the last sentences of a complete acceptance."""
+    if excepted := [requirement.label for requirement in status.having(State.EXCEPTED)]:
+        yield f"I accept {words.listed(excepted, len(excepted))} without proof."
+    yield f"This holds until {status.until}."
+    yield "It ends earlier if a node is updated, added or removed, or if a tested setting changes."
 
 
-def _method(site: SiteRuns, needs: Sequence[NeededProof]) -> str:
-    on_test_guests = any(result.on_test_guests for result in site.fresh)
-    method = "as measured with test guests" if on_test_guests else "as measured with its own guests"
-    if any(need.requirement.kind == GUEST and need.requirement.state == PROVEN for need in needs):
-        method += " and forecast from each HA guest's boot time"
-    if limited := [called(need.requirement) for need in needs if need.limit]:
-        method += f" (for {in_a_row(limited)} only until the guest agent responds)"
-    return method
+def _shown(status: Status) -> Iterator[str]:
+    nodes, guests = status.of(Kind.NODE), status.of(Kind.GUEST)
+    yield f"It has passed {_share(status.of(Kind.TEST), 'applicable classic test')}."
+    lost = sum(node.state is State.PROVEN for node in nodes)
+    yield f"It has survived the loss of {_share(nodes, 'node')}{' in turn' if lost > 1 else ''}."
+    if lost:
+        yield "That includes the CRM master." if status.master_loss else "No node was lost as the CRM master."
+    if any(result.on_test_guests for result in status.evidence.fresh):
+        yield "The tests measured test guests."
+    if guests:
+        yield f"It would bring back {_share(guests, 'HA guest')} within the RTO."
+    proven = [guest for guest in guests if guest.state is State.PROVEN]
+    if proven:
+        yield "That is a forecast from each guest's measured boot."
+    if limited := [guest.label for guest in proven if guest.why]:
+        yield f"It holds for {words.listed(limited, 8)} only until the guest agent responds."
 
 
-def _versions(site: SiteRuns) -> str:
-    software = site.staleness.software
+def _share(requirements: Sequence[Requirement], noun: str) -> str:
+    proven, total = sum(requirement.state is State.PROVEN for requirement in requirements), len(requirements)
+    if not proven:
+        return f"no {noun}"
+    if proven < total:
+        return f"{proven} of {total} {noun}s"
+    return {1: f"the one {noun}", 2: f"both {noun}s"}.get(total, f"all {total} {noun}s")
+
+
+def _versions(site: Evidence) -> str:
+    software = site.versions.by_part()
     named = [f"{part} {software[part]}" for part in (PROXMOX, "kernel") if part in software]
-    versions = f"with {' and '.join(named)}" if named else "with unknown versions"
-    if site.present.unchecked:
-        return f"as it was on {site.runs[-1].began.astimezone().date().isoformat()} {versions}"
+    versions = f"It runs {' and '.join(named)}." if named else "Its versions are unknown."
+    if site.present.unchecked and site.runs:
+        return f"This describes it as it was on {site.runs[-1].began.astimezone().date()}. {versions}"
     return versions

@@ -3,24 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Any, Final
 
-from pytest_pveha.acceptance.results import ResultInRun, function, same_id
-from pytest_pveha.acceptance.sources import SourceRun
+from pytest_pveha.acceptance.rows import Lowered, Relaxed, stamp
+from pytest_pveha.acceptance.sources import Result, SourceRun
+from pytest_pveha.acceptance.stored import Claim, Outcome, function
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.records import dicts, mapping
 from pytest_pveha.results.report import words
 from pytest_pveha.scenario.objectives import as_json, tier_of_test_guest
-from pytest_pveha.terms import figures
 from pytest_pveha.terms.levels import chosen_by_site
 
 _FLOORS: Final = ("fence_margin", "migrate_before_reboot")
 """The objectives that ask less when their value falls."""
 _UNITS: Final = {"slowdown": "times", "rebuild_slowdown": "times", "packet_loss": "%", "migrate_before_reboot": ""}
-_NO_RUN: Final = {"run": None, "at": None}
-"""Stands for the inventory as it is now."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,36 +40,40 @@ class ObjectiveChange:
         return (self.new < self.old) == (self.key in _FLOORS)
 
 
-def relaxed(runs: Sequence[SourceRun], inventory: InventoryFile) -> list[dict[str, Any]]:
+def relaxed(runs: Sequence[SourceRun], inventory: InventoryFile) -> list[Relaxed]:
     """Return each relaxation with the first run that had it, oldest first."""
-    states: list[tuple[Mapping[str, Any], Mapping[str, Any]]] = [(_objectives(run), run.stamp()) for run in runs]
-    rows = [
-        {"objective": one.name, "old": one.old, "new": one.new, "unit": _UNITS.get(one.key, "s"), **stamp}
-        for (before, _), (after, stamp) in pairwise([*states, (as_json(inventory), _NO_RUN)])
-        for one in _changes(before, after)
-        if one.relaxes
-    ]
-    olds, news = {row["old"] for row in rows}, {row["new"] for row in rows}
-    return [*rows, *(row for row in _relaxed_claims(runs) if row["old"] not in olds or row["new"] not in news)]
+    rows = []
+    states = [*map(_objectives, runs), as_json(inventory)]
+    for run, (before, after) in zip([*runs[1:], None], pairwise(states), strict=True):
+        for change in _changes(before, after):
+            if change.relaxes:
+                rows.append(Relaxed(change.name, change.old, change.new, _UNITS.get(change.key, "s"), **stamp(run)))
+    olds, news = {row.old for row in rows}, {row.new for row in rows}
+    return [*rows, *(row for row in _relaxed_claims(runs) if row.old not in olds or row.new not in news)]
 
 
-def tightened(result: ResultInRun, inventory: InventoryFile) -> list[str]:
-    """Return the objectives that the result met, and wouldn't meet with the inventory's present value."""
-    before, after = _objectives(result.run), as_json(inventory)
-    return [
-        change.name
-        for change in (*_changes(before, after), *_of_test_guests(result, before, after))
-        if change.old is not None and change.new is not None and not change.relaxes
-        if not change.scenario or function(result.id).endswith(f"::test_{change.scenario}")
-        if any(
-            claim["verdict"] == "accepted" and claim["objective"] == change.old and _misses(claim, change.new)
-            for claim in result.test["claims"]
-            if change.guests is None or claim["subject"] in change.guests
-        )
-    ]
+def tightened(result: Result, objectives: Mapping[str, Any]) -> list[str]:
+    """Return the objectives that the result met, and wouldn't meet with these present values."""
+    before, missed = _objectives(result.run), []
+    for change in (*_changes(before, objectives), *_of_test_guests(result, before, objectives)):
+        if change.old is None or change.new is None or change.relaxes:
+            continue
+        if change.scenario and not function(result.id).endswith(f"::test_{change.scenario}"):
+            continue
+        met = [claim for claim in result.claims if claim.outcome is Outcome.ACCEPTED and claim.objective == change.old]
+        if any(claim.may_miss(change.new) for claim in met if change.guests is None or claim.subject in change.guests):
+            missed.append(change.name)
+    return missed
 
 
-def _of_test_guests(result: ResultInRun, before: Mapping[str, Any], after: Mapping[str, Any]) -> list[ObjectiveChange]:
+def other_drills(result: Result, objectives: Mapping[str, Any]) -> list[str]:
+    """Return the guests of a standby's drill that would be restored or checked in another way now."""
+    then, now = mapping(result.run.objectives.get("drills")), mapping(objectives.get("drills"))
+    taken_over = then.keys() & now.keys() & {claim.subject for claim in result.claims}
+    return [sid for sid in taken_over if then[sid] != now[sid]]
+
+
+def _of_test_guests(result: Result, before: Mapping[str, Any], after: Mapping[str, Any]) -> list[ObjectiveChange]:
     """Return how the objectives of test guests differ. They stand for the strictest tier, which may be another now."""
     guests, scenario = result.run.test_guests, function(result.id).rpartition("::test_")[2]
     if not guests:
@@ -88,24 +90,25 @@ def _limits(objectives: Mapping[str, Any], tier: str, scenario: str) -> dict[str
     return {**objectives["tiers"][tier], **objectives["scenarios"].get(scenario, {}).get(tier, {})}
 
 
-def lowered(runs: Sequence[SourceRun], inventory: InventoryFile) -> list[dict[str, Any]]:
+def lowered(runs: Sequence[SourceRun], inventory: InventoryFile) -> list[Lowered]:
     """Return the findings that were lowered to warnings, or are no longer raised, each with the first such run."""
-    states: list[tuple[Any, Mapping[str, Any]]] = [(chosen_by_site(run.verdict), run.stamp()) for run in runs]
-    rows: dict[str, dict[str, Any]] = {}
+    rows: dict[str, Lowered] = {}
     raised: set[str] = set()
     low: dict[str, str] = {}
-    for levels, stamp in [*states, (inventory.levels.to_json(), _NO_RUN)]:
+    for run in (*runs, None):
+        levels = chosen_by_site(run.verdict) if run else inventory.levels.to_json()
         failing = {row["code"] for row in dicts(levels) if row["level"] == "fail"}
         low = dict.fromkeys(raised - failing, "An earlier inventory had raised it to a failure.")
         low |= {row["code"]: row["reason"] for row in dicts(levels) if row["level"] == "warning"}
         raised |= failing
         for code, reason in low.items():
-            rows.setdefault(code, {"code": code, **stamp})["reason"] = reason
-    return [{**row, "in_force": code in low} for code, row in sorted(rows.items())]
+            first = rows.get(code, Lowered(code, reason, in_force=True, **stamp(run)))
+            rows[code] = replace(first, reason=reason)
+    return [replace(rows[code], in_force=code in low) for code in sorted(rows)]
 
 
 def _objectives(run: SourceRun) -> Mapping[str, Any]:
-    recorded = mapping(run.opened.get("objectives"))
+    recorded = run.objectives
     guests = {guest: tier for guest, tier in mapping(recorded.get("guests")).items() if guest not in run.test_guests}
     return {**recorded, "guests": guests} if "guests" in recorded else recorded
 
@@ -147,28 +150,24 @@ def _differing(old: Mapping[str, Any], new: Mapping[str, Any]) -> list[tuple[str
     return [(key, old[key], new[key]) for key in sorted(old.keys() & new.keys()) if old[key] != new[key]]
 
 
-def _relaxed_claims(runs: Sequence[SourceRun]) -> Iterator[dict[str, Any]]:
+def _relaxed_claims(runs: Sequence[SourceRun]) -> Iterator[Relaxed]:
     """Yield the limits that grew where the old one was missed: also those in a test's code, or in released runs."""
-    last: dict[tuple[str, str, str, str], Mapping[str, Any]] = {}
+    last: dict[tuple[str, str, str, bool], Claim] = {}
     for run in runs:
-        claims = {
-            (function(same_id(test["id"])), claim["measure"], claim["subject"], figures.direction(claim)): claim
-            for test in sorted(dicts(run.verdict.get("tests")), key=lambda test: test["verdict"] != "accepted")
-            for claim in test["claims"]
-            if claim["objective"] is not None and claim["low"] is not None
-        }
-        for key in sorted(claims.keys() & last.keys()):
-            test, measure, subject, direction = key
-            old, new = last[key]["objective"], claims[key]["objective"]
-            looser = new < old if direction == "at_least" else new > old
-            if looser and (_misses(last[key], old) or _misses(claims[key], old)):
-                name = f"{words.measure(measure)} of {subject} in the test “{words.scenario(test)}”"
-                yield {"objective": name, "old": old, "new": new, "unit": claims[key]["unit"], **run.stamp()}
+        claims = {}
+        for result in sorted(run.results, key=lambda result: not result.is_accepted):
+            for claim in result.claims:
+                if claim.objective is not None and claim.low is not None:
+                    claims[function(result.id), claim.measure, claim.subject, claim.is_minimum] = claim
+        for key, claim in claims.items():
+            if key in last and _is_relaxed(last[key], claim):
+                name = f"{words.measure(claim.measure)} of {claim.subject} in the test “{words.scenario(key[0])}”"
+                yield Relaxed(name, last[key].objective, claim.objective, claim.unit, **stamp(run))
         last |= claims
 
 
-def _misses(claim: Mapping[str, Any], limit: float) -> bool:
-    """Return whether any part of the measured interval lies beyond the limit."""
-    if figures.direction(claim) == "at_least":
-        return bool(claim["low"] < limit)
-    return claim["high"] is None or bool(claim["high"] > limit)
+def _is_relaxed(old: Claim, new: Claim) -> bool:
+    if old.objective is None or new.objective is None:
+        return False
+    is_looser = new.objective < old.objective if new.is_minimum else new.objective > old.objective
+    return is_looser and (old.may_miss(old.objective) or new.may_miss(old.objective))

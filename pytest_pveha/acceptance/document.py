@@ -1,34 +1,38 @@
-"""Puts acceptance.json into words, once for the terminal, the page and the PDF."""
+"""Puts the record into words, once for the terminal, the page and the PDF."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, fields, is_dataclass, replace
+from enum import Enum
 from typing import Any, Final
 
 from pytest_pveha.acceptance import standby
-from pytest_pveha.acceptance.come_back import rows as answers
 from pytest_pveha.acceptance.page_one import limit, page_one, word
-from pytest_pveha.acceptance.results import function, same_id
+from pytest_pveha.acceptance.rows import ClassicRow, Incident, OfRun, ProofRow, Record, ResultRow, RunRow
+from pytest_pveha.acceptance.stored import Json, Outcome, function, same_id
 from pytest_pveha.results.history.software import PACKAGE, PROXMOX
 from pytest_pveha.results.report import badges, come_back, results, stalls, words
 from pytest_pveha.results.report.summary import Summary
 from pytest_pveha.terms import figures
 from pytest_pveha.terms.come_back import QUESTION
-from pytest_pveha.terms.completeness import EXCEPTED, OTHER, UNPROVABLE, Completeness
+from pytest_pveha.terms.completeness import Completeness, Kind, NextStep, State
 from pytest_pveha.terms.verdicts import is_test
-
-Row = Mapping[str, Any]
 
 RESULT: Final = "Result"
 """The heading of columns with the word for a result."""
 SIMULATED: Final = "SIMULATED: this record is about a simulated site, and proves nothing about a real cluster."
 BEFORE_YOU_SIGN: Final = "Before you sign"
 STILL_NEEDED: Final = "What has no proof"
+NODE_TIMES: Final = "Each node's times"
+NOT_SELECTED: Final = "Not selected"
 
 _SOFTWARE: Final = (PROXMOX, "kernel", *(PACKAGE + name for name in ("pve-ha-manager", "corosync", "ceph-osd")))
-_READINESS: Final = "The readiness tests. The checks that each run makes before its first fault are among the steps."
+_OF_NODES: Final = {"power-cut": "Power cut", "network-loss": "Network loss", "reboot": "Clean reboot"}
 _MOST_NAMED: Final = 4
+_IN_A_ROW: Final = 8
+"""The most guests that share a row, which must fit on a page."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,233 +59,264 @@ class AcceptanceDocument:
     tables: Sequence[RecordTable]
 
 
-def document(record: Row, *, grouped: bool) -> AcceptanceDocument:
+def document(record: Record, *, grouped: bool) -> AcceptanceDocument:
     """Return the record in words. With ``grouped``, the targets of a test share a row where they fared alike."""
-    record = words.clean(record)
-
-    def named(table: RecordTable) -> RecordTable:
-        return replace(table, rows=[[words.named(cell, record["guests"]) for cell in row] for row in table.rows])
-
-    progress = Completeness.from_json(record["completeness"])
-    tables = (
-        *_exceptions(record, grouped),
-        _without_proof(progress),
-        *_rest(record, grouped),
-        *_untested(record, grouped),
-    )
+    record = _printable(record)
+    every = (*_exceptions(record, grouped), _without_proof(record.completeness), *_tested(record, grouped))
+    tables = []
+    for table in (*every, *_untested(record, grouped), _about(record)):
+        named = [[words.named(cell, record.guests) for cell in row] for row in table.rows]
+        if named:
+            tables.append(replace(table, rows=named))
     return AcceptanceDocument(
         summary=page_one(record),
-        attestation=progress.attestation,
-        signers={"Tested by": record["operator"] or "", "For the site's owner": record["approver"] or ""},
-        tables=[named(table) for table in (*tables, _about(record)) if table.rows],
+        attestation=record.completeness.attestation,
+        signers={"Tested by": record.operator or "", "For the site's owner": record.approver or ""},
+        tables=tables,
     )
+
+
+def _printable(value: Any) -> Any:
+    """Return a copy whose texts have no control characters, and quotation marks instead of backticks."""
+    if isinstance(value, NextStep):
+        return NextStep(_printable(value.text), tuple(words.clean(value.commands)))
+    if is_dataclass(value) and not isinstance(value, type):
+        return replace(value, **{field.name: _printable(getattr(value, field.name)) for field in fields(value)})
+    if isinstance(value, list | tuple):
+        return type(value)(map(_printable, value))
+    if isinstance(value, Enum):
+        return value
+    return words.clean(re.sub("`([^`]+)`", r"“\1”", value) if isinstance(value, str) else value)
 
 
 def _without_proof(progress: Completeness) -> RecordTable:
     """Return what a complete acceptance needs and lacks. Those with the same reason share a row."""
     alike: dict[str, list[str]] = {}
-    for one in (one for one in progress.open if one.kind != OTHER):
-        state = f"{one.state.capitalize()}." if one.state in (UNPROVABLE, EXCEPTED) else ""
-        alike.setdefault(words.joined(state, one.why) or "No run has proven it yet.", []).append(one.name)
+    for requirement in progress.open:
+        if requirement.kind is not Kind.OTHER:
+            state = "" if requirement.state is State.MISSING else f"{requirement.state.capitalize()}."
+            why = words.joined(state, requirement.why) or "No run has proven it yet."
+            alike.setdefault(why, []).append(requirement.name)
     return RecordTable(STILL_NEEDED, {"What": 27, "Why": 73}, [[_some(names, 12), why] for why, names in alike.items()])
 
 
-def _about(record: Row) -> RecordTable:
-    software, every = record["software"], record["revalidate_every"]
+def _about(record: Record) -> RecordTable:
+    software = record.software
     versions = ", ".join(f"{part.removeprefix(PACKAGE)} {software[part]}" for part in _SOFTWARE if part in software)
+    unselected = {function(test.id) for test in record.never_tested}
+    unselected -= set(map(function, [*record.unfinished_tests, *(row.id for row in record.results)]))
     facts = {
-        "Nodes": _some([node for node in record["nodes"] if node not in record["unseen_nodes"]], 32),
-        "Versions": f"{versions or 'unknown'} (read on {record['software_read'][:10]})",
-        "Results last": f"{every / 86400:g} days, or until an update" if every else "until an update",
-        "Stored verdict": record["verdict"],
-        "Written": f"{words.moment(record['at'])}, by pytest-pveha {record['pveha']} ({record['build']})",
-        "Key": record["key"] or "none",
+        "Nodes": _some([node for node in record.nodes if node not in record.unseen_nodes], 32),
+        "Versions": f"{versions or 'unknown'} (read on {record.software_read[:10]})",
+        NOT_SELECTED: f"{words.count(len(unselected), 'further test')}; see acceptance.json" if unselected else "none",
+        "Stored verdict": record.verdict,
+        "Written": f"{words.moment(record.at)}, by pytest-pveha {record.pveha} ({record.build})",
+        "Key": record.key or "none",
     }
     return RecordTable("About this record", {"Fact": 19, "Value": 81}, [list(row) for row in facts.items()], True)
 
 
-def _classic(row: Row) -> list[str]:
-    claim, objective, measured = row["claim"], "", ""
-    if claim:
-        objective = figures.objective(claim)
-        about = words.measure(claim["measure"]) + ("" if claim["subject"] == "cluster" else f" of {claim['subject']}")
-        measured = _lines(f"{figures.figure(claim)} {f'({error})' if (error := figures.error(claim)) else ''}", about)
-    if claim and claim["measure"] == "time_after_return" and row["felt"]:
-        measured = _lines(measured, f"down for {figures.figure(row['felt'])} in all")
-    measured = _lines(measured, "with test guests" * row["test_guests"])
-    result = _lines(results.word_of_classic(row), words.short(row["note"]))
-    return [row["name"], result, objective, measured, _when([row])]
-
-
-def _exceptions(record: Row, grouped: bool) -> Iterator[RecordTable]:
+def _exceptions(record: Record, grouped: bool) -> Iterator[RecordTable]:
     """Yield the tables of what speaks against the site or its evidence."""
-    open_ = [row for row in record["results"] if row["verdict"] != "accepted"]
+    yield RecordTable(
+        "What speaks against the site now",
+        {"Finding": 55, "Remedy": 45},
+        [[_lines(words.capital(found.headline), found.details), found.remedy] for found in record.objections],
+    )
+    open_ = [row for row in record.results if row.verdict is not Outcome.ACCEPTED]
     yield RecordTable(
         "What went wrong",
         {"Test": 27, RESULT: 12, "Why": 42, "Date and run": 19},
         [
-            [_tests(record, rows), word(rows[0]), _lines(rows[0]["reason"], rows[0]["remark"]), _when(rows)]
-            for rows in _groups(open_, grouped, lambda row: (row["verdict"], row["code"], row["remark"]))
+            [_tests(record, rows), word(rows[0]), _lines(rows[0].reason, rows[0].remark), _when(*rows)]
+            for rows in _groups(open_, grouped, lambda row: (row.verdict, row.code, row.remark))
         ],
     )
     yield RecordTable(
         "Earlier rejections",
         {"Test": 27, "Why": 33, "Since then": 21, "Date and run": 19},
         [
-            [_tests(record, rows), rows[0]["reason"], rows[0]["since"], _when(rows)]
-            for rows in _groups(record["earlier_rejections"], grouped, lambda row: (row["code"], row["since"]))
+            [_tests(record, rows), rows[0].reason, rows[0].since, _when(*rows)]
+            for rows in _groups(record.earlier_rejections, grouped, lambda row: (row.code, row.since))
         ],
     )
     yield RecordTable(
         "Relaxed objectives",
         {"Objective": 51, "Old value": 15, "New value": 15, "Since": 19},
-        [[row["objective"], limit(row, "old"), limit(row, "new"), _since(row)] for row in record["relaxed"]],
+        [[row.objective, limit(row.old, row.unit), limit(row.new, row.unit), _since(row)] for row in record.relaxed],
     )
     yield RecordTable(
         "Failures lowered to warnings",
         {"Finding": 27, "Reason": 54, "Since": 19},
-        [[_lines(row["code"], _ended(row)), row["reason"], _since(row)] for row in record["lowered"]],
+        [[_unless_ended(row.code, row.in_force), row.reason, _since(row)] for row in record.lowered],
     )
     yield RecordTable(
         "Waivers",
         {"Test": 27, "Reason": 36, "Owner": 18, "Until": 19},
         [
-            [_tests(record, [{"id": row["test"]}]), row["reason"], row["owner"], _lines(row["expires"], _ended(row))]
-            for row in record["waivers"]
+            [_test(record, row.test), row.reason, row.owner, _unless_ended(row.expires, row.in_force)]
+            for row in record.waivers
         ],
     )
     yield RecordTable(
         "Missing or unusable runs",
         {"Run": 27, "Why": 54, "Its verdict": 19},
-        [[row["name"], row["why"], row["verdict"] or "unknown"] for row in record["unusable"]],
+        [[row.name, row.why, row.verdict or "unknown"] for row in record.unusable],
     )
-    outages = sorted(record["incidents"], key=lambda row: bool(row["planned"] or row["during_run"]))
     yield RecordTable(
         "Incidents",
         {"When (UTC)": 17, "What happened": 38, "RTO missed by": 20, "Analysis": 25},
-        [
-            [
-                row["at"][:16].replace("T", " "),
-                _lines(
-                    row["headline"].rstrip("."),
-                    f"during the tests of run {row['during_run']}" * bool(row["during_run"]),
-                ),
-                ", ".join(row["rto_missed"]),
-                row["folder"],
-            ]
-            for row in outages
-        ],
+        [_incident(row) for row in sorted(record.incidents, key=lambda row: not row.is_unplanned)],
     )
 
 
-def _rest(record: Row, grouped: bool) -> Iterator[RecordTable]:
+def _tested(record: Record, grouped: bool) -> Iterator[RecordTable]:
     """Yield the tables of what was tested."""
-    columns = {"Test": 19, RESULT: 25, "Objective": 13, "Measured": 24, "Date and run": 19}
-    yield RecordTable("The six classic tests", columns, [_classic(row) for row in record["classic"]], True)
-    guests = come_back.words_of(Completeness.from_json(record["completeness"]).requirements)
-    yield RecordTable(QUESTION, come_back.COLUMNS, answers(record.get("come_back"), guests), True)
+    columns = {"Test": 19, RESULT: 25, "Objective": 13, "Worst figure": 24, "Date and run": 19}
+    yield RecordTable("The six classic tests", columns, [_classic(row) for row in record.classic], True)
+    yield _node_times(record)
+    yield RecordTable(QUESTION, come_back.COLUMNS, _forecasts(record), True)
     yield RecordTable(standby.TITLE, standby.COLUMNS, list(standby.rows(record)))
-    passed = [row for row in record["results"] if row["verdict"] == "accepted"]
+    passed = [row for row in record.results if row.verdict is Outcome.ACCEPTED]
     for title, kind in (("Tests", "Test"), ("Steps around the tests", "Step")):
-        rows = [row for row in passed if is_test(row["id"]) == (kind == "Test")]
-        groups = sorted(_groups(rows, grouped or kind == "Step", _remark), key=lambda rows: not rows[0]["targets"])
-        cells = [[_tests(record, rows), _lines(word(rows[0]), _remark(rows[0])), _when(rows)] for rows in groups]
+        of_kind = [row for row in passed if is_test(row.id) == (kind == "Test")]
+        groups = sorted(_groups(of_kind, grouped or kind == "Step", _remark), key=lambda rows: not rows[0].targets)
+        cells = [[_tests(record, rows), _lines(word(rows[0]), _remark(rows[0])), _when(*rows)] for rows in groups]
         yield RecordTable(title, {kind: 59, RESULT: 22, "Date and run": 19}, cells, True)
-    longest_first = sorted(stalls.notable(record.get("stalls", ())), key=lambda row: -row["low"])
+    longest_first = sorted(stalls.notable(record.stalls), key=lambda row: -row["low"])
     columns = {"Test": 42, "Lasted": 17, "Guests": 22, "Date and run": 19}
     yield RecordTable("Stalled writes on Ceph", columns, [_stall(row) for row in longest_first], True)
-    yield RecordTable(
-        "Warnings", {"Warning": 81, "Date and run": 19}, [_warning(row) for row in record["warnings"]], True
-    )
-    changes = [[row["change"], _when([row])] for row in record["reconfigured"]]
-    yield RecordTable("Changes since a test", {"Change": 81, "After": 19}, changes, True)
-    yield RecordTable(
-        "Runs",
-        {"Folder": 27, "Verdict": 25, "Signed": 12, "pytest-pveha": 36},
-        [
-            [
-                row["folder"],
-                badges.of_run(row["verdict"]).text,
-                "no" if not row["key"] else "yes" if record["key"] in (None, row["key"]) else "another key",
-                f"{row['pveha']}, {(row['build'] or 'build unknown').partition(',')[0]}",
-            ]
-            for row in reversed(record["runs"])
-        ],
-        True,
-    )
+    cells = [[_lines(words.sentence(words.capital(row.headline)), row.code), _when(row)] for row in record.warnings]
+    yield RecordTable("Warnings", {"Warning": 81, "Date and run": 19}, cells, True)
+    cells = [[row.change, _when(row)] for row in record.reconfigured]
+    yield RecordTable("Changes since a test", {"Change": 81, "After": 19}, cells, True)
+    columns = {"Folder": 27, "Verdict": 25, "Signed": 12, "pytest-pveha": 36}
+    yield RecordTable("Runs", columns, [_run(record, run) for run in reversed(record.runs)], True)
 
 
-def _untested(record: Row, grouped: bool) -> Iterator[RecordTable]:
-    """Yield the tables of what wasn't tested."""
-    tested = {function(row["id"]) for row in record["results"]}
-    checks = [row for row in record["never_tested"] if words.is_readiness_check(row["id"])]
-    never = [[_READINESS, checks[0]["reason"].partition("; ")[0]]] if checks else []
-    for rows in _groups([row for row in record["never_tested"] if row not in checks], True, lambda row: row["reason"]):
-        if grouped and function(rows[0]["id"]) not in tested:
-            name = _title(record, rows[0]["id"])
-        else:
-            name = _tests(record, rows, 2 if grouped else len(rows))
-        never.append([name, rows[0]["reason"].partition("; ")[0]])
-    yield RecordTable("Further tests that didn't run", {"Test": 72, "Why": 28}, never, True)
-    faults: dict[tuple[str, ...], list[str]] = {}
-    for row in record["never_proven"]:
-        faults.setdefault(tuple(row["targets"]), []).append(row["fault"])
-    unproven = [[", ".join(names), _some(targets, 8 if grouped else len(targets))] for targets, names in faults.items()]
-    yield RecordTable("Never proven for these targets", {"Faults": 60, "Nodes and guests": 40}, unproven, True)
+def _untested(record: Record, grouped: bool) -> Iterator[RecordTable]:
+    """Yield the tests that a run selected in vain, and for the page also the gaps of the coverage map."""
+    stopped = [test for test in record.never_tested if test.id in record.unfinished_tests]
+    by_reason: dict[str, list[str]] = {}
+    for test in stopped:
+        by_reason.setdefault(test.reason.partition("; ")[0], []).append(results.with_target(test.id))
+    cells = [[_some(names, 8 if grouped else len(names)), reason] for reason, names in by_reason.items()]
+    yield RecordTable("Selected tests that didn't run", {"Tests": 50, "Why": 50}, cells, True)
+    if not grouped:
+        faults: dict[str, list[str]] = {}
+        for row in record.never_proven:
+            faults.setdefault(", ".join(row.targets), []).append(row.fault)
+        cells = [[", ".join(names), targets] for targets, names in faults.items()]
+        yield RecordTable("Never proven for these targets", {"Faults": 60, "Nodes and guests": 40}, cells, True)
 
 
-def _warning(row: Row) -> list[str]:
-    return [_lines(words.sentence(words.capital(row["headline"])), row["code"]), _when([row])]
+def _classic(row: ClassicRow) -> list[str]:
+    claim, objective, measured = row.claim, "", ""
+    if claim:
+        objective = figures.objective(claim)
+        about = words.measure(claim["measure"]) + ("" if claim["subject"] == "cluster" else f" of {claim['subject']}")
+        measured = _lines(f"{figures.figure(claim)} {f'({error})' if (error := figures.error(claim)) else ''}", about)
+    if claim and claim["measure"] == "time_after_return" and row.felt:
+        measured = _lines(f"down for {figures.figure(row.felt)}", f"back {figures.figure(claim)} after its node")
+    measured = _lines(measured, "with test guests" if row.test_guests else "")
+    result = _lines(results.word_of_classic(asdict(row)), words.short(row.note or row.checked))
+    return [row.name, result, objective, measured, _when(row)]
 
 
-def _stall(row: Row) -> list[str]:
+def _node_times(record: Record) -> RecordTable:
+    """Return for each node how long its guests were down at worst, by kind of fault."""
+    rows, states = [], {node.id: node.state for node in record.completeness.of(Kind.NODE)}
+    for tested in record.tested_nodes:
+        proofs = [proof for proof in record.proofs if proof.kind is Kind.TEST and tested.node in proof.targets]
+        times = [_worst_time([proof for proof in proofs if proof.requirement == test]) for test in _OF_NODES]
+        rows.append([tested.node, results.word(states[tested.node]), *times, _when(tested)])
+    columns = {"Node": 13, RESULT: 14, **dict.fromkeys(_OF_NODES.values(), 18), "Date and run": 19}
+    return RecordTable(NODE_TIMES, columns, rows, True)
+
+
+def _worst_time(worst_first: Sequence[ProofRow]) -> str:
+    if not worst_first:
+        return "not tested"
+    proof = worst_first[0]
+    if proof.claim is None or proof.claim["measure"] == "both_quorate":
+        return "not timed"
+    remarks = ["as CRM master" if proof.as_master else "", "only isolated" if "isolation" in proof.faults else ""]
+    return _lines(figures.figure(figures.felt(proof.claim) or proof.claim), *remarks)
+
+
+def _forecasts(record: Record) -> list[come_back.ComeBackRow]:
+    """Return the rows of "Would it come back?". Guests with the same answer share one, and so do all that are fine."""
+    if record.come_back is None:
+        return []
+    fine = come_back.ComeBackRow("", results.PROVEN, "", "all that they need", "within their RTO")
+    alike: dict[come_back.ComeBackRow, list[str]] = {}
+    for row in come_back.rows(record.come_back, come_back.words_of(record.completeness.requirements)):
+        alike.setdefault(fine if row.is_fine else row._replace(guest=""), []).append(row.guest)
+    rows = []
+    for row, guests in alike.items():
+        for first in range(0, len(guests), _IN_A_ROW):
+            rows.append(row._replace(guest=", ".join(guests[first : first + _IN_A_ROW])))
+    return rows
+
+
+def _incident(row: Incident) -> list[str]:
+    what = _lines(row.headline.rstrip("."), f"during the tests of run {row.during_run}" if row.during_run else "")
+    return [row.at[:16].replace("T", " "), what, ", ".join(row.rto_missed), row.folder]
+
+
+def _run(record: Record, run: RunRow) -> list[str]:
+    signed = "no"
+    if run.key:
+        signed = "yes" if record.key in (None, run.key) else "another key"
+    build = (run.build or "build unknown").partition(",")[0]
+    return [run.folder, badges.of_run(run.verdict).text, signed, f"{run.pveha}, {build}"]
+
+
+def _stall(row: Json) -> list[str]:
     cells = stalls.in_words(row)
-    return [cells["test"], cells["lasted"], cells["guests"], _when([row])]
+    return [cells["test"], cells["lasted"], cells["guests"], _when(OfRun(run=row["run"], at=row["at"]))]
 
 
-def _groups(rows: Sequence[Row], grouped: bool, alike: Callable[[Row], object]) -> list[list[Row]]:
+def _groups(rows: Sequence[ResultRow], grouped: bool, alike: Callable[[ResultRow], object]) -> list[list[ResultRow]]:
     """Return the rows in groups of one test, each with its newest row first."""
-    groups: dict[object, list[Row]] = {}
+    groups: dict[object, list[ResultRow]] = {}
     for number, row in enumerate(rows):
-        test = function(row["id"]) if "::" in row["id"] else results.name(row["id"])
+        test = function(row.id) if "::" in row.id else results.name(row.id)
         groups.setdefault((test, alike(row)) if grouped else number, []).append(row)
-    return [sorted(group, key=lambda row: row.get("at", ""), reverse=True) for group in groups.values()]
+    return [sorted(group, key=lambda row: row.at or "", reverse=True) for group in groups.values()]
 
 
-def _tests(record: Row, rows: Sequence[Row], most: int = _MOST_NAMED) -> str:
+def _tests(record: Record, rows: Sequence[ResultRow]) -> str:
+    return _test(record, rows[0].id, [" + ".join(row.targets) or _role(row.id) for row in rows])
+
+
+def _test(record: Record, test: str, targets: Sequence[str] = ()) -> str:
     """Return what a test promises, and its targets."""
-    targets = _some(filter(None, (" + ".join(row.get("targets", ())) or _role(row["id"]) for row in rows)), most)
-    return _lines(_title(record, rows[0]["id"]), f"For {targets}." if targets else "")
-
-
-def _title(record: Row, test: str) -> str:
-    return record["titles"].get(test) or record["titles"].get(function(same_id(test))) or results.name(test)
+    title = record.titles.get(test) or record.titles.get(function(same_id(test))) or results.name(test)
+    named = _some(filter(None, targets or [_role(test)]))
+    return _lines(title, f"For {named}." if named else "")
 
 
 def _role(test: str) -> str:
     return results.target(test) if is_test(test) else ""
 
 
-def _remark(row: Row) -> str:
-    return _lines(row["stale"] or row["caveat"], "with test guests" * row["test_guests"])
+def _remark(row: ResultRow) -> str:
+    return _lines(row.stale or row.caveat, "with test guests" if row.test_guests else "")
 
 
-def _ended(row: Row) -> str:
-    return "" if row["in_force"] else "no longer in force"
+def _unless_ended(text: str, in_force: bool) -> str:
+    return _lines(text, "" if in_force else "no longer in force")
 
 
-def _day(row: Row) -> str:
-    return str(row["at"][:10])
+def _when(*rows: OfRun) -> str:
+    older = len({row.run for row in rows}) - 1
+    first = f"{rows[0].day} {rows[0].run}" if rows[0].run else ""
+    return _lines(first, f"{older} more since {rows[-1].day}" if older else "")
 
 
-def _when(rows: Sequence[Row]) -> str:
-    older = len({row["run"] for row in rows}) - 1
-    first = f"{_day(rows[0])} {rows[0]['run']}" if rows[0]["run"] else ""
-    return _lines(first, f"{older} more since {_day(rows[-1])}" if older else "")
-
-
-def _since(row: Row) -> str:
-    return _when([row]) or "after the last run"
+def _since(row: OfRun) -> str:
+    return _when(row) or "after the last run"
 
 
 def _some(names: Iterable[str], most: int = _MOST_NAMED) -> str:

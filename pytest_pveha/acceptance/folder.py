@@ -5,28 +5,86 @@ from __future__ import annotations
 import hashlib
 import json
 import shutil
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import dataclass, replace
 from datetime import datetime
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
-from pytest_pveha.acceptance.document import BEFORE_YOU_SIGN, SIMULATED, document
+from pytest_pveha.acceptance.document import BEFORE_YOU_SIGN, SIMULATED, AcceptanceDocument, document
+from pytest_pveha.acceptance.model import Status
+from pytest_pveha.acceptance.overview import list_site
 from pytest_pveha.acceptance.pdf import pdf
-from pytest_pveha.record.evidence.manifest import MANIFEST, RECORD, RECORDS, SOURCES, digest
+from pytest_pveha.acceptance.record import combine
+from pytest_pveha.acceptance.rows import Record
+from pytest_pveha.acceptance.status import read_status
+from pytest_pveha.clock import LiveClock
+from pytest_pveha.errors import EvidenceError, UsageError
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.record.evidence.manifest import MANIFEST, RECORD, RECORDS, SIGNATURE, SOURCES, digest
+from pytest_pveha.results.history.runs import Tell
 from pytest_pveha.results.report.html import STYLE, style, templates
+from pytest_pveha.run.present import PresentSite
+from pytest_pveha.run.result_files import ResultFiles
 from pytest_pveha.whole_files import write_whole
 
 PAGE: Final = "acceptance.html"
 PDF: Final = "acceptance.pdf"
 
 
+@dataclass(frozen=True, slots=True)
+class WrittenRecord:
+    folder: Path
+    status: Status
+    page: AcceptanceDocument
+    lines: Sequence[str]
+    """What the terminal says about the seal."""
+
+    @property
+    def pdf(self) -> Path:
+        return self.folder / PDF
+
+
+def write_record(
+    reports: Path,
+    inventory: InventoryFile,
+    present: PresentSite,
+    *,
+    signing_key: Path | None = None,
+    accepted: Collection[str] = (),
+    tell: Tell = lambda done, of: None,
+) -> WrittenRecord:
+    """Write and seal the record of the runs in ``reports/SITE``, and link the page of all sites to it.
+
+    Raises:
+        EvidenceError: the site has no intact run.
+        UsageError: the record can't be signed or written, or an accepted name is unknown.
+    """
+    files, site = ResultFiles(inventory, reports, signing_key, ""), reports / inventory.name
+    try:
+        key, signer = files.fingerprint(), files.signer()
+    except (EvidenceError, OSError) as error:
+        raise UsageError(f"no record was written, because it can't be signed: {error}") from None
+    try:
+        status = read_status(reports, inventory, present, LiveClock().utc(), accepted=accepted, tell=tell)
+        record = replace(combine(reports, status, signing_key), key=key, signer=signer)
+        with _written(site, record) as folder:
+            lines = files.seal_folder(folder)
+            if key and not (folder / SIGNATURE).is_file():  # page one says that it is signed
+                raise UsageError(f"no record was written. {lines[0]}")
+    except OSError as error:
+        raise UsageError(f"no record was written: {error.filename or site}: {error.strerror}") from None
+    lines += list_site(reports, inventory, status)
+    return WrittenRecord(folder, status, document(record, grouped=True), lines)
+
+
 @contextmanager
-def written(site: Path, record: Mapping[str, Any]) -> Iterator[Path]:
+def _written(site: Path, record: Record) -> Iterator[Path]:
     """Yield the new folder with its files, to be sealed. An error removes it, so that nobody prints half a record."""
     files = _files(site, record)
     (site / RECORDS).mkdir(mode=0o700, exist_ok=True)
-    stamp = f"{datetime.fromisoformat(record['at']):%Y%m%dT%H%M%SZ}"
+    stamp = f"{datetime.fromisoformat(record.at):%Y%m%dT%H%M%SZ}"
     taken = len(list((site / RECORDS).glob(f"{stamp}*")))
     folder = site / RECORDS / (f"{stamp}-{taken + 1}" if taken else stamp)
     folder.mkdir(mode=0o700)
@@ -39,15 +97,15 @@ def written(site: Path, record: Mapping[str, Any]) -> Iterator[Path]:
         raise
 
 
-def _files(site: Path, record: Mapping[str, Any]) -> dict[str, bytes]:
-    content = (json.dumps(record, indent=2, ensure_ascii=False) + "\n").encode("utf-8", "replace")
+def _files(site: Path, record: Record) -> dict[str, bytes]:
+    content = (json.dumps(record.to_json(), indent=2, ensure_ascii=False) + "\n").encode("utf-8", "replace")
     footer = f"SHA-256 of {RECORD}: {hashlib.sha256(content).hexdigest()}"  # ties the paper to the sealed folder
     template = templates().get_template("acceptance.html.j2")
     whole = document(record, grouped=False)
     page = template.render(
         page=whole, first=whole.summary, notes_title=BEFORE_YOU_SIGN, footer=footer, simulated=SIMULATED
     )
-    sources = sorted({row["folder"] for row in (*record["runs"], *record["incidents"])})
+    sources = sorted({run.folder for run in record.runs} | {outage.folder for outage in record.incidents})
     sums = "".join(f"{digest(site / name / MANIFEST)}  ../../{name}/{MANIFEST}\n" for name in sources)
     return {
         RECORD: content,

@@ -8,6 +8,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any, Final
 
+from pytest_pveha.acceptance.rows import Incident
 from pytest_pveha.acceptance.sources import MissingRun, SourceRun
 from pytest_pveha.errors import EvidenceError
 from pytest_pveha.record.evidence.manifest import INCIDENT, INCIDENTS
@@ -20,47 +21,50 @@ _SAME: Final = 60.0
 
 def read_incidents(
     reports: Path, site: DeclaredSite, runs: Sequence[SourceRun]
-) -> tuple[list[dict[str, Any]], list[MissingRun]]:
+) -> tuple[list[Incident], list[MissingRun]]:
     """Return the outages, newest first and each by its newest analysis, and the folders that can't be used."""
-    outages: list[dict[str, Any]] = []
+    outages: list[Incident] = []
     gaps = []
     for folder in sorted((reports / site.site / INCIDENTS).glob("[!.]*/"), reverse=True):
         try:
-            outages += [row for row in _outages(folder, site, runs) if not any(_same(row, one) for one in outages)]
+            outages += [row for row in _outages(folder, site, runs) if not any(_same(row, old) for old in outages)]
         except EvidenceError as error:
             gaps.append(MissingRun(f"{INCIDENTS}/{folder.name}", str(error)))
         except (OSError, ValueError, LookupError, TypeError) as error:
             gaps.append(MissingRun(f"{INCIDENTS}/{folder.name}", f"cannot be read ({error})"))
-    return sorted(outages, key=_moment, reverse=True), gaps
+    return sorted(outages, key=lambda outage: datetime.fromisoformat(outage.at), reverse=True), gaps
 
 
-def _outages(folder: Path, site: DeclaredSite, runs: Sequence[SourceRun]) -> list[dict[str, Any]]:
+def _outages(folder: Path, site: DeclaredSite, runs: Sequence[SourceRun]) -> list[Incident]:
     if findings := verify_run(folder, rejudge=None).findings:
         raise EvidenceError(f"changed since it was sealed: {findings[0]}")
     content = json.loads((folder / INCIDENT).read_bytes())
     if (content["site"], content["cluster"], content["simulated"]) != (site.site, site.cluster, site.simulated):
         raise EvidenceError("it is about another site")
     return [
-        {
-            "at": _moment(outage).isoformat(),
-            "headline": outage["headline"],
-            "planned": outage["planned"],
-            "nodes": sorted(node["node"] for node in outage["nodes"]),
-            "rto_missed": [guest["sid"] for guest in outage["guests"] if guest["rto_missed"]],
-            "during_run": next((run.past.run for run in runs if _caused(run, outage)), None),
-            "folder": f"{INCIDENTS}/{folder.name}",
-        }
+        Incident(
+            at=_moment(outage).isoformat(),
+            headline=outage["headline"],
+            planned=outage["planned"],
+            nodes=sorted(node["node"] for node in outage["nodes"]),
+            rto_missed=[guest["sid"] for guest in outage["guests"] if guest["rto_missed"]],
+            during_run=next((run.id for run in runs if _caused(run, outage)), None),
+            folder=f"{INCIDENTS}/{folder.name}",
+        )
         for outage in content["outages"]
     ]
 
 
 def _caused(run: SourceRun, outage: Mapping[str, Any]) -> bool:
     """Return whether the outage began during a run that injected faults."""
-    return bool(run.targets) and _moment(run.verdict, "started") <= _moment(outage) <= _moment(run.verdict, "finished")
+    if not run.entry.targets:
+        return False
+    return _moment(run.verdict, "started") <= _moment(outage) <= _moment(run.verdict, "finished")
 
 
-def _same(one: Mapping[str, Any], other: Mapping[str, Any]) -> bool:
-    return one["nodes"] == other["nodes"] and abs((_moment(one) - _moment(other)).total_seconds()) <= _SAME
+def _same(first: Incident, second: Incident) -> bool:
+    apart = datetime.fromisoformat(first.at) - datetime.fromisoformat(second.at)
+    return first.nodes == second.nodes and abs(apart.total_seconds()) <= _SAME
 
 
 def _moment(row: Mapping[str, Any], key: str = "at") -> datetime:

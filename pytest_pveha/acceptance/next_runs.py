@@ -3,31 +3,23 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from itertools import chain
 from pathlib import Path
 from typing import Final
 
-from pytest_pveha.acceptance.needs import QUICK, READINESS, NeededProof, ProvingRun
-from pytest_pveha.acceptance.situation import SiteRuns
+from pytest_pveha.acceptance.evidence import Evidence
+from pytest_pveha.acceptance.model import QUICK, READINESS, READY, ProvingRun, Requirement, Status
+from pytest_pveha.acceptance.requirements import ACCEPT
+from pytest_pveha.acceptance.stored import Outcome
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.inventory.consent import consent_refusal, purpose_refusal
+from pytest_pveha.results.report import words
 from pytest_pveha.run.selection.preset import RESTORE_ALL
 from pytest_pveha.terms import purposes
-from pytest_pveha.terms.completeness import (
-    EXCEPTED,
-    FAILED,
-    GUEST,
-    MISSING,
-    NODE,
-    TEST,
-    UNPROVABLE,
-    AcceptanceCriterion,
-    NextStep,
-)
+from pytest_pveha.terms.completeness import Kind, NextStep, State
 from pytest_pveha.terms.production import exceeds, never_crashes
-
-ACCEPT: Final = "--accept"
 
 _FAMILIES: Final = {"reboot": "maintenance", "network-loss": "network", "osd-failure": "storage", "restore": "restore"}
 """The kind of fault that a consent must grant for a classic test. The others may cut the power or the network."""
@@ -85,84 +77,117 @@ class _Run:
     way: ProvingRun = QUICK
 
 
-def steps(site: SiteRuns, needs: Sequence[NeededProof], commands: NextCommands) -> Iterator[NextStep]:
+def steps(status: Status, commands: NextCommands) -> Iterator[NextStep]:
     """Yield what is left to do: repairs, runs, and at last the signer's decision."""
-    if any(need.requirement.kind == NODE and _is_stuck(need) for need in needs):
+    site, due = status.evidence, status.due
+    if any(needed.kind is Kind.NODE and needed.way is None for needed in due):
         yield NextStep("The inventory doesn't have the cluster's nodes. Bring it up to date:", (commands.init(),))
         return
-    if site.runs[-1].past.verdict == "dirty":
+    if site.runs and site.runs[-1].outcome is Outcome.DIRTY:
         yield NextStep("The last run left something broken. Repair that first:", (commands.heal(),))
-    if any(need.way == READINESS for need in needs):
+    if waiting := [needed for needed in due if needed.way is None and needed.remedy]:
+        yield _repair(waiting, commands)
+    if any(needed.way == READINESS for needed in due):
         text = "Correct what the readiness checks found, and repeat them. They only read:"
         yield NextStep(text, (commands.run("-m", "readiness"),))
-    for run in _runs(site, [need for need in needs if need.way not in (None, READINESS)]):
+    for run in _runs(site, [needed for needed in due if needed.way not in (None, READINESS)]):
         yield _with_consent(site, run, commands)
-    stuck = [need.requirement for need in needs if _is_stuck(need)]
-    if stuck:
-        yield NextStep(f"{stuck[0].why} This command says why:", (commands.plan("--preset", purposes.QUICK, "-v"),))
-    elif all(need.way is None for need in needs) and any(need.requirement.state == UNPROVABLE for need in needs):
-        yield _decision([need.requirement for need in needs], commands)
-        for need in needs:
-            if need.lacks_consent and need.requirement.state == UNPROVABLE:
-                yield _with_wider_consent(need.requirement.id, commands)
+    if status.unprovable and not due:
+        yield _decision(status, commands)
+    if all(needed.way is None for needed in due):
+        yield from _retries(status, commands)
 
 
-def _is_stuck(need: NeededProof) -> bool:
-    return need.requirement.state == MISSING and need.way is None
+def _repair(waiting: Sequence[Requirement], commands: NextCommands) -> NextStep:
+    """Return the step for the first thing that no run can change. The site's readiness comes first."""
+    first = min(waiting, key=lambda needed: needed.id != READY)
+    alike = [needed for needed in waiting if needed.explanation == first.explanation]
+    text = first.explanation if first.kind is Kind.OTHER else f"{_names(alike)}: {first.explanation}"
+    return NextStep(f"{text} Then look at the site again:", (commands.acceptance(),))
 
 
-def _runs(site: SiteRuns, needs: Sequence[NeededProof]) -> Iterator[_Run]:
-    by_way: dict[ProvingRun, list[AcceptanceCriterion]] = {}
-    for need in sorted(needs, key=lambda need: need.requirement.state != FAILED):
-        by_way.setdefault(need.way or QUICK, []).append(need.requirement)
-    rotating = [one for one in by_way.get(QUICK, ()) if one.kind == NODE]
-    times = max(1, len(rotating)) if QUICK in by_way else 0
-    restores = {way.restore: by_way.pop(way)[0] for way in list(by_way) if way.restore}
-    if len(restores) <= times and all(one.state == MISSING for one in restores.values()):
-        by_way.get(QUICK, []).extend(restores.values())  # each run of the preset restores one of them
+def _retries(status: Status, commands: NextCommands) -> Iterator[NextStep]:
+    """Yield the runs that would prove the unprovable after all, once its cause is gone."""
+    by_way: dict[ProvingRun, list[Requirement]] = {}
+    for needed in status.unprovable:
+        if needed.retry is not None:
+            by_way.setdefault(needed.retry, []).append(needed)
+    for way, alike in list(by_way.items())[:_MOST_NAMED]:
+        if way.shutdowns:
+            yield _with_wider_consent(way.node, commands)
+            continue
+        run = _restores({way.restore: alike}) if way.restore else _run(status.evidence, way, alike, 1)
+        text = f"Or remove what keeps {_names(alike)} from being proven, and run this"
+        yield _with_consent(status.evidence, replace(run, text=text), commands)
+
+
+def _runs(site: Evidence, due: Sequence[Requirement]) -> Iterator[_Run]:
+    by_way: dict[ProvingRun, list[Requirement]] = {}
+    has_preset = any(needed.way == QUICK for needed in due)
+    for needed in sorted(due, key=lambda needed: needed.state is not State.FAILED):
+        way = needed.way or QUICK
+        if way.restore and has_preset and needed.kind is Kind.TEST and _only_lacks_a_run(needed):
+            way = QUICK
+        by_way.setdefault(way, []).append(needed)
+    rotating = [needed for needed in by_way.get(QUICK, ()) if needed.kind is Kind.NODE]
+    times = max(1, len(rotating)) if has_preset else 0
+    restores = {way.restore: by_way.pop(way) for way in list(by_way) if way.restore}
+    restored = list(chain(*restores.values()))
+    if len(restores) <= times and all(map(_only_lacks_a_run, restored)):
+        by_way.get(QUICK, []).extend(restored)  # each run of the preset restores one of them
         restores = {}
     for way, requirements in by_way.items():
         yield _run(site, way, requirements, times if way == QUICK else 1)
     if restores:
-        yield _restores(list(restores.values()))
+        yield _restores(restores)
 
 
-def _run(site: SiteRuns, way: ProvingRun, requirements: Sequence[AcceptanceCriterion], times: int) -> _Run:
+def _only_lacks_a_run(requirement: Requirement) -> bool:
+    return requirement.state is State.MISSING and not requirement.remedy
+
+
+def _ids(requirements: Sequence[Requirement], kind: Kind) -> list[str]:
+    return [requirement.id for requirement in requirements if requirement.kind is kind]
+
+
+def _run(site: Evidence, way: ProvingRun, requirements: Sequence[Requirement], times: int) -> _Run:
     options = ["-k", way.test] if way.test else ["--preset", purposes.QUICK]
-    values = {"--node": way.node, "--scope": way.scope, "--production": way.production}
-    options += [word for name, value in values.items() if value for word in (name, value)]
+    for option, value in {"--node": way.node, "--scope": way.scope, "--production": way.production}.items():
+        if value:
+            options += [option, value]
     how_often = {1: "once", 2: "twice"}.get(times, f"{times} times")
-    if failed := [one for one in requirements if one.state == FAILED and one.kind != NODE]:
-        text = f"Correct what made {_names(failed)} fail. Then run this {how_often}"
-    elif any(one.state == FAILED for one in requirements):
-        text = f"Correct what made the test of {_names(requirements[:1])} fail. Then run this {how_often}"
+    failed = [needed for needed in requirements if needed.state is State.FAILED]
+    if causes := [needed for needed in failed if needed.kind is not Kind.NODE]:
+        text = words.joined(f"Correct what made {_names(causes)} fail.", causes[0].remedy, f"Then run this {how_often}")
+    elif failed:
+        text = f"Correct what made the test of {failed[0].label} fail. Then run this {how_often}"
     else:
         text = f"Run this {how_often} to prove {_covered(requirements)}"
     if (standby := site.inventory.model.standby) is not None:
         return _Run(text, options, purposes.QUICK, list(standby.guests), ["restore"], way)
     if not never_crashes(way.production or site.inventory.model.production):
         text += ". It crashes the production guests of the tested node"
-    nodes = [way.node] if way.node else [one.id for one in requirements if one.kind == NODE]
-    guests = [one.id for one in requirements if one.kind == GUEST and site.inventory.model.guest(one.id)]
-    applying = [one.taken.classic.id for one in site.classics if one.verdict not in ("not applicable", "waived")]
+    nodes = [way.node] if way.node else _ids(requirements, Kind.NODE)
+    guests = [sid for sid in _ids(requirements, Kind.GUEST) if site.inventory.model.guest(sid)]
+    applying = [result.taken.classic.id for result in site.classics if not result.outcome.is_left_out]
     families = [_FAMILIES[name] for name in applying if name in _FAMILIES and not (way.node and name == "restore")]
     if way.test:
         return _Run(text, options, purposes.NIGHT, nodes, (), way)
     return _Run(text, options, purposes.QUICK, nodes if way.node else [*nodes, *guests], families, way)
 
 
-def _restores(guests: Sequence[AcceptanceCriterion]) -> _Run:
-    selection = "test_restored_beside"
-    if len(guests) <= _MOST_NAMED:
-        selection += f" and ({' or '.join(f'[{guest.id}]' for guest in guests)})"
-    text = f"Restore {_names(guests)} to time {'its boot' if len(guests) == 1 else 'their boots'}. No guest goes down"
-    if any(guest.state == FAILED for guest in guests):
-        text = f"Correct the cause of the rejection. {text}"
-    purpose = purposes.QUICK if len(guests) == 1 else purposes.NIGHT
-    return _Run(text, ["-k", selection, RESTORE_ALL], purpose, [guest.id for guest in guests], ["restore"])
+def _restores(by_guest: Mapping[str, Sequence[Requirement]]) -> _Run:
+    selection, requirements = "test_restored_beside", list(chain(*by_guest.values()))
+    if len(by_guest) <= _MOST_NAMED:
+        selection += f" and ({' or '.join(f'[{sid}]' for sid in by_guest)})"
+    text = f"Restore {words.count(len(by_guest), 'guest')} to prove {_names(requirements)}. No guest goes down"
+    if troubled := [needed for needed in requirements if not _only_lacks_a_run(needed)]:
+        text = f"{troubled[0].remedy or 'Correct the cause of the rejection.'} {text}"
+    purpose = purposes.QUICK if len(by_guest) == 1 else purposes.NIGHT
+    return _Run(text, ["-k", selection, RESTORE_ALL], purpose, list(by_guest), ["restore"])
 
 
-def _with_consent(site: SiteRuns, run: _Run, commands: NextCommands) -> NextStep:
+def _with_consent(site: Evidence, run: _Run, commands: NextCommands) -> NextStep:
     typed, consent = commands.run(*run.options), site.inventory.model.consent
     if lack := _lack_of_consent(site, run):
         text = f"{run.text}. {lack}, so first get the consent that the first command prints:"
@@ -175,7 +200,7 @@ def _with_consent(site: SiteRuns, run: _Run, commands: NextCommands) -> NextStep
     return NextStep(f"{run.text}:", (typed,))
 
 
-def _lack_of_consent(site: SiteRuns, run: _Run) -> str:
+def _lack_of_consent(site: Evidence, run: _Run) -> str:
     """Return why the inventory's consent wouldn't grant the run, even in its next window; empty if it would."""
     inventory, consent = site.inventory, site.inventory.model.consent
     if consent is None:
@@ -183,7 +208,7 @@ def _lack_of_consent(site: SiteRuns, run: _Run) -> str:
     opens, closes = consent.opening(site.now)
     if not inventory.simulated and (opens >= closes or site.now >= consent.not_after):
         return "The consent has expired"
-    nodes = sorted(site.staleness.members)
+    nodes = sorted(site.members)
     refusal = consent_refusal(
         inventory, now=max(opens, site.now), cluster_name=None, node_names=nodes, fault=None, target=None
     )
@@ -198,10 +223,10 @@ def _lack_of_consent(site: SiteRuns, run: _Run) -> str:
     return "" if is_granted else "The present consent doesn't grant that"
 
 
-def _decision(requirements: Sequence[AcceptanceCriterion], commands: NextCommands) -> NextStep:
-    open_ = [one for one in requirements if one.state == UNPROVABLE]
-    named = [one for one in requirements if one.state in (UNPROVABLE, EXCEPTED)]
-    names = ",".join(_handle(one, requirements) for one in named)
+def _decision(status: Status, commands: NextCommands) -> NextStep:
+    open_ = status.unprovable
+    named = [needed for needed in status.requirements if needed.state in (State.UNPROVABLE, State.EXCEPTED)]
+    names = ",".join(_handle(needed, status.requirements) for needed in named)
     them = "it" if len(open_) == 1 else "them"
     text = f"As things are, no run can prove {_names(open_)}. Whoever signs can accept {them} without proof:"
     return NextStep(text, (commands.acceptance(ACCEPT, names),))
@@ -213,33 +238,20 @@ def _with_wider_consent(node: str, commands: NextCommands) -> NextStep:
     return NextStep(text, (commands.plan(*options, "--consent", "--shutdowns"), commands.run(*options)))
 
 
-def _handle(requirement: AcceptanceCriterion, every: Sequence[AcceptanceCriterion]) -> str:
+def _handle(requirement: Requirement, every: Sequence[Requirement]) -> str:
     """Return how the signer names it: a guest by its name, unless that is ambiguous."""
-    alike = [one for one in every if requirement.name in (one.id, one.name)]
-    return requirement.name if requirement.kind == GUEST and len(alike) == 1 else requirement.id
+    alike = [other for other in every if requirement.name in (other.id, other.name)]
+    return requirement.name if requirement.kind is Kind.GUEST and len(alike) == 1 else requirement.id
 
 
-def _names(requirements: Sequence[AcceptanceCriterion]) -> str:
-    names = [called(one) for one in requirements]
-    if len(names) > _MOST_NAMED:
-        names[_MOST_NAMED - 1 :] = [f"{len(names) - _MOST_NAMED + 1} more"]
-    return in_a_row(names)
+def _names(requirements: Sequence[Requirement]) -> str:
+    return words.listed([requirement.label for requirement in requirements], _MOST_NAMED - 1)
 
 
-def _covered(requirements: Sequence[AcceptanceCriterion]) -> str:
+def _covered(requirements: Sequence[Requirement]) -> str:
     parts = []
-    for kind, several in {TEST: "classic tests", NODE: "nodes", GUEST: "guests"}.items():
-        alike = [called(one) for one in requirements if one.kind == kind]
-        parts += alike if len(alike) < _MOST_NAMED else [f"{len(alike)} {several}"]
-    parts += [called(one) for one in requirements if one.kind not in (TEST, NODE, GUEST)]
-    return in_a_row(parts)
-
-
-def called(requirement: AcceptanceCriterion) -> str:
-    """Return its name as part of a sentence."""
-    return requirement.name if requirement.kind in (NODE, GUEST) else f"“{requirement.name}”"
-
-
-def in_a_row(names: Sequence[str]) -> str:
-    """Return ``a, b and c``."""
-    return " and ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))
+    plurals = {Kind.TEST: "classic tests", Kind.NODE: "nodes", Kind.GUEST: "guests", Kind.OTHER: "other tests"}
+    for kind, plural in plurals.items():
+        alike = [requirement.label for requirement in requirements if requirement.kind is kind]
+        parts += alike if len(alike) < _MOST_NAMED else [f"{len(alike)} {plural}"]
+    return words.listed(parts, len(parts))

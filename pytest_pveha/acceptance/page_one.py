@@ -2,60 +2,56 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict, replace
 
 from pytest_pveha.acceptance import standby
-from pytest_pveha.acceptance.results import FAILED
+from pytest_pveha.acceptance.model import READY
+from pytest_pveha.acceptance.rows import ClassicRow, Record, ResultRow
+from pytest_pveha.acceptance.stored import Outcome
 from pytest_pveha.results.report import come_back, results, scope, summary, words
 from pytest_pveha.results.report.causes import GuestNames, VerdictReason, causes
 from pytest_pveha.results.report.compared import day
 from pytest_pveha.terms import durations
-from pytest_pveha.terms.completeness import EXCEPTED, NODE, PROVEN, UNPROVABLE, Completeness, NextStep
+from pytest_pveha.terms.completeness import Completeness, Kind, NextStep, State
 from pytest_pveha.terms.verdicts import QUALIFIERS, is_test
 
-Row = Mapping[str, Any]
 
-
-def page_one(record: Row) -> summary.Summary:
-    """Return the summary of acceptance.json, whose texts must be printable."""
-    names = GuestNames(come_back.names(record["come_back"]) | record["guests"], record["test_guest_ids"])
-    progress, rows = Completeness.from_json(record["completeness"]), record["classic"]
-    is_accepted = words.word(record["verdict"]) == "accepted"
-    found = [] if is_accepted else causes(record["results"], names)
-    tests = [word(row) for row in record["results"] if is_test(row["id"])]
-    tests += [results.OPEN for test in record["unfinished_tests"] if is_test(test)]
-    needed = [row for row in rows if row["verdict"] != "not applicable"]
+def page_one(record: Record) -> summary.Summary:
+    """Return the summary of a record whose texts are printable."""
+    names = GuestNames({**come_back.names(record.come_back), **record.guests}, record.test_guest_ids)
+    progress, is_accepted = record.completeness, record.outcome is Outcome.ACCEPTED
+    found = [] if is_accepted else causes(map(asdict, record.results), names)
+    needed = [row for row in record.classic if row.verdict is not Outcome.NOT_APPLICABLE]
+    answers = [results.ResultRow(question.name, question.word, note=question.note) for question in record.questions]
     return summary.Summary(
-        subject=f"Acceptance of {'a standby' if 'standby' in record else 'high availability'}: {record['site']}",
-        simulated=record["simulated"],
+        subject=f"Acceptance of {'a standby' if record.standby else 'high availability'}: {record.site}",
+        simulated=record.simulated,
         verdict=_verdict(record),
-        sentence=_sentence(record, progress, found),
-        scope=tuple(scope.facts(tests, len(needed), progress.requirements, record, names.guests)),
-        results=tuple(map(results.of_classic, needed)),
-        left_out=summary.left_out([row for row in rows if row not in needed]),
-        timeline=summary.timeline(rows),
+        sentence=_sentence(record, found),
+        scope=tuple(_scope(record, len(needed), names)),
+        results=(*(_classic(record, row) for row in needed), *answers),
+        left_out=summary.left_out([asdict(row) for row in record.classic if row not in needed]),
+        timeline=summary.timeline([asdict(row) for row in record.classic]),
         causes=tuple(found),
         steps=(_sign(progress),) if progress.is_complete else progress.steps,
-        notes=tuple(words.named(note, names.guests, with_ids=False) for note in _notes(record, progress, names)),
+        notes=tuple(words.named(note, names.guests, with_ids=False) for note in _notes(record, names)),
         facts={
-            "Cluster": record["cluster"],
-            "Tested": " to ".join(dict.fromkeys(day(record["runs"][place]["at"]) for place in (0, -1))),
-            "Change ticket": words.listed(record["tickets"]) if record["tickets"] else "none",
-            "Seal": f"signed by {record['signer']}" if record["key"] else "NOT SIGNED: only checksums",
+            "Cluster": record.cluster,
+            "Tested": " to ".join(dict.fromkeys(day(run.at or "") for run in (record.runs[0], record.runs[-1]))),
+            "Change ticket": words.listed(record.tickets) if record.tickets else "none",
+            "Seal": f"signed by {record.signer}" if record.key else "NOT SIGNED: only checksums",
         },
         is_interim=is_accepted and not progress.is_complete,
     )
 
 
-def word(row: Row) -> str:
-    """Return the word for a row of ``results``."""
-    return results.word_of(row["verdict"], row["stale"] or row["caveat"])
+def word(row: ResultRow) -> str:
+    return results.word_of(row.verdict, row.stale or row.caveat)
 
 
-def limit(row: Row, key: str) -> str:
-    """Return the ``old`` or ``new`` value of a relaxed objective."""
-    value, unit = row[key], row["unit"]
+def limit(value: float | None, unit: str) -> str:
+    """Return the old or new value of a relaxed objective."""
     if value is None or isinstance(value, bool):
         return "no limit" if value is None else str(value).lower()
     if unit == "s":
@@ -63,83 +59,113 @@ def limit(row: Row, key: str) -> str:
     return f"{value:g} {unit}".removesuffix(" count")
 
 
-def _verdict(record: Row) -> str:
+def _classic(record: Record, row: ClassicRow) -> results.ResultRow:
+    result = results.of_classic(asdict(row))
+    proofs = [proof for proof in record.proofs if (proof.kind, proof.requirement) == (Kind.TEST, row.id)]
+    if len(proofs) < 2 or proofs[0].claim != row.claim or not result.measured:
+        return result
+    worst = words.named(" and ".join(proofs[0].targets), record.guests, with_ids=False)
+    return replace(result, note=words.joined(f"This is the worst of {len(proofs)} results ({worst}).", result.note))
+
+
+def _scope(record: Record, classics: int, names: GuestNames) -> Iterator[scope.Fact]:
+    tests = [word(row) for row in record.results if is_test(row.id)]
+    tests += [results.OPEN for test in record.unfinished_tests if is_test(test)]
+    for fact in scope.facts(tests, classics, record.completeness.requirements, record.to_json(), names.guests):
+        yield fact
+        if fact.label == scope.NODES and record.lost_as_master:
+            yield scope.Fact("Lost as CRM master", words.listed(record.lost_as_master))
+        elif fact.label == scope.NODES:
+            yield scope.Fact("Lost as CRM master", "no node", "That failover is the slowest, and wasn't measured.")
+
+
+def _verdict(record: Record) -> str:
     """Return the verdict with a run's suffixes. acceptance.json has "test guests" as a key of its own."""
-    verdict: str = record["verdict"]
-    if words.word(verdict) != "accepted" or not record["test_guests"]:
-        return verdict
-    return f"accepted ({', '.join(one for one in QUALIFIERS if one in verdict or one == 'test guests')})"
+    if record.outcome is not Outcome.ACCEPTED or not record.test_guests:
+        return record.verdict
+    qualifiers = [qualifier for qualifier in QUALIFIERS if qualifier in record.verdict or qualifier == "test guests"]
+    return f"accepted ({', '.join(qualifiers)})"
 
 
-def _sentence(record: Row, progress: Completeness, found: Sequence[VerdictReason]) -> str:
-    if "standby" in record and not found:
-        return words.joined(standby.headline(record, progress), _how_complete(progress))
-    if words.word(record["verdict"]) == "accepted":
-        nodes = [one.name for one in progress.of(NODE) if one.state == PROVEN]
-        passed = summary.classics_passed(record["classic"], nodes, test_guests=record["test_guests"])
+def _sentence(record: Record, found: Sequence[VerdictReason]) -> str:
+    progress = record.completeness
+    if found and found[0].verdict == record.outcome:
+        return summary.what_failed(found[0], [asdict(row) for row in record.results])
+    if any((open_.kind, open_.id) == (Kind.OTHER, READY) for open_ in progress.open):
+        return "The site is not ready for a failure." if record.outcome.is_failure else "The site may not be ready."
+    if failed := [open_.name for open_ in progress.open if open_.state is State.FAILED]:
+        return f"As the site is now, {words.listed(failed)} would not come back as promised."
+    if record.standby:
+        return words.joined(standby.headline(record), _how_complete(progress))
+    if record.outcome is Outcome.ACCEPTED:
+        nodes = [node.name for node in progress.of(Kind.NODE) if node.state is State.PROVEN]
+        passed = summary.classics_passed([asdict(row) for row in record.classic], nodes, test_guests=record.test_guests)
         return words.joined(passed, _how_complete(progress))
-    if found:
-        return summary.what_failed(found[0], record["results"])
-    needed = [row["verdict"] for row in record["classic"] if row["verdict"] not in ("not applicable", "waived")]
-    if not (missing := len(needed) - needed.count("accepted")):
-        return "None of the classic tests has run."
-    return f"Nothing failed, but {missing} of {words.count(len(needed), 'classic test')} must still be proven."
+    tests = progress.of(Kind.TEST)
+    if missing := sum(test.state is State.MISSING for test in tests):
+        return f"Nothing failed, but {missing} of {words.count(len(tests), 'classic test')} must still be proven."
+    return "Nothing failed, but the acceptance is not complete."
 
 
 def _sign(progress: Completeness) -> NextStep:
-    latest = f", and by {progress.until} at the latest" if progress.until else ""
-    return NextStep(f"Sign this record. Repeat the tests when a node is updated, added or removed{latest}.", ())
+    return NextStep(f"Sign this record. Repeat the tests after an update, and by {progress.until} at the latest.", ())
 
 
 def _how_complete(progress: Completeness) -> str:
     if not progress.is_complete:
         return "The acceptance is not complete yet."
-    if excepted := [one.name for one in progress.open]:
+    if excepted := [requirement.name for requirement in progress.open]:
         return f"The acceptance is complete, and the signer accepts {words.listed(excepted)} without proof."
     return "The acceptance is complete."
 
 
-def _notes(record: Row, progress: Completeness, names: GuestNames) -> Iterator[str]:
+def _notes(record: Record, names: GuestNames) -> Iterator[str]:
     """Yield what a signer must know. The tables behind page one have each item."""
-    yield from record["unchecked"]
-    if "standby" in record:
-        yield record["standby"]["unproven"]
+    yield from record.unchecked
+    if record.standby:
+        yield record.standby["unproven"]
     unprovable: dict[str, list[str]] = {}
-    for one in (one for one in progress.requirements if one.state in (UNPROVABLE, EXCEPTED)):
-        unprovable.setdefault(one.why, []).append(one.name)
+    for requirement in record.completeness.requirements:
+        if requirement.state in (State.UNPROVABLE, State.EXCEPTED):
+            unprovable.setdefault(requirement.why, []).append(requirement.name)
     yield from [f"{words.listed(which)}: {why}" for why, which in unprovable.items()][: summary.MOST_CAUSES]
-    if stale := [row["node"] for row in record["tested_nodes"] if row["stale"]]:
+    if stale := [row.node for row in record.tested_nodes if row.stale]:
         yield f"The last test of {words.listed(stale)} no longer counts."
-    if record["unseen_nodes"]:
-        yield f"No run has seen {words.listed(record['unseen_nodes'])}."
-    eased = [f"{row['objective']} from {limit(row, 'old')} to {limit(row, 'new')}" for row in record["relaxed"]]
-    outages = [row for row in record["incidents"] if not (row["planned"] or row["during_run"])]
-    named = {
-        "Earlier rejections": [results.name(row["id"]) for row in record["earlier_rejections"]],
-        "Relaxed objectives": eased,
-        "Waived tests": [results.name(row["test"]) for row in record["waivers"]],
-        "Unplanned outages": [day(row["at"]) + " (RTO missed)" * bool(row["rto_missed"]) for row in outages],
-        "Changes since a test": [row["change"] for row in record["reconfigured"]],
-        "Own tests that were removed without a clear result": [
-            results.name(row["id"]) for row in record["removed_tests"]
-        ],
-    }
-    yield from (f"{title}: {words.listed(list(dict.fromkeys(items)), 2)}." for title, items in named.items() if items)
-    runs = record["runs"]
-    counted = {
-        "Failures that the inventory lowers to warnings": record["lowered"],
-        "Runs that are missing or unusable": record["unusable"],
-        "Rejected runs among them": [row for row in record["unusable"] if row["verdict"] in FAILED],
-        "Rejected updates": [row for row in runs if row["watched"] and row["verdict"] in FAILED],
-        "Runs that this key didn't sign": [row for row in runs if record["key"] not in (None, row["key"])],
-        "Runs that count as far as they were sealed, without a later heal's lines": [
-            row for row in runs if row.get("lines_after_seal")
-        ],
-    }
-    yield from (f"{title}: {len(items)}." for title, items in counted.items() if items)
-    has_exceptions = any(record[key] for key in ("earlier_rejections", "relaxed", "lowered", "waivers", "unusable"))
-    if not has_exceptions and record["verdict"] not in FAILED:
-        where = "In the runs at hand, no" if record["unchecked"] else "No"
-        yield f"{where} test was rejected earlier or waived, no requirement was eased, and no evidence is missing."
-    headlines = list(dict.fromkeys(names.sentence(row["headline"]) for row in record["warnings"]))
+    if record.unseen_nodes:
+        yield f"No run has seen {words.listed(record.unseen_nodes)}."
+    yield from _history(record)
+    exceptions = (record.earlier_rejections, record.relaxed, record.lowered, record.waivers, record.unusable)
+    if not any(exceptions) and record.completeness.is_complete:
+        where = "In the runs at hand, no" if record.unchecked else "No"
+        yield f"{where} test was rejected earlier or waived, and no requirement was eased. Every run is intact."
+    headlines = list(dict.fromkeys(names.sentence(row.headline) for row in record.warnings))
     yield from summary.warning_notes(headlines, len(headlines))
+
+
+def _history(record: Record) -> Iterator[str]:
+    outages = [row for row in record.incidents if row.is_unplanned]
+    named = {
+        "Earlier rejections": [results.name(row.id) for row in record.earlier_rejections],
+        "Relaxed objectives": [
+            f"{row.objective} from {limit(row.old, row.unit)} to {limit(row.new, row.unit)}" for row in record.relaxed
+        ],
+        "Waived tests": [results.name(row.test) for row in record.waivers],
+        "Unplanned outages": [f"{day(row.at)} (RTO missed)" if row.rto_missed else day(row.at) for row in outages],
+        "Changes since a test": [row.change for row in record.reconfigured],
+        "Own tests that were removed without a clear result": [results.name(row.id) for row in record.removed_tests],
+    }
+    for title, items in named.items():
+        if items:
+            yield f"{title}: {words.listed(list(dict.fromkeys(items)), 2)}."
+    extended = [run for run in record.runs if run.lines_after_seal]
+    counted = {
+        "Failures that the inventory lowers to warnings": len(record.lowered),
+        "Runs that are missing or unusable": len(record.unusable),
+        "Rejected runs among them": sum(Outcome.of(run.verdict).is_failure for run in record.unusable),
+        "Rejected updates": sum(run.watched and Outcome.of(run.verdict).is_failure for run in record.runs),
+        "Runs that this key didn't sign": sum(record.key not in (None, run.key) for run in record.runs),
+        "Runs that count as far as they were sealed, without a later heal's lines": len(extended),
+    }
+    for title, count in counted.items():
+        if count:
+            yield f"{title}: {count}."

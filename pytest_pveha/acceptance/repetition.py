@@ -1,33 +1,29 @@
-"""Decides whether a selection of tests is due, so that a job runs exactly when the acceptance needs it."""
+"""Decides whether a job's selection of tests would add to the site's status, and stops a job that tries in vain."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta
+from datetime import datetime
 from functools import cached_property
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from pytest_pveha.acceptance import standby
-from pytest_pveha.acceptance.completeness import needs_of
-from pytest_pveha.acceptance.needed_guests import restore_test
-from pytest_pveha.acceptance.needs import QUICK, NeededProof, obstacle
-from pytest_pveha.acceptance.results import ResultInRun, function, results_of, same_id
-from pytest_pveha.acceptance.situation import SiteRuns
-from pytest_pveha.acceptance.sources import SourceRun, read_sources
+from pytest_pveha.acceptance.evidence import Evidence
+from pytest_pveha.acceptance.model import QUICK, READY, Requirement, Status
+from pytest_pveha.acceptance.requirements import restore_test
+from pytest_pveha.acceptance.sources import Result, SourceRun
+from pytest_pveha.acceptance.status import read_status
+from pytest_pveha.acceptance.stored import Outcome, function, same_id
 from pytest_pveha.inventory import InventoryFile, grants
-from pytest_pveha.inventory.people import QUARTER
-from pytest_pveha.results.overview.site import DeclaredSite
-from pytest_pveha.results.report.words import role, scenario, word
+from pytest_pveha.judge.classic import CLASSICS
+from pytest_pveha.results.report.words import joined, scenario
 from pytest_pveha.run.present import PresentSite
-from pytest_pveha.terms.completeness import GUEST, MISSING, NODE, PROVEN, UNPROVABLE
-from pytest_pveha.terms.verdicts import UNCOUNTED
+from pytest_pveha.terms.completeness import Kind, State
+from pytest_pveha.terms.verdicts import is_test
 
-EARLY: Final = 0.9
-"""The part of the interval after which a test is due. A weekly job then renews a quarter's result before it expires."""
 TRIES: Final = 2
-"""How many runs a job spends on something in vain, as long as the inventory and the nodes' software stay the same."""
+"""How many runs a job spends on something in vain, as long as the inventory and the cluster stay the same."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +37,8 @@ class DueRun:
     """A sentence for each thing that it has tried in vain."""
     is_finished: bool = True
     """False if the acceptance lacks something that only another command can add."""
+    waiting: list[str] = field(default_factory=list)
+    """Sentences about each requirement that a person must see to."""
 
 
 def why_due(
@@ -51,6 +49,11 @@ def why_due(
     tests: Collection[str],
     emptied: Collection[str],
 ) -> DueRun:
+    """Read the site's status, and return ``due_run`` of it."""
+    return due_run(read_status(reports, inventory, present, now), tests, emptied)
+
+
+def due_run(status: Status, tests: Collection[str], emptied: Collection[str]) -> DueRun:
     """Return the reasons to run these tests now.
 
     Only what this run can remedy is a reason. Anything else would let the job break the site in every window.
@@ -59,10 +62,9 @@ def why_due(
         tests: the ids of the selected tests.
         emptied: the nodes that the run would empty for them; none if it chooses its nodes later.
     """
-    runs, gaps = read_sources(reports, DeclaredSite.by(inventory), present.runs)
-    if not runs:
+    if not status.evidence.runs:
         return DueRun(["The site has no run yet."])
-    job = _Job(SiteRuns(inventory, runs, gaps, present, now), {same_id(test): test for test in tests}, emptied)
+    job = _Job(status, status.evidence, {same_id(test): test for test in tests}, emptied)
     found = [*job.tests(), *job.steps(), *job.nodes()]
     # a run for a new guest would repeat all that the job has given up, unless it only restores
     is_stuck = any(reason.is_given_up and not reason.restore for reason in found)
@@ -71,11 +73,13 @@ def why_due(
         found = [_Reason(f"The last {len(job.killed)} runs were killed before their end.", is_given_up=True)]
     reasons = [reason for reason in found if not reason.is_given_up]
     restores = {reason.restore for reason in reasons}
+    waiting = [due for due in status.due if due.remedy or due.state is State.FAILED]
     return DueRun(
         reasons=list(dict.fromkeys(reason.text for reason in reasons)),
         only=[] if "" in restores else sorted(job.selected[name] for name in restores),
         given_up=list(dict.fromkeys(reason.text for reason in found if reason.is_given_up)),
-        is_finished=all(need.way is None for need in job.needs),
+        is_finished=not status.due,
+        waiting=[f"{due.name}: {due.explanation}" for due in sorted(waiting, key=lambda due: due.id != READY)],
     )
 
 
@@ -88,35 +92,21 @@ class _Reason(NamedTuple):
 
 @dataclass(frozen=True)
 class _Job:
-    site: SiteRuns
+    status: Status
+    site: Evidence
     selected: dict[str, str]
     """The selected tests: their ids in the record, and in this session."""
     emptied: Collection[str]
 
     @cached_property
-    def needs(self) -> list[NeededProof]:
-        return needs_of(self.site)
-
-    @cached_property
-    def _functions(self) -> list[str]:
-        return sorted(set(map(function, self.selected)))
-
-    @cached_property
-    def _results(self) -> dict[str, list[list[ResultInRun]]]:
-        """Each selected test's results, run by run. Its targets take turns, so any of them counts."""
-        found: dict[str, dict[SourceRun, list[ResultInRun]]] = {name: {} for name in self._functions}
+    def _attempts(self) -> dict[str, list[SourceRun]]:
+        """Each selected test without its target → the runs that selected it, and disturbed the site."""
+        attempts: dict[str, list[SourceRun]] = {name: [] for name in sorted(map(function, self.selected))}
         for run in self.site.runs:
-            for result in results_of(run):
-                if result.test["id"] in run.selected and function(result.id) in found:
-                    found[function(result.id)].setdefault(run, []).append(result)
-        return {name: list(by_run.values()) for name, by_run in found.items() if by_run}
-
-    @property
-    def _every(self) -> float:
-        return DeclaredSite.by(self.site.inventory).every or QUARTER
-
-    def _is_old(self, run: SourceRun) -> bool:
-        return self.site.now - run.began >= timedelta(seconds=self._every * EARLY)
+            if run.has_disturbed:
+                for name in attempts.keys() & map(function, run.selected):
+                    attempts[name].append(run)
+        return attempts
 
     @cached_property
     def _tries(self) -> list[SourceRun]:
@@ -126,23 +116,20 @@ class _Job:
     @cached_property
     def killed(self) -> list[SourceRun]:
         """The same of the runs that were killed since one came to its end. Their last fault isn't known."""
-        ended = max((run.path.name for run in self.site.runs if run.has_disturbed), default="")
+        ended = max((run.folder for run in self.site.runs if run.has_disturbed), default="")
         runs = [gap.killed for gap in self.site.gaps if gap.killed is not None and gap.name > ended]
         return [run for run in runs if (run.has_disturbed or run.is_preset) and self._would_repeat(run)]
 
     def _would_repeat(self, run: SourceRun) -> bool:
-        is_same_inventory = run.opened.get("inventory_sha256") == self.site.inventory.sha256
-        return is_same_inventory and not self._is_old(run) and not self.site.staleness.has_changed_since(run)
+        is_same_inventory = run.entry.inventory == self.site.inventory.sha256
+        return is_same_inventory and not self.site.expires_soon(run) and not self.site.has_changed_since(run)
 
-    # --- the selected tests ------------------------------------------------------------------------------------
+    # --- the selected tests
 
     def tests(self) -> Iterator[_Reason]:
-        if never := [name for name in self._functions if name not in self._results]:
-            yield _Reason(f"{len(never)} of {len(self._functions)} tests have no result yet.")
-        for name, by_run in self._results.items():
-            if why := self._why_repeat(by_run[-1]):
-                tried = [results for results in by_run if results[0].run.has_disturbed][-TRIES:]
-                in_vain = [results for results in tried if results[0].run in self._tries and self._why_repeat(results)]
+        for name, attempts in self._attempts.items():
+            if why := self._why_repeat(name):
+                in_vain = [run for run in attempts[-TRIES:] if run in self._tries and not self._has_proven(run, name)]
                 restore = self._only_restore(name)
                 if len(in_vain) == TRIES:
                     text = f"The last {TRIES} runs didn't prove “{scenario(name)}”."
@@ -155,77 +142,109 @@ class _Job:
         selected = [test for test in self.selected if function(test) == name]
         return selected[0] if name == function(restore_test("")) and len(selected) == 1 else ""
 
-    def _why_repeat(self, results: Sequence[ResultInRun]) -> str:
-        """Return why one run's results of a test don't suffice; empty if they do."""
-        run = results[0].run
-        if word(run.past.verdict) not in ("accepted", "not proven"):
-            return f"Run {run.past.run} was {word(run.past.verdict)}."
-        for result in results:
-            if result.verdict not in ("accepted", *UNCOUNTED) and not self._is_ruled_out(result):
-                return f"Run {run.past.run} didn't prove all tests."
-            if why := self.site.staleness.of(result):
-                return f"Run {run.past.run} is stale. {why}"
-        if self._is_old(run):
-            age, every = (self.site.now - run.began).days, self._every / 86400
-            return f"Run {run.past.run} is {age} days old, and tests are repeated within {every:g} days."
+    def _has_proven(self, run: SourceRun, name: str) -> bool:
+        if run.outcome not in (Outcome.ACCEPTED, Outcome.NOT_PROVEN):
+            return False
+        results = [result for result in run.results if function(result.id) == name and result.id in run.selected]
+        return all(result.is_pass and not self.site.why_stale(result) for result in results)
+
+    def _why_repeat(self, name: str) -> str:
+        """Return why a test must run; empty if it needn't. Its targets take turns, so the newest one counts."""
+        counted = [result for result in self.site.tests.counted if function(result.id) == name]
+        classic = self._classic_of(name)
+        if not counted:
+            return "" if self._is_ruled_out(name) else "Some of the selected tests have no result yet."
+        run = max((result.run for result in counted), key=lambda run: run.folder)
+        for result in self.site.fresh:
+            is_open = result.run is run and result.outcome not in (Outcome.ACCEPTED, Outcome.NOT_PROVEN)
+            if is_open and (function(result.id) == name or not is_test(result.id)) and not self.status.is_complete:
+                return f"Run {run.id} was {result.outcome}."
+        if classic is None:
+            return self._why_renew([result for result in counted if result.run is run])
+        if classic.state in (State.UNPROVABLE, State.EXCEPTED) and classic.since is None:
+            return ""
+        if why := self._why_renew([result for result in counted if result.run is run]):
+            return why
+        if classic.way is not None and self._may_prove(classic, run):
+            return joined(f"{classic.label} is not proven yet.", classic.why)
         return ""
 
-    def _is_ruled_out(self, result: ResultInRun) -> bool:
-        is_same_inventory = result.run.opened.get("inventory_sha256") == self.site.inventory.sha256
-        return is_same_inventory and obstacle([result.run], lambda name: name == result.id) is not None
+    def _classic_of(self, name: str) -> Requirement | None:
+        ids = [classic.id for classic in CLASSICS if classic.is_in_preset(name)]
+        return next((test for test in self.status.of(Kind.TEST) if test.id in ids), None)
+
+    def _may_prove(self, classic: Requirement, passed_in: SourceRun) -> bool:
+        """Return whether this run may add what an open classic test lacked when it last passed."""
+        way = classic.way or QUICK
+        if way.node:
+            return way.node in self.emptied and sum(run.has_tried(way.node) for run in self._tries) < TRIES
+        if way.restore and restore_test(way.restore) in self.selected:
+            return True
+        return not self._would_repeat(passed_in)
+
+    def _why_renew(self, results: Sequence[Result]) -> str:
+        run = results[0].run
+        for result in results:
+            if result in self.site.stale:
+                return f"Run {run.id} is stale. {self.site.stale[result]}"
+        if self.site.expires_soon(run):
+            age = (self.site.now - run.began).days
+            return f"Run {run.id} is {age} days old, and tests are repeated within {self.site.interval.days} days."
+        return ""
+
+    def _is_ruled_out(self, name: str) -> bool:
+        selected = [test for test in self.selected if function(test) == name]
+        return all(test in self.site.tests.left_out or self.site.obstacle(test.__eq__) for test in selected)
 
     def steps(self) -> Iterator[_Reason]:
         """Yield what failed on one node, and waits for its next turn. It is given up after one turn of each node."""
-        last_round = [run for run in self.site.runs if run.targets][-len(self.site.inventory.model.nodes) :]
-        for result in self.site.fresh:
-            is_step = "::" not in result.id and role(result.id)  # such as return[pve1]
-            if is_step and result.verdict != "accepted" and result.run in last_round:
-                failures = [
-                    run
-                    for run in self._tries
-                    if any(other.id == result.id and other.verdict != "accepted" for other in results_of(run))
-                ]
-                text = f"{result.id} was {result.verdict} in run {result.run.past.run}."
-                yield _Reason(text, is_given_up=len(failures) >= TRIES)
+        last_round = [run for run in self.site.runs if run.entry.targets][-len(self.site.inventory.model.nodes) :]
+        for step in self.site.fresh:
+            if step.is_step and not step.is_accepted and step.run in last_round:
+                failures = 0
+                for run in self._tries:
+                    failures += any(other.id == step.id and not other.is_accepted for other in run.results)
+                yield _Reason(f"{step.id} was {step.outcome} in run {step.run.id}.", is_given_up=failures >= TRIES)
 
-    # --- the rest of the acceptance ----------------------------------------------------------------------------
+    # --- nodes and guests
 
     @cached_property
     def _last_losses(self) -> set[SourceRun]:
-        """The newest runs of these tests, if they took a node down."""
-        return {by_run[-1][0].run for by_run in self._results.values() if by_run[-1][0].run.tested_nodes}
+        """The newest run of each of these tests that took a node down."""
+        newest = set[SourceRun]()
+        for attempts in self._attempts.values():
+            newest.update([run for run in attempts if run.tested_nodes][-1:])
+        return newest
 
     def nodes(self) -> Iterator[_Reason]:
         if not self._last_losses:  # these tests take no node down, or they are due themselves
             return
-        for need in (need for need in self.needs if need.requirement.kind == NODE):
-            node, state = need.requirement.id, need.requirement.state
-            if not self._reaches(need):
-                continue
-            if state == PROVEN:
-                if need.since is not None and self.site.inventory.model.organisation and self._is_old(need.since):
-                    yield from self._turn(node, f"The proof of {node} expires soon.", TRIES)
-            elif state == UNPROVABLE:  # this run has found a way to empty it after all
-                yield from (one for one in self._turn(node, f"{node} is not proven yet.", 1) if not one.is_given_up)
-            else:
-                yield from self._turn(node, f"{node} is not proven yet.", TRIES)
+        for node in filter(self._reaches, self.status.of(Kind.NODE)):
+            tries = self._tries_in_vain(node.id)
+            if node.state is State.UNPROVABLE:  # this run has found a way to empty it after all
+                if not tries:
+                    yield _Reason(f"{node.id} is not proven yet.")
+            elif node.is_due or node in self.status.expiring:
+                if tries >= TRIES:
+                    yield _Reason(f"The last {tries} runs on {node.id} didn't prove it.", is_given_up=True)
+                else:
+                    yield _Reason(_text(node))
 
-    def _turn(self, node: str, text: str, most: int) -> Iterator[_Reason]:
+    def _tries_in_vain(self, node: str) -> int:
         tries = 0
-        for run in (run for run in self._tries if run.has_tried(node)):
-            tries = 0 if run.node_verdicts.get(node) == "accepted" and run in self.site.fresh_runs else tries + 1
-        if tries >= most:
-            yield _Reason(f"The last {tries} runs on {node} didn't prove it.", is_given_up=True)
-        else:
-            yield _Reason(text)
+        for run in self._tries:
+            if run.loss_of(node) is Outcome.ACCEPTED and run in self.site.fresh_runs:
+                tries = 0
+            elif run.has_tried(node):
+                tries += 1
+        return tries
 
-    def _reaches(self, need: NeededProof) -> bool:
+    def _reaches(self, node: Requirement) -> bool:
         """Return whether this run would take that node down."""
-        node = need.requirement.id
         if self.emptied:
-            return node in self.emptied
-        in_turn = need.way == QUICK or need.requirement.state == PROVEN
-        return in_turn and grants(self.site.inventory, target=node) and self._rotates
+            return node.id in self.emptied
+        in_turn = node.way == QUICK or node.state is State.PROVEN
+        return in_turn and grants(self.site.inventory, target=node.id) and self._rotates
 
     @cached_property
     def _rotates(self) -> bool:
@@ -235,36 +254,32 @@ class _Job:
         for run in self.site.runs:
             if run in self._last_losses:
                 went_on = bool(run.tested_nodes - proven)
-            if run in self.site.fresh_runs and not self._is_old(run):
-                proven |= run.tested_nodes
+            if not self.site.expires_soon(run):
+                proven |= {node for node in run.tested_nodes if not self.site.why_loss_is_stale(node, run)}
         return went_on
 
     def guests(self) -> Iterator[_Reason]:
-        for need in self.needs:
-            guest, way = need.requirement, need.way
-            if guest.kind == GUEST and need.since and self._is_old(need.since) and self._would_take_over(guest.id):
-                yield _Reason("The last drill of a tier expires soon.")
-            if guest.kind != GUEST or guest.state != MISSING or way is None:
+        expiring = self.status.expiring
+        for guest in self.status.of(Kind.GUEST):
+            way = guest.retry if guest in expiring else guest.way
+            if way is None:
                 continue
-            text = f"{guest.name} is not proven to come back yet."
-            if way.restore:
-                test = restore_test(guest.id)
-                restores = [run for run in self._tries if test in map(same_id, run.selected)]
-                tries = [run for run in restores if self._has_seen(run, guest.id)]
-                if test in self.selected and len(tries) < TRIES:
-                    yield _Reason(text, restore=test)
-                elif test in self.selected:
-                    text = f"The last {TRIES} restores of {guest.name} didn't time its boot."
-                    yield _Reason(text, is_given_up=True, restore=test)
-            elif self._would_answer(guest.id, way.node) or self._would_take_over(guest.id):
-                yield _Reason(text)
+            if self.site.inventory.model.standby is not None:
+                if sum(not self.selected.keys().isdisjoint(run.selected) for run in self._tries) < TRIES:
+                    yield _Reason(_text(guest))
+            elif way.restore:
+                yield from self._restore(guest)
+            elif self._would_answer(guest.id, way.node):
+                yield _Reason(_text(guest))
 
-    def _would_take_over(self, sid: str) -> bool:
-        """Return whether this run has the drill of that guest of a standby, and hasn't been tried in vain."""
-        if (block := self.site.inventory.model.standby) is None:
-            return False
-        test = standby.drill(block.guests[sid].tier)
-        return test in self.selected and sum(test in map(same_id, run.selected) for run in self._tries) < TRIES
+    def _restore(self, guest: Requirement) -> Iterator[_Reason]:
+        test = restore_test(guest.id)
+        if test not in self.selected:
+            return
+        if sum(test in run.selected and self._has_seen(run, guest.id) for run in self._tries) < TRIES:
+            yield _Reason(_text(guest), restore=test)
+        else:
+            yield _Reason(f"The last {TRIES} restores of {guest.name} didn't prove it.", is_given_up=True, restore=test)
 
     def _would_answer(self, sid: str, node: str) -> bool:
         """Return whether this run takes that node down, or any without one, and no run like it has seen the guest."""
@@ -277,7 +292,13 @@ class _Job:
         """Return whether the run found that guest as it is now. A tag can change its RTO without an edit."""
         if sid not in run.production or self.site.was_different(sid, run):
             return False
-        answer = run.answer(sid)
-        if answer is not None and self.site.untried(sid, answer):
-            return False
-        return answer is None or not answer["ha"] or self.site.rtos.get(sid) in (None, answer["rto"])
+        forecast = run.forecasts.get(sid)
+        if forecast is None:
+            return True
+        return not self.site.untried(forecast) and self.site.rtos.get(sid) in (None, forecast.rto)
+
+
+def _text(requirement: Requirement) -> str:
+    if requirement.state is State.PROVEN:
+        return f"The proof of {requirement.name} expires soon."
+    return f"{requirement.name} is not proven yet."

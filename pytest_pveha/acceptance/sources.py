@@ -1,70 +1,124 @@
-"""The runs that a record rests on, and those that are missing or can't be used."""
+"""Reads the runs that a record rests on, and finds those that are missing or can't be used."""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime
 from functools import cached_property
 from pathlib import Path
 from typing import Any, Final
 
+from pytest_pveha.acceptance.changes import SiteState
+from pytest_pveha.acceptance.stored import (
+    Claim,
+    Forecast,
+    Json,
+    ListedTest,
+    Outcome,
+    Setting,
+    function,
+    same_id,
+    settings_of,
+)
 from pytest_pveha.errors import EvidenceError
+from pytest_pveha.judge.caveats import caveat
+from pytest_pveha.judge.classic import lacks_its_fault, named_like
+from pytest_pveha.judge.coverage import Cell
+from pytest_pveha.judge.outages import TIMES_AWAY
 from pytest_pveha.judge.records import dicts, mapping, strings, text
-from pytest_pveha.judge.tested_nodes import UNTESTED
 from pytest_pveha.record.evidence.manifest import MANIFEST, digest, extended_by_heal, is_plain_file
 from pytest_pveha.record.journal import read
+from pytest_pveha.record.kinds import GateCheck, RecoveryTimes
+from pytest_pveha.results.comparison.changes import opening
 from pytest_pveha.results.history import history
 from pytest_pveha.results.history.entry import HistoryEntry
 from pytest_pveha.results.history.runs import Tell
 from pytest_pveha.results.history.store import HistoryStore
-from pytest_pveha.results.overview.site import DeclaredSite, IntactRun
-from pytest_pveha.results.report.words import word
+from pytest_pveha.results.overview.site import DeclaredSite
+from pytest_pveha.results.report.words import role, word
+from pytest_pveha.run.present import CheckAnswer
 from pytest_pveha.run.run_list import ListedRun
+from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.left_out import OUTSIDE_PRESET
 from pytest_pveha.terms.production import never_crashes
 from pytest_pveha.terms.updates import FINISHED, WATCH
 
-LISTS: Final = ("selected", "not_selected", "not_asked", "waived", "unprovable", "not_applicable")
-"""The lists of tests in a journal's first line."""
+_STAMP: Final = re.compile(r"\d{8}T\d{6}Z(?=-)")
 
 
 @dataclass(frozen=True, eq=False)
-class SourceRun(IntactRun):
-    """A sealed and verified run, unless a gap has it."""
+class SourceRun:
+    """A sealed and verified run. Its properties parse the stored JSON once, and read no file."""
 
-    targets: Mapping[str, Sequence[str]]
-    """Test → the nodes and guests that its faults hit."""
-    node_verdicts: Mapping[str, str]
-    appended: int = 0
-    """The number of lines that a heal has appended to its journal after the seal."""
-    tried: Collection[str] = ()
-    """The tests that had their turn."""
-    not_emptied: Collection[str] = ()
-    """The nodes that it tried in vain to empty."""
-    identities: Mapping[str, str] = field(default_factory=dict)
-    """Guest → what tells it from other guests that have had its number."""
+    path: Path
+    entry: HistoryEntry
+    verdict: Json
+    opened: Json
+    """The journal's first line, with the site's snapshot. After ``pveha update``, with the new versions."""
 
     @classmethod
-    def of(cls, site: Path, run: HistoryEntry) -> SourceRun:
-        """Return the run in that site's folder."""
-        about = (run.targets, run.nodes, run.appended, run.tried, run.not_emptied, run.identities)
-        return cls(site / run.folder, run.past, *about)
+    def read(cls, site: Path, entry: HistoryEntry) -> SourceRun:
+        path = site / entry.folder
+        verdict = mapping(json.loads((path / "verdict.json").read_bytes())) if entry.sealed else {}
+        return cls(path, entry, verdict, {**opening(path), **mapping(verdict.get("updated_software"))})
 
     @property
-    def journal_sha256(self) -> str:
-        """The digest of the journal as far as it is sealed."""
-        extended = extended_by_heal(self.path) if self.appended else None
-        return extended.sha256 if extended else digest(self.path / "journal.jsonl")
+    def id(self) -> str:
+        return self.entry.past.run
+
+    @property
+    def folder(self) -> str:
+        """The name of its folder. Names sort by age."""
+        return self.entry.folder
+
+    @cached_property
+    def began(self) -> datetime:
+        """When the run began, from its folder's name, because a simulated site's journal has virtual times."""
+        stamp = _STAMP.match(self.folder)
+        return datetime.fromisoformat(stamp[0] if stamp else self.entry.past.at)
+
+    @property
+    def outcome(self) -> Outcome:
+        return Outcome.of(self.entry.past.verdict)
+
+    @property
+    def scope(self) -> str:
+        return text(self.verdict.get("scope"))
 
     @property
     def watched(self) -> bool:
-        return self.verdict.get("scope") == WATCH
+        return self.scope == WATCH
+
+    @property
+    def mode(self) -> str:
+        """How it treated production; empty if it had no test guests."""
+        return text(mapping(self.verdict.get("production")).get("mode"))
 
     @property
     def spared(self) -> bool:
         """Whether test guests were measured instead of production."""
-        return never_crashes(text(mapping(self.verdict.get("production")).get("mode")))
+        return never_crashes(self.mode)
+
+    @property
+    def version(self) -> str:
+        """The version of pytest-pveha that made it."""
+        return text(self.opened.get("pveha"))
+
+    @property
+    def had_proxmox(self) -> bool:
+        return self.opened.get("proxmox") is not False
+
+    # --- the site as the run found it
+
+    def _found(self, key: str) -> Json:
+        return mapping(mapping(self.opened.get("site")).get(key))
+
+    @cached_property
+    def nodes(self) -> frozenset[str]:
+        return frozenset(self._found("nodes"))
 
     @cached_property
     def test_guests(self) -> frozenset[str]:
@@ -73,72 +127,254 @@ class SourceRun(IntactRun):
     @cached_property
     def production(self) -> frozenset[str]:
         """The site's own guests."""
-        return frozenset(mapping(mapping(self.opened.get("site")).get("guests"))) - self.test_guests
-
-    @cached_property
-    def nodes(self) -> frozenset[str]:
-        return frozenset(mapping(mapping(self.opened.get("site")).get("nodes")))
-
-    @cached_property
-    def tested_nodes(self) -> frozenset[str]:
-        return frozenset(node for node, verdict in self.node_verdicts.items() if verdict != UNTESTED)
-
-    @cached_property
-    def selected(self) -> frozenset[str]:
-        return frozenset(text(row.get("id")) for row in dicts(self.opened.get("selected")))
-
-    @property
-    def is_preset(self) -> bool:
-        """Whether it ran the quick preset."""
-        rows = dicts(self.opened.get("not_selected"))
-        return any(mapping(row.get("finding")).get("code") == OUTSIDE_PRESET.name for row in rows)
-
-    @property
-    def has_disturbed(self) -> bool:
-        """Whether it injected a fault, began to empty a node, or made a trial."""
-        ran = [test["id"] for test in dicts(self.verdict.get("tests")) if test["verdict"] != "not proven"]
-        return bool(self.targets or self._emptied) or any("::" not in name and name.endswith("]") for name in ran)
-
-    def has_tried(self, node: str) -> bool:
-        """Return whether it hit that node, or began to empty it."""
-        return node in self._emptied or any(node in hit for hit in self.targets.values())
-
-    @cached_property
-    def _emptied(self) -> set[str]:
-        steps = {test["id"] for test in dicts(self.verdict.get("tests"))}
-        return {*self.not_emptied, *(node for node in self.nodes if f"evacuation[{node}]" in steps)}
-
-    def answer(self, sid: str) -> Mapping[str, Any] | None:
-        """Return its answer to "Would it come back?" for that guest."""
-        answers = dicts(mapping(self.verdict.get("come_back")).get("guests"))
-        return next((row for row in answers if row["guest"] == sid), None)
+        return frozenset(self._found("guests")) - self.test_guests
 
     def node_of(self, sid: str) -> str:
         """Return the node on which the run found that guest; empty if it didn't."""
-        return text(mapping(mapping(self.opened.get("site")).get("guests")).get(sid)).partition("@")[2]
+        return text(self._found("guests").get(sid)).partition("@")[2]
+
+    @cached_property
+    def state(self) -> SiteState:
+        ours = {f"HA resource {guest}" for guest in self.test_guests}
+        settings = {name: value for name, value in self._found("settings").items() if name not in ours}
+        return SiteState(self._found("configuration"), settings)
+
+    @cached_property
+    def settings(self) -> dict[Setting, str]:
+        return settings_of(self.state.settings, self.state.configuration)
+
+    @property
+    def objectives(self) -> Json:
+        return mapping(self.opened.get("objectives"))
+
+    @cached_property
+    def checks(self) -> tuple[CheckAnswer, ...]:
+        """The readiness checks before its first fault; none if it only read."""
+        rows = dicts(mapping(self.verdict.get("gate")).get("checks"))
+        return tuple(CheckAnswer.of(GateCheck.from_json(row)) for row in rows)
+
+    # --- its selection
+
+    def _listed(self, *keys: str) -> list[ListedTest]:
+        tests: list[ListedTest] = []
+        for key in keys:
+            tests += map(ListedTest.from_json, dicts(self.opened.get(key)))
+        return tests
+
+    @cached_property
+    def selected(self) -> frozenset[str]:
+        return frozenset(test.id for test in self._listed("selected"))
+
+    @cached_property
+    def not_selected(self) -> list[ListedTest]:
+        return self._listed("not_selected")
+
+    @cached_property
+    def not_asked(self) -> list[ListedTest]:
+        """The tests whose absence makes no run partial."""
+        return self._listed("not_asked")
+
+    @cached_property
+    def not_applicable(self) -> list[ListedTest]:
+        return self._listed("not_applicable")
+
+    @cached_property
+    def applicable(self) -> list[ListedTest]:
+        return [*self._listed("selected"), *self.not_selected, *self.not_asked, *self._listed("waived", "unprovable")]
+
+    @cached_property
+    def titles(self) -> dict[str, str]:
+        """Id without its target → title of every test that existed for this run, selected or not."""
+        return {function(test.id): test.title for test in (*self.applicable, *self.not_applicable)}
+
+    def has_test(self, test: str) -> bool:
+        """Return whether the test may still have existed. A file is listed if it couldn't be collected."""
+        return function(test) in self.titles or test.partition("::")[0] in self.titles
+
+    @property
+    def is_preset(self) -> bool:
+        return any(test.finding.code == OUTSIDE_PRESET.name for test in self.not_selected)
+
+    # --- what it did
+
+    @cached_property
+    def results(self) -> list[Result]:
+        return [Result.from_json(self, test) for test in dicts(self.verdict.get("tests"))]
+
+    @cached_property
+    def forecasts(self) -> dict[str, Forecast]:
+        rows = dicts(mapping(self.verdict.get("come_back")).get("guests"))
+        return {forecast.sid: forecast for forecast in map(Forecast.from_json, rows)}
+
+    @cached_property
+    def unproven(self) -> list[Finding]:
+        """Why it left tests, measures or nodes unproven."""
+        return [Finding.from_json(mapping(row.get("finding"))) for row in dicts(self.verdict.get("not_proven"))]
+
+    @property
+    def provable(self) -> set[tuple[str, str]]:
+        """Each fault of its coverage map with each target."""
+        return {(cell["fault"], cell["subject"]) for cell in dicts(mapping(self.verdict.get("coverage")).get("cells"))}
+
+    @property
+    def has_compared_site(self) -> bool:
+        return bool(mapping(self.verdict.get("left")).get("compared"))
+
+    @property
+    def has_seen_an_alert(self) -> bool:
+        return any(fault["verdict"] == "accepted" for fault in dicts(mapping(self.verdict.get("alerts")).get("faults")))
+
+    def loss_of(self, node: str) -> Outcome:
+        """Return the verdict about the sudden loss of that node."""
+        return Outcome.of(self.entry.nodes.get(node, Outcome.NOT_PROVEN))
+
+    @cached_property
+    def tested_nodes(self) -> frozenset[str]:
+        return frozenset(node for node in self.entry.nodes if self.loss_of(node) is not Outcome.NOT_PROVEN)
+
+    @cached_property
+    def has_disturbed(self) -> bool:
+        """Whether it injected a fault, began to empty a node, or made a trial."""
+        steps = [result for result in self.results if result.is_step and result.outcome is not Outcome.NOT_PROVEN]
+        return bool(self.entry.targets or self._emptied or steps)
+
+    def has_tried(self, node: str) -> bool:
+        """Return whether it hit that node, or began to empty it."""
+        return node in self._emptied or any(node in hit for hit in self.entry.targets.values())
+
+    @cached_property
+    def _emptied(self) -> set[str]:
+        evacuated = [role(result.id) for result in self.results if function(result.id) == "evacuation"]
+        return {*self.entry.not_emptied, *evacuated}
 
     @cached_property
     def updated_nodes(self) -> dict[str, bool]:
         """Node → whether its update was done when the run ended; empty unless the run steered an update."""
         return {text(row.get("node")): row.get("state") in FINISHED for row in dicts(self.verdict.get("updated_nodes"))}
 
+
+@dataclass(frozen=True, eq=False)
+class Result:
+    """A test, a step or a check of the whole run, in one run."""
+
+    run: SourceRun
+    id: str
+    outcome: Outcome
+    stored: Json
+    """Its object in verdict.json."""
+
+    @classmethod
+    def from_json(cls, run: SourceRun, test: Json) -> Result:
+        defaults = {"title": "", "reason": "", "findings": [], "claims": []}
+        return cls(run, same_id(test["id"]), Outcome.of(test["verdict"]), {**defaults, **test})
+
+    @classmethod
+    def implied(cls, run: SourceRun, test: str, outcome: Outcome, reason: str = "") -> Result:
+        """Return a result that verdict.json doesn't list."""
+        return cls.from_json(run, {"id": test, "verdict": outcome.value, "reason": reason})
+
+    @property
+    def title(self) -> str:
+        return str(self.stored["title"])
+
+    @property
+    def is_accepted(self) -> bool:
+        return self.outcome is Outcome.ACCEPTED
+
+    @property
+    def is_pass(self) -> bool:
+        """Whether it was accepted, and had the fault of the classic test whose name it has."""
+        return self.is_accepted and not (named_like(self.id) and lacks_its_fault(self.id, self.faults))
+
+    @property
+    def content_checks(self) -> list[str]:
+        """Sentences about what it checked in a restored copy."""
+        return strings(self.stored.get("content_checks"))
+
+    @property
+    def is_step(self) -> bool:
+        """Whether it is a trial or a move, such as ``return[pve1]``."""
+        return "::" not in self.id and self.id.endswith("]")
+
+    @property
+    def had_its_turn(self) -> bool:
+        return self.stored["id"] in self.run.entry.tried
+
     @cached_property
-    def titles(self) -> dict[str, str]:
-        """Id → title of every test that existed for this run, selected or not."""
-        rows = [row for key in LISTS for row in dicts(self.opened.get(key))]
-        return {text(row.get("id")): text(row.get("title")) for row in rows}
-
-    def stamp(self) -> dict[str, str]:
-        """Return how the record's rows name this run."""
-        return {"run": self.past.run, "at": self.began.isoformat()}
-
-
-class _Killed(SourceRun):
-    """A run that was killed before its seal. It has only its journal."""
+    def findings(self) -> tuple[Finding, ...]:
+        return tuple(map(Finding.from_json, self.stored["findings"]))
 
     @cached_property
-    def verdict(self) -> Mapping[str, Any]:
-        return {}
+    def claims(self) -> tuple[Claim, ...]:
+        return tuple(map(Claim.from_json, self.stored["claims"]))
+
+    @property
+    def cause(self) -> Finding | None:
+        """The finding that gives it its verdict."""
+        return next((finding for finding in self.findings if finding.counts and finding.verdict == self.outcome), None)
+
+    @property
+    def explanation(self) -> str:
+        """The judge's sentence, with all causes and their details."""
+        return str(self.stored["reason"])
+
+    @property
+    def reason(self) -> str:
+        """Why it wasn't accepted, in short; empty if it was."""
+        if self.is_accepted:
+            return ""
+        return self.cause.headline if self.cause else self.explanation
+
+    @cached_property
+    def caveat(self) -> str:
+        return caveat(self.stored)
+
+    @cached_property
+    def targets(self) -> frozenset[str]:
+        """The nodes and guests that its faults hit."""
+        return frozenset(self.run.entry.targets.get(self.stored["id"], ()))
+
+    @cached_property
+    def _proven_cells(self) -> list[Cell]:
+        test, proofs = function(self.stored["id"]), self.run.entry.proofs
+        return [proof.cell for proof in proofs if proof.test == test and proof.cell.subject in self.targets]
+
+    @cached_property
+    def faults(self) -> frozenset[str]:
+        """The kinds of fault that took effect, if it was accepted."""
+        return frozenset(cell.fault for cell in self._proven_cells)
+
+    @cached_property
+    def hit_master(self) -> bool:
+        """Whether its fault hit the node that was the CRM master at that moment."""
+        roles = {cell.role for cell in self._proven_cells}
+        if len(roles) > 1:  # the run hit this node in both roles
+            return role(self.id).startswith(RecoveryTimes.MASTER)
+        return roles == {RecoveryTimes.MASTER}
+
+    @property
+    def on_test_guests(self) -> bool:
+        """Whether test guests stood in for production. The restore of a production guest needs none."""
+        return self.run.spared and bool(self.targets) and self.targets.isdisjoint(self.run.production)
+
+    def timed(self, *outcomes: Outcome) -> set[str]:
+        """Return the guests whose downtime has one of these verdicts."""
+        return {claim.subject for claim in self.claims if claim.measure in TIMES_AWAY and claim.outcome in outcomes}
+
+    def longest(self, measures: Sequence[str]) -> Claim | None:
+        """Return the greatest figure of the first of these measures that it has measured."""
+        for measure in measures:
+            claims = [claim for claim in self.claims if claim.measure == measure and claim.low is not None]
+            if claims:
+                return max(claims, key=lambda claim: claim.at_worst)
+        return None
+
+    @property
+    def harmed(self) -> set[str]:
+        """The production guests that its failures name."""
+        subjects = {claim.subject for claim in self.claims if claim.outcome is Outcome.REJECTED}
+        subjects |= {finding.subject for finding in self.findings if finding.level == "fail"}
+        return subjects & self.run.production
 
 
 @dataclass(frozen=True, slots=True)
@@ -161,22 +397,24 @@ def read_sources(
     """Return the site's verified runs, oldest first, and the gaps between them. ``listed`` are the runs it has had."""
     folder = reports / site.site
     known = history(reports, site.site, site.cluster, simulated=site.simulated, tell=tell)
-    runs = [SourceRun.of(folder, one) for one in known.entries]
-    digests = {one.run: one.journal_sha256 for one in listed if one.journal_sha256}
-    altered = [run for run in runs if run.past.run in digests and digests[run.past.run] != run.journal_sha256]
+    runs = [SourceRun.read(folder, entry) for entry in known.entries]
+    digests = {line.run: line.journal_sha256 for line in listed if line.journal_sha256}
+    altered = [run for run in runs if run.id in digests and digests[run.id] != _sealed_digest(run)]
     runs = [run for run in runs if run not in altered]
-    uncounted = [*known.uncounted, *((run.path.name, "the list of runs has another digest for it") for run in altered)]
+    uncounted = [*known.uncounted, *((run.folder, "the list of runs has another digest for it") for run in altered)]
     stored = {name: entry for name, (_, entry) in HistoryStore(folder).load().items()}
     ours = (site.site, site.cluster, site.simulated)
     foreign = {name for name, entry in stored.items() if (entry.site, entry.cluster, entry.simulated) != ours}
     # run id → its folder or else the next one, and its verdict
     remembered: dict[str, tuple[str, str]] = {}
     for run in reversed(runs):
-        remembered |= {name: (run.path.name, verdict) for name, verdict in _runs_before(run.path)}
+        remembered |= {name: (run.folder, verdict) for name, verdict in _runs_before(run.path)}
     remembered |= {entry.past.run: (name, entry.past.verdict) for name, entry in stored.items() if name not in foreign}
-    remembered |= {one.run: (one.folder, one.verdict) for one in listed if one.verdict or one.run not in remembered}
+    remembered |= {
+        line.run: (line.folder, line.verdict) for line in listed if line.verdict or line.run not in remembered
+    }
 
-    gaps = [_gap_of_killed(_Killed.of(folder, entry)) for entry in known.killed]
+    gaps = [_gap_of_killed(SourceRun.read(folder, entry)) for entry in known.killed]
     for name, why in uncounted:
         _, verdict = remembered.get(_run_id(name), ("", ""))
         if name in foreign:
@@ -185,9 +423,15 @@ def read_sources(
             gaps.append(MissingRun(name, "not sealed, and it has no result"))
         else:
             gaps.append(_gap(name, why, name, verdict))
-    present = {run.past.run for run in runs} | {_run_id(gap.name) for gap in gaps}
+    present = {run.id for run in runs} | {_run_id(gap.name) for gap in gaps}
     gaps += [_gap(name, "its folder is missing", *about) for name, about in remembered.items() if name not in present]
     return runs, sorted(gaps, key=lambda gap: (gap.doubts, gap.name), reverse=True)
+
+
+def _sealed_digest(run: SourceRun) -> str:
+    """Return the digest of the journal as far as it is sealed."""
+    extended = extended_by_heal(run.path) if run.entry.appended else None
+    return extended.sha256 if extended else digest(run.path / "journal.jsonl")
 
 
 def _gap(name: str, why: str, place: str, verdict: str) -> MissingRun:
@@ -195,7 +439,7 @@ def _gap(name: str, why: str, place: str, verdict: str) -> MissingRun:
 
 
 def _gap_of_killed(run: SourceRun) -> MissingRun:
-    return replace(_gap(run.path.name, "killed before its seal", run.path.name, run.past.verdict), killed=run)
+    return replace(_gap(run.folder, "killed before its seal", run.folder, run.entry.past.verdict), killed=run)
 
 
 def _run_id(folder: str) -> str:

@@ -2,30 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
-from datetime import date
-from functools import partial
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from typing import Any, Final
 
-from pytest_pveha.acceptance.needs import QUICK, NeededProof, explained, obstacle
-from pytest_pveha.acceptance.next_runs import called, in_a_row
-from pytest_pveha.acceptance.results import FAILED as FAILURES
-from pytest_pveha.acceptance.results import ResultInRun
-from pytest_pveha.acceptance.situation import SiteRuns
+from pytest_pveha.acceptance.attestation import closing, cluster_of
+from pytest_pveha.acceptance.evidence import Evidence
+from pytest_pveha.acceptance.model import QUICK, Proof, Requirement, Status
+from pytest_pveha.acceptance.rows import Record, stamp
+from pytest_pveha.acceptance.sources import Result
+from pytest_pveha.acceptance.stored import Claim, Outcome
 from pytest_pveha.inventory.standby import SCENARIO
 from pytest_pveha.results.report import results, words
 from pytest_pveha.terms import figures
-from pytest_pveha.terms.completeness import (
-    EXCEPTED,
-    FAILED,
-    GUEST,
-    MISSING,
-    PROVEN,
-    UNPROVABLE,
-    AcceptanceCriterion,
-    Completeness,
-)
-from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.completeness import Kind, State
 
 UNPROVEN: Final = (
     "No drill proves DNS, routing, VLANs or the way back, because the copies had no network. They ran one at a time, "
@@ -43,67 +33,59 @@ def drill(tier: str) -> str:
     return f"suites/backup/test_standby.py::test_{SCENARIO}[{tier}]"
 
 
-def guests(site: SiteRuns) -> Iterator[NeededProof]:
+def guests(site: Evidence) -> Iterator[Requirement]:
     """Yield each guest that the standby must take over."""
     standby = site.inventory.model.standby
     for sid, guest in standby.guests.items() if standby else ():
         yield _guest(site, sid, guest.name or sid, guest.tier)
 
 
-def _newest(site: SiteRuns, tier: str) -> ResultInRun | None:
+def _newest(site: Evidence, tier: str) -> Result | None:
     """Return the newest result of the tier's drill that counts."""
     own = [result for result in site.tests.counted if result.id == drill(tier)]
-    return max(own, key=lambda result: result.run.path.name, default=None)
+    return max(own, key=lambda result: result.run.folder, default=None)
 
 
-def _claim(result: ResultInRun | None, measure: str, sid: str) -> Mapping[str, Any] | None:
-    claims = result.test["claims"] if result else ()
-    return next((claim for claim in claims if (claim["measure"], claim["subject"]) == (measure, sid)), None)
+def _claim(result: Result | None, measure: str, sid: str) -> Claim | None:
+    claims = result.claims if result else ()
+    return next((claim for claim in claims if (claim.measure, claim.subject) == (measure, sid)), None)
 
 
-def _guest(site: SiteRuns, sid: str, name: str, tier: str) -> NeededProof:
-    required, result = partial(AcceptanceCriterion, GUEST, sid, name), _newest(site, tier)
-    if result is not None and result.verdict in FAILURES:
-        return NeededProof(required(FAILED, f"The drill of tier {tier} failed."), QUICK)
-    if why := obstacle(site.fresh_runs, lambda test: test == drill(tier)):
-        return NeededProof(required(UNPROVABLE, explained(why)))
-    claims = [_claim(result, measure, sid) for measure in ("takeover_time", "backup_age")]
-    if result is None or result.verdict != "accepted" or not all(claims):
-        return NeededProof(required(MISSING, "No accepted drill has taken it over."), QUICK)
+def _guest(site: Evidence, sid: str, name: str, tier: str) -> Requirement:
+    guest, result = Requirement(Kind.GUEST, sid, name), _newest(site, tier)
+    if result is not None and result.outcome.is_failure:
+        return guest.failed(f"The drill of tier {tier} failed.", QUICK)
+    if obstacle := site.obstacle(drill(tier).__eq__):
+        return guest.ruled_out(obstacle, retry=QUICK)
+    time, age = _claim(result, "takeover_time", sid), _claim(result, "backup_age", sid)
+    if result is None or not result.is_accepted or time is None or age is None:
+        return guest.missing("No accepted drill has taken it over.", QUICK)
     if stale := site.stale.get(result):
-        return NeededProof(required(MISSING, f"Its last drill no longer counts. {stale}"), QUICK)
-    if any(claim and claim["verdict"] != "accepted" for claim in claims):
-        return NeededProof(required(UNPROVABLE, "It missed an objective, and the inventory makes that only a warning."))
-    for finding in map(Finding.from_json, result.test["findings"]):
+        return guest.missing(f"Its last drill no longer counts. {stale}", QUICK)
+    if {time.outcome, age.outcome} != {Outcome.ACCEPTED}:
+        why = "It missed an objective, and the inventory makes that only a warning."
+        return guest.unprovable(why, "Remove the cause, or agree on another limit in `objectives`.", retry=QUICK)
+    for finding in result.findings:
         if finding.subject == sid and finding.code in _PARTLY_SHOWN:
-            return NeededProof(required(UNPROVABLE, explained(finding)))
-    return NeededProof(required(PROVEN), since=result.run)
+            return guest.ruled_out(finding, retry=QUICK)
+    return replace(guest.proven(result.run), proofs=(Proof.of(site, result, time),), retry=QUICK)
 
 
-def attestation(site: SiteRuns, needs: Sequence[NeededProof], until: date | None) -> str:
-    """Return the sentence above the signatures."""
-    model, requirements = site.inventory.model, [need.requirement for need in needs]
-    assert model.standby is not None
-    cluster = f"the {'simulated ' * site.inventory.simulated}cluster {model.cluster.name}"
-    if any(one.state == FAILED for one in requirements):
-        return f"I attest that {cluster} is not accepted as the standby for {model.standby.first_site}."
-    proven = sum(one.kind == GUEST and one.state == PROVEN for one in requirements)
-    shown = (
-        f"{cluster} has restored {proven} of {words.count(len(model.standby.guests), 'guest')} of "
-        f"{model.standby.first_site} within the RTO and RPO"
-    )
-    if not all(one.is_settled for one in requirements):
-        return f"I attest that this acceptance is not complete: so far {shown}."
-    excepted = [called(one) for one in requirements if one.state == EXCEPTED]
-    without_proof = f"; I accept {in_a_row(excepted)} without proof" if excepted else ""
-    end = f"until {until.isoformat()}, but no longer than " if until else ""
-    return (
-        f"I attest that {shown}{without_proof}; DNS, routing and the way back are not proven; this holds {end}until a "
-        "node is updated, added or removed."
-    )
+def attestation(status: Status) -> str:
+    """Return the sentences above the signatures."""
+    standby, cluster = status.evidence.inventory.model.standby, cluster_of(status.evidence)
+    assert standby is not None
+    if status.having(State.FAILED):
+        return f"I attest that {cluster} is not accepted as the standby for {standby.first_site}."
+    guests = f"{len(status.having(State.PROVEN))} of {words.count(len(standby.guests), 'guest')}"
+    shown = f"It has restored {guests} of {standby.first_site} within the RTO and RPO."
+    if not status.is_complete:
+        return f"I attest that the acceptance of {cluster} is not complete. {shown}"
+    first = f"I attest that {cluster} is accepted as the standby for {standby.first_site}."
+    return words.joined(first, shown, "DNS, routing and the way back are not proven.", *closing(status))
 
 
-def as_json(site: SiteRuns) -> dict[str, Any]:
+def as_json(site: Evidence) -> dict[str, Any]:
     """Return the object ``standby`` of acceptance.json."""
     standby = site.inventory.model.standby
     assert standby is not None
@@ -111,15 +93,15 @@ def as_json(site: SiteRuns) -> dict[str, Any]:
     for sid, guest in standby.guests.items():
         result = _newest(site, guest.tier)
         claims = {"rpo": _claim(result, "backup_age", sid), "rto": _claim(result, "takeover_time", sid)}
-        stamp: Mapping[str, Any] = result.run.stamp() if result else {"run": None, "at": None}
-        listed.append({"guest": sid, "tier": guest.tier, **claims, **stamp})
+        stored = {key: claim.stored if claim else None for key, claim in claims.items()}
+        listed.append({"guest": sid, "tier": guest.tier, **stored, **stamp(result.run if result else None)})
     return {"first_site": standby.first_site, "guests": listed, "unproven": UNPROVEN}
 
 
-def rows(record: Mapping[str, Any]) -> Iterator[list[str]]:
+def rows(record: Record) -> Iterator[list[str]]:
     """Yield the cells for ``COLUMNS``; nothing if the record isn't a standby's."""
-    states = {one.id: one.state for one in Completeness.from_json(record["completeness"]).of(GUEST)}
-    for row in (record.get("standby") or {}).get("guests", ()):
+    states = {guest.id: guest.state for guest in record.completeness.of(Kind.GUEST)}
+    for row in (record.standby or {}).get("guests", ()):
         when = f"{row['at'][:10]} {row['run']}" if row["run"] else ""
         guest = f"{row['guest']}\ntier {row['tier']}"
         yield [guest, results.word(states[row["guest"]]), _figure(row["rpo"]), _figure(row["rto"]), when]
@@ -131,8 +113,9 @@ def _figure(claim: Mapping[str, Any] | None) -> str:
     return f"{figures.figure(claim)}\n{figures.objective(claim)}"
 
 
-def headline(record: Mapping[str, Any], progress: Completeness) -> str:
+def headline(record: Record) -> str:
     """Return the first sentence of a standby's record in which nothing has failed."""
-    proven, every = progress.count(GUEST)
-    site = record["standby"]["first_site"]
+    assert record.standby is not None
+    proven, every = record.completeness.count(Kind.GUEST)
+    site = record.standby["first_site"]
     return f"The standby has taken over {proven} of {words.count(every, 'guest')} of {site} in time."

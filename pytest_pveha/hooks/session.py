@@ -12,6 +12,7 @@ from typing import Any, NoReturn
 
 import pytest
 
+from pytest_pveha.acceptance.overview import list_site
 from pytest_pveha.acceptance.repetition import DueRun, why_due
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import Interrupted, PvehaError, SiteError, Unrecorded
@@ -28,7 +29,6 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.consent import consent_refusal, purpose_refusal, unnamed_purpose
 from pytest_pveha.judge.verdict import Verdict
 from pytest_pveha.observe.site_facts.renewals import expiring, unknown_certificates
-from pytest_pveha.results.overview.index import list_site
 from pytest_pveha.results.report.plan import not_granted
 from pytest_pveha.results.report.summary import summarise
 from pytest_pveha.results.report.terminal import summary_lines
@@ -212,6 +212,8 @@ class RunSession:
                 f"nothing was touched, because another run would only repeat the last ones. {due.given_up[0]} Correct "
                 "the cause that `pveha acceptance` names, and run once without --if-due",
             )
+        if due.waiting:
+            self._not_proven(inventory, f"nothing was touched, because this run can't help. {due.waiting[0]}")
         if present.unchecked:
             self._not_proven(inventory, f"can't tell whether a run is due. {' '.join(present.unchecked)}")
         self._progress.prose(f"site {inventory.name}: nothing is due, and nothing was touched")

@@ -6,7 +6,7 @@ copies of released suites, and in released verdicts.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -16,7 +16,9 @@ from pytest_pveha.terms import figures, verdicts
 
 NOT_TESTED: Final = "not tested"
 RESTORE: Final = "backup/test_restore.py::test_restored_beside_itself"
+WITHOUT_ITS_FAULT: Final = "a test of that name has passed without the fault; use the suites that pytest-pveha brings"
 
+_POWER_CUTS: Final = ("power-cut", "mains-cut", "isolation")
 _MIGRATION: Final = "nodes/test_clean_reboot.py::test_guests_move_before_a_reboot"
 _REBUILD: Final = "storage/test_osd_failure.py::test_rebuild_starts"
 _OF_A_REBUILD: Final = ("rebuilt", "rebuild_time", "estimated_rebuild_time")
@@ -35,10 +37,23 @@ class Classic:
     """Any of these shows it. The preset ``quick`` takes the first that applies to the site."""
     measures: tuple[str, ...]
     """The main figure is the first of these that was measured. Its claim has the objective."""
+    faults: tuple[str, ...]
+    """One of these must have taken effect. The name of a test proves nothing."""
     related: tuple[str, ...] = ()
     """Tests of the same kind of fault. They can fail it, but can't show it."""
     besides: tuple[str, ...] = ()
     """Related tests that the preset takes too, because the result has a caveat without them."""
+
+    @property
+    def companions(self) -> list[str]:
+        """The related tests that the preset has too. The other related ones are given as whole files."""
+        return [path for path in (*self.related, *self.besides) if "::" in path]
+
+    def is_shown_by(self, test: str) -> bool:
+        return any(is_named(path, test) for path in self.tests)
+
+    def is_in_preset(self, test: str) -> bool:
+        return any(is_named(path, test) for path in (*self.tests, *self.companions))
 
 
 CLASSICS: Final = (
@@ -47,6 +62,7 @@ CLASSICS: Final = (
         "Clean reboot and migration",
         ("nodes/test_clean_reboot.py::test_clean_reboot",),
         ("downtime", "time_after_return"),
+        ("clean-reboot",),
         (_MIGRATION,),
     ),
     Classic(
@@ -54,6 +70,7 @@ CLASSICS: Final = (
         "Power cut",
         ("nodes/test_power_loss.py::test_power_loss_of_one_node",),
         ("recovery_time",),
+        _POWER_CUTS,
         ("nodes/test_physical_power_cut.py",),
     ),
     Classic(
@@ -65,6 +82,7 @@ CLASSICS: Final = (
             "quorum/test_partition.py::test_even_split_has_one_winner",
         ),
         ("recovery_time", "both_quorate"),
+        ("partition",),
         ("quorum/test_partition.py", "quorum/test_link_loss.py", "quorum/test_bond_member.py"),
     ),
     Classic(
@@ -72,6 +90,7 @@ CLASSICS: Final = (
         "Ceph OSD failure",
         ("storage/test_osd_failure.py::test_killed_osd_comes_back",),
         ("write_stall", "unserved"),
+        ("osd-killed",),
         ("storage/test_osd_failure.py",),
         besides=(_REBUILD,),
     ),
@@ -80,10 +99,24 @@ CLASSICS: Final = (
         "Restore from backup",
         (RESTORE,),
         ("restore_time",),
+        ("guest-restored",),
         ("backup/test_restore.py",),
     ),
-    Classic("failback", "Failover and failback", ("nodes/test_failback.py::test_failback",), ("recovery_time",)),
+    Classic(
+        "failback", "Failover and failback", ("nodes/test_failback.py::test_failback",), ("recovery_time",), _POWER_CUTS
+    ),
 )
+
+
+def named_like(test: str) -> Classic | None:
+    """Return the classic test that a test with this id is meant to show."""
+    return next((classic for classic in CLASSICS if classic.is_shown_by(test)), None)
+
+
+def lacks_its_fault(test: str, faults: Collection[str]) -> bool:
+    """Return whether a test has the name of a classic one, and that one's fault isn't among these."""
+    classic = named_like(test)
+    return classic is not None and set(classic.faults).isdisjoint(faults)
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,6 +158,15 @@ def results(tests: Iterable[Mapping[str, Any]]) -> tuple[ClassicOutcome, ...]:
     """Return the six results by these tests of verdict.json, which may be of several runs and any version."""
     given = list(tests)
     return tuple(_result(classic, given) for classic in CLASSICS)
+
+
+def of_run(verdict: Mapping[str, Any]) -> tuple[ClassicOutcome, ...]:
+    """Return the six results of one verdict.json. Its coverage map, if it has one, tells which faults it injected."""
+    cells, tests = (verdict.get("coverage") or {}).get("cells"), verdict["tests"]
+    if cells:
+        faults = {cell["fault"] for cell in cells if cell["here"]}
+        tests = [test for test in tests if test["verdict"] != "accepted" or not lacks_its_fault(test["id"], faults)]
+    return results(tests)
 
 
 def _result(classic: Classic, tests: Sequence[Mapping[str, Any]]) -> ClassicOutcome:

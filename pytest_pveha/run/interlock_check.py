@@ -17,6 +17,7 @@ from pytest_pveha.readiness.check import Check
 from pytest_pveha.run.gate import site_terms
 from pytest_pveha.terms.finding import Finding, carrying, define, in_words
 
+INTERLOCK = "interlock"
 TITLE = "The interlock allows faults"
 
 WILL_REFUSE = define(
@@ -52,7 +53,7 @@ def interlock_check(inventory: InventoryFile) -> Check:
         # the check ``capacity`` warns of a guest without a failover
         return answer_of([one for one in dict.fromkeys(found) if one.code != NO_NODE.name], consented=consented)
 
-    return Check("interlock", TITLE, "Run “pveha plan” to see which tests would be refused", ask)
+    return Check(INTERLOCK, TITLE, "Run “pveha plan” to see which tests would be refused", ask)
 
 
 def answer_of(objections: Sequence[Finding], *, consented: bool) -> Answer:

@@ -1,26 +1,65 @@
-"""What run folders can't tell about a site: its present nodes, versions and HA guests, and runs made elsewhere."""
+"""Reads the site as it is now: its readiness checks, nodes, versions, settings, HA guests, and runs made elsewhere."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
-from typing import Any
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import asdict, dataclass, field, replace
+from typing import Any, Final
 
-from pytest_pveha.errors import PvehaError, SiteError
+from pytest_pveha.errors import CantTell, NotMet, PvehaError, SiteError
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.judge import recorded
+from pytest_pveha.observe.condition import ask, wait_until
+from pytest_pveha.observe.ha import nobody_moves
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.guest_systems import guest_systems, identities
 from pytest_pveha.observe.site_facts.renewals import renewals
-from pytest_pveha.observe.state import software
+from pytest_pveha.observe.state import configuration, settings, software
 from pytest_pveha.observe.watchers.agents import lacks_agent
 from pytest_pveha.passes import in_parallel, one_pass
-from pytest_pveha.record.kinds import GuestOutlook, RecoveryTimes
+from pytest_pveha.readiness import organisation
+from pytest_pveha.readiness.check import REGISTERED, CheckResult
+from pytest_pveha.readiness.checks import blocking_checks
+from pytest_pveha.readiness.silent import each_node_asked
+from pytest_pveha.record.kinds import GateCheck, GuestOutlook, RecoveryTimes
 from pytest_pveha.run import run_list
 from pytest_pveha.run.forecast.outlook import outlook
 from pytest_pveha.run.found_guests import is_test_guest, keeps_running, with_found_guests
+from pytest_pveha.run.interlock_check import INTERLOCK
 from pytest_pveha.run.read_only import visited
+from pytest_pveha.run.ready_checks import interlock_objections, other_checks, standby_checks
+from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.found_guests import Found, found_from_json, found_to_json
+from pytest_pveha.terms.left_out import WAIVED
+
+_ARRIVES: Final = 60.0
+"""Seconds to wait for guests that HA is moving."""
+_LIST_BACKUPS: Final = ("backups-recent", "standby-backup-old")
+
+
+@dataclass(frozen=True, slots=True)
+class CheckAnswer:
+    """What a readiness check has found."""
+
+    id: str
+    findings: tuple[Finding, ...] = ()
+    is_answered: bool = True
+    """False if it couldn't tell, or wasn't asked."""
+    blocks: bool = False
+    saw: str = ""
+
+    @classmethod
+    def of(cls, row: GateCheck) -> CheckAnswer:
+        if row.answer == recorded.NOT_THERE or any(finding.code == WAIVED.name for finding in row.findings):
+            return cls(row.id)
+        blocks = any(checks[row.id].blocks for checks in REGISTERED.values() if row.id in checks)
+        return cls(row.id, tuple(recorded.of_check(row)), row.answer in ("yes", "no"), blocks, row.saw)
+
+    @property
+    def has_listed_backups(self) -> bool:
+        return self.is_answered and self.id in _LIST_BACKUPS
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +77,7 @@ class HaGuest:
 
 @dataclass(frozen=True, slots=True)
 class PresentSite:
-    """The site now. What couldn't be read is empty."""
+    """One look at the site. What couldn't be read is empty."""
 
     nodes: frozenset[str] = frozenset()
     pve: Mapping[str, str] = field(default_factory=dict)
@@ -52,61 +91,137 @@ class PresentSite:
     """A warning for each token, consent or certificate that somebody must renew."""
     guests: Mapping[str, HaGuest] | None = None
     """By their ids; None if they weren't read."""
+    found: Found | None = None
+    """All guests, if the inventory selects them by rules."""
+    checks: Sequence[CheckAnswer] = ()
+    settings: Mapping[str, str] = field(default_factory=dict)
+    configuration: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
+    """These two are as in a snapshot."""
+    after: str | None = None
+    """For a look that was kept: the folder of the site's newest run at that time."""
+
+    @property
+    def is_live(self) -> bool:
+        """Whether the site was read just now."""
+        return bool(self.nodes or self.pve) and self.after is None
+
+    def is_newer_than(self, folder: str) -> bool:
+        return self.after is None or self.after >= folder
+
+    def to_json(self) -> dict[str, Any]:
+        return {
+            "nodes": sorted(self.nodes),
+            "runs": [asdict(run) for run in self.runs],
+            "guests": self.guests and {sid: asdict(guest) for sid, guest in self.guests.items()},
+            "found": found_to_json(self.found),
+            "checks": [asdict(check) for check in self.checks],
+            **{key: getattr(self, key) for key in ("pve", "software", "settings", "configuration", "after")},
+        }
+
+    @classmethod
+    def from_json(cls, data: Mapping[str, Any]) -> PresentSite:
+        """Return what ``to_json`` described. Raises LookupError, TypeError or AttributeError for anything else."""
+        guests, checks = {}, []
+        for sid, row in (data["guests"] or {}).items():
+            guests[sid] = HaGuest(**{**row, "outlook": row["outlook"] and GuestOutlook.from_json(row["outlook"])})
+        for row in data["checks"]:
+            checks.append(CheckAnswer(**{**row, "findings": tuple(map(Finding.from_json, row["findings"]))}))
+        return cls(
+            nodes=frozenset(data["nodes"]),
+            pve={**data["pve"]},
+            software={**data["software"]},
+            runs=[run_list.ListedRun(**row) for row in data["runs"]],
+            guests=None if data["guests"] is None else guests,
+            found=found_from_json(data["found"]),
+            checks=checks,
+            settings={**data["settings"]},
+            configuration={**data["configuration"]},
+            after=str(data["after"]),
+        )
 
 
 def look(inventory: InventoryFile) -> PresentSite:
     """Read the site, as far as it responds."""
     try:
-        with visited(inventory, probes=False) as site:
-            return _read(inventory, site)
+        inventory = with_found_guests(inventory)
+        with visited(inventory) as site:
+            return read_site(inventory, site)
     except PvehaError as error:
         return unseen(inventory, str(error))
 
 
 def unseen(inventory: InventoryFile, why: str) -> PresentSite:
     """Return what is known without a connection."""
-    sentence = f"Updates, new nodes and other machines' runs weren't checked, because the cluster wasn't read ({why})."
+    sentence = f"Readiness, updates and other machines' runs weren't checked, because the cluster wasn't read ({why})."
     return PresentSite(runs=run_list.on_this_machine(inventory), unchecked=[sentence])
 
 
-def with_present_guests(inventory: InventoryFile, present: PresentSite) -> tuple[InventoryFile, PresentSite]:
-    """Apply the inventory's rules to the guests as they are now, because a new tag or pool may mean another RTO.
-
-    If they can't be read, the inventory stays as it is, and ``unchecked`` says so.
-    """
-    if present.guests is None:
-        return inventory, present
-    try:
-        return with_found_guests(inventory), present
-    except PvehaError as error:
-        sentence = f"The guests' tiers weren't checked, because their tags and pools couldn't be read ({error})."
-        return inventory, replace(present, unchecked=[*present.unchecked, sentence])
-
-
-def _read(inventory: InventoryFile, site: Site) -> PresentSite:
-    members = site.cluster.membership()
+def read_site(inventory: InventoryFile, site: Site) -> PresentSite:
+    """Read a connected site. The inventory must have the guests that its rules select. Raises SiteError."""
+    members, observer = site.cluster.membership(), Observer(site, lambda kind, data: None)
     if members.cluster != inventory.model.cluster.name:
         return unseen(inventory, f"the site responds as cluster {members.cluster}")
+    online = [node for node, is_online in members.online.items() if is_online]
     runs, unchecked = run_list.on_this_machine(inventory), []
     try:
         runs += run_list.on_the_cluster(site)
     except SiteError as error:
         unchecked.append(f"Other machines' runs weren't checked, because the cluster's list wasn't read ({error}).")
-    installed = software.read(Observer(site, lambda kind, data: None))
+    installed = software.read(observer)
     if silent := sorted(members.online.keys() - installed.keys()):
         unchecked.append(f"Updates weren't checked on {', '.join(silent)}, because the versions couldn't be read.")
-    guests = None
+    guests, work = None, ""
     try:
         if site.cluster.proxmox:
-            away = sorted({node for node, up in members.online.items() if not up} | site.cluster.manager().maintenance)
-            if away:  # a forecast would describe that, and not the guests
-                why = f"a node is down or in maintenance ({', '.join(away)})"
-                unchecked.append(f"Changes of HA guests weren't checked, because {why}.")
-            guests = _ha_guests(inventory, site, with_outlooks=not away)
+            work = _work_in_progress(observer)
+            # without a node, a forecast would describe that, and not the guests
+            guests = _ha_guests(inventory, site, with_outlooks=not work and len(online) == len(members.online))
     except SiteError as error:
         unchecked.append(f"New HA guests weren't checked, because the guests couldn't be read ({error}).")
-    nodes, listed = frozenset(members.online), run_list.merged(runs)
-    return PresentSite(nodes, site.versions(), installed, listed, unchecked, renewals(inventory, site), guests)
+    if work:
+        unchecked.append(f"Changes of HA guests and a part of the readiness weren't checked, because {work}.")
+    with each_node_asked(observer):
+        return PresentSite(
+            nodes=frozenset(members.online),
+            pve=site.versions(),
+            software=installed,
+            runs=run_list.merged(runs),
+            unchecked=unchecked,
+            renewals=renewals(inventory, site),
+            guests=guests,
+            found=inventory.found,
+            checks=list(_checks(inventory, observer, is_at_rest=not work)),
+            settings=settings.of_the_cluster(observer),
+            configuration=configuration.read(observer, [node for node in online if node in site.nodes.names]),
+        )
+
+
+def _work_in_progress(observer: Observer) -> str:
+    """Return the passing condition under which a healthy site fails some checks, as a clause; empty without one."""
+    if nodes := sorted(observer.site.cluster.manager().maintenance):
+        return f"a node is in maintenance ({', '.join(nodes)})"
+    try:
+        wait_until(nobody_moves(), _ARRIVES, observer)
+    except (NotMet, CantTell):
+        if any(row.lock == "migrate" for row in observer.site.cluster.guests().values()):
+            return "a guest is migrating"
+    return ""
+
+
+def _checks(inventory: InventoryFile, observer: Observer, *, is_at_rest: bool) -> Iterator[CheckAnswer]:
+    for result in (*blocking_checks(observer), *other_checks(inventory, observer, interlock=False)):
+        answer = CheckAnswer.of(result.row)
+        if is_at_rest or (answer.is_answered and not result.check.needs_every_node):
+            yield answer
+        else:
+            yield CheckAnswer(answer.id, is_answered=False)
+    for result in standby_checks(inventory, observer):
+        yield replace(CheckAnswer.of(result.row), blocks=True)
+    objections = interlock_objections(inventory, observer) if is_at_rest else None
+    yield CheckAnswer(INTERLOCK, objections or (), is_answered=objections is not None)
+    for check in (organisation.fence_network(inventory), organisation.runbook(inventory)):
+        if not isinstance(check, str):
+            yield CheckAnswer.of(CheckResult(check, ask(check.ask, observer)).row)
 
 
 def _ha_guests(inventory: InventoryFile, site: Site, *, with_outlooks: bool) -> dict[str, HaGuest]:

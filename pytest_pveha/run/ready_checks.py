@@ -10,6 +10,7 @@ from collections.abc import Iterator
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PreflightRefused, UsageError
+from pytest_pveha.faults.safety.objections.codes import ObjectionKind, cause_of
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.rooms import room_count
@@ -20,7 +21,9 @@ from pytest_pveha.readiness.ceph import failure_domain, networks
 from pytest_pveha.readiness.check import PARTS, Check, CheckResult
 from pytest_pveha.readiness.checks import checks_about
 from pytest_pveha.readiness.outage import after_outage
+from pytest_pveha.readiness.standby import checks_of
 from pytest_pveha.run.interlock_check import interlock_check
+from pytest_pveha.terms.finding import Finding, carried_by
 from pytest_pveha.terms.left_out import WAIVED
 
 _READINESS, _CEPH = "readiness/test_readiness.py::test_", "readiness/test_ceph_readiness.py::test_"
@@ -68,6 +71,27 @@ def other_checks(inventory: InventoryFile, observer: Observer, *, interlock: boo
         if not check.blocks and (interlock or test != _INTERLOCK)
     ]
     return [result for result in results if result.answer.verdict != "not_there"]
+
+
+def interlock_objections(inventory: InventoryFile, observer: Observer) -> tuple[Finding, ...] | None:
+    """Return the interlock's lasting objections to the loss of a node; None if it can't tell."""
+    check = interlock_check(inventory)
+    if inventory.model.standby is not None or _waived(inventory, _INTERLOCK, check):
+        return ()
+    try:
+        return None if ask(check.ask, observer).verdict == "cant_tell" else ()
+    except PreflightRefused as refusal:
+        return tuple(finding for finding in carried_by(refusal) if cause_of(finding) is ObjectionKind.SITE) or None
+    except UsageError:
+        return None
+
+
+def standby_checks(inventory: InventoryFile, observer: Observer) -> Iterator[CheckResult]:
+    """Ask the checks of a standby; none on any other site."""
+    model = inventory.model
+    for tier in model.standby.tiers if model.standby else ():
+        for check in checks_of(observer.site, model.objectives, tier):
+            yield CheckResult(check, ask(check.ask, observer))
 
 
 def _answer(check: Check, observer: Observer) -> Answer:

@@ -1,43 +1,52 @@
 """What a complete acceptance needs, how far a site has come, and what to do next.
 
-``acceptance/completeness.py`` decides this from the site's runs. Rules: docs/how-to/sign-an-acceptance.md.
+``acceptance/requirements.py`` decides this from the site's runs. Rules: docs/reference/what-counts.md.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass
-from typing import Any, Final
+from enum import StrEnum
+from typing import Any
 
-TEST: Final = "test"
-"""One of the classic tests."""
-NODE: Final = "node"
-GUEST: Final = "guest"
-OTHER: Final = "other"
-"""Any other test or step that ran and wasn't accepted."""
 
-PROVEN: Final = "proven"
-MISSING: Final = "not proven yet"
-FAILED: Final = "failed"
-UNPROVABLE: Final = "can't be proven here"
-EXCEPTED: Final = "accepted without proof"
+class Kind(StrEnum):
+    TEST = "test"
+    """One of the classic tests."""
+    NODE = "node"
+    GUEST = "guest"
+    OTHER = "other"
+    """Anything else that speaks against the site: its readiness, or a test or step that wasn't accepted."""
+
+
+class State(StrEnum):
+    PROVEN = "proven"
+    MISSING = "not proven yet"
+    FAILED = "failed"
+    UNPROVABLE = "can't be proven here"
+    EXCEPTED = "accepted without proof"
 
 
 @dataclass(frozen=True, slots=True)
 class AcceptanceCriterion:
     """One thing that a complete acceptance needs."""
 
-    kind: str
+    kind: Kind
     id: str
     """Such as ``power-cut``, ``pve2`` or ``vm:100``."""
     name: str
-    state: str
+    state: State
     why: str = ""
     """Whole sentences. If it is proven, they name the limits of that proof."""
 
+    @classmethod
+    def from_json(cls, row: Mapping[str, Any]) -> AcceptanceCriterion:
+        return cls(Kind(row["kind"]), row["id"], row["name"], State(row["state"]), row["why"])
+
     @property
     def is_settled(self) -> bool:
-        return self.state in (PROVEN, EXCEPTED)
+        return self.state in (State.PROVEN, State.EXCEPTED)
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,31 +65,31 @@ class Completeness:
     steps: tuple[NextStep, ...]
     """In their order; none if the acceptance is complete."""
     attestation: str
-    """The sentence above the signatures."""
+    """The sentences above the signatures."""
     until: str | None = None
-    """The last day on which a complete acceptance holds; None if only an update ends it."""
+    """The last day on which a complete acceptance holds; None if nothing is proven."""
 
     @property
     def is_complete(self) -> bool:
-        return bool(self.requirements) and all(one.is_settled for one in self.requirements)
+        return bool(self.requirements) and all(criterion.is_settled for criterion in self.requirements)
 
     @property
     def open(self) -> list[AcceptanceCriterion]:
         """The requirements without a proof, also those that the signer accepts."""
-        return [one for one in self.requirements if one.state != PROVEN]
+        return [criterion for criterion in self.requirements if criterion.state is not State.PROVEN]
 
-    def of(self, kind: str) -> list[AcceptanceCriterion]:
-        return [one for one in self.requirements if one.kind == kind]
+    def of(self, kind: Kind) -> list[AcceptanceCriterion]:
+        return [criterion for criterion in self.requirements if criterion.kind == kind]
 
-    def count(self, kind: str) -> tuple[int, int]:
+    def count(self, kind: Kind) -> tuple[int, int]:
         """Return how many requirements of that kind are proven, and how many there are."""
-        states = [one.state for one in self.of(kind)]
-        return states.count(PROVEN), len(states)
+        states = [criterion.state for criterion in self.of(kind)]
+        return states.count(State.PROVEN), len(states)
 
     def to_json(self) -> dict[str, Any]:
         return {
             "complete": self.is_complete,
-            "requirements": [asdict(one) for one in self.requirements],
+            "requirements": [asdict(criterion) for criterion in self.requirements],
             "steps": [{"text": step.text, "commands": list(step.commands)} for step in self.steps],
             "attestation": self.attestation,
             "until": self.until,
@@ -89,7 +98,7 @@ class Completeness:
     @classmethod
     def from_json(cls, data: Mapping[str, Any]) -> Completeness:
         return cls(
-            tuple(AcceptanceCriterion(**row) for row in data["requirements"]),
+            tuple(map(AcceptanceCriterion.from_json, data["requirements"])),
             tuple(NextStep(row["text"], tuple(row["commands"])) for row in data["steps"]),
             data["attestation"],
             data["until"],

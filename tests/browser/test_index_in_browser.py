@@ -7,9 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.results.overview.due import DueFaults
 from pytest_pveha.results.overview.index import INDEX, write_index
-from pytest_pveha.results.overview.site import DeclaredSite, RunSummary, SiteStatus
+from pytest_pveha.results.overview.site import DeclaredSite, DueFaults, RunSummary, SiteStatus
 from tests.browser.browser import Browser
 from tests.browser.test_in_browser import AXE, CUT_OFF
 

@@ -62,8 +62,8 @@ def test_prometheus_reads_the_metrics(tmp_path: Path) -> None:
     at = (now - timedelta(days=3)).isoformat()
     run = RunSummary("r1", "f", at, "rejected", {"Recovery after losing a node": 157.4})
     sites = [
-        SiteStatus(DeclaredSite("berlin", "c", False, None), run, (run,), at, 7, 12),
-        SiteStatus(DeclaredSite("new", "c", False, None)),
+        SiteStatus(DeclaredSite("berlin", "c", False, 90 * 86400), run, (run,), at, 7, 12),
+        SiteStatus(DeclaredSite("new", "c", False, 90 * 86400)),
     ]
     textfiles = tmp_path / "textfiles"
     textfiles.mkdir()

@@ -70,7 +70,7 @@ ALLOWED: dict[str, set[str]] = {
     "history": {"record", "judge", "evidence"},
     "forecast": {"handles", "failover", "observe", "record", "history"},
     "comparison": {"judge", "history", "report"},
-    "overview": {"inventory", "observe", "judge", "evidence", "report", "history", "comparison"},
+    "overview": {"inventory", "evidence", "report"},
     "scenario": {*FIELD, "moves", "readiness", "faults", "healing", "judge"},
     "selection": {"inventory", "faults", "judge", "history", "scenario"},
     "run": {
@@ -87,7 +87,10 @@ ALLOWED: dict[str, set[str]] = {
     },
     "runbook": {"inventory", "handles", "failover", "observe", "readiness", "forecast", "history"},
     "incident": {"inventory", "handles", "observe", "forecast", "evidence", "report", "run", "__init__"},
-    "acceptance": {*RESULTS, "inventory", "record", "overview", "scenario", "selection", "run", "build", "__init__"},
+    "acceptance": {
+        *RESULTS, "inventory", "record", "observe", "readiness", "faults", "overview", "scenario", "selection", "run",
+        "build", "__init__",
+    },
     "update": {*FIELD, "faults", "moves", "healing", "scenario", "selection", "run", "planning", "readiness", "trials"},
     "event": {"faults", "scenario", "selection", "run"},
     "events": {"event", "handles", "observe", "faults", "scenario"},

@@ -22,9 +22,8 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = commands.add_parser(
         "due",
         help="list what must be tested again, when and why",
-        description="Lists for each site what must be tested again: because the promised interval has passed, because "
-        "Proxmox VE was updated or the configuration changed since the last proof, or because the last test wasn't "
-        "accepted. Reads run folders and connects to nothing, so it knows the site as the newest run found it. "
+        description="Lists for each site what its acceptance lacks, and when its proofs expire, by the same rules as "
+        "`pveha acceptance`. Connects to nothing, so it knows the site as the last run, record or job found it. "
         "Exit code 0: nothing is due; 1: something is; 4: an inventory can't be used.",
     )
     add_sites(parser)
@@ -37,14 +36,14 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Print what is due; return the exit code."""
+    from pytest_pveha.acceptance.overview import standing
     from pytest_pveha.clock import LiveClock
     from pytest_pveha.results.overview.calendar import calendar
-    from pytest_pveha.results.overview.site import DeclaredSite, standing
 
     now = datetime.fromisoformat(LiveClock().now().iso())
     until = now + timedelta(seconds=_seconds(options.within))
     sites, whole = load_sites(options.sites)
-    standings = [standing(options.reports, DeclaredSite.by(site)) for site in sites]
+    standings = [standing(options.reports, site, now) for site in sites]
     for status in standings:
         for line in lines(status, until):
             say(line)
@@ -69,12 +68,10 @@ def lines(standing: SiteStatus, until: datetime) -> list[str]:
         rows.append(f"DUE         {site}")
     elif standing.next_due is not None:
         rows.append(f"OK          {site}: next test due on {_day(standing.next_due)}")
-    else:
-        rows.append(f"OK          {site}: no next date, because the inventory has no organisation block")
     for test in standing.due:
         rows.append(f"  {_day(test.moment)}  {', '.join(test.faults)}: {test.why}")
     if standing.uncounted:
-        rows.append(f"  {standing.uncounted} run folders don't count: changed, never sealed, or of another cluster")
+        rows.append(f"  {standing.uncounted} runs don't count: missing, changed, never sealed, or of another cluster")
     if standing.extended:
         rows.append(f"  runs that count as far as they were sealed, without a later heal's lines: {standing.extended}")
     return rows

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-from datetime import datetime
 from pathlib import Path
 
 from pytest_pveha.cli.sites import add_sites, load_sites
@@ -29,8 +28,8 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Write the file; return the exit code."""
+    from pytest_pveha.acceptance.overview import standing
     from pytest_pveha.clock import LiveClock
-    from pytest_pveha.results.overview.site import DeclaredSite, standing
 
     try:
         from pytest_pveha.results.overview.metrics import write_metrics
@@ -39,9 +38,10 @@ def run(options: argparse.Namespace) -> int:
     if options.output.suffix != ".prom":
         raise UsageError(f"--output {options.output}: the collector only reads files that end in .prom")
     sites, whole = load_sites(options.sites)
-    standings = [standing(options.reports, DeclaredSite.by(site)) for site in sites]
+    now = LiveClock().utc()
+    standings = [standing(options.reports, site, now) for site in sites]
     try:
-        write_metrics(options.output, standings, datetime.fromisoformat(LiveClock().now().iso()))
+        write_metrics(options.output, standings, now)
     except OSError as error:
         raise UsageError(f"--output {options.output}: {error.strerror}") from None
     return 0 if whole else UNUSABLE

@@ -31,13 +31,13 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Print a line for each site; return the exit code."""
+    from pytest_pveha.acceptance.overview import standing
     from pytest_pveha.clock import LiveClock
     from pytest_pveha.results.overview.index import known_sites, write_index
-    from pytest_pveha.results.overview.site import DeclaredSite, standing
 
     now = datetime.fromisoformat(LiveClock().now().iso())
     sites, whole = load_sites(options.sites)
-    standings = [standing(options.reports, DeclaredSite.by(site)) for site in sites]
+    standings = [standing(options.reports, site, now) for site in sites]
     shown = standings if options.sites else known_sites(options.reports)
     if not shown and whole:
         say(f"no run has written its results to {options.reports} yet")

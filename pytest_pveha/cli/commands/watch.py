@@ -156,8 +156,8 @@ def _provable(inventory: InventoryFile, reports: Path) -> list[dict[str, Any]]:
 
 def _seal(opened: Run, evidence: ResultFiles, verdict: Verdict) -> list[str]:
     """Write and seal the reports. Return the lines for the terminal."""
+    from pytest_pveha.acceptance.overview import list_site
     from pytest_pveha.clock import LiveClock
-    from pytest_pveha.results.overview.index import list_site
     from pytest_pveha.results.report.terminal import summary_lines
 
     environment = evidence.write(opened, verdict, LiveClock().now().iso())

@@ -78,7 +78,7 @@ def _configuration(before: Mapping[str, Any], now: Mapping[str, Any]) -> list[st
             rows.append(f"configuration: {part} is {'new' if part not in old else 'gone'}")
             continue
         was, is_ = mapping(old[part]), mapping(new[part])
-        items = [item for item in {*was, *is_} if _differs(was.get(item), is_.get(item))]
+        items = [item for item in {*was, *is_} if digests_differ(was.get(item), is_.get(item))]
         if part == RESOURCES:
             items = [item for item in items if not same_resource(str(was.get(item)), str(is_.get(item)))]
         if items:
@@ -86,7 +86,7 @@ def _configuration(before: Mapping[str, Any], now: Mapping[str, Any]) -> list[st
     return _short(rows, "configuration")
 
 
-def _differs(was: object, now: object) -> bool:
+def digests_differ(was: object, now: object) -> bool:
     """Whether an item's digests show a change. One that leaves out a secret can't be compared with a whole one."""
     if was is None or now is None:
         return True

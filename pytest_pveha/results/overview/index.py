@@ -16,11 +16,8 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import PvehaError
-from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.record.evidence.manifest import RECORDS
-from pytest_pveha.results.overview.site import DeclaredSite, RunSummary, SiteStatus, standing
+from pytest_pveha.results.overview.site import RunSummary, SiteStatus
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.badges import WORST_FIRST, Badge, of_run
 from pytest_pveha.results.report.html import STYLE, style, templates
@@ -48,16 +45,6 @@ def write_index(reports: Path, standings: Sequence[SiteStatus], now: datetime) -
         write_whole(reports / STYLE, style().encode(), 0o600)
         write_whole(reports / INDEX, page(known, now, reports).encode("utf-8", "replace"), 0o600)
     return reports / INDEX
-
-
-def list_site(reports: Path, inventory: InventoryFile) -> list[str]:
-    """Update the page after a run of this site. Return a line for the terminal if that failed: it spoils no run."""
-    now = datetime.fromisoformat(LiveClock().now().iso())
-    try:
-        write_index(reports, [standing(reports, DeclaredSite.by(inventory))], now)
-    except (OSError, ValueError, LookupError, TypeError, PvehaError) as error:
-        return [f"{reports / INDEX} was not updated: {error}"]
-    return []
 
 
 def known_sites(reports: Path) -> list[SiteStatus]:
@@ -116,7 +103,7 @@ def changes(standing: SiteStatus) -> list[str]:
 
 
 def _some(faults: Sequence[str]) -> str:
-    return ", ".join(faults) if len(faults) <= _MOST_NAMED else f"{len(faults)} faults"
+    return ", ".join(faults) if len(faults) <= _MOST_NAMED else f"{len(faults)} requirements"
 
 
 def _run(site: str, run: RunSummary) -> dict[str, Any]:

@@ -1,34 +1,28 @@
-"""A site's status, from its sealed run folders: the last verdicts, what they proved, and what is due."""
+"""A site's row in the overview: its last verdicts, and what is due. ``acceptance/overview.py`` fills it."""
 
 from __future__ import annotations
 
-import json
-import re
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass, field, replace
+from dataclasses import asdict, dataclass, field
 from datetime import datetime
-from functools import cached_property
-from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.judge.records import dicts, integer, mapping, text
-from pytest_pveha.results.comparison.changes import opening
-from pytest_pveha.results.history import PastRun, history
-from pytest_pveha.results.history.software import software_of
-from pytest_pveha.results.overview.due import DueFaults, Proven, SiteState, due
-from pytest_pveha.results.report import coverage
-from pytest_pveha.results.report.compared import since
-from pytest_pveha.results.report.files import environment_of
-from pytest_pveha.results.report.key_figures import figures
-from pytest_pveha.results.report.summary import summarise
-from pytest_pveha.terms.updates import WATCH
-from pytest_pveha.terms.verdicts import WORST_FIRST
+from pytest_pveha.inventory.people import QUARTER
 
-MOST_RUNS: Final = 6
-"""How many destructive runs the trend has."""
 
-_STAMP: Final = re.compile(r"\d{8}T\d{6}Z(?=-)")
+@dataclass(frozen=True, slots=True)
+class DueFaults:
+    """Requirements that must be proven, all at the same time and for the same reason."""
+
+    faults: tuple[str, ...]
+    at: str
+    """When (ISO 8601, UTC). In the past, if it is overdue."""
+    why: str
+
+    @property
+    def moment(self) -> datetime:
+        return datetime.fromisoformat(self.at)
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,14 +32,14 @@ class DeclaredSite:
     site: str
     cluster: str
     simulated: bool
-    every: float | None
-    """The promised interval in seconds; None without an ``organisation`` block."""
+    every: float
+    """The seconds for which a proof holds."""
 
     @classmethod
     def by(cls, inventory: InventoryFile) -> DeclaredSite:
         """Return what this inventory says."""
         organisation, model = inventory.model.organisation, inventory.model
-        every = None if organisation is None else organisation.revalidate_every
+        every = QUARTER if organisation is None else organisation.revalidate_every
         return cls(model.site.name, model.cluster.name, inventory.simulated, every)
 
 
@@ -83,7 +77,7 @@ class SiteStatus:
     due: tuple[DueFaults, ...] = ()
     """What must be tested again, the most urgent first. Empty if nothing was ever tested."""
     uncounted: int = 0
-    """Number of run folders that don't count, because they were changed or never sealed."""
+    """Number of runs that don't count, because they are missing, were changed or never sealed."""
     extended: int = 0
     """Number of runs that count only as far as they were sealed, because a heal has extended their journal."""
 
@@ -94,7 +88,7 @@ class SiteStatus:
 
     @property
     def next_due(self) -> datetime | None:
-        """Return when the next test is due; None if the inventory names no interval, or nothing is proven."""
+        """Return when the next test is due; None if the site has no run."""
         return min((test.moment for test in self.due), default=None)
 
     def overdue(self, now: datetime) -> bool:
@@ -119,114 +113,3 @@ class SiteStatus:
             **{name: data[name] for name in ("proof", "proven", "provable", "uncounted")},
             extended=data.get("extended", 0),
         )
-
-
-def standing(reports: Path, declared: DeclaredSite) -> SiteStatus:
-    """Return the site's status, from the intact run folders in ``reports/SITE``."""
-    known = history(reports, declared.site, declared.cluster, simulated=declared.simulated)
-    runs = [IntactRun(reports / declared.site / entry.folder, entry.past) for entry in known.entries]
-    if not runs:
-        return SiteStatus(declared, uncounted=len(known.uncounted))
-    killed = [IntactRun(reports / declared.site / entry.folder, entry.past) for entry in known.killed]
-    newest, by_id = runs[-1], {folder.past.run: folder for folder in (*killed, *runs)}
-    proofs = _proofs(newest, by_id)
-    first_proof = min((folder.began for folder in proofs.values()), default=newest.began)
-    tested: list[IntactRun] = []
-    results: dict[str, tuple[str, str]] = {}
-    for folder in reversed(runs):
-        if len(tested) >= MOST_RUNS and folder.began < first_proof:
-            break
-        if folder.results and folder.verdict.get("scope") != WATCH:
-            tested.append(folder)
-        for fault, result in folder.results.items():
-            results.setdefault(fault, (result, folder.past.run))
-    counts = mapping(newest.verdict.get("coverage"))
-    return SiteStatus(
-        declared,
-        latest=newest.in_short(),
-        tested=tuple(folder.in_short(whole=folder is tested[0]) for folder in reversed(tested[:MOST_RUNS])),
-        proof=max((folder.began.isoformat() for folder in proofs.values()), default=None),
-        proven=integer(counts.get("proven")) or 0,
-        provable=integer(counts.get("of")) or 0,
-        due=tuple(
-            due(
-                [Proven(fault, folder.past.run, folder.began, folder.state) for fault, folder in proofs.items()],
-                {fault: f"{result} in run {run}" for fault, (result, run) in results.items() if result != "accepted"},
-                newest.state,
-                newest.began,
-                declared.every,
-            )
-        ),
-        uncounted=len(known.uncounted),
-        extended=sum(entry.appended > 0 for entry in known.entries),
-    )
-
-
-@dataclass(frozen=True, eq=False)
-class IntactRun:
-    """An intact run folder. Its files are read when they are needed."""
-
-    path: Path
-    past: PastRun
-
-    @property
-    def began(self) -> datetime:
-        """When the run began, from its folder's name, because a simulated site's journal has virtual times."""
-        stamp = _STAMP.match(self.path.name)
-        return datetime.fromisoformat(stamp[0] if stamp else self.past.at)
-
-    @cached_property
-    def verdict(self) -> Mapping[str, Any]:
-        return mapping(json.loads((self.path / "verdict.json").read_bytes()))
-
-    @cached_property
-    def cells(self) -> list[tuple[str, Mapping[str, Any]]]:
-        """The cells of the coverage map, each with the name of its fault and role."""
-        cells = dicts(mapping(self.verdict.get("coverage")).get("cells"))
-        return [(coverage.name(text(cell.get("fault")), text(cell.get("role"))), cell) for cell in cells]
-
-    @cached_property
-    def results(self) -> dict[str, str]:
-        """Fault → the worst verdict of its tests in this run. Empty if the run broke nothing."""
-        by_fault: dict[str, list[str]] = {}
-        for fault, cell in self.cells:
-            if here := text(cell.get("here")):
-                by_fault.setdefault(fault, []).append(here)
-        return {fault: min(verdicts, key=_badness) for fault, verdicts in by_fault.items()}
-
-    @cached_property
-    def opened(self) -> Mapping[str, Any]:
-        """The journal's first line, with the site's snapshot. After ``pveha update``, with the new versions."""
-        return {**opening(self.path), **mapping(self.verdict.get("updated_software"))}
-
-    @cached_property
-    def state(self) -> SiteState:
-        """The site as the run found it."""
-        site = mapping(self.opened.get("site"))
-        return SiteState(software_of(self.opened), mapping(site.get("configuration")), mapping(site.get("settings")))
-
-    def in_short(self, *, whole: bool = False) -> RunSummary:
-        """Return the run for the overview; with ``whole``, also the answers of its page one."""
-        environment = environment_of(self.path, ())
-        compared = since(environment.get("comparison"), self.past.verdict)
-        worse = f"{compared.sentence}. {compared.changes}." if compared and compared.state == "worse" else ""
-        at = self.began.isoformat()
-        run = RunSummary(self.past.run, self.path.name, at, self.past.verdict, figures(self.verdict), worse)
-        if not whole:
-            return run
-        summary = summarise(self.verdict, environment)
-        return replace(run, sentence=summary.sentence, scope={fact.label: fact.value for fact in summary.scope})
-
-
-def _badness(verdict: str) -> int:
-    return WORST_FIRST.index(verdict) if verdict in WORST_FIRST else WORST_FIRST.index("not proven")
-
-
-def _proofs(newest: IntactRun, runs: Mapping[str, IntactRun]) -> dict[str, IntactRun]:
-    """Return fault → the newest run that proved it, if its folder is still intact."""
-    newest_of: dict[str, IntactRun] = {}
-    for fault, cell in newest.cells:
-        run = runs.get(text(cell.get("run")))
-        if run is not None and (fault not in newest_of or run.began > newest_of[fault].began):
-            newest_of[fault] = run
-    return newest_of

@@ -9,7 +9,7 @@ from pytest_pveha.judge.caveats import IN_PART, NOT_SHOWN
 from pytest_pveha.judge.shown_on_nodes import FAILED, PASSED, UNSEEN
 from pytest_pveha.record.kinds import RecoveryTimes, Timed
 from pytest_pveha.results.report import results, words
-from pytest_pveha.terms.completeness import GUEST, AcceptanceCriterion
+from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind
 from pytest_pveha.terms.durations import length, limit, span
 
 Json = Mapping[str, Any]
@@ -59,7 +59,7 @@ def names(answers: Json | None) -> dict[str, str]:
 
 def words_of(needs: Iterable[AcceptanceCriterion]) -> dict[str, str]:
     """Return the word for each guest among these requirements, which page one counts."""
-    return {one.id: results.word(one.state) for one in needs if one.kind == GUEST}
+    return {one.id: results.word(one.state) for one in needs if one.kind == Kind.GUEST}
 
 
 def section(verdict: Json, known: Mapping[str, str], needs: Iterable[AcceptanceCriterion]) -> dict[str, Any] | None:

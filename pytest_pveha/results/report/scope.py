@@ -7,15 +7,16 @@ from typing import Any, Final, NamedTuple
 
 from pytest_pveha.results.report import come_back, results, stalls, words
 from pytest_pveha.results.report.downtime import length, middle, our_outages, our_stops
-from pytest_pveha.terms import completeness as states
-from pytest_pveha.terms.completeness import GUEST, NODE, AcceptanceCriterion, Completeness
+from pytest_pveha.terms.completeness import AcceptanceCriterion, Completeness, Kind, State
 
 Json = Mapping[str, Any]
 
-_STATES: Final = {results.PROVEN: states.PROVEN, results.FAILED: states.FAILED}
+NODES: Final = "Nodes tested"
+
+_STATES: Final = {results.PROVEN: State.PROVEN, results.FAILED: State.FAILED}
 _SEVERAL: Final = "A classic test may consist of several."
 _FORECAST: Final = "This is a forecast from each guest's own boot."
-_NOT_PROVEN: Final = (states.FAILED, states.MISSING, states.UNPROVABLE, states.EXCEPTED)
+_NOT_PROVEN: Final = (State.FAILED, State.MISSING, State.UNPROVABLE, State.EXCEPTED)
 
 
 class Fact(NamedTuple):
@@ -38,13 +39,13 @@ def facts(
     """
     if tests:
         yield Fact("Tests", results.counted(tests), _SEVERAL if 1 < classics < len(tests) else "")
-    if nodes := [one for one in needs if one.kind == NODE]:
-        tested = sum(one.state in (states.PROVEN, states.FAILED) for one in nodes)
-        yield Fact("Nodes tested", f"{tested} of {len(nodes)}", _not_proven(nodes))
-    guests = [one for one in needs if one.kind == GUEST]
+    if nodes := [one for one in needs if one.kind == Kind.NODE]:
+        tested = sum(one.state in (State.PROVEN, State.FAILED) for one in nodes)
+        yield Fact(NODES, f"{tested} of {len(nodes)}", _not_proven(nodes))
+    guests = [one for one in needs if one.kind == Kind.GUEST]
     without_ha = [guest["name"] for guest in (source.get("come_back") or {}).get("guests", ()) if not guest["ha"]]
     if guests or without_ha:
-        proven = sum(one.state == states.PROVEN for one in guests)
+        proven = sum(one.state == State.PROVEN for one in guests)
         others = f"HA doesn't restart {words.listed(without_ha)}." if without_ha else ""
         value = f"{proven} of {len(guests)}" if guests else "no guest is under HA"
         tests_ha = nodes or source.get("come_back")  # a standby's drill measures each guest, and forecasts nothing
@@ -61,11 +62,11 @@ def requirements(verdict: Json, environment: Json) -> Sequence[AcceptanceCriteri
     nodes = {node: results.word(result) for node, result in verdict.get("nodes", {}).items()}
     if set(nodes.values()) == {results.OPEN}:
         nodes = {}
-    rows = [(NODE, node, node, word) for node, word in nodes.items()]
+    rows = [(Kind.NODE, node, node, word) for node, word in nodes.items()]
     guests = (verdict.get("come_back") or {}).get("guests", ())
-    rows += [(GUEST, guest["guest"], guest["name"], come_back.word(guest)) for guest in guests if guest["ha"]]
+    rows += [(Kind.GUEST, guest["guest"], guest["name"], come_back.word(guest)) for guest in guests if guest["ha"]]
     return [
-        AcceptanceCriterion(kind, key, name, _STATES.get(word, states.MISSING), "") for kind, key, name, word in rows
+        AcceptanceCriterion(kind, key, name, _STATES.get(word, State.MISSING), "") for kind, key, name, word in rows
     ]
 
 

@@ -124,7 +124,7 @@ def summarise(verdict: Json, environment: Json) -> Summary:
     names = GuestNames(guests, production.get("test_guests", ()))
     entries = [test for test in verdict["tests"] if test["verdict"] not in UNCOUNTED]
     tests = [] if watched else [results.of_test(test).word for test in entries if is_test(test["id"])]
-    rows = [] if watched else [results.classic_row(one) for one in classic.results(verdict["tests"])]
+    rows = [] if watched else [results.classic_row(one) for one in classic.of_run(verdict)]
     ran = [row for row in rows if row["verdict"] not in (classic.NOT_TESTED, "not applicable")]
     found = _causes(verdict, entries, names)
     accepted = words.word(verdict["verdict"]) == "accepted"

@@ -6,12 +6,9 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.observe.condition import ask
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.readiness.check import CheckResult
-from pytest_pveha.readiness.standby import checks_of
 from pytest_pveha.run.planning.answer import PreflightAnswer
-from pytest_pveha.run.ready_checks import other_checks
+from pytest_pveha.run.ready_checks import other_checks, standby_checks
 
 
 def ask_configuration(inventory: InventoryFile, observer: Observer) -> Iterator[PreflightAnswer]:
@@ -19,7 +16,7 @@ def ask_configuration(inventory: InventoryFile, observer: Observer) -> Iterator[
 
     A check that can't tell decides nothing, so it is a warning here.
     """
-    for result in (*other_checks(inventory, observer, interlock=False), *_of_standby(inventory, observer)):
+    for result in (*other_checks(inventory, observer, interlock=False), *standby_checks(inventory, observer)):
         title, findings = result.check.title, inventory.levels.of(result.findings)
         if not findings:
             yield PreflightAnswer("yes", title, result.answer.saw)
@@ -33,10 +30,3 @@ def risks_of_versions(answers: Iterable[PreflightAnswer]) -> list[str]:
     if not any(answer.finding and answer.finding.code == "versions" for answer in answers):
         return []
     return ["The nodes' versions differ, so guests may migrate to older packages. Proxmox doesn't guarantee that."]
-
-
-def _of_standby(inventory: InventoryFile, observer: Observer) -> Iterator[CheckResult]:
-    model = inventory.model
-    for tier in model.standby.tiers if model.standby else ():
-        for check in checks_of(observer.site, model.objectives, tier):
-            yield CheckResult(check, ask(check.ask, observer))

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.terms.completeness import PROVEN, UNPROVABLE
+from pytest_pveha.terms.completeness import State
 from tests.support import whole_run
 
 FIRST, _, LAST = os.environ.get("SEEDS", "1-30").partition("-")
@@ -74,7 +74,9 @@ def play(seed: int) -> None:
         record = json.loads(path.read_text())
     unseen = {one["id"] for one in inventory["simulator"]["first_site"] if not one.get("agent", True)}
     states = {one["id"]: one["state"] for one in record["completeness"]["requirements"]}
-    assert states == {sid: UNPROVABLE if sid in unseen else PROVEN for sid in inventory["standby"]["guests"]}
+    assert states == {
+        sid: State.UNPROVABLE if sid in unseen else State.PROVEN for sid in inventory["standby"]["guests"]
+    }
     for row in record["standby"]["guests"]:
         assert (row["rpo"]["verdict"], row["rto"]["verdict"]) == ("accepted", "accepted")
 

@@ -6,15 +6,18 @@ import json
 import re
 from collections.abc import Mapping
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.record import combine
+from pytest_pveha.acceptance.rows import Record
+from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.inventory import InventoryFile, load
-from pytest_pveha.judge.classic import CLASSICS
+from pytest_pveha.judge.classic import CLASSICS, named_like
 from pytest_pveha.record.evidence.manifest import INCIDENT, write_manifest
 from pytest_pveha.record.rules import RULES
 from pytest_pveha.run.present import PresentSite
@@ -36,6 +39,7 @@ class Lab:
         self.path, self.reports = place / "lab.yml", place / "reports"
         self._runs: list[dict[str, str]] = []
         self.guests = dict(FOUND["guests"])
+        self.snapshot: dict[str, Any] = {}
         """What the next run finds."""
         self.blocks: dict[str, Any] = {
             "site": {"name": "lab"},
@@ -62,6 +66,8 @@ class Lab:
         node: str = "pve1",
         guest: str = "vm:101",
         spare: bool = False,
+        fault: str = "",
+        role: str = "crm-master",
         more: tuple[Entry, ...] = (),
         judged: Mapping[str, Any] | None = None,
         **opened: Any,
@@ -71,6 +77,13 @@ class Lab:
         rto = inventory.model.objectives.tiers["gold"].rto
         entries = []
         played = changed(accepted_run(), "audit", answer=audit)[2:]
+        played = changed(played, "test.open", roles={role: "pve1"})
+        if classic := named_like(test or ""):
+            fault = fault or classic.faults[0]
+        if fault not in ("", "power-cut"):
+            played = changed(
+                played, "fault.plan", about={"proves": fault, "of": [guest if fault == "guest-restored" else "pve1"]}
+            )
         back = played.index(seen("membership/pve1", "offline", "online", 400, 401))
         played.insert(back, seen("boot_id/pve1", "a", "b", -20, 400))
         for entry in played:
@@ -91,7 +104,7 @@ class Lab:
         head = [
             run_open(**usual | opened),
             Entry("history", {"earlier": {"runs": self._runs[-1:]}, "wanted": [{"fault": "power-cut", "of": "nodes"}]}),
-            Entry("snapshot", {"as": "found", "site": FOUND | {"guests": self.guests}}),
+            Entry("snapshot", {"as": "found", "site": FOUND | {"guests": self.guests} | self.snapshot}),
         ]
         folder = sealed(self.reports, f"202601{len(self._runs) + 1:02d}T080000Z-{name}", [*head, *more, *entries])
         verdict = json.loads((folder / "verdict.json").read_bytes())
@@ -113,9 +126,17 @@ class Lab:
         write_manifest(folder)
         return folder
 
+    def status(self, *accepted: str, days: int = 0, **present: Any) -> Status:
+        """The status of 1 February, or so many days later."""
+        now = NOW + timedelta(days)
+        return read_status(self.reports, self.inventory(), PresentSite(**present), now, accepted=accepted)
+
+    def combined(self, *accepted: str, **present: Any) -> Record:
+        return combine(self.reports, self.status(*accepted, **present))
+
     def record(self, *accepted: str, **present: Any) -> dict[str, Any]:
-        """The record of 1 February."""
-        return combine(self.reports, self.inventory(), PresentSite(**present), NOW, accepted=accepted) | {"key": None}
+        """The content of acceptance.json."""
+        return json.loads(json.dumps(self.combined(*accepted, **present).to_json()))
 
 
 @pytest.fixture

@@ -2,25 +2,18 @@
 
 from __future__ import annotations
 
-import argparse
-import json
-from contextlib import nullcontext
 from typing import Any
-from unittest.mock import Mock
 
 import pytest
 
-from pytest_pveha.acceptance.needed_guests import restore_test
-from pytest_pveha.cli.commands import acceptance
-from pytest_pveha.errors import SiteError
+from pytest_pveha.acceptance.requirements import restore_test
 from pytest_pveha.judge.classic import RESTORE
 from pytest_pveha.record.evidence.manifest import MANIFEST
 from pytest_pveha.record.journal import read
 from pytest_pveha.record.kinds import GuestOutlook
-from pytest_pveha.run import present
-from pytest_pveha.run.present import HaGuest, PresentSite
+from pytest_pveha.run.present import HaGuest
 from pytest_pveha.terms import left_out
-from pytest_pveha.terms.completeness import MISSING, UNPROVABLE
+from pytest_pveha.terms.completeness import State
 from pytest_pveha.terms.found_guests import UNDER_HA, FoundGuest, found_to_json
 from tests.unit.acceptance.conftest import NODES, OTHERS, Lab
 from tests.unit.acceptance.test_completeness import (
@@ -28,11 +21,14 @@ from tests.unit.acceptance.test_completeness import (
     QUICK,
     SEEN,
     UNTIMED,
+    add_container,
     answers,
     commands,
     due,
     finish,
     open_,
+    restore_of,
+    restored,
     spared,
     turn,
     turns,
@@ -57,11 +53,12 @@ def test_a_guest_that_would_stay_down_today_is_not_attested(lab: Lab) -> None:
     turns(lab)
     assert finish(lab, guests=web_now()).is_complete
     tied = web_now(restarts=False, why=ISO)
-    assert open_(lab, guests=tied) == {"vm:102": UNPROVABLE}
+    assert open_(lab, guests=tied) == open_(lab, "web", guests=tied) == {"vm:102": State.FAILED}
+    assert lab.status(guests=tied).verdict == "rejected"
     assert not due(lab, "pve1", guests=tied).reasons
 
 
-@pytest.mark.parametrize(("why", "state"), [(ISO, UNPROVABLE), ("", MISSING)])
+@pytest.mark.parametrize(("why", "state"), [(ISO, State.UNPROVABLE), ("", State.MISSING)])
 def test_a_guest_can_be_proven_once_its_obstacle_is_gone(lab: Lab, why: str, state: str) -> None:
     turns(lab, **answers(web={"result": "warning", "why": ISO}))
     assert open_(lab, guests=web_now(why=why)) == {"vm:102": state}
@@ -72,7 +69,7 @@ def test_a_guest_with_a_new_vlan_needs_a_run(lab: Lab) -> None:
     assert open_(lab, guests=web_now(uses=USES[:1])) == {}
     uses = [*USES, "vmbr0 VLAN 30"]
     assert (open_(lab, guests=web_now(uses=uses)), commands(lab, guests=web_now(uses=uses))) == (
-        {"vm:102": MISSING},
+        {"vm:102": State.MISSING},
         [QUICK],
     )
     assert due(lab, "pve1", guests=web_now(uses=uses)).reasons
@@ -92,43 +89,49 @@ def test_the_restores_of_a_retired_vm_are_no_tries_for_its_successor(lab: Lab, m
     monkeypatch.setattr("pytest_pveha.results.history.entry._identities", lambda facts: {"vm:102": "old"})
     turns(lab)
     for _ in range(2):
-        lab.run(test=restore, judged=answers())
+        restored(lab, "vm:102")
     found = due(lab, "pve1", restore, guests={"vm:102": HaGuest("web", "pve1", identity="new")})
     assert (found.only, found.given_up) == ([restore], [])
 
 
 def test_a_container_that_was_off_in_its_nodes_turn_gets_another(lab: Lab) -> None:
+    add_container(lab)
     lab.guests["ct:200"] = "stopped@pve2"
     turns(lab)
     guests = {"ct:200": HaGuest("dns", "pve2")}
-    assert (open_(lab, guests=guests), commands(lab, guests=guests)) == ({"ct:200": MISSING}, [f"{QUICK} --node pve2"])
+    assert (open_(lab, guests=guests), commands(lab, guests=guests)) == (
+        {"ct:200": State.MISSING},
+        [f"{QUICK} --node pve2"],
+    )
 
 
 @pytest.mark.parametrize(("boot", "command"), [({}, QUICK), (UNTIMED, f"{QUICK} --node pve2")])
 def test_a_container_that_comes_under_ha_gets_a_run(lab: Lab, boot: dict[str, Any], command: str) -> None:
+    add_container(lab, instead_of_web=True)
     lab.guests["ct:200"] = "running@pve2"
     turns(lab, **answers(web={"guest": "ct:200", "ha": False, **boot, "rto": None, "result": "not applicable"}))
     guests = {"ct:200": HaGuest("dns", "pve2")}
-    assert (open_(lab, "dns", guests=guests), commands(lab, guests=guests)) == ({"ct:200": MISSING}, [command])
+    assert (open_(lab, "dns", guests=guests), commands(lab, guests=guests)) == ({"ct:200": State.MISSING}, [command])
     assert due(lab, "pve2", guests=guests).reasons
     turn(lab, "pve2", judged=answers(web={"guest": "ct:200", **boot}))
     assert not due(lab, "pve2", guests=guests).reasons
 
 
 def test_a_container_with_a_reused_number_gets_a_run(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+    add_container(lab, instead_of_web=True)
     lab.guests["ct:200"] = "running@pve2"
     monkeypatch.setattr("pytest_pveha.results.history.entry._identities", lambda facts: {"ct:200": "old"})
     turns(lab, **answers(web={"guest": "ct:200"}))
     guests = {"ct:200": HaGuest("dns", "pve2", identity="new")}
-    assert open_(lab, guests=guests) == {"ct:200": MISSING}
+    assert open_(lab, guests=guests) == {"ct:200": State.MISSING}
     assert due(lab, "pve2", guests=guests).reasons
 
 
-@pytest.mark.parametrize(("rto", "state"), [("5.5 min", UNPROVABLE), ("10 min", MISSING)])
+@pytest.mark.parametrize(("rto", "state"), [("5.5 min", State.UNPROVABLE), ("10 min", State.MISSING)])
 def test_a_longer_rto_lets_another_run_prove_a_slow_guest(lab: Lab, rto: str, state: str) -> None:
     turns(lab, **answers(web={"result": "warning", "in_time": "maybe", "expected": [200, 360]}))
     assert open_(lab.promise(rto)) == {"vm:102": state}
-    assert bool(due(lab, "pve1").reasons) == (state == MISSING)
+    assert bool(due(lab, "pve1").reasons) == (state == State.MISSING)
 
 
 def test_a_guest_needs_only_the_rto_of_a_power_loss(lab: Lab) -> None:
@@ -140,13 +143,11 @@ def test_a_guest_needs_only_the_rto_of_a_power_loss(lab: Lab) -> None:
 def test_a_tightened_rto_of_a_power_loss_reopens_a_guest(lab: Lab) -> None:
     turns(lab)
     lab.blocks["objectives"]["scenarios"] = {POWER_LOSS: {"gold": {"rto": "3 min"}}}
-    assert open_(lab) == {"vm:101": MISSING, "vm:102": MISSING}
+    assert open_(lab) == {"vm:101": State.MISSING, "vm:102": State.MISSING}
 
 
 @pytest.mark.parametrize("is_read", [True, False])
-def test_the_record_has_the_tiers_that_tags_give_today(
-    lab: Lab, monkeypatch: pytest.MonkeyPatch, is_read: bool
-) -> None:
+def test_the_record_has_the_tiers_that_tags_give_today(lab: Lab, is_read: bool) -> None:
     lab.promise("3 min").blocks |= {
         "guests": [],
         "find_guests": {"tier": "silver", "rules": [{"tag": "erp", "tier": "gold"}]},
@@ -155,21 +156,11 @@ def test_the_record_has_the_tiers_that_tags_give_today(
     now = then | {"vm:102": FoundGuest(UNDER_HA, tags=("erp",), agent=True)}
     for node in NODES:
         turn(lab, node, judged=answers({"rto": 480}, {"rto": 480}), guests=found_to_json(then))
-
-    def with_found_guests(inventory: Any) -> Any:
-        if not is_read:
-            raise SiteError("no route")
-        return inventory.with_found(now)
-
-    monkeypatch.setattr(present, "with_found_guests", with_found_guests)
-    monkeypatch.setattr(present, "look", lambda _: PresentSite(guests={sid: HaGuest("", "pve1") for sid in now}))
-    options = {"inventory": lab.path, "reports": lab.reports, "signing_key": None, "no_connect": False, "accept": []}
-    acceptance.run(argparse.Namespace(**options), brief=True)
-    record = json.loads(next(lab.reports.glob("lab/acceptance/*/acceptance.json")).read_bytes())
-    assert (record["completeness"]["complete"], bool(record["unchecked"])) == (not is_read, not is_read)
+    assert lab.status(found=now if is_read else None).is_complete != is_read
 
 
 def test_a_new_guest_doesnt_send_the_job_back_to_a_node_that_it_gave_up(lab: Lab) -> None:
+    add_container(lab)
     for _ in range(2):
         turn(lab, "pve1", "no")
     found = due(lab, "pve1", guests={"ct:200": HaGuest("dns", "pve1")})
@@ -195,7 +186,7 @@ def test_a_tightened_objective_makes_no_node_unprovable(lab: Lab) -> None:
     for node in (*NODES, "pve1"):
         turn(lab, node, not_selected=preset)
     states = open_(lab.promise("2 min"), *NODES)
-    assert [states[node] for node in NODES] == [MISSING] * 3
+    assert [states[node] for node in NODES] == [State.MISSING] * 3
 
 
 def test_a_classic_test_applies_once_the_inventory_has_its_block(lab: Lab) -> None:
@@ -205,31 +196,4 @@ def test_a_classic_test_applies_once_the_inventory_has_its_block(lab: Lab) -> No
         turn(lab, node, not_applicable=others)
     assert finish(lab).is_complete
     lab.blocks["backup"] = BACKUP
-    assert (open_(lab), commands(lab)) == ({"restore": MISSING}, [QUICK])
-
-
-@pytest.mark.parametrize("maintenance", [frozenset(), frozenset({"pve3"})])
-def test_page_one_says_if_maintenance_hides_what_became_of_the_guests(
-    lab: Lab, monkeypatch: pytest.MonkeyPatch, maintenance: frozenset[str]
-) -> None:
-    turns(lab)
-    members, manager = Mock(cluster="lab", online=dict.fromkeys(NODES, True)), Mock(maintenance=maintenance)
-    cluster = Mock(membership=lambda: members, manager=lambda: manager, guests=dict, wanted=dict)
-    site = Mock(cluster=cluster, versions=dict)
-    read_elsewhere = {
-        "visited": nullcontext(site),
-        "one_pass": nullcontext(),
-        "Observer": None,
-        "ClusterState": Mock(membership=members, manager=manager),
-        "outlook": Mock(guests={}),
-        "guest_systems": {},
-        "identities": {},
-        "renewals": [],
-    }
-    for name, value in read_elsewhere.items():
-        monkeypatch.setattr(present, name, Mock(return_value=value))
-    monkeypatch.setattr(present.software, "read", lambda _: {node: {} for node in NODES})
-    monkeypatch.setattr(present.run_list, "on_the_cluster", lambda _: [])
-    unchecked = present.look(lab.inventory()).unchecked
-    assert ["pve3" in sentence for sentence in unchecked] == [True] * len(maintenance)
-    assert ("as it was on" in finish(lab, unchecked=unchecked).attestation) == bool(maintenance)
+    assert (open_(lab), commands(lab)) == ({"restore": State.MISSING}, [restore_of("vm:101")])

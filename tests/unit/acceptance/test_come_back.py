@@ -19,7 +19,7 @@ def boots_in(seconds: float) -> tuple[Entry]:
 
 
 def result(lab: Lab) -> str:
-    (table,) = (table for table in document(lab.record(), grouped=True).tables if table.title == QUESTION)
+    (table,) = (table for table in document(lab.combined(), grouped=True).tables if table.title == QUESTION)
     return table.rows[0][1]
 
 
@@ -48,6 +48,6 @@ def test_a_warning_about_another_guest_replaces_no_rejection(lab: Lab) -> None:
 
 def test_an_update_ends_what_was_shown(lab: Lab) -> None:
     lab.run(more=boots_in(20))
-    assert result(lab) == "not proven yet\nNot all that it needs was tried on its recovery node."
+    assert result(lab).startswith("not proven yet\nNo run saw its hardware, network and storage work")
     lab.run(test=None, pve={"pve1": "9.2.1"})
-    assert result(lab).startswith("not proven yet\nUpdated since: ")
+    assert result(lab).startswith("not proven yet\nIts last answer no longer counts. Updated since: ")

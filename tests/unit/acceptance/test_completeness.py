@@ -9,18 +9,20 @@ from typing import Any
 
 import pytest
 
+from pytest_pveha import __version__
 from pytest_pveha.acceptance.completeness import after_run
-from pytest_pveha.acceptance.needed_guests import restore_test
 from pytest_pveha.acceptance.repetition import DueRun, why_due
+from pytest_pveha.acceptance.requirements import restore_test
+from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import UsageError
 from pytest_pveha.inventory.consent import node_digest
 from pytest_pveha.record.evidence.manifest import MANIFEST, write_manifest
 from pytest_pveha.run.evacuations import MOVES_UNKNOWN, STOPS_NOT_GRANTED
 from pytest_pveha.run.present import HaGuest, PresentSite
 from pytest_pveha.terms import left_out
-from pytest_pveha.terms.completeness import EXCEPTED, FAILED, MISSING, NODE, PROVEN, UNPROVABLE, Completeness
+from pytest_pveha.terms.completeness import Completeness, Kind, State
 from pytest_pveha.terms.finding import Finding
-from tests.unit.acceptance.conftest import NODES, NOW, POWER, Lab
+from tests.unit.acceptance.conftest import NODES, NOW, OTHERS, POWER, Lab
 from tests.unit.acceptance.test_record import KILLED
 
 QUICK = "pveha run lab.yml --preset quick"
@@ -69,6 +71,29 @@ def turns(lab: Lab, **judged: Any) -> None:
         turn(lab, node, judged=judged)
 
 
+def passed(test: str, measure: str, seconds: float = 50, **more: Any) -> dict[str, Any]:
+    """Return the tests of a verdict in which only this one ran."""
+    claim = {"measure": measure, "subject": "vm:9100", "unit": "s", "censored": False, "verdict": "accepted"}
+    claim |= {"value": seconds, "low": seconds, "high": seconds, "op": "at_most", "objective": 300}
+    entry = {"id": test, "title": "", "verdict": "accepted", "reason": "", "findings": [], "claims": [claim]}
+    return {"verdict": "accepted", "tests": [entry | more]}
+
+
+def restored(lab: Lab, sid: str, *, content_checked: bool = True) -> None:
+    test = restore_test(sid)
+    others = [row for row in OTHERS if row["id"] not in test]
+    judged = answers() | passed(test, "restore_time", content_checked=content_checked)
+    lab.run(test=test, guest=sid, judged=judged, not_applicable=others, pveha=__version__)
+
+
+def add_container(lab: Lab, *, instead_of_web: bool = False) -> None:
+    lab.blocks["guests"][1 if instead_of_web else 2 :] = [{"id": "ct:200", "tier": "gold"}]
+
+
+def restore_of(sid: str) -> str:
+    return f"pveha run lab.yml -k 'test_restored_beside and ([{sid}])' --pveha-restore-all"
+
+
 def passing_over(why: Finding) -> dict[str, Any]:
     return {"not_proven": [{"id": "node passed over", "reason": why.text, "finding": why.to_json()}]}
 
@@ -95,7 +120,11 @@ def test_it_is_complete_once_every_node_has_had_its_turn(lab: Lab) -> None:
     assert (step.text, step.commands) == ("Run this twice to prove pve2 and pve3:", (QUICK,))
     assert "not complete" in finish(lab).attestation
     turn(lab, "pve2")
-    assert (finish(lab).count(NODE), finish(lab).is_complete, bool(due(lab, "pve3").reasons)) == ((2, 3), False, True)
+    assert (finish(lab).count(Kind.NODE), finish(lab).is_complete, bool(due(lab, "pve3").reasons)) == (
+        (2, 3),
+        False,
+        True,
+    )
     turn(lab, "pve3")
     assert (finish(lab).is_complete, finish(lab).steps, due(lab, "pve1")) == (True, (), DueRun())
 
@@ -114,7 +143,7 @@ def test_the_signer_attests_scope_method_versions_and_end(lab: Lab) -> None:
         "for web only",
     )
     assert [part for part in (*parts, "until 2026-03-31") if part not in sentence] == []
-    assert ". " not in sentence
+    assert max(len(part.split()) for part in sentence.split(". ")) <= 20
     assert "as it was on 2026-01-03" in finish(lab, unchecked=["No route."]).attestation
     assert [bool(due(lab, node, days=50).reasons) for node in ("pve1", "pve3")] == [True, False]
 
@@ -124,21 +153,21 @@ def test_after_an_update_every_node_needs_another_turn(lab: Lab) -> None:
     updated = {"pve": dict.fromkeys(NODES, "9.2.1")}
     assert set(open_(lab, **updated)) == {"power-cut", *NODES, "vm:101", "vm:102"}
     turn(lab, "pve1", **updated)
-    assert (open_(lab), commands(lab)) == ({"pve2": MISSING, "pve3": MISSING}, [QUICK])
+    assert (open_(lab), commands(lab)) == ({"pve2": State.MISSING, "pve3": State.MISSING}, [QUICK])
     assert due(lab, "pve2").reasons
 
 
 @pytest.mark.parametrize(
     ("web", "state"),
     [
-        ({"result": "warning", "in_time": "maybe"}, UNPROVABLE),
-        ({"result": "warning", "why": "a rule pins it", "expected": None, "in_time": "unknown"}, UNPROVABLE),
-        ({"result": "rejected", "in_time": "no"}, UNPROVABLE),
-        ({"result": "shown in part", "shown": SEEN | {"network": "unknown"}}, UNPROVABLE),
-        ({"result": "not shown", "in_time": "unknown"}, UNPROVABLE),
-        ({"result": "not shown", "in_time": "unknown", "doubt": "it failed"}, MISSING),
-        ({"result": "not shown", "in_time": "unknown", "rto": None}, MISSING),
-        (UNTIMED, UNPROVABLE),
+        ({"result": "warning", "in_time": "maybe"}, State.UNPROVABLE),
+        ({"result": "warning", "why": "a rule pins it", "expected": None, "in_time": "unknown"}, State.FAILED),
+        ({"result": "rejected", "in_time": "no"}, State.FAILED),
+        ({"result": "shown in part", "shown": SEEN | {"network": "unknown"}}, State.UNPROVABLE),
+        ({"result": "not shown", "in_time": "unknown"}, State.UNPROVABLE),
+        ({"result": "not shown", "in_time": "unknown", "doubt": "it failed"}, State.MISSING),
+        ({"result": "not shown", "in_time": "unknown", "rto": None}, State.MISSING),
+        (UNTIMED, State.UNPROVABLE),
     ],
 )
 def test_only_a_positive_answer_proves_a_guest(lab: Lab, web: dict[str, Any], state: str) -> None:
@@ -146,7 +175,7 @@ def test_only_a_positive_answer_proves_a_guest(lab: Lab, web: dict[str, Any], st
     assert open_(lab) == {"vm:102": state}
 
 
-@pytest.mark.parametrize(("nodes", "expected"), [(["pve2"], {}), (["pve3"], {"vm:102": UNPROVABLE})])
+@pytest.mark.parametrize(("nodes", "expected"), [(["pve2"], {}), (["pve3"], {"vm:102": State.UNPROVABLE})])
 def test_an_earlier_run_counts_for_the_same_recovery_node(lab: Lab, nodes: list[str], expected: dict[str, str]) -> None:
     turns(lab)
     unseen = {"result": "shown in part", "shown": SEEN | {"network": "unknown"}, "nodes": nodes}
@@ -158,22 +187,23 @@ def test_a_new_guest_reopens_it_and_the_job_only_restores_that(lab: Lab) -> None
     lab.blocks["backup"] = BACKUP
     restore = restore_test("vm:103")
     turns(lab)
-    lab.run(test=restore_test("vm:101"), judged=answers())
+    restored(lab, "vm:101")
     lab.blocks["guests"].append({"id": "vm:103", "tier": "gold"})
     guests = {"vm:101": HaGuest("db", "pve1"), "vm:103": HaGuest("new", "pve1")}
-    assert open_(lab, guests=guests) == {"vm:103": MISSING}
+    assert open_(lab, guests=guests) == {"vm:103": State.MISSING}
     selection = "-k 'test_restored_beside and ([vm:103])' --pveha-restore-all"
     assert commands(lab, guests=guests) == [f"pveha run lab.yml {selection}"]
     assert due(lab, "pve1", restore, guests=guests).only == [restore]
     assert due(lab, "pve1", guests=guests) == DueRun(is_finished=False)
 
     guests["vm:103"] = HaGuest("new", "pve1", has_agent=False)
-    assert open_(lab, guests=guests) == {"vm:103": UNPROVABLE}
+    assert open_(lab, guests=guests) == {"vm:103": State.UNPROVABLE}
     assert not due(lab, "pve1", restore, guests=guests).reasons
 
 
 def test_a_new_container_needs_a_turn_of_its_own_node(lab: Lab) -> None:
     turns(lab)
+    add_container(lab)
     guests = {"ct:200": HaGuest("dns", "pve2")}
     assert commands(lab, guests=guests) == [f"{QUICK} --node pve2"]
     assert [bool(due(lab, node, guests=guests).reasons) for node in ("pve1", "pve2")] == [False, True]
@@ -207,7 +237,7 @@ def test_restoring_several_guests_is_wider_than_a_quick_consent(lab: Lab) -> Non
 def test_the_signer_accepts_by_name_only_what_no_run_can_prove(lab: Lab) -> None:
     refusal = passing_over(STOPS_NOT_GRANTED("pve3", guests=["vm:102"], clean_stops="vm:102"))
     turn(lab, "pve1", judged=refusal | answers(web=UNTIMED))
-    assert open_(lab, "pve2", "pve3") == {"pve2": MISSING, "pve3": EXCEPTED, "vm:102": UNPROVABLE}
+    assert open_(lab, "pve2", "pve3") == {"pve2": State.MISSING, "pve3": State.EXCEPTED, "vm:102": State.UNPROVABLE}
     turn(lab, "pve2", judged=refusal | answers(web=UNTIMED))
     wider = ["pveha plan lab.yml --preset quick --node pve3 --consent --shutdowns", f"{QUICK} --node pve3"]
     assert commands(lab) == ["pveha acceptance lab.yml --accept pve3,web", *wider]
@@ -215,7 +245,7 @@ def test_the_signer_accepts_by_name_only_what_no_run_can_prove(lab: Lab) -> None
     assert due(lab, "pve3").reasons
     assert not finish(lab, "pve3").is_complete
     accepted = finish(lab, "pve3", "web")
-    assert (accepted.is_complete, accepted.count(NODE)) == (True, (2, 3))
+    assert (accepted.is_complete, accepted.count(Kind.NODE)) == (True, (2, 3))
     assert "I accept pve3 and web without proof" in accepted.attestation
     with pytest.raises(UsageError, match="pve3, vm:102"):
         finish(lab, "pve9")
@@ -223,17 +253,17 @@ def test_the_signer_accepts_by_name_only_what_no_run_can_prove(lab: Lab) -> None
 
 def test_a_node_that_couldnt_be_read_is_still_missing(lab: Lab) -> None:
     turn(lab, "pve1", judged=passing_over(MOVES_UNKNOWN("pve3")))
-    assert open_(lab)["pve3"] == MISSING
+    assert open_(lab)["pve3"] == State.MISSING
 
 
 def test_a_node_that_the_preset_passes_over_cant_be_proven(lab: Lab) -> None:
     preset = [left_out.row(KILLED, "", left_out.OUTSIDE_PRESET(preset="quick"))]
-    for node, state in (("pve1", MISSING), ("pve2", MISSING), ("pve1", UNPROVABLE)):
+    for node, state in (("pve1", State.MISSING), ("pve2", State.MISSING), ("pve1", State.UNPROVABLE)):
         turn(lab, node, not_selected=preset)
         assert open_(lab)["pve3"] == state
 
 
-@pytest.mark.parametrize(("isolated", "state"), [(NODES, UNPROVABLE), (NODES[1:], PROVEN)])
+@pytest.mark.parametrize(("isolated", "state"), [(NODES, State.MISSING), (NODES[1:], State.PROVEN)])
 def test_an_isolation_is_no_power_cut(lab: Lab, isolated: tuple[str, ...], state: str) -> None:
     for node in NODES:
         folder = turn(lab, node)
@@ -245,7 +275,7 @@ def test_an_isolation_is_no_power_cut(lab: Lab, isolated: tuple[str, ...], state
     assert finish(lab).requirements[0].state == state
 
 
-@pytest.mark.parametrize(("audit", "state"), [("no", FAILED), ("cant_tell", MISSING)])
+@pytest.mark.parametrize(("audit", "state"), [("no", State.FAILED), ("cant_tell", State.MISSING)])
 def test_any_other_bad_result_keeps_it_open(lab: Lab, audit: str, state: str) -> None:
     lab.run(audit, test=KILLED, node="pve3")
     turns(lab)
@@ -284,7 +314,8 @@ def test_a_job_gives_up_after_two_runs_in_vain_until_something_changes(lab: Lab,
     assert due(lab.promise("6 min"), "pve1").reasons
 
 
-def test_a_run_counts_for_its_own_ending_before_it_is_sealed(lab: Lab) -> None:
+def test_a_run_counts_for_its_own_ending_before_it_is_sealed(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(LiveClock, "utc", lambda clock: NOW)
     turn(lab, "pve1")
     folder = turn(lab, "pve2")
     (folder / MANIFEST).unlink()

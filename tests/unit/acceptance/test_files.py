@@ -9,6 +9,7 @@ import re
 import shutil
 import subprocess
 import tarfile
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -17,11 +18,13 @@ from pypdf import PdfReader
 from pytest_pveha.acceptance.document import document
 from pytest_pveha.acceptance.pdf import pdf
 from pytest_pveha.cli import parsed
+from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import EvidenceError, UsageError
 from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.record.evidence import sshsig
 from pytest_pveha.results.report.summary import summarise
-from tests.unit.acceptance.conftest import POWER, Lab
+from tests.unit.acceptance.conftest import NOW, POWER, Lab
+from tests.unit.acceptance.test_completeness import turns
 
 MARKUP = '<img src="x"/> & <b>'
 
@@ -36,8 +39,9 @@ def pages(content: bytes) -> list[str]:
 
 
 @pytest.fixture
-def folder(lab: Lab) -> Path:
+def folder(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A signed record of a rejection and its repetition with a higher RTO."""
+    monkeypatch.setattr(LiveClock, "utc", lambda clock: NOW)
     sshsig.throwaway_key(lab.path.with_name("key"), "ha@example.org")
     lab.blocks["evidence"] = {"signing_key": "key", "signer": "ha@example.org", "operator": f"{MARKUP} 李"}
     lab.promise("2 min").run()
@@ -69,7 +73,7 @@ def test_page_one_of_a_rejection_has_its_cause_and_remedy_before_the_steps(lab: 
     lab.blocks["guests"] = [{**guest, "name": f"web{n}"} for n, guest in enumerate(lab.blocks["guests"])]
     lab.promise("2 min").run(guest="vm:9100", spare=True)
     # the handmade run lists its test guest as production
-    page = document(lab.record() | {"stops": [], "downtime": []}, grouped=True)
+    page = document(replace(lab.combined(), stops=[], downtime=[]), grouped=True)
     first, (cause,) = pages(pdf(page, ""))[0], page.summary.causes[:1]
     assert cause.sentence.startswith("A test guest responded again only after 2 min 27 s")
     order = ["Rejected", cause.sentence, cause.remedy, page.summary.steps[0].text, page.attestation, "Signature"]
@@ -80,28 +84,27 @@ def test_page_one_of_a_rejection_has_its_cause_and_remedy_before_the_steps(lab: 
 
 def test_an_unfinished_record_is_accepted_only_so_far(lab: Lab) -> None:
     lab.run()
-    record = lab.record()
+    record = lab.combined()
     so_far = document(record, grouped=True).summary
     assert (so_far.title, so_far.word) == ("Accepted so far", "not proven yet")
-    for requirement in record["completeness"]["requirements"]:
-        requirement["state"] = "proven"
-    assert document(record, grouped=True).summary.title == "Accepted"
+    turns(lab)
+    assert document(lab.combined(), grouped=True).summary.title == "Accepted"
 
 
 def test_a_record_counts_the_tests_of_its_only_run_as_that_run_does(lab: Lab) -> None:
     selected = [{"id": POWER, "title": ""}, {"id": "suites/a.py::test_cancelled", "title": ""}]
     verdict = json.loads((lab.run(selected=selected) / "verdict.json").read_bytes())
-    of_record, of_run = document(lab.record(), grouped=True).summary, summarise(verdict, {})
+    of_record, of_run = document(lab.combined(), grouped=True).summary, summarise(verdict, {})
     assert of_record.scope[0] == of_run.scope[0] == ("Tests", "1 proven, 1 not proven yet", "")
 
 
 def test_a_run_that_counted_no_crashes_keeps_the_record_from_saying_that_there_was_none(lab: Lab) -> None:
     lab.run()
-    record = lab.record()
+    record = lab.combined()
     spared = {"guest": "vm:101", "crashes": 0, "restarts": 0, "migrations": 0, "complete": True}
 
     def production(run: str) -> str:
-        return document(record | {"stops": [spared | {"run": run}]}, grouped=True).summary.scope[-1].value
+        return document(replace(record, stops=[spared | {"run": run}]), grouped=True).summary.scope[-1].value
 
     assert (production("r1"), production("another")) == ("no crash", "no crash seen")
 
@@ -148,10 +151,12 @@ def test_four_pages_have_every_list_however_long(lab: Lab) -> None:
     lab.promise("10 min").run()
     lab.incident("1", "2026-01-09T10:00:00Z")
     lab.blocks["waivers"] = [{"test": "b.py::test_b", "reason": "old", "owner": "me", "expires": "2027-01-01"}]
-    record = lab.record()
-    for key in ("results", "earlier_rejections", "relaxed", "waivers", "never_tested", "incidents", "runs"):
-        record[key] = [record[key][0] | {"id": f"a.py::test_{n}", "reason": f"{n} long " * 60} for n in range(50)]
-    page = document(record, grouped=True)
+    record = lab.combined()
+    lists = {key: getattr(record, key)[:1] * 50 for key in ("relaxed", "waivers", "incidents", "runs")}
+    for key in ("results", "earlier_rejections", "never_tested"):
+        row = getattr(record, key)[0]
+        lists[key] = [replace(row, id=f"a.py::test_{n}", reason=f"{n} long " * 60) for n in range(50)]
+    page = document(replace(record, **lists, unfinished_tests=[row.id for row in lists["results"]]), grouped=True)
     first, *rest = pages(pdf(page, ""))
     assert (first.count("Signature"), len(rest)) == (2, 3)
     assert " ".join(rest).count("more in acceptance.html") == 7

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from pytest_pveha.acceptance.document import document
+from pytest_pveha.acceptance.overview import standing
 from pytest_pveha.cli import main
 from pytest_pveha.cli.commands import due
 from pytest_pveha.clock import LiveClock
@@ -15,11 +16,10 @@ from pytest_pveha.record.evidence.manifest import check_manifest, digest, read_a
 from pytest_pveha.record.journal import Journal, read
 from pytest_pveha.record.later_heals import heals_of, open_for_healing, read_with_heals
 from pytest_pveha.results.history import history
-from pytest_pveha.results.overview.site import DeclaredSite, standing
 from pytest_pveha.run.run_journal import RunJournal
 from pytest_pveha.run.run_list import ListedRun
 from pytest_pveha.whole_files import rewrite, write_whole
-from tests.unit.acceptance.conftest import Lab
+from tests.unit.acceptance.conftest import NOW, Lab
 
 
 def contents(folder: Path) -> dict[Path, bytes]:
@@ -88,8 +88,8 @@ def test_an_extended_run_counts_as_far_as_it_was_sealed(lab: Lab, capsys: pytest
     record = lab.record(runs=listed)
     assert record["runs"][0]["lines_after_seal"] > before["runs"][0]["lines_after_seal"] == 0
     assert {**record, "runs": None} == {**before, "runs": None}
-    assert any("as far as they were sealed" in note for note in document(record, grouped=False).summary.notes)
-    status = standing(lab.reports, DeclaredSite.by(lab.inventory()))
+    assert any("as far as they were sealed" in note for note in document(lab.combined(), grouped=False).summary.notes)
+    status = standing(lab.reports, lab.inventory(), NOW)
     assert "as far as they were sealed" in due.lines(status, LiveClock().utc())[-1]
 
 

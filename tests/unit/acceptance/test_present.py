@@ -5,19 +5,19 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
-from unittest.mock import Mock
 
 import pytest
 
-from pytest_pveha.acceptance import come_back
-from pytest_pveha.acceptance.document import document
+from pytest_pveha.acceptance.document import NOT_SELECTED, document
 from pytest_pveha.acceptance.repetition import why_due
+from pytest_pveha.acceptance.rows import WarningRow
 from pytest_pveha.record.evidence.manifest import digest, write_manifest
 from pytest_pveha.results.comparison.changes import updates
 from pytest_pveha.run import run_list
 from pytest_pveha.run.present import PresentSite, unseen
 from pytest_pveha.run.run_list import ListedRun
 from tests.unit.acceptance.conftest import NODES, POWER, Lab
+from tests.unit.acceptance.test_completeness import turns
 from tests.unit.acceptance.test_record import ACCEPTED, KILLED, power
 
 ELSEWHERE = ListedRun("e1", "20260101T090000Z-e1", "rejected", "0" * 64)
@@ -88,17 +88,14 @@ def test_a_trial_of_all_nodes_replaces_that_of_one(lab: Lab, later: str, verdict
 
 @pytest.mark.parametrize(("rto", "in_time"), [("4 min", "yes"), ("3 min", "unknown")])
 def test_a_guests_expected_recovery_must_meet_a_tightened_rto(lab: Lab, rto: str, in_time: str) -> None:
-    guest = {"guest": "vm:101", "result": "accepted", "in_time": "yes", "rto": 300, "expected": [150, 230]}
-    run = Mock(verdict={"come_back": {"guests": [guest]}}, stamp=dict)
-    answers = come_back.newest({run: ""}, lab.promise(rto).inventory())
-    assert answers is not None
-    assert answers["guests"][0]["in_time"] == in_time
+    turns(lab)
+    assert lab.promise(rto).record()["come_back"]["guests"][0]["in_time"] == in_time
 
 
 def test_a_rejection_in_another_folder_stays_on_page_one(lab: Lab) -> None:
     lab.run()
     lab.run()
-    summary = document(lab.record(runs=[ELSEWHERE]), grouped=True).summary
+    summary = document(lab.combined(runs=[ELSEWHERE]), grouped=True).summary
     assert summary.verdict == ACCEPTED
     assert summary.notes[-2:] == ("Runs that are missing or unusable: 1.", "Rejected runs among them: 1.")
 
@@ -128,7 +125,7 @@ def test_a_node_that_only_the_inventory_has_is_not_accepted(lab: Lab) -> None:
     lab.blocks["nodes"]["pve4"] = {}
     record = lab.record()
     assert (record["verdict"], record["unseen_nodes"]) == ("not proven", ["pve4"])
-    assert "No run has seen pve4." in document(record, grouped=True).summary.notes
+    assert "No run has seen pve4." in document(lab.combined(), grouped=True).summary.notes
 
 
 @pytest.mark.parametrize(("version", "verdict"), [("9.0", "accepted"), ("9.1", "accepted"), ("9.2", "stale")])
@@ -168,12 +165,13 @@ def test_the_pages_have_nodes_ticket_and_sentences(lab: Lab) -> None:
     (folder / "environment.json").write_text('{"ticket": "CHG-1"}')
     write_manifest(folder)
     warning = {"code": "softdog", "headline": "pve1 has no hardware watchdog", "run": "r2", "at": "2026-01-02"}
-    page = document(lab.record(unchecked=["No route."]) | {"warnings": [warning]}, grouped=True)
+    page = document(replace(lab.combined(unchecked=["No route."]), warnings=[WarningRow(**warning)]), grouped=True)
     summary = page.summary
     assert summary.scope[1] == ("Nodes tested", "1 of 3", "Not proven yet: pve2 and pve3.")
     assert (summary.facts["Change ticket"], summary.notes[0]) == ("CHG-1", "No route.")
     assert {"The last test of pve3 no longer counts.", "Warning: pve1 has no hardware watchdog."} <= {*summary.notes}
-    assert "HA restarts a killed guest." in [table.rows[0][0] for table in page.tables]
+    assert dict(page.tables[-1].rows)[NOT_SELECTED].startswith("1 further test")
+    assert "HA restarts a killed guest." not in str(page.tables)
 
 
 def test_a_package_that_an_earlier_version_did_not_ask_about_is_no_update() -> None:

@@ -11,7 +11,9 @@ from typing import Any
 import pytest
 
 from pytest_pveha.acceptance.document import document
-from pytest_pveha.acceptance.results import ResultInRun, SiteResults
+from pytest_pveha.acceptance.evidence import SiteResults
+from pytest_pveha.acceptance.sources import Result
+from pytest_pveha.acceptance.stored import Outcome
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Code
 from tests.support.journal_builder import Entry
@@ -96,18 +98,18 @@ def test_page_one_says_that_test_guests_were_measured(lab: Lab) -> None:
     """One test guest answers for another."""
     lab.promise("2 min").run(guest="vm:9100", spare=True)
     lab.promise("5 min").run(guest="vm:9101", spare=True)
-    summary = document(lab.record(), grouped=True).summary
+    summary = document(lab.combined(), grouped=True).summary
     assert summary.verdict == "accepted (test guests, simulated)"
     assert summary.sentence.endswith("on pve1, measured with test guests. The acceptance is not complete yet.")
     assert lab.record()["verdict"] == ACCEPTED
     lab.run()
-    assert "test guests" not in document(lab.record(), grouped=True).summary.sentence
+    assert "test guests" not in document(lab.combined(), grouped=True).summary.sentence
 
 
 def test_a_fault_of_a_production_guest_is_not_credited_to_test_guests() -> None:
     targets = {"restore": ["vm:101"], "own restore": ["vm:9100"], "power cut": ["pve1"]}
-    run: Any = SimpleNamespace(spared=True, production={"vm:101"}, targets=targets)
-    assert [ResultInRun(run, {"id": name}).on_test_guests for name in targets] == [False, True, True]
+    run: Any = SimpleNamespace(spared=True, production={"vm:101"}, entry=SimpleNamespace(targets=targets))
+    assert [Result.implied(run, name, Outcome.ACCEPTED).on_test_guests for name in targets] == [False, True, True]
 
 
 @pytest.mark.parametrize(("every", "verdict"), [("31 days", "stale"), ("32 days", "accepted")])

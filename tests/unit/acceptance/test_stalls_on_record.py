@@ -14,6 +14,6 @@ def test_a_long_stall_is_on_the_first_page_and_in_a_table(lab) -> None:
     stalls = [{**row, "low": 24.5, "high": 24.7}, {**row, "low": 1.9, "high": 2.1}]
     path.write_text(json.dumps(json.loads(path.read_text()) | {"stalls": stalls}))
     write_manifest(path.parent)
-    page = document(lab.record(), grouped=False)
+    page = document(lab.combined(), grouped=False)
     assert page.summary.scope[-1].value.endswith("writes stalled for up to 24.6 s")
     assert [row[1] for table in page.tables if "Lasted" in table.columns for row in table.rows] == ["24.6 s"]

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from pytest_pveha.acceptance.changes import SiteState, differences
 from pytest_pveha.observe.state import configuration, settings
 from pytest_pveha.results.comparison import changes as between_runs
-from pytest_pveha.results.overview.due import SiteState, differences
 
 HOME = "nodes=pve1 resources=vm:101 type=node-affinity"
 APART = "resources=vm:101,vm:102 type=resource-affinity"

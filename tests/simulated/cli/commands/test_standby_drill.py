@@ -11,7 +11,7 @@ from pytest_pveha.acceptance.repetition import why_due
 from pytest_pveha.acceptance.standby import drill
 from pytest_pveha.inventory import load
 from pytest_pveha.run.present import PresentSite
-from pytest_pveha.terms.completeness import PROVEN, UNPROVABLE
+from pytest_pveha.terms.completeness import State
 from tests.simulated.cli.commands.test_init import described, undescribed
 from tests.support import whole_run
 from tests.support.standby_site import BLOCKS, PLAYED
@@ -102,6 +102,6 @@ def test_a_guest_of_which_a_drill_shows_only_a_part_isnt_proven():
         here.type("run", SITE, healthy=True)
         here.type("acceptance", SITE)
         states = {one["id"]: one["state"] for one in record_of(here)["completeness"]["requirements"]}
-        assert states == {"vm:101": UNPROVABLE, "ct:102": PROVEN, "vm:103": UNPROVABLE}
+        assert states == {"vm:101": State.UNPROVABLE, "ct:102": State.PROVEN, "vm:103": State.UNPROVABLE}
         here.type("runbook", SITE, "--output", "runbook.md", healthy=True)
         assert "changed or removed args" in (here.folder / "runbook.md").read_text()

@@ -6,33 +6,17 @@ from dataclasses import replace
 from datetime import UTC, date, datetime, timedelta
 from pathlib import Path
 
-import pytest
 from icalendar import Calendar
 from prometheus_client.parser import text_string_to_metric_families
 
 from pytest_pveha.cli.commands.due import lines
 from pytest_pveha.results.overview.calendar import calendar
-from pytest_pveha.results.overview.due import DueFaults, Proven, SiteState, due
 from pytest_pveha.results.overview.index import INDEX, known_sites, page, write_index
 from pytest_pveha.results.overview.metrics import write_metrics
-from pytest_pveha.results.overview.site import DeclaredSite, RunSummary, SiteStatus
+from pytest_pveha.results.overview.site import DeclaredSite, DueFaults, RunSummary, SiteStatus
 
 NOW = datetime(2026, 6, 1, 12, tzinfo=UTC)
 DAY = 86400.0
-STATE = SiteState(
-    {"Proxmox VE": "9.1.9", "kernel": "6.17.2"},
-    {
-        "files": {},
-        "corosync.conf": {"": "aaaa"},
-        "vm:101": {"memory": "bbbb"},
-        "node pve1": {"cron.service": "enabled"},
-    },
-    {"HA resource vm:101": "state=started type=vm", "HA armed": "yes"},
-)
-
-
-def proven(fault: str, days_ago: int, state: SiteState = STATE) -> Proven:
-    return Proven(fault, f"r{days_ago}", NOW - timedelta(days=days_ago), state)
 
 
 def standing(name: str = "berlin", **more: object) -> SiteStatus:
@@ -43,60 +27,9 @@ def standing(name: str = "berlin", **more: object) -> SiteStatus:
     return replace(base, **more)  # type: ignore[arg-type]
 
 
-def test_a_proof_is_due_when_the_promised_interval_ends() -> None:
-    """The most urgent comes first, and faults with the same proof are due together."""
-    found = due([proven("a", 10), proven("b", 100), proven("c", 10)], {}, STATE, NOW, 90 * DAY)
-    assert [(each.faults, (each.moment - NOW).days) for each in found] == [(("b",), -10), (("a", "c"), 80)]
-
-
-def test_without_a_promised_interval_only_changes_count() -> None:
-    """Nobody promised a date, so there is none."""
-    assert due([proven("a", 1000)], {}, STATE, NOW, None) == []
-    updated = replace(STATE, software={"Proxmox VE": "9.2.1"})
-    assert [each.faults for each in due([proven("a", 1000)], {}, updated, NOW, None)] == [("a",)]
-
-
-@pytest.mark.parametrize(
-    ("now", "why"),
-    [
-        (replace(STATE, software={"Proxmox VE": "9.2.1"}), "Proxmox VE: 9.1.9 → 9.2.1"),
-        (replace(STATE, software={"Proxmox VE": "9.1.9", "kernel": "6.17.4"}), "kernel: 6.17.2 → 6.17.4"),
-        (replace(STATE, configuration={**STATE.configuration, "corosync.conf": {"": "cccc"}}), "corosync.conf"),
-        (replace(STATE, settings={"HA resource vm:102": "state=started"}), "HA resource vm:101 is gone"),
-    ],
-)
-def test_a_change_since_the_proof_is_due_at_once(now: SiteState, why: str) -> None:
-    """An update, another configuration of the cluster, and other HA resources."""
-    (found,) = due([proven("a", 3)], {}, now, NOW, 90 * DAY)
-    assert found.moment == NOW
-    assert why in found.why
-    assert "since run r3" in found.why
-
-
-@pytest.mark.parametrize(
-    "now",
-    [
-        replace(STATE, configuration={**STATE.configuration, "vm:101": {"memory": "cccc"}}),
-        replace(STATE, software={"Proxmox VE": "9.1.9 on pve1; unknown on pve2"}),
-        SiteState(),
-    ],
-)
-def test_what_says_nothing_about_ha_or_was_not_read_is_no_change(now: SiteState) -> None:
-    """More memory for a guest, or a node that didn't answer."""
-    (found,) = due([proven("a", 3)], {}, now, NOW, 90 * DAY)
-    assert found.moment == NOW + timedelta(days=87)
-
-
-def test_a_fault_whose_last_test_was_not_accepted_is_due() -> None:
-    """An older proof doesn't outweigh it."""
-    found = due([proven("a", 3), proven("b", 3)], {"a": "rejected in run r1"}, STATE, NOW, 90 * DAY)
-    assert (found[0].faults, found[0].why) == (("a",), "rejected in run r1")
-    assert [each.faults for each in found] == [("a",), ("b",)]
-
-
 def test_a_site_without_any_proof_is_due() -> None:
     """Also if it has no run at all."""
-    new = SiteStatus(DeclaredSite("new", "c", False, None))
+    new = SiteStatus(DeclaredSite("new", "c", False, 90 * DAY))
     assert new.overdue(NOW)
     assert lines(new, NOW) == ["DUE         new: no run that counts has proven anything yet"]
     assert not standing().overdue(NOW)
@@ -108,7 +41,7 @@ def test_the_calendar_can_be_read_by_others() -> None:
     """Each site has one event on its day; what is overdue is on today's; no character of a reason is lost."""
     why = "corosync.conf, ceph.conf; a \\ and a very long word: " + "ä€😀" * 40
     late = standing("höchst; wichtig", due=(DueFaults(("a", "b"), "2026-05-01T00:00:00+00:00", why),))
-    content = calendar([standing(), late, SiteStatus(DeclaredSite("new", "c", False, None))], NOW)
+    content = calendar([standing(), late, SiteStatus(DeclaredSite("new", "c", False, 90 * DAY))], NOW)
     assert max(map(len, content.split(b"\r\n"))) <= 75
     assert b"\n" not in content.replace(b"\r\n", b"")
     read = Calendar.from_ical(content)
@@ -124,7 +57,7 @@ def test_the_calendar_can_be_read_by_others() -> None:
 def test_the_metrics_say_when_and_what(tmp_path: Path) -> None:
     """Moments in epoch seconds, one verdict that is 1, and no metric for what is unknown."""
     path = tmp_path / "pveha.prom"
-    write_metrics(path, [standing(), SiteStatus(DeclaredSite("new", "c", True, None))], NOW)
+    write_metrics(path, [standing(), SiteStatus(DeclaredSite("new", "c", True, 90 * DAY))], NOW)
     assert [file.name for file in tmp_path.iterdir()] == ["pveha.prom"]
     families = text_string_to_metric_families(path.read_text())
     samples = {

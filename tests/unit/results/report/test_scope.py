@@ -3,10 +3,10 @@
 import pytest
 
 from pytest_pveha.results.report import scope
-from pytest_pveha.terms.completeness import GUEST, NODE, PROVEN, AcceptanceCriterion
+from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
 
-WEB = AcceptanceCriterion(GUEST, "vm:101", "web", PROVEN)
-PVE1 = AcceptanceCriterion(NODE, "pve1", "pve1", PROVEN)
+WEB = AcceptanceCriterion(Kind.GUEST, "vm:101", "web", State.PROVEN)
+PVE1 = AcceptanceCriterion(Kind.NODE, "pve1", "pve1", State.PROVEN)
 
 
 @pytest.mark.parametrize(

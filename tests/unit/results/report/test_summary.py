@@ -22,7 +22,7 @@ from pytest_pveha.results.report.statements import statements
 from pytest_pveha.results.report.summary import Summary, classics_passed, summarise
 from pytest_pveha.results.report.terminal import summary_lines
 from pytest_pveha.terms import left_out
-from pytest_pveha.terms.completeness import GUEST, MISSING, NODE, PROVEN, AcceptanceCriterion, Completeness
+from pytest_pveha.terms.completeness import AcceptanceCriterion, Completeness, Kind, State
 from pytest_pveha.terms.finding import Code
 from pytest_pveha.terms.levels import OF_UPDATE, Levels
 from tests.support import report_samples as samples
@@ -103,7 +103,12 @@ def test_the_scope_is_that_of_the_site_if_its_other_runs_are_known() -> None:
         ("Nodes tested", "1 of 3"),
         ("Production", "no crash, 2 live migrations"),
     ]
-    needs = [(NODE, "pve1", PROVEN), (NODE, "pve2", PROVEN), (NODE, "pve3", MISSING), (GUEST, "mail", MISSING)]
+    needs = [
+        (Kind.NODE, "pve1", State.PROVEN),
+        (Kind.NODE, "pve2", State.PROVEN),
+        (Kind.NODE, "pve3", State.MISSING),
+        (Kind.GUEST, "mail", State.MISSING),
+    ]
     site = Completeness(tuple(AcceptanceCriterion(kind, name, name, state) for kind, name, state in needs), (), "")
     assert summary(quick_run(), completeness=site.to_json()).scope[1:3] == (
         ("Nodes tested", "2 of 3", "Not proven yet: pve3."),

@@ -1,0 +1,78 @@
+"""Compares a site's versions and its configuration at two moments."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+from pytest_pveha.judge.records import mapping
+from pytest_pveha.observe.state.configuration import Configured, changes, in_words
+from pytest_pveha.results.comparison.changes import updates
+from pytest_pveha.results.history.software import software_of
+from pytest_pveha.terms.ha_defaults import same_setting
+from pytest_pveha.terms.requests import GROUP, POOL, RESOURCE, RULE
+
+_FILES: Final = ("corosync.conf", "ceph.conf", "datacenter.cfg", "storage.cfg", "replication.cfg")
+
+
+@dataclass(frozen=True, slots=True)
+class SiteState:
+    """A site's configuration, as a snapshot has it."""
+
+    configuration: Configured = field(default_factory=dict)
+    settings: Mapping[str, str] = field(default_factory=dict)
+
+
+def differences(then: SiteState, now: SiteState) -> list[str]:
+    """Return the changes of the cluster's configuration, in words. What wasn't read both times isn't compared."""
+    found = []
+    for change in changes(then.configuration, now.configuration):
+        if change.subject in _FILES or change.subject.startswith(POOL):
+            found.append(in_words(change))
+    if not then.settings or not now.settings:
+        return found
+    for name in sorted({*then.settings, *now.settings}):
+        old, new = then.settings.get(name), now.settings.get(name)
+        if name.startswith((RESOURCE, RULE, GROUP)) and not same_setting(name, old, new):
+            found.append(f"{name} {'is new' if old is None else 'is gone' if new is None else 'differs'}")
+    return found
+
+
+@dataclass(frozen=True, slots=True)
+class Versions:
+    """Each node's version of Proxmox VE, and its other software."""
+
+    pve: Mapping[str, Any] = field(default_factory=dict)
+    software: Mapping[str, Any] = field(default_factory=dict)
+
+    @classmethod
+    def of(cls, opened: Mapping[str, Any]) -> Versions:
+        """Return those in a journal's first line."""
+        return cls(mapping(opened.get("pve")), mapping(opened.get("software")))
+
+    def updated_by(self, newer: Versions, nodes: Collection[str]) -> Versions:
+        """Return a copy with the newer versions of these nodes, as far as those are known."""
+        pve, software = _known(newer.pve, nodes), _known(newer.software, nodes)
+        return Versions({**self.pve, **pve}, {**self.software, **software})
+
+    def by_part(self) -> dict[str, str]:
+        return software_of({"pve": self.pve, "software": self.software})
+
+    def updates_since(self, earlier: Versions) -> list[str]:
+        """Return the updates in words. Only the nodes and parts that were read both times are compared."""
+        then = earlier.by_part()
+        now = Versions(_known(self.pve, earlier.pve), _known(self.software, earlier.software)).by_part()
+        read = [part for part in then if "unknown" not in then[part] + now.get(part, "")]
+        return updates({part: then[part] for part in read}, {part: now.get(part, then[part]) for part in read})
+
+
+def _known(by_node: Mapping[str, Any], nodes: Iterable[str]) -> dict[str, Any]:
+    return {node: by_node[node] for node in nodes if by_node.get(node, "unknown") != "unknown"}
+
+
+def is_older(version: str, than: str) -> bool:
+    """Return whether the version is known, and older."""
+    numbers = list(map(int, re.findall(r"\d+", version)))
+    return bool(numbers) and numbers < list(map(int, re.findall(r"\d+", than)))

@@ -1,0 +1,86 @@
+"""A site's row for ``pveha due``, ``status``, ``metrics`` and the page of all sites."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import datetime
+from pathlib import Path
+from typing import Final
+
+from pytest_pveha.acceptance.model import Status
+from pytest_pveha.acceptance.sources import SourceRun
+from pytest_pveha.acceptance.status import read_status
+from pytest_pveha.clock import LiveClock
+from pytest_pveha.errors import PvehaError
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.results.overview.index import INDEX, write_index
+from pytest_pveha.results.overview.site import DeclaredSite, DueFaults, RunSummary, SiteStatus
+from pytest_pveha.results.report import words
+from pytest_pveha.results.report.compared import since
+from pytest_pveha.results.report.files import environment_of
+from pytest_pveha.results.report.key_figures import figures
+from pytest_pveha.results.report.summary import summarise
+
+MOST_RUNS: Final = 6
+"""How many destructive runs the trend has."""
+
+
+def standing(reports: Path, inventory: InventoryFile, now: datetime) -> SiteStatus:
+    """Return the row of a site as it was seen last."""
+    return site_row(read_status(reports, inventory, None, now))
+
+
+def list_site(reports: Path, inventory: InventoryFile, status: Status | None = None) -> list[str]:
+    """Update the page of all sites. Return a line for the terminal if that failed: it spoils no run."""
+    now = LiveClock().utc()
+    try:
+        write_index(reports, [site_row(status) if status else standing(reports, inventory, now)], now)
+    except (OSError, ValueError, LookupError, TypeError, PvehaError) as error:
+        return [f"{reports / INDEX} was not updated: {error}"]
+    return []
+
+
+def site_row(status: Status) -> SiteStatus:
+    site = status.evidence
+    declared, runs = DeclaredSite.by(site.inventory), site.runs
+    if not runs:
+        return SiteStatus(declared, uncounted=len(site.gaps))
+    tested = [run for run in runs if run.entry.targets and not run.watched][-MOST_RUNS:]
+    return SiteStatus(
+        declared,
+        latest=_in_short(runs[-1]),
+        tested=tuple(_in_short(run, with_page_one=run is tested[-1]) for run in tested),
+        proof=max((run.began.isoformat() for run in runs if run.entry.proofs), default=None),
+        proven=runs[-1].entry.proven,
+        provable=runs[-1].entry.provable,
+        due=_due(status),
+        uncounted=len(site.gaps),
+        extended=sum(run.entry.appended > 0 for run in runs),
+    )
+
+
+def _due(status: Status) -> tuple[DueFaults, ...]:
+    """Return the requirements by date and reason. An open one counts as due since the newest run."""
+    site = status.evidence
+    names: dict[tuple[datetime, str], list[str]] = {}
+    for requirement in status.requirements:
+        if requirement.is_due:
+            key = min(site.now, site.runs[-1].began), requirement.explanation or "No run has proven it yet."
+        elif requirement.since is not None:
+            key = site.expiry(requirement.since), f"The proof of run {requirement.since.id} expires."
+        else:
+            continue
+        names.setdefault(key, []).append(words.clean(requirement.name))
+    by_date = sorted(names, key=lambda key: key[0])
+    return tuple(DueFaults(tuple(names[at, why]), at.isoformat(), words.clean(why)) for at, why in by_date)
+
+
+def _in_short(run: SourceRun, *, with_page_one: bool = False) -> RunSummary:
+    environment, verdict = environment_of(run.path, ()), run.entry.past.verdict
+    compared = since(environment.get("comparison"), verdict)
+    worse = f"{compared.sentence}. {compared.changes}." if compared and compared.state == "worse" else ""
+    short = RunSummary(run.id, run.folder, run.began.isoformat(), verdict, figures(run.verdict), worse)
+    if not with_page_one:
+        return short
+    summary = summarise(run.verdict, environment)
+    return replace(short, sentence=summary.sentence, scope={fact.label: fact.value for fact in summary.scope})

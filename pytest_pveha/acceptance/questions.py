@@ -1,0 +1,60 @@
+"""The record's answers about fencing and the runbook. They inform the signer, and an acceptance doesn't need them."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final
+
+from pytest_pveha.acceptance.evidence import Evidence
+from pytest_pveha.acceptance.model import as_sentence
+from pytest_pveha.acceptance.rows import Question
+from pytest_pveha.acceptance.stored import Outcome
+from pytest_pveha.inventory.power import controls
+from pytest_pveha.judge.requirements import is_named
+from pytest_pveha.results.report import results, words
+from pytest_pveha.terms.finding import Finding
+
+_ORGANISATION: Final = "readiness/test_organisation.py::test_"
+_QUESTIONS: Final = (
+    ("fence-paths", "Fence command from each node", "fencing/test_fence_paths.py::test_every_node_reaches_every_bmc"),
+    ("fence-network", "Separate fencing network", f"{_ORGANISATION}fencing_network_is_apart"),
+    ("runbook", "Runbook known to the team", f"{_ORGANISATION}runbook_is_known"),
+)
+"""The id of each statement and of its check, its name on page one, and the test that answers it."""
+
+
+def questions(site: Evidence) -> list[Question]:
+    model, answers = site.inventory.model, []
+    has_bmcs = any(node.bmc for node in controls(model).values())
+    for key, name, test in _QUESTIONS:
+        if key == "runbook" or (has_bmcs and model.standby is None):
+            unanswered = Question(key, name, results.OPEN, "A run with `-m readiness` answers this.")
+            answers.append(_answer(site, unanswered, test))
+        elif model.standby is None:
+            answers.append(Question(key, name, results.NO_RESULT, "No node has a BMC."))
+    return answers
+
+
+def _answer(site: Evidence, question: Question, test: str) -> Question:
+    for check in site.present.checks if site.present.is_live else ():
+        if check.id == question.id and check.findings:
+            return _against(question, site.inventory.levels.of(check.findings)[0])
+        if check.id == question.id:
+            return replace(question, word=results.PROVEN, note=words.sentence(f"Seen today: {check.saw}"))
+    for name, excused in site.tests.left_out.items():
+        if is_named(test, name):
+            return replace(question, word=results.word(excused.outcome), note=as_sentence(excused.explanation))
+    counted = [result for result in site.tests.counted if is_named(test, result.id)]
+    if not counted:
+        return question
+    result = min(counted, key=lambda result: result.is_accepted)
+    if result in site.stale:
+        return replace(question, note=site.stale[result])
+    if result.findings:
+        return _against(question, result.cause or result.findings[0])
+    return replace(question, word=results.word(result.outcome), note=result.reason or result.title)
+
+
+def _against(question: Question, finding: Finding) -> Question:
+    word = results.word(finding.verdict if finding.counts else Outcome.NOT_PROVEN)
+    return replace(question, word=word, note=as_sentence(finding.headline))

@@ -1,0 +1,747 @@
+"""The rules for what is proven: the state of each requirement, and the step that would change it.
+
+``evidence.py`` decides which results count. The numbers are those of docs/reference/what-counts.md.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from datetime import date, timedelta
+from functools import cached_property, partial
+from typing import Final
+
+from pytest_pveha import __version__
+from pytest_pveha.acceptance import standby
+from pytest_pveha.acceptance.evidence import (
+    OF_A_FAILOVER,
+    OF_A_FORECAST,
+    ClassicResult,
+    Evidence,
+    GuestAnswer,
+    Objection,
+    is_loss,
+)
+from pytest_pveha.acceptance.model import QUICK, READINESS, READY, Proof, ProvingRun, Requirement, Status, as_sentence
+from pytest_pveha.acceptance.sources import Result, SourceRun
+from pytest_pveha.acceptance.stored import Forecast, InTime, Outcome, Setting, Topic, function, short_id
+from pytest_pveha.errors import UsageError
+from pytest_pveha.inventory.power import controls, means_of
+from pytest_pveha.judge import caveats
+from pytest_pveha.judge.classic import CLASSICS, RESTORE, Classic
+from pytest_pveha.judge.requirements import is_named
+from pytest_pveha.readiness.backups import NO_BACKUP
+from pytest_pveha.readiness.defaults import shutdown_policy
+from pytest_pveha.results.report import words
+from pytest_pveha.run import evacuations
+from pytest_pveha.run.present import HaGuest
+from pytest_pveha.terms import left_out, refusals, verdicts
+from pytest_pveha.terms.come_back import WOULD_MISS_RTO
+from pytest_pveha.terms.completeness import Kind, State
+from pytest_pveha.terms.durations import length, limit
+from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.found_guests import WITHOUT_HA
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.production import never_crashes
+
+ACCEPT: Final = "--accept"
+ANYTHING: Final = "classic"
+"""The id of the requirement that at least one other is proven."""
+ONLY_AGENT: Final = "Its restored copy was timed until its guest agent responded, but not its application."
+
+
+def evaluate(site: Evidence, accepted: Collection[str] = (), foreseen: Mapping[str, Finding] | None = None) -> Status:
+    """Return the state of each requirement. The site needs no run yet.
+
+    Args:
+        accepted: the names of what the signer accepts without proof.
+        foreseen: id of a requirement → why a plan has found that no run can prove it.
+
+    Raises:
+        UsageError: an accepted name is unknown or ambiguous.
+    """
+    foreseen = foreseen or {}
+    if site.inventory.model.standby is None:
+        nodes = {node: _as_foreseen(_node(site, node), foreseen) for node in sorted(site.nodes)}
+        guests = list(_guests(site, nodes))
+        found = [*_classic_tests(site, nodes), *nodes.values(), *guests]
+    else:
+        found = list(standby.guests(site))
+    found = _with_objections(site, [_as_foreseen(requirement, foreseen) for requirement in found])
+    found = _with_guest_names(site, [*found, *_other_tests(site)])
+    found = _with_exceptions(found, accepted)
+    return Status(site, tuple(found), _verdict(site, found), _last_day(site, found))
+
+
+def _as_foreseen(requirement: Requirement, foreseen: Mapping[str, Finding]) -> Requirement:
+    if requirement.state is State.MISSING and requirement.id in foreseen:
+        return requirement.ruled_out(foreseen[requirement.id])
+    return requirement
+
+
+def _worst_first(site: Evidence, results: Sequence[Result], measures: Sequence[str]) -> tuple[Proof, ...]:
+    proofs = [Proof.of(site, result, result.longest(measures)) for result in results]
+
+    def rank(proof: Proof) -> tuple[int, float]:
+        if proof.figure is None:
+            return len(measures), 0
+        return measures.index(proof.figure.measure), -proof.figure.at_worst
+
+    return tuple(sorted(proofs, key=rank))
+
+
+def _oldest(runs: Collection[SourceRun]) -> SourceRun:
+    return min(runs, key=lambda run: run.folder)
+
+
+# --- a classic test is proven if its fault took effect, its figure was measured, and it left nothing out
+
+_REMEDIES: Final = {
+    caveats.STOPPED: "Find out in HA's log why it didn't migrate them.",
+    caveats.NO_MIGRATION: "Give the tested node an HA guest that can migrate.",
+    caveats.NO_POWER_CUT: "Add `bmc`, `pdu` or `operator` to a node in the inventory.",
+    caveats.NO_CONTENT: "Set `backup.restore.checksum_file` in the inventory to a file that never changes.",
+    caveats.NO_FAILBACK: "Add `test_guests` to the inventory, or give a guest an HA rule that prefers its node.",
+    caveats.NO_REBUILD: "Add an OSD to each host, so that Ceph has a place for a rebuild.",
+    caveats.NO_HA: "Put a guest under HA: `ha-manager add vm:VMID`.",
+}
+_MEASURE_GUESTS: Final = "Add `test_guests` to the inventory, so that the test has guests to measure."
+
+
+def _classic_tests(site: Evidence, nodes: Mapping[str, Requirement]) -> Iterator[Requirement]:
+    for result in site.classics:
+        if _applies(site, result):
+            yield _classic(site, result, nodes)
+
+
+def _applies(site: Evidence, result: ClassicResult) -> bool:
+    if site.runs:
+        return result.outcome is not Outcome.NOT_APPLICABLE
+    model = site.inventory.model
+    if result.taken.classic.id == "restore":
+        return model.backup is not None and model.backup.restore is not None
+    if result.taken.classic.id == "osd-failure":
+        return model.ceph is not None
+    return len(model.nodes) > 1
+
+
+def _classic(site: Evidence, result: ClassicResult, nodes: Mapping[str, Requirement]) -> Requirement:
+    classic, note = result.taken.classic, as_sentence(result.note)
+    passes = [passed for passed in site.passes if classic.is_shown_by(passed.id)]
+    test = Requirement(Kind.TEST, classic.id, classic.name, proofs=_worst_first(site, passes, classic.measures))
+    if result.outcome is Outcome.WAIVED:
+        return test.excepted(f"The inventory waives it: {words.sentence(result.note)}")
+    if result.outcome.is_failure:
+        return test.failed(note, repetition(site, result.sources[0]))
+    if result.outcome in (Outcome.INVALID, Outcome.INCONCLUSIVE):
+        return test.missing(note, repetition(site, result.sources[0]))
+    if result.outcome is Outcome.ACCEPTED:
+        return _passed_classic(site, test, result, nodes)
+    if limited := _limited_by_design(site, test):
+        return limited
+    if obstacle := _obstacle_of_classic(site, classic):
+        return test.ruled_out(obstacle, retry=QUICK)
+    if classic.id == "restore" and site.inventory.model.ha_guests and not _restorable(site):
+        return test.unprovable("No HA guest can be restored.", "Back up a container, or a VM with a guest agent.")
+    was_asked = any(map(classic.is_shown_by, site.tests.selected))
+    return test.missing(note if was_asked else "", _run_of_classic(site, classic))
+
+
+def _passed_classic(
+    site: Evidence, test: Requirement, result: ClassicResult, nodes: Mapping[str, Requirement]
+) -> Requirement:
+    classic, caveat = result.taken.classic, result.taken.note
+    newest = {}
+    for source in sorted(result.sources, key=lambda source: source.run.folder):
+        if classic.is_in_preset(source.id):
+            newest[function(source.id)] = source.run
+    since = _oldest(newest.values())
+    again = _run_of_classic(site, classic)
+    if result.taken.shown == Outcome.WARNING:
+        why = "It missed its objective, and the inventory makes that only a warning."
+        return test.unprovable(why, "Remove the cause, or agree on another limit in `objectives`.", retry=again)
+    if caveat == caveats.PARTLY_WAIVED:
+        return replace(test.excepted(caveat), since=since)
+    if caveat in ("", caveats.MAYBE_LATE):  # each of those guests is a requirement of its own
+        if any(proof.figure for proof in test.proofs):
+            return test.proven(since)
+        return test.unprovable("Its main figure wasn't measured.", _MEASURE_GUESTS, retry=again)
+    if limited := _limited_by_design(site, test):
+        return limited
+    if caveats.NO_POWER_CUT in caveat:
+        for node in _switched_nodes(site):
+            if nodes[node].state is not State.UNPROVABLE:
+                return test.missing(caveat, nodes[node].way or ProvingRun(node=node))
+    may_differ = since.entry.inventory != site.inventory.sha256 or since.version != __version__
+    if _lacks_a_test(site, classic) or (caveats.NO_CONTENT in caveat and may_differ):
+        return test.missing(caveat, again)
+    remedies = [remedy for known, remedy in _REMEDIES.items() if known in caveat]
+    return test.unprovable(caveat, words.joined(*remedies) or _MEASURE_GUESTS, retry=again)
+
+
+def _limited_by_design(site: Evidence, test: Requirement) -> Requirement | None:
+    """Return the classic test as unprovable if the inventory or the site's present settings show that."""
+    if test.id == "power-cut" and not _switched_nodes(site):
+        why = "Nothing can switch a node's power, so the test only isolates the node."
+        return test.unprovable(why, _REMEDIES[caveats.NO_POWER_CUT])
+    policy = site.settings.get(Setting(Topic.SHUTDOWN_POLICY), "migrate") or "conditional"
+    if test.id == "reboot" and policy != "migrate":
+        advice = [finding.remedy for finding in site.findings(shutdown_policy.name)] or [shutdown_policy.advice]
+        why = f"HA stops guests for a reboot instead of migrating them (shutdown policy: {policy})."
+        return test.unprovable(why, as_sentence(advice[0]))
+    if test.id == "osd-failure" and site.findings("ceph-one-osd"):
+        return test.unprovable("Ceph has no place to rebuild a lost OSD.", _REMEDIES[caveats.NO_REBUILD])
+    return None
+
+
+def _switched_nodes(site: Evidence) -> list[str]:
+    return [name for name, node in controls(site.inventory.model).items() if means_of(node) != "none"]
+
+
+def _restorable(site: Evidence) -> list[str]:
+    """Return the guests whose restore could prove the classic test."""
+    unfit = {finding.subject for finding in site.findings(NO_BACKUP.name)} | site.inventory.never_touch
+    unfit |= {sid for sid, guest in (site.present.guests or {}).items() if not guest.has_agent}
+    sids = []
+    for guest in site.inventory.model.ha_guests:
+        is_excused = restore_test(guest.id) in site.tests.left_out
+        if not is_excused and guest.id not in unfit and not _obstacle_of_restore(site, guest.id):
+            sids.append(guest.id)
+    return sids
+
+
+def _obstacle_of_classic(site: Evidence, classic: Classic) -> Finding | None:
+    if classic.id == "restore" and _restorable(site):
+        return None
+    return site.obstacle(classic.is_shown_by)
+
+
+def _run_of_classic(site: Evidence, classic: Classic) -> ProvingRun:
+    """A restore alone takes no node down."""
+    if classic.id == "restore" and (sids := _restorable(site)):
+        return ProvingRun(restore=sids[0])
+    return QUICK
+
+
+def _lacks_a_test(site: Evidence, classic: Classic) -> bool:
+    """Return whether the caveat may only be there because a related test hasn't run."""
+    known = [*(result.id for result in site.fresh), *site.tests.left_out]
+    for path in classic.companions:
+        is_meant = partial(is_named, path)
+        if not any(map(is_meant, known)) and site.obstacle(is_meant) is None:
+            return True
+    return False
+
+
+# --- a node is proven if the cluster has passed a test of its sudden loss
+
+_TOO_COSTLY: Final = frozenset({*evacuations.NOT_GRANTED, evacuations.DOWNTIME_NOT_GRANTED.name})
+_CANNOT_BE_EMPTIED: Final = _TOO_COSTLY | {evacuations.NO_ROOM.name, evacuations.MUST_NOT_STOP.name}
+_UPDATE_INVENTORY: Final = "Bring the inventory up to date with `pveha init --update`."
+
+
+def _node(site: Evidence, name: str) -> Requirement:
+    node = Requirement(Kind.NODE, name, name)
+    if name not in site.inventory.model.nodes:
+        return node.missing("The inventory doesn't list it.", remedy=_UPDATE_INVENTORY)
+    if name not in site.members:
+        return node.missing("The inventory lists it, but the cluster has no such node.", remedy=_UPDATE_INVENTORY)
+    last = site.last_test(name)
+    if last and last.loss_of(name).is_failure:
+        for result in site.fresh:
+            if result.run is last and name in result.targets and result.outcome.is_failure:
+                return node.failed("A test that took it down was rejected.", repetition(site, result))
+    doubt = _doubt_about(site, name, last) if last else ""
+    if last and not doubt:
+        losses = [result for result in site.passes if is_loss(result, name) and result.longest(["recovery_time"])]
+        losses = losses or [result for result in last.results if is_loss(result, name)]
+        return replace(node.proven(last), proofs=_worst_first(site, losses, ["recovery_time"]))
+    if name in site.inventory.never_touch:
+        return node.unprovable("The consent protects it from all tests.", "Remove it from `consent.never_touch`.")
+    refusal = _why_not_emptied(site, name)
+    if refusal and refusal.code in _CANNOT_BE_EMPTIED:
+        return node.ruled_out(refusal, retry=ProvingRun(node=name, shutdowns=refusal.code in _TOO_COSTLY))
+    if refusal:
+        doubt = words.joined(as_sentence(refusal.text), as_sentence(refusal.remedy))
+    if _waits_for_others(site, name, last):
+        return node.missing(doubt, ProvingRun(node=name))
+    if not refusal and _was_passed_over(site, name):
+        why = "It was its turn, but none of the classic tests can take it down."
+        return node.unprovable(why, "Give it an HA guest that can run there.", retry=ProvingRun(node=name))
+    return node.missing(doubt, QUICK)
+
+
+def _doubt_about(site: Evidence, node: str, run: SourceRun) -> str:
+    """Return why that run's test of the node doesn't count; empty if it does."""
+    if run.loss_of(node) is not Outcome.ACCEPTED:
+        return "Its last test wasn't accepted."
+    stale = site.why_loss_is_stale(node, run)
+    return f"Its last test no longer counts. {stale}" if stale else ""
+
+
+def _was_free_to_choose(run: SourceRun, node: str) -> bool:
+    """Return whether the run took a node down, and could have chosen this one."""
+    for test in run.not_selected:
+        if test.finding.code == left_out.OTHER_NODE.name or test.id == f"consent: node {node}":
+            return False
+    return bool(run.tested_nodes)
+
+
+def _why_not_emptied(site: Evidence, node: str) -> Finding | None:
+    """Return why the newest run that considered the node didn't empty it."""
+    for run in reversed(site.fresh_runs):
+        for finding in run.unproven:
+            if finding.subject == node and finding.code in (*_CANNOT_BE_EMPTIED, evacuations.MOVES_UNKNOWN.name):
+                return finding
+        if _was_free_to_choose(run, node):
+            break
+    return None
+
+
+def _waits_for_others(site: Evidence, node: str, last: SourceRun | None) -> bool:
+    """Return whether a proven node would have its turn before this one; see ``history.turns``."""
+    turns = [run for run in site.runs if run is last or node in run.entry.not_emptied]
+    if not turns or (turns[-1] is last and last.loss_of(node) is not Outcome.ACCEPTED):
+        return False
+    for other in site.inventory.model.nodes.keys() - {node}:
+        run = site.last_test(other)
+        if run and run.folder <= turns[-1].folder and not _doubt_about(site, other, run):
+            return True
+    return node in turns[-1].entry.not_emptied
+
+
+def _was_passed_over(site: Evidence, node: str) -> bool:
+    """Return whether the newest run of the preset rather repeated a proven node. Its plan found this one unfit."""
+    runs = [run for run in site.fresh_runs if run.is_preset and _was_free_to_choose(run, node)]
+    if not runs or runs[-1].outcome is not Outcome.ACCEPTED:
+        return False
+    before: dict[str, Outcome] = {}
+    for run in site.fresh_runs[: site.fresh_runs.index(runs[-1])]:
+        before |= {name: run.loss_of(name) for name in run.tested_nodes}
+    if Outcome.ACCEPTED in (before.get(node), runs[-1].loss_of(node)):  # only an objective or a setting has changed
+        return False
+    return all(before.get(name) is Outcome.ACCEPTED for name in runs[-1].tested_nodes)
+
+
+# --- an HA guest is proven if a measured failover plus its measured boot is within its RTO
+
+_SPEED_UP: Final = "Shorten its boot, or agree on a longer RTO in `objectives.tiers`."
+_NO_PROMISE: Final = "If that is intended, list it under `guests` in the inventory with `ha: false`."
+
+
+def restore_test(sid: str) -> str:
+    """Return the id of the test that times the boot of that guest's copy."""
+    return f"suites/{RESTORE}[{sid}]"
+
+
+def _obstacle_of_restore(site: Evidence, sid: str) -> Finding | None:
+    """Return what a run found against that guest's restore, unless the cause is seen to be gone."""
+    obstacle = site.obstacle(restore_test(sid).__eq__)
+    if obstacle is None:
+        return None
+    if obstacle.code == refusals.NO_BACKUP.name and any(check.has_listed_backups for check in site.present.checks):
+        return next((finding for finding in site.findings(NO_BACKUP.name) if finding.subject == sid), None)
+    return obstacle
+
+
+def _guests(site: Evidence, nodes: Mapping[str, Requirement]) -> Iterator[Requirement]:
+    if not site.inventory.model.cluster.proxmox:
+        return
+    guests, left = _as_last_seen(site), _taken_out_of_ha(site)
+    if site.present.guests is not None:  # the readiness checks object to a promised guest that HA lacks
+        guests = {sid: guest for sid, guest in guests.items() if sid in site.rtos} | dict(site.present.guests)
+    for sid in sorted({*guests, *left}, key=lambda sid: GuestId.of(sid).vmid):
+        if sid not in left:
+            yield _Guest(site, nodes, sid, guests[sid]).requirement()
+        else:
+            why = "An RTO was promised for it, but HA no longer keeps it running."
+            remedy = f"Put it under HA again. {_NO_PROMISE}"
+            yield Requirement(Kind.GUEST, sid, left[sid] or sid).missing(why, remedy=remedy)
+
+
+def _taken_out_of_ha(site: Evidence) -> dict[str, str]:
+    """Return the names of the guests that got their RTO from ``find_guests``, and run without HA now."""
+    inventory, names = site.inventory, {}
+    for sid, guest in (inventory.found or {}).items():
+        if guest.state != WITHOUT_HA or inventory.model.guest(sid) is not None:
+            continue
+        forecasts = [run.forecasts[sid] for run in site.runs if sid in run.forecasts and not site.why_old(run)]
+        if any(forecast.rto is not None and forecast.name == guest.name for forecast in forecasts):
+            names[sid] = guest.name
+    return names
+
+
+def _as_last_seen(site: Evidence) -> dict[str, HaGuest]:
+    """Return the HA guests that the last run found, and those that the inventory promises."""
+    inventory = site.inventory
+    names = {guest.id: guest.name or "" for guest in inventory.model.ha_guests if guest.id not in inventory.own_ids}
+    for sid, answer in site.answers.items():
+        if answer.forecast.ha:
+            names[sid] = answer.forecast.name
+    # a run asks a guest's agent only if the inventory leaves the probes to it
+    probed = {guest.id for guest in inventory.written.guests if guest.probes}
+    asked = (inventory.found or {}) if inventory.written.find_guests else {}
+    guests = {}
+    for sid, name in names.items():
+        has_agent = sid in probed or sid not in asked or asked[sid].agent
+        guests[sid] = HaGuest(name, site.runs[-1].node_of(sid) if site.runs else "", has_agent)
+    return guests
+
+
+@dataclass(frozen=True)
+class _Guest:
+    site: Evidence
+    nodes: Mapping[str, Requirement]
+    sid: str
+    present: HaGuest
+
+    def requirement(self) -> Requirement:
+        guest, outlook, answer = self._guest, self.present.outlook, self._answer
+        if outlook is not None and outlook.why:
+            return self._stays_down(outlook.why, is_certain=not outlook.restarts)
+        if self.sid not in self.site.rtos and not self.site.inventory.lacks_guests:
+            return guest.unprovable("The inventory gives it no RTO.", "List it under `guests`, or use `find_guests`.")
+        if answer is None or not answer.forecast.ha:
+            return self._needs_a_run("No run has seen it under HA.")
+        forecast = answer.forecast
+        if forecast.in_time in (InTime.NO, InTime.MAYBE) and self._meets_present_rto(forecast):
+            return self._needs_a_run("Its last answer was for a shorter RTO.")
+        if forecast.outcome is Outcome.REJECTED:
+            return self._rejected(forecast)
+        if stale := self._why_stale(answer):
+            return self._needs_a_run(f"Its last answer no longer counts. {stale}")
+        if forecast.doubt:
+            return guest.missing(f"A test failed: {words.sentence(forecast.doubt)}", QUICK)
+        if forecast.why and outlook is not None:
+            return self._needs_a_run("What could have kept it down in the last run is gone.")
+        if forecast.why or forecast.latest is None:
+            return self._stays_down(forecast.why, is_certain=forecast.latest is None)
+        if forecast.rto is None:
+            return self._needs_a_run("It had no RTO in the last run.")
+        if forecast.in_time is InTime.MAYBE:
+            why = f"Its recovery may take {length(forecast.latest)}, and its RTO is {limit(forecast.rto)}."
+            return guest.unprovable(why, _SPEED_UP, retry=self._timing)
+        return self._by_measurements(answer)
+
+    def _by_measurements(self, answer: GuestAnswer) -> Requirement:
+        forecast = answer.forecast
+        if untried := self.site.untried(forecast):
+            why = f"It didn't use {' and '.join(untried)} in the last run."
+            return self._guest.missing(why, self._timing) if self._can_be_restored else self._needs_a_run(why)
+        if not forecast.is_timed:
+            return self._untimed("Its boot was never timed.")
+        if self._timed_in and (old := self.site.why_old(self._timed_in)):
+            return self._untimed(f"The time of its boot no longer counts. {old}")
+        failover = self._failover_in
+        if forecast.in_time is InTime.UNKNOWN or failover is None:
+            return self._after_a_turn("No run that counts has measured a failover.", "Prove a node first.")
+        if forecast.unseen:
+            needs, nodes = words.listed(forecast.unseen), " and ".join(forecast.nodes)
+            why = f"No run saw its {needs} work on {nodes}, where HA would start it."
+            if not answer.run.tested_nodes:
+                return self._guest.missing(why, QUICK)
+            return self._after_a_turn(why, "That takes test guests, and a consent that grants their trials.")
+        runs = dict.fromkeys([answer.run, answer.since, self._timed_in or answer.run, failover])
+        proven = self._guest.proven(_oldest(runs), ONLY_AGENT if forecast.in_time is InTime.ONLY_AGENT else "")
+        proofs = tuple(Proof(run, settings=tuple(map(str, OF_A_FORECAST))) for run in runs)
+        return replace(proven, proofs=proofs, retry=self._timing if proven.since is self._timed_in else QUICK)
+
+    @property
+    def _guest(self) -> Requirement:
+        return Requirement(Kind.GUEST, self.sid, self.present.name or self.sid)
+
+    @cached_property
+    def _answer(self) -> GuestAnswer | None:
+        """Its newest answer, even from before it came under HA. None also if another guest has its number now."""
+        answer = self.site.answers.get(self.sid)
+        return None if answer is None or self.site.is_another_guest(self.sid, answer.run) else answer
+
+    @cached_property
+    def _timed_in(self) -> SourceRun | None:
+        return next((run for run in reversed(self.site.runs) if self.sid in run.entry.times.boots), None)
+
+    @property
+    def _failover_in(self) -> SourceRun | None:
+        for run in reversed(self.site.fresh_runs):
+            if run.entry.times.failovers and not self.site.why_reconfigured(run, map(Setting, OF_A_FAILOVER)):
+                return run
+        return None
+
+    def _meets_present_rto(self, forecast: Forecast) -> bool:
+        rto = self.site.rtos.get(self.sid)
+        return rto is not None and forecast.latest is not None and rto != forecast.rto and forecast.latest <= rto
+
+    def _why_stale(self, answer: GuestAnswer) -> str:
+        site, forecast = self.site, answer.forecast
+        if why := site.stale_runs[answer.run] or site.why_reconfigured(answer.run, map(Setting, OF_A_FORECAST)):
+            return why
+        was_in_time = forecast.in_time in (InTime.YES, InTime.ONLY_AGENT)
+        is_changed = site.rtos.get(self.sid, forecast.rto) != forecast.rto
+        if was_in_time and is_changed and not self._meets_present_rto(forecast):
+            return "It may miss its RTO, which was tightened since."
+        return ""
+
+    def _stays_down(self, cause: str, *, is_certain: bool) -> Requirement:
+        if not is_certain:
+            return self._guest.unprovable(f"It may stay down: {words.sentence(cause)}", "Remove that cause.")
+        why, listed = f"It would stay down: {words.sentence(cause)}", self.site.inventory.model.guest(self.sid)
+        if listed is not None and not listed.ha:
+            return self._guest.excepted(f"The inventory promises no failover for it. {why}")
+        return self._guest.failed(why, remedy=f"Remove that cause. {_NO_PROMISE}")
+
+    def _rejected(self, forecast: Forecast) -> Requirement:
+        if forecast.in_time is InTime.NO and forecast.rto is not None:
+            why, remedy = f"It would miss its RTO of {limit(forecast.rto)}.", _SPEED_UP
+            is_lowered = not self.site.inventory.levels.of([WOULD_MISS_RTO()])[0].counts
+        else:
+            why = f"A trial failed on {' or '.join(forecast.nodes)}, where HA would start it."
+            remedy = "Correct what the trial found."
+            is_lowered = not any(result.outcome.is_failure for result in self.site.fresh)
+        if is_lowered:
+            why = f"{why} The inventory makes that only a warning."
+            return self._guest.unprovable(why, remedy, retry=self._timing or QUICK)
+        return self._guest.failed(why, self._timing or QUICK, remedy)
+
+    def _needs_a_run(self, why: str) -> Requirement:
+        is_timed = self._answer is not None and self._answer.forecast.is_timed
+        if is_timed and not (self._timed_in and self.site.why_old(self._timed_in)):
+            return self._guest.missing(why, QUICK)
+        return self._untimed(why)
+
+    def _after_a_turn(self, why: str, remedy: str) -> Requirement:
+        """Any node's turn may prove the guest, but not once all have had theirs."""
+        if any(node.way is not None for node in self.nodes.values()):
+            return self._guest.missing(why, QUICK)
+        return self._guest.unprovable(why, remedy, retry=QUICK)
+
+    def _untimed(self, why: str) -> Requirement:
+        guest, home = self._guest, self.present.node or "its node"
+        if self._timing is not None:
+            return guest.missing(why, self._timing)
+        if GuestId.of(self.sid).is_vm and (ruled_out := self._without_restore):
+            return replace(ruled_out, why=f"Only a restore can time its boot without stopping it. {ruled_out.why}")
+        if self._has_had_its_turn:
+            why = "It was restarted, but we couldn't see when it was ready."
+            remedy = "Give it a probe that reaches it, under `guests` in the inventory."
+            return guest.unprovable(why, remedy, retry=ProvingRun(node=self.present.node))
+        why = f"Only a test of {home} restarts this container, and times its boot."
+        return guest.unprovable(why, "Move it to a node that can be tested.")
+
+    @cached_property
+    def _timing(self) -> ProvingRun | None:
+        """The run that would time its boot; None if there is none."""
+        if self._can_be_restored:
+            return ProvingRun(restore=self.sid)
+        migrates_live = GuestId.of(self.sid).is_vm and never_crashes(self.site.inventory.model.production)
+        if migrates_live or self._has_had_its_turn:
+            return None
+        home = self.nodes.get(self.present.node)
+        if home is None:
+            return QUICK
+        return ProvingRun(node=home.id) if home.state is State.PROVEN else home.way
+
+    @cached_property
+    def _has_had_its_turn(self) -> bool:
+        """Whether its node was last tested while it ran there, and that didn't time its boot."""
+        for run in reversed(self.site.fresh_runs):
+            is_tested = run.loss_of(run.node_of(self.sid)) is Outcome.ACCEPTED
+            if is_tested and self.sid in run.forecasts and not self.site.was_different(self.sid, run):
+                return self.sid not in run.entry.times.boots
+        return False
+
+    @property
+    def _can_be_restored(self) -> bool:
+        return GuestId.of(self.sid).is_vm and self._without_restore is None
+
+    @cached_property
+    def _without_restore(self) -> Requirement | None:
+        """The VM as unprovable, if no restore can time it."""
+        inventory, unprovable = self.site.inventory, self._guest.unprovable
+        backup, listed = inventory.model.backup, inventory.model.guest(self.sid)
+        if backup is None or backup.restore is None:
+            return unprovable("The inventory allows no restore.", "Add the block `backup.restore`.")
+        if listed is not None and backup.tiers and listed.tier not in backup.tiers:
+            return unprovable(f"Guests of tier {listed.tier} need no backup.", "Add that tier to `backup.tiers`.")
+        if not self.present.has_agent:
+            why = "It runs no QEMU guest agent, which would tell us when its copy has booted."
+            command = f"qm set {GuestId.of(self.sid).number} --agent 1"
+            return unprovable(why, f"Install the agent, run `{command}`, restart the VM, and back it up.")
+        if self.sid in inventory.never_touch:
+            return unprovable("The consent protects it.", "Remove it from `consent.never_touch`.")
+        excused = self.site.tests.left_out.get(restore_test(self.sid))
+        if excused and excused.outcome is Outcome.WAIVED:
+            return unprovable("The inventory waives its restore.", "Remove that entry from `waivers`.")
+        for finding in self.site.findings(NO_BACKUP.name):
+            if finding.subject == self.sid:
+                return self._guest.ruled_out(finding)
+        obstacle = _obstacle_of_restore(self.site, self.sid)
+        return self._guest.ruled_out(obstacle, retry=ProvingRun(restore=self.sid)) if obstacle else None
+
+
+# --- nothing else may speak against the site
+
+
+def _with_objections(site: Evidence, requirements: Sequence[Requirement]) -> list[Requirement]:
+    """Hold each objection against its guest, against the restore, or else against the whole site."""
+    by_id = {(requirement.kind, requirement.id): requirement for requirement in requirements}
+    held: dict[tuple[Kind, str], list[Objection]] = {}
+    for objection in site.objections:
+        subject = objection.finding.subject
+        if objection.restore and (Kind.TEST, "restore") in by_id:
+            key = Kind.TEST, "restore"
+        elif (Kind.GUEST, subject) in by_id:
+            key = Kind.GUEST, subject
+        elif _is_guest(subject) and objection.finding.level == "unsafe":
+            continue  # nothing is promised for that guest
+        else:
+            key = Kind.OTHER, READY
+        held.setdefault(key, []).append(objection)
+    of_site = held.get((Kind.OTHER, READY), [])
+    if any(objection.blocks and not _is_guest(objection.finding.subject) for objection in of_site):
+        for key, guest in by_id.items():
+            if guest.kind is Kind.GUEST and guest.state is State.PROVEN:
+                by_id[key] = guest.missing("Its proof counts again once the site is ready.")
+    for key, objections in held.items():
+        by_id[key] = _objected(site, by_id.get(key, Requirement(*key, "Readiness of the site")), objections)
+    return list(by_id.values())
+
+
+def _is_guest(subject: str) -> bool:
+    return GuestId.of(subject).is_vm or GuestId.of(subject).is_container
+
+
+def _objected(site: Evidence, requirement: Requirement, objections: Sequence[Objection]) -> Requirement:
+    failures = [objection for objection in objections if objection.is_failure]
+    if not failures and requirement.state in (State.FAILED, State.EXCEPTED):
+        return requirement
+    findings = list({objection.finding.code: objection.finding for objection in failures or objections}.values())[:3]
+    why = words.joined(*(as_sentence(words.short(finding.text, 240)) for finding in findings))
+    remedy = words.joined(*dict.fromkeys(as_sentence(finding.remedy) for finding in findings))
+    if failures:
+        return requirement.failed(why, remedy=remedy)
+    if refused := objections[0].restore:
+        return requirement.missing(f"Run {refused.run.id} was refused. {why}", repetition(site, refused), remedy)
+    return requirement.missing(why, remedy=remedy)
+
+
+def _other_tests(site: Evidence) -> Iterator[Requirement]:
+    """Yield each result that counts and wasn't accepted, unless another requirement has it."""
+    of_classics = set[Result]().union(*(classic.sources for classic in site.classics))
+    results = {result.id: result for result in site.fresh if not result.is_accepted and result not in of_classics}
+    for result in results.values():
+        if result.id == verdicts.GATE and site.objections:
+            continue
+        name = words.capital(words.scenario(result.id))
+        if result.targets:
+            name = f"{name} ({', '.join(sorted(result.targets))})"
+        test = Requirement(Kind.OTHER, short_id(result.id), name)
+        why = words.joined(as_sentence(result.reason), site.tests.counted[result])
+        if result.outcome is Outcome.NOT_PROVEN:  # only a lack of redundancy makes that a result
+            yield test.unprovable(why, as_sentence(left_out.UNPROVABLE.remedy))
+        elif result.outcome.is_failure:
+            may_be_gone = "::" in result.id and not site.runs[-1].has_test(result.id)
+            remedy = f"If the test no longer exists, name `{result.id}` in `waivers`." if may_be_gone else ""
+            yield test.failed(why, repetition(site, result), remedy)
+        else:
+            yield test.missing(why, repetition(site, result))
+
+
+def repetition(site: Evidence, result: Result) -> ProvingRun:
+    """Return the run whose result would replace this one. It must hit the same node, and measure the same guests."""
+    role, model, run = words.role(result.id), site.inventory.model, result.run
+    if "::" not in result.id:  # a step or a check of the whole run, such as return[pve1]
+        return ProvingRun(node=role if role in model.nodes else "")
+    if not run.checks or words.is_readiness_check(result.id):
+        return READINESS
+    if model.standby is not None:  # the preset has all its drills
+        return QUICK
+    if result.id == restore_test(role) and role in run.production:
+        return ProvingRun(restore=role)
+    hit = sorted(result.targets & model.nodes.keys())
+    node = hit[0] if len(hit) == 1 and role in ("other-1", *hit) else ""
+    harder = ""
+    if result.harmed and result.targets and not run.spared and model.production == "spare":
+        harder = run.mode or "all"
+    if role in ("", "other-1") and (run.is_preset or any(classic.is_in_preset(result.id) for classic in CLASSICS)):
+        return ProvingRun(node=node, production=harder)
+    needs_scope = run.scope in ("all", "one-per-room") and not node and role not in run.production
+    return ProvingRun(node=node, test=short_id(result.id), scope=run.scope if needs_scope else "", production=harder)
+
+
+# --- 7 and 8: the signer accepts only what no run can prove, and never everything
+
+
+def _with_exceptions(requirements: Sequence[Requirement], accepted: Collection[str]) -> list[Requirement]:
+    chosen = [by_name(name, requirements) for name in accepted]
+    found = []
+    for requirement in requirements:
+        is_accepted = requirement in chosen and requirement.state is State.UNPROVABLE
+        found.append(replace(requirement, state=State.EXCEPTED) if is_accepted else requirement)
+    if not any(requirement.state is State.PROVEN or requirement.is_due for requirement in found):
+        why = "Nothing can be proven on this site, and an acceptance needs at least one proof."
+        remedy = next((requirement.remedy for requirement in found if requirement.remedy), "")
+        found.append(Requirement(Kind.OTHER, ANYTHING, "At least one proof").missing(why, remedy=remedy))
+    return found
+
+
+def by_name(name: str, requirements: Sequence[Requirement]) -> Requirement:
+    """Return the requirement with that id, or else with that name. Raises UsageError unless there is exactly one."""
+    found = [requirement for requirement in requirements if requirement.id == name]
+    found = found or [requirement for requirement in requirements if requirement.name == name]
+    if len(found) == 1:
+        return found[0]
+    if found:
+        raise UsageError(f"{ACCEPT} {name}: that name is ambiguous; write {' or '.join(match.id for match in found)}")
+    possible = ", ".join(requirement.id for requirement in requirements if requirement.state is State.UNPROVABLE)
+    advice = f"these can be accepted without proof: {possible}" if possible else f"leave {ACCEPT} out"
+    raise UsageError(f"{ACCEPT} {name}: the site has no such classic test, node or HA guest; {advice}")
+
+
+def _verdict(site: Evidence, requirements: Sequence[Requirement]) -> str:
+    states = {requirement.state for requirement in requirements}
+    worst = verdicts.worst(result.outcome.value for result in site.fresh)
+    if State.FAILED in states:
+        return verdicts.worst([worst, "rejected"])
+    is_partial = False
+    if worst != Outcome.ACCEPTED or not _is_accepted_so_far(site, requirements):
+        if not states <= {State.PROVEN, State.EXCEPTED}:
+            return verdicts.worst([worst, "not proven"])
+        is_partial = True
+    never_ran = set(site.tests.never)
+    for run in site.runs:
+        never_ran -= {test.id for test in run.not_asked}
+    is_partial = is_partial or bool(site.stale or never_ran)
+    qualifiers = {
+        "partial": is_partial,
+        "covering": not is_partial and any(result.run.scope == "covering" for result in site.fresh if result.targets),
+        "simulated": site.inventory.simulated,
+        "without Proxmox": not all(result.run.had_proxmox for result in site.fresh),
+    }
+    named = [word for word, applies in qualifiers.items() if applies]
+    return f"accepted ({', '.join(named)})" if named else "accepted"
+
+
+def _is_accepted_so_far(site: Evidence, requirements: Sequence[Requirement]) -> bool:
+    """Return whether the classic tests have passed, so that only further nodes and guests are left."""
+    states = {requirement.state for requirement in requirements}
+    if site.inventory.model.standby is not None:
+        return states == {State.PROVEN}
+    if State.PROVEN not in states or any(requirement.is_due and requirement.remedy for requirement in requirements):
+        return False
+    return {classic.outcome for classic in site.classics if not classic.outcome.is_left_out} == {Outcome.ACCEPTED}
+
+
+def _last_day(site: Evidence, requirements: Sequence[Requirement]) -> date | None:
+    days = [waiver.expires for waiver in site.inventory.model.waivers if site.today <= waiver.expires]
+    for requirement in requirements:
+        if requirement.since is not None:
+            days.append((site.expiry(requirement.since) - timedelta(days=1)).astimezone().date())
+    return min(days, default=None)
+
+
+def _with_guest_names(site: Evidence, requirements: Sequence[Requirement]) -> list[Requirement]:
+    names = {sid: answer.forecast.name for sid, answer in site.answers.items()}
+    names |= {guest.id: guest.name for guest in site.inventory.model.guests if guest.name}
+    names |= {guest.id: guest.name for guest in requirements if guest.kind is Kind.GUEST and guest.name != guest.id}
+    named = partial(words.named, names=names, with_ids=False)
+    return [replace(old, name=named(old.name), why=named(old.why), remedy=named(old.remedy)) for old in requirements]

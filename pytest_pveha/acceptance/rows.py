@@ -1,0 +1,255 @@
+"""The content of acceptance.json. The names of the fields are its keys."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass
+from typing import Any, Final, TypedDict
+
+from pytest_pveha.acceptance.sources import SourceRun
+from pytest_pveha.acceptance.stored import Json, Outcome
+from pytest_pveha.record.evidence import timestamp
+from pytest_pveha.terms.completeness import Completeness, Kind
+from pytest_pveha.terms.finding import Finding
+
+FORMAT: Final = 1
+
+
+class Stamp(TypedDict):
+    run: str | None
+    at: str | None
+
+
+def stamp(run: SourceRun | None) -> Stamp:
+    """Return the fields of ``OfRun``."""
+    return {"run": run.id, "at": run.began.isoformat()} if run else {"run": None, "at": None}
+
+
+@dataclass(frozen=True, kw_only=True)
+class OfRun:
+    """A row that names its run, and when that began. Without a run, it is about the inventory as it is now."""
+
+    run: str | None = None
+    at: str | None = None
+
+    @property
+    def day(self) -> str:
+        return (self.at or "")[:10]
+
+
+@dataclass(frozen=True)
+class ResultRow(OfRun):
+    id: str
+    verdict: Outcome
+    reason: str
+    code: str = ""
+    findings: Sequence[Finding] = ()
+    caveat: str = ""
+    targets: Sequence[str] = ()
+    test_guests: bool = False
+    stale: str = ""
+    remark: str = ""
+    """Why it counts although there is a newer result."""
+    since: str = ""
+    """Why a rejection no longer counts."""
+
+
+@dataclass(frozen=True)
+class ClassicRow(OfRun):
+    id: str
+    name: str
+    verdict: Outcome
+    shown: Outcome
+    note: str
+    claim: Json | None
+    """The worst figure of all nodes and guests, as verdict.json has it."""
+    felt: Json | None
+    phases: Sequence[Json]
+    isolated: bool
+    test_guests: bool
+    checked: str
+    """What was checked in the restored copy."""
+
+
+@dataclass(frozen=True)
+class ProofRow(OfRun):
+    kind: Kind
+    requirement: str
+    test: str | None
+    faults: Sequence[str]
+    targets: Sequence[str]
+    as_master: bool
+    claim: Json | None
+    settings: Sequence[str]
+
+
+@dataclass(frozen=True)
+class NodeRow(OfRun):
+    node: str
+    stale: str
+
+
+@dataclass(frozen=True)
+class Question:
+    id: str
+    name: str
+    word: str
+    note: str
+
+
+@dataclass(frozen=True)
+class Relaxed(OfRun):
+    objective: str
+    old: float | None
+    new: float | None
+    unit: str
+
+
+@dataclass(frozen=True)
+class Lowered(OfRun):
+    code: str
+    reason: str
+    in_force: bool
+
+
+@dataclass(frozen=True)
+class WaiverRow:
+    test: str
+    reason: str
+    owner: str
+    expires: str
+    in_force: bool
+
+
+@dataclass(frozen=True)
+class Untested:
+    id: str
+    reason: str
+
+
+@dataclass(frozen=True)
+class LeftOut:
+    id: str
+    verdict: Outcome
+    reason: str
+
+
+@dataclass(frozen=True)
+class UnprovenFault:
+    fault: str
+    targets: Sequence[str]
+
+
+@dataclass(frozen=True)
+class WarningRow(OfRun):
+    code: str
+    headline: str
+
+
+@dataclass(frozen=True)
+class ChangeRow(OfRun):
+    change: str
+
+
+@dataclass(frozen=True)
+class Incident:
+    at: str
+    headline: str
+    planned: bool
+    nodes: Sequence[str]
+    rto_missed: Sequence[str]
+    during_run: str | None
+    folder: str
+
+    @property
+    def is_unplanned(self) -> bool:
+        return not (self.planned or self.during_run)
+
+
+@dataclass(frozen=True)
+class RunRow(OfRun):
+    folder: str
+    verdict: str
+    watched: bool
+    pveha: str | None
+    build: str | None
+    manifest_sha256: str
+    lines_after_seal: int
+    key: str | None
+
+
+@dataclass(frozen=True)
+class UnusableRun:
+    name: str
+    why: str
+    verdict: str
+
+
+@dataclass(frozen=True, kw_only=True)
+class Record:
+    """The acceptance record. Fields of the type ``Json`` are copies from verdicts, which ``results.report`` words."""
+
+    format: int = FORMAT
+    at: str
+    pveha: str
+    build: str
+    site: str
+    cluster: str
+    simulated: bool
+    nodes: Sequence[str]
+    unseen_nodes: Sequence[str]
+    tested_nodes: Sequence[NodeRow]
+    lost_as_master: Sequence[str]
+    """The nodes that were lost together with the CRM master, in a test that counts."""
+    guests: Mapping[str, str]
+    software: Mapping[str, str]
+    software_read: str
+    unchecked: Sequence[str]
+    tickets: Sequence[str]
+    titles: Mapping[str, str]
+    inventory_sha256: str
+    operator: str | None
+    approver: str | None
+    timestamp_url: str | None
+    revalidate_every: float
+    verdict: str
+    completeness: Completeness
+    test_guests: bool
+    classic: Sequence[ClassicRow]
+    proofs: Sequence[ProofRow]
+    questions: Sequence[Question]
+    objections: Sequence[Finding]
+    standby: Json | None
+    come_back: Json | None
+    results: Sequence[ResultRow]
+    earlier_rejections: Sequence[ResultRow]
+    removed_tests: Sequence[ResultRow]
+    relaxed: Sequence[Relaxed]
+    lowered: Sequence[Lowered]
+    waivers: Sequence[WaiverRow]
+    never_tested: Sequence[Untested]
+    unfinished_tests: Sequence[str]
+    never_proven: Sequence[UnprovenFault]
+    left_out: Sequence[LeftOut]
+    stalls: Sequence[Json]
+    stops: Sequence[Json]
+    downtime: Sequence[Json]
+    test_guest_ids: Sequence[str]
+    warnings: Sequence[WarningRow]
+    reconfigured: Sequence[ChangeRow]
+    incidents: Sequence[Incident]
+    runs: Sequence[RunRow]
+    unusable: Sequence[UnusableRun]
+    key: str | None = None
+    signer: str | None = None
+
+    @property
+    def outcome(self) -> Outcome:
+        return Outcome.of(self.verdict)
+
+    def to_json(self) -> dict[str, Any]:
+        content = asdict(self) | {"completeness": self.completeness.to_json()}
+        content[timestamp.ENVIRONMENT_KEY] = content.pop("timestamp_url")
+        if self.standby is None:
+            del content["standby"]
+        return content

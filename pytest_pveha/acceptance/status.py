@@ -1,0 +1,117 @@
+"""Reads what ``requirements.evaluate`` needs, and keeps the last look at the site for commands that don't connect."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
+from datetime import datetime
+from pathlib import Path
+from typing import Final
+
+from pytest_pveha.acceptance.evidence import Evidence
+from pytest_pveha.acceptance.model import Status
+from pytest_pveha.acceptance.requirements import evaluate
+from pytest_pveha.acceptance.sources import MissingRun, SourceRun, read_sources
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.record.journal import read
+from pytest_pveha.results.history.entry import entry
+from pytest_pveha.results.history.runs import Tell
+from pytest_pveha.results.overview.site import DeclaredSite
+from pytest_pveha.run import run_list
+from pytest_pveha.run.present import CheckAnswer, PresentSite
+from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.found_guests import found_from_json
+from pytest_pveha.whole_files import write_whole
+
+LAST_LOOK: Final = ".last-look.json"
+
+
+def read_status(
+    reports: Path,
+    inventory: InventoryFile,
+    present: PresentSite | None,
+    now: datetime,
+    *,
+    accepted: Collection[str] = (),
+    foreseen: Mapping[str, Finding] | None = None,
+    tell: Tell = lambda done, of: None,
+) -> Status:
+    """Return the state of the acceptance by the runs in ``reports/SITE``. Raises UsageError as ``evaluate`` does.
+
+    Args:
+        present: the site now. If it wasn't read, the last look or the newest run tells how it is.
+    """
+    present = _or_last_look(reports, inventory, present)
+    runs, gaps = read_sources(reports, DeclaredSite.by(inventory), present.runs, tell)
+    if present.is_live and present.checks and runs:
+        present = _with_open_failures(present, _last_look(reports, inventory), runs)
+        _keep(reports, inventory, replace(present, after=runs[-1].folder))
+    return evaluate(_evidence(inventory, runs, gaps, present, now), accepted, foreseen)
+
+
+def status_after(folder: Path, inventory: InventoryFile, now: datetime) -> Status:
+    """Return the state with the run in that folder, which needs a verdict, but no seal yet."""
+    reports, verdict = folder.parents[1], json.loads((folder / "verdict.json").read_bytes())
+    own = SourceRun.read(folder.parent, entry(folder.name, read(folder / "journal.jsonl"), verdict))
+    present = _or_last_look(reports, inventory, None)
+    runs, gaps = read_sources(reports, DeclaredSite.by(inventory), present.runs)
+    runs = [*(run for run in runs if run.folder != own.folder), own]
+    gaps = [gap for gap in gaps if gap.name not in (own.folder, own.id)]
+    return evaluate(_evidence(inventory, runs, gaps, present, now))
+
+
+def _evidence(
+    inventory: InventoryFile, runs: Sequence[SourceRun], gaps: Sequence[MissingRun], present: PresentSite, now: datetime
+) -> Evidence:
+    if runs and not present.is_newer_than(runs[-1].folder):  # that run knows better, but may have asked no checks
+        present = PresentSite(
+            runs=present.runs, unchecked=present.unchecked, checks=present.checks, after=present.after
+        )
+    if inventory.lacks_guests:
+        found = present.found
+        if found is None:
+            stored = [run.entry.guests for run in runs if run.entry.guests is not None]
+            found = found_from_json(stored[-1]) if stored else None
+        inventory = inventory.with_found(found)
+    return Evidence(inventory, runs, gaps, present, now)
+
+
+def _identity(inventory: InventoryFile) -> list[object]:
+    return [inventory.model.cluster.name, inventory.simulated]
+
+
+def _keep(reports: Path, inventory: InventoryFile, look: PresentSite) -> None:
+    content = json.dumps({"of": _identity(inventory), "look": look.to_json()})
+    with contextlib.suppress(OSError):  # an archive of runs may be read-only
+        write_whole(reports / inventory.name / LAST_LOOK, content.encode(), 0o600)
+
+
+def _or_last_look(reports: Path, inventory: InventoryFile, present: PresentSite | None) -> PresentSite:
+    present = present or PresentSite(runs=run_list.on_this_machine(inventory))
+    last = _last_look(reports, inventory)
+    if last is None or present.is_live:
+        return present
+    return replace(last, runs=run_list.merged([*last.runs, *present.runs]), unchecked=present.unchecked)
+
+
+def _with_open_failures(present: PresentSite, last: PresentSite | None, runs: Sequence[SourceRun]) -> PresentSite:
+    """Keep what the last look found in the checks that can't tell now, unless a run has asked them since."""
+    if last is None or any(run.checks for run in runs if not last.is_newer_than(run.folder)):
+        return present
+    untold = {check.id for check in present.checks if not check.is_answered}
+    kept = [check for check in last.checks if check.id in untold and check.is_answered and _objects(check)]
+    return replace(present, checks=[*present.checks, *kept])
+
+
+def _objects(check: CheckAnswer) -> bool:
+    return any(finding.counts for finding in check.findings)
+
+
+def _last_look(reports: Path, inventory: InventoryFile) -> PresentSite | None:
+    with contextlib.suppress(OSError, ValueError, LookupError, TypeError, AttributeError, RecursionError):
+        stored = json.loads((reports / inventory.name / LAST_LOOK).read_bytes())
+        if stored["of"] == _identity(inventory):
+            return PresentSite.from_json(stored["look"])
+    return None

@@ -1,0 +1,238 @@
+"""The rules of docs/reference/what-counts.md that concern the present site, and that all their readers agree."""
+
+from __future__ import annotations
+
+from datetime import date, timedelta
+from typing import Any
+
+import pytest
+
+from pytest_pveha.acceptance.document import NODE_TIMES, document
+from pytest_pveha.acceptance.model import READY, ProvingRun
+from pytest_pveha.acceptance.overview import standing
+from pytest_pveha.acceptance.requirements import ANYTHING, evaluate, restore_test
+from pytest_pveha.acceptance.status import LAST_LOOK
+from pytest_pveha.faults.safety.objections import backups
+from pytest_pveha.readiness.backups import NO_BACKUP
+from pytest_pveha.readiness.cluster import UNMANAGED
+from pytest_pveha.record.kinds import RecoveryTimes, Timed
+from pytest_pveha.run.evacuations import NO_ROOM
+from pytest_pveha.run.interlock_check import INTERLOCK
+from pytest_pveha.run.present import CheckAnswer, HaGuest
+from pytest_pveha.terms import refusals
+from pytest_pveha.terms.completeness import Kind, State
+from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.found_guests import UNDER_HA, WITHOUT_HA, FoundGuest
+from tests.unit.acceptance.conftest import NODES, NOW, OTHERS, POWER, Lab
+from tests.unit.acceptance.test_completeness import (
+    BACKUP,
+    UNTIMED,
+    answers,
+    commands,
+    due,
+    open_,
+    passed,
+    restore_of,
+    restored,
+    spared,
+    turn,
+    turns,
+)
+
+__all__ = ["spared"]
+
+GUESTS = ("vm:101", "vm:102")
+REBOOT = "suites/nodes/test_clean_reboot.py::test_clean_reboot[other-1]"
+POLICY = "datacenter option ha"
+DISARMED = CheckAnswer("armed", (Finding("armed", "fail", "rejected", "HA is disarmed", "Arm it"),), blocks=True)
+WATCHDOG = "/etc/default/pve-ha-manager"
+CONFIGURED = {"corosync.conf": {"": "a"}, "node pve2": {WATCHDOG: "a"}, "storage.cfg": {"nfs: iso": "a"}}
+
+
+def look(*checks: CheckAnswer, **more: Any) -> dict[str, Any]:
+    return {"nodes": frozenset(NODES), "checks": [CheckAnswer(INTERLOCK), *checks], **more}
+
+
+def refuse(lab: Lab, code: str, test: str = POWER, subject: str = "", **judged: Any) -> None:
+    finding = Finding(code, "unsafe", "not proven", "it was refused", "Repair it", subject).to_json()
+    entry = {"id": test, "title": "", "verdict": "not proven", "reason": "refused", "findings": [finding], "claims": []}
+    others = [row for row in OTHERS if row["id"] not in test]
+    lab.run(
+        test=None, judged={"tests": [entry | {"phases": []}], **judged}, selected=[{"id": test}], not_applicable=others
+    )
+
+
+def is_overdue(lab: Lab, days: int = 0) -> bool:
+    now = NOW + timedelta(days)
+    return standing(lab.reports, lab.inventory(), now).overdue(now)
+
+
+@pytest.fixture
+def complete(lab: Lab) -> Lab:
+    lab.snapshot = {"configuration": CONFIGURED, "settings": {POLICY: "not set", "datacenter option crs": "not set"}}
+    turns(lab)
+    return lab
+
+
+def test_a_proof_holds_for_a_quarter_for_all_readers(complete: Lab) -> None:
+    assert complete.status().until == date(2026, 3, 31)
+    for days, has_expired in ((40, False), (59, True)):
+        record, job = complete.status(days=days), due(complete, "pve1", days=days)
+        assert [not record.is_complete, is_overdue(complete, days), bool(job.reasons)] == [has_expired] * 3
+
+
+def test_only_its_own_settings_reopen_a_proof(complete: Lab) -> None:
+    changes = [
+        ({"configuration": CONFIGURED | {"storage.cfg": {"nfs: iso": "b"}, "vm:101": {"memory": "b"}}}, set()),
+        ({"settings": {POLICY: "shutdown_policy=freeze", "datacenter option crs": "ha=basic"}}, set()),
+        ({"settings": {"datacenter option crs": "unknown"}}, set()),
+        ({"settings": {"datacenter option crs": "ha=static"}}, {*GUESTS}),
+        ({"configuration": {"node pve2": {WATCHDOG: "b"}}}, {"pve2"}),
+        ({"configuration": {"corosync.conf": {"": "b"}}}, {"power-cut", *NODES, *GUESTS}),
+    ]
+    for change, reopened in changes:
+        assert set(open_(complete, **look(**change))) == reopened
+        assert is_overdue(complete) == bool(due(complete, "pve2", **look(**change)).reasons) == bool(reopened)
+
+
+def test_the_advice_follows_the_present_shutdown_policy(lab: Lab) -> None:
+    lab.snapshot = {"settings": {POLICY: "not set"}}
+    lab.run(test=REBOOT, judged=passed(REBOOT, "downtime"), not_applicable=[])
+    assert open_(lab)["reboot"] == State.UNPROVABLE
+    assert open_(lab, settings={POLICY: "shutdown_policy=migrate"})["reboot"] == State.MISSING
+
+
+def test_the_name_of_a_test_proves_nothing_and_answers_no_rejection(lab: Lab) -> None:
+    lab.run(fault="clean-reboot", judged=passed(POWER, "recovery_time"))
+    assert open_(lab)["power-cut"] == State.MISSING
+    lab.run("no")
+    lab.run(fault="clean-reboot", judged=passed(POWER, "recovery_time"))
+    assert open_(lab)["power-cut"] == State.FAILED
+
+
+def test_a_classic_test_needs_its_figure(lab: Lab) -> None:
+    lab.run(judged=passed(POWER, "moves"))
+    assert (open_(lab)["power-cut"], lab.record()["classic"][1]["shown"]) == (State.UNPROVABLE, "shown in part")
+
+
+def test_a_failed_check_rejects_until_it_is_seen_to_pass(complete: Lab) -> None:
+    status = complete.status("db", READY, **look(DISARMED))
+    assert (status.verdict, {needed.id for needed in status.due}) == ("rejected", {READY, *GUESTS})
+    assert commands(complete, **look(DISARMED)) == ["pveha acceptance lab.yml"]
+    job = due(complete, "pve1", **look(DISARMED))
+    assert (job.reasons, len(job.waiting)) == ([], 1)
+    refuse(complete, "no-consent", gate={})
+    assert (complete.status().verdict, is_overdue(complete)) == ("rejected", True)
+    assert complete.status(**look(CheckAnswer("armed", is_answered=False))).verdict == "rejected"
+    assert complete.status(**look(CheckAnswer("armed"))).is_complete
+    assert not is_overdue(complete)
+
+
+def test_a_damaged_last_look_is_ignored(complete: Lab) -> None:
+    for content in ("{", "[]", '{"of": ["lab", true], "look": {"guests": 3}}'):
+        (complete.reports / "lab" / LAST_LOOK).write_text(content)
+        assert complete.status().is_complete
+
+
+def test_a_guest_that_left_ha_stays_on_the_record(complete: Lab) -> None:
+    present = look(CheckAnswer("services", (UNMANAGED("vm:102"),), blocks=True), guests={})
+    assert open_(complete, "web", **present) == {"vm:102": State.FAILED}
+
+    complete.blocks |= {"guests": [], "find_guests": {"tier": "gold"}}
+    found = {"vm:101": FoundGuest(UNDER_HA, "db"), "vm:102": FoundGuest(WITHOUT_HA, "web")}
+    assert open_(complete, "web", **look(guests={}, found=found)) == {"vm:102": State.MISSING}
+    complete.blocks["guests"] = [{"id": "vm:102", "tier": "gold", "ha": False}]
+    assert open_(complete, **look(guests={}, found=found)) == {}
+
+
+def test_a_refusal_counts_only_if_the_cluster_caused_it(complete: Lab) -> None:
+    for code in ("no-consent", "task-under-way"):
+        refuse(complete, code)
+        assert (complete.status().is_complete, due(complete, "pve1").reasons) == (True, [])
+    refuse(complete, "expected-votes-overridden")
+    refuse(complete, "no-consent")
+    assert (complete.status().verdict, open_(complete, READY)[READY]) == ("not proven", State.MISSING)
+    assert complete.status(**look()).is_complete
+
+
+def test_a_refused_restore_counts_until_the_backups_are_seen_again(complete: Lab) -> None:
+    complete.blocks["backup"] = BACKUP
+    restored(complete, "vm:101")
+    refuse(complete, refusals.SITE_UNREADABLE.name, restore_test("vm:102"))
+    assert (open_(complete, **look()), commands(complete)) == ({"restore": State.MISSING}, [restore_of("vm:102")])
+    assert open_(complete, **look(CheckAnswer("backups-recent"))) == {}
+
+
+def test_a_guest_without_room_for_its_copy_can_be_accepted(complete: Lab) -> None:
+    """The refused run takes nothing from the other guest, although it saw nothing on that one's next node."""
+    complete.blocks["backup"] = BACKUP
+    restored(complete, "vm:101")
+    elsewhere = {"result": "shown in part", "shown": {"network": "unknown"}, "nodes": ["pve3"]}
+    refuse(complete, backups.NO_SPACE.name, restore_test("vm:102"), "vm:102", **answers(elsewhere, UNTIMED))
+    assert commands(complete) == ["pveha acceptance lab.yml --accept web", restore_of("vm:102")]
+    assert complete.status("web").is_complete
+
+
+def test_one_restore_with_a_content_check_is_enough(lab: Lab) -> None:
+    lab.blocks["backup"] = BACKUP
+    restored(lab, "vm:101", content_checked=False)
+    assert open_(lab)["restore"] == State.UNPROVABLE
+    lab.blocks["backup"] = BACKUP | {"restore": BACKUP["restore"] | {"checksum_file": "/srv/fixed.bin"}}
+    assert open_(lab)["restore"] == State.MISSING
+    restored(lab, "vm:102")
+    assert "restore" not in open_(lab)
+
+
+def test_the_time_of_a_boot_expires(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+    lab.blocks["backup"] = BACKUP
+    with monkeypatch.context() as patched:
+        timed = RecoveryTimes(boots={"vm:102": Timed(20, 20, "r1", Timed.COPY)})
+        patched.setattr("pytest_pveha.judge.recovery_times.measured", lambda facts: timed)
+        restored(lab, "vm:102")
+        lab.status()
+    turn(lab, "pve1")
+    assert [guest.way for guest in lab.status(days=59).of(Kind.GUEST)] == [None, ProvingRun(restore="vm:102")]
+
+
+@pytest.mark.parametrize(("others", "verdict"), [([], "not proven"), ([{"id": "a.py::test_shop"}], "rejected")])
+def test_a_test_that_moved_to_another_file_answers_its_rejection(lab: Lab, others: list[Any], verdict: str) -> None:
+    lab.run("no", test="a.py::test_shop")
+    lab.run(test="b.py::test_shop", not_selected=others)
+    assert lab.status().verdict == verdict
+
+
+def test_before_any_run_the_gaps_are_known_with_their_remedies(lab: Lab) -> None:
+    lab.blocks |= {"backup": BACKUP, "simulator": {"bmcs": [{"state": "absent"}]}}
+    no_backup = CheckAnswer("backups-recent", (NO_BACKUP("vm:102"),))
+    guests = {"vm:101": HaGuest("db", "pve1", has_agent=False)}
+    site = lab.status(**look(no_backup, guests=guests, settings={POLICY: "not set"})).evidence
+    status = evaluate(site, foreseen={"pve3": NO_ROOM("pve3")})
+    assert [gap.id for gap in status.unprovable if gap.remedy] == ["reboot", "power-cut", "restore", "pve3", *GUESTS]
+    assert [needed.id for needed in status.due if needed.way] == ["network-loss", "failback", "pve1", "pve2"]
+
+
+def test_a_record_that_proves_nothing_is_never_accepted(lab: Lab) -> None:
+    site = lab.status().evidence
+    everything = {needed.id: NO_ROOM("pve3") for needed in evaluate(site).requirements}
+    status = evaluate(site, accepted=everything, foreseen=everything)
+    assert (status.verdict, [needed.id for needed in status.due]) == ("not proven", [ANYTHING])
+
+
+def test_the_record_has_the_worst_time_and_each_nodes(lab: Lab) -> None:
+    for node, seconds in (("pve2", 186), ("pve1", 163)):
+        turn(lab, node, judged=passed(POWER, "recovery_time", seconds), role="other-1")
+    page = document(record := lab.combined(), grouped=True)
+    (table,) = (table for table in page.tables if table.title == NODE_TIMES)
+    assert (page.summary.results[0].measured, record.classic[1].run) == ("back after 3 min 6 s", "r1")
+    assert [row[2] for row in table.rows] == ["2 min 43 s", "3 min 6 s"]
+    assert record.lost_as_master == []
+    turn(lab, "pve3", role="crm-master")
+    assert lab.combined().lost_as_master == ["pve3"]
+
+
+def test_fencing_and_the_runbook_have_a_row_each(lab: Lab) -> None:
+    lab.run(test="suites/fencing/test_fence_paths.py::test_every_node_reaches_every_bmc")
+    shared = CheckAnswer("fence-network", (Finding("fence-network", "warning", "rejected", "they share a switch"),))
+    answered = lab.combined(**look(shared, CheckAnswer("runbook"))).questions
+    assert [question.word for question in answered] == ["proven", "not proven yet", "proven"]
+    assert lab.combined(days=90).questions[0].word == "not proven yet"
