@@ -45,7 +45,9 @@ def _ssh_command(ssh: Ssh, command: str, _: Deadline, acts: bool, input: bytes |
     return _Request(ssh.target.who, command, is_read=not acts and input is None)
 
 
-def _api_request(_: PveApi, line: Any, method: str, path: str, params: Mapping[str, Any], __: Deadline) -> _Request:
+def _api_request(
+    _: PveApi, line: Any, method: str, path: str, params: Mapping[str, Any], __: Deadline, **___: bool
+) -> _Request:
     return _Request(line.door.who, f"{method} {path} {dict(params)}", is_read=method == "GET")
 
 

@@ -41,7 +41,7 @@ from tests.support import large_sites, request_budget, whole_run  # noqa: E402
 from tests.support.ceph_kit import CephSite  # noqa: E402
 from tests.support.ha_kit import Site, guest  # noqa: E402
 from tests.support.truth_of import running  # noqa: E402
-from tests.support.warm_start import COLD  # noqa: E402
+from tests.support.warm_start import COLD, run_pytest  # noqa: E402
 
 PARTS = (
     "demo",
@@ -58,6 +58,7 @@ PARTS = (
     "requests",
     "budget",
     "window",
+    "transcript",
     "reading",
     "largest",
 )
@@ -333,6 +334,24 @@ def window() -> bool:
     return share <= 0.65 and not moved_more
 
 
+def transcript() -> bool:
+    """CPU time and disk space that the list of changes adds to the quick run of the demo's site."""
+    with whole_run.place() as here:
+        inventory, result = here.folder / "sim-demo.yml", here.folder / "cost.json"
+        inventory.write_text((ROOT / "inventories" / inventory.name).read_text())
+        words = whole_run.typed(inventory, here, "--pveha-preset=quick", "-p", "benchmarks.transcript_cost")
+        done = run_pytest(words, env={**cold(here), "PVEHA_COST": str(result)}, cwd=ROOT, limit=1800)
+        assert done.returncode == 0, done.output
+        cost = json.loads(result.read_text())
+        size = (here.latest / "changes.log").stat().st_size
+    percent = 100 * cost["transcript"] / (cost["run"] - cost["transcript"])
+    say(
+        f"the transcript takes {cost['transcript']:.2f} s of the quick run's {cost['run']:.1f} s of CPU time, so it "
+        f"adds {percent:.1f} % (goal: under 5); changes.log has {size / 1000:.0f} kB (goal: under 1,000)"
+    )
+    return percent < 5 and size < 1_000_000
+
+
 def reading(nodes: int, guests: int, goal: float | None, *only: str) -> bool:
     """Requests and time of the commands that read a whole site, if each request takes 40 ms.
 
@@ -463,6 +482,7 @@ def main() -> int:
         "requests": requests,
         "budget": budget,
         "window": window,
+        "transcript": transcript,
         "reading": lambda: all([reading(3, 30, 15), reading(16, 1000, 60)]),
         "largest": lambda: reading(MOST_NODES, MOST_GUESTS, None, "check"),
     }

@@ -31,6 +31,7 @@ def page() -> str:
         "",
         "`make pages` writes this page from `pveha COMMAND --help`. `python -m pytest_pveha` is the same command.",
         "`pveha --help` lists the ten main commands, and `pveha --help-all` lists all.",
+        "Every command takes `--transcript FILE`, which [records its requests and their replies](transcript.md).",
         "",
         ", ".join(f"[{name}](#pveha-{name})" for name in commands),
         "",
@@ -45,7 +46,7 @@ def page() -> str:
     lines += ["", "`run`, `demo`, `readiness` and `soak` return [pytest's](verdicts.md#exit-codes-of-pytest)."]
     for name, command in commands.items():
         lines += ["", f"## pveha {name}", "", command.description, "", "| argument | meaning |", "| --- | --- |"]
-        lines += [_row(action) for action in command._actions if action.dest != "help"]
+        lines += [_row(action) for action in command._actions if action.dest not in ("help", "transcript")]
     return "\n".join(lines) + "\n"
 
 

@@ -28,7 +28,7 @@ MARKERS = (
 _SETTINGS = ("pytest.toml", ".pytest.toml", "pytest.ini", ".pytest.ini", "pyproject.toml", "tox.ini", "setup.cfg")
 _TAKE_PATHS = (
     *("--inventory", "--pveha-inventory", "--pveha-reports", "--pveha-signing-key", "--pveha-plan-json"),
-    *("--pveha-continue", "--html", "--css"),
+    *("--pveha-continue", "--pveha-transcript", "--html", "--css"),
 )
 """Options of plugins that take a path. pytest-html is always there."""
 _OURS = re.compile(r"""^\s*pveha\s*=\s*["']?(true|yes|on|1)\b""", re.IGNORECASE | re.MULTILINE)
@@ -82,6 +82,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         metavar="FILE",
         help="OpenSSH key that signs the evidence: a private key, or a public key whose private key is in an agent",
     )
+    group.addoption("--pveha-transcript", metavar="FILE", help="append every request and reply to that file")
     group.addoption("--pveha-plan", action="store_true", help="say what would be broken, and run no test at all")
     group.addoption("--pveha-plan-json", metavar="FILE", help="with --pveha-plan: the plan goes to that file too")
     group.addoption("--pveha-plan-consent", action="store_true", help="with --pveha-plan: the consent that it needs")
@@ -134,7 +135,10 @@ def pytest_configure(config: pytest.Config) -> None:
             config.addinivalue_line("markers", marker)
         _import_without_rewriting(config)
         from pytest_pveha.hooks.activation import activate, use_defaults
+        from pytest_pveha.hooks.transcript import Transcript
 
+        if inventory is not None:
+            config.pluginmanager.register(Transcript(config), "pveha-transcript")
         if not configured:
             use_defaults(config)
         activate(config, Path(inventory) if inventory is not None else None)

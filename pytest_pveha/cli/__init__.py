@@ -12,6 +12,8 @@ import os
 import signal
 import sys
 from collections.abc import Sequence
+from contextlib import nullcontext
+from pathlib import Path
 from types import FrameType
 
 from pytest_pveha import __version__
@@ -70,6 +72,8 @@ _GROUPS = {
 _FIRST = ("demo", "assess", "init", "check", "plan", "run", "acceptance", "update", "explain", "heal")
 """The commands of ``pveha --help``, in the order in which a newcomer needs them."""
 _HELP_ALL = "--help-all"
+_TRANSCRIPT = "--transcript"
+_TRANSCRIPT_HELP = "append every request and reply to that file; it reveals names, addresses, configuration and logs"
 
 EXITS = """\
 exit codes:
@@ -99,6 +103,8 @@ def parser(*, lists_all: bool = False) -> argparse.ArgumentParser:
         for module in modules:
             module.add(commands)
             command = commands._choices_actions[-1]
+            commands.choices[command.dest].add_argument(_TRANSCRIPT, metavar="FILE", type=Path, help=_TRANSCRIPT_HELP)
+            commands.choices[command.dest].set_defaults(command_name=command.dest)
             rows[command.dest] = f"  {command.dest:<12}{command.help}"
             by_task.append(rows[command.dest])
     lines = ["Proves that a Proxmox VE cluster's high availability works."]
@@ -112,7 +118,7 @@ def parser(*, lists_all: bool = False) -> argparse.ArgumentParser:
 
 def parsed(argv: Sequence[str] | None) -> argparse.Namespace:
     """Parse the command line. Tests may also follow options, where argparse doesn't expect them."""
-    words = list(sys.argv[1:] if argv is None else argv)
+    words = _transcript_first(list(sys.argv[1:] if argv is None else argv))
     root = parser(lists_all=_HELP_ALL in words)
     takes_command = words[:1] in (["watch"], ["update"])
     if takes_command and "--" in words:  # argparse would take a later `--` out of the user's command
@@ -131,6 +137,34 @@ def parsed(argv: Sequence[str] | None) -> argparse.Namespace:
     return options
 
 
+def _transcript_first(words: list[str]) -> list[str]:
+    """Move ``--transcript FILE`` right behind the command's name, because some commands pass the rest on to pytest."""
+    for start, word in enumerate(words):
+        if word == "--":
+            break
+        end = start + (1 if "=" in word else 2)
+        if word.partition("=")[0] == _TRANSCRIPT and end <= len(words):
+            others = words[:start] + words[end:]
+            return others[:1] + words[start:end] + others[1:]
+    return words
+
+
+def _run(options: argparse.Namespace) -> int:
+    """Run the command, with a transcript if the user asked for one."""
+    from pytest_pveha.handles import transcript
+
+    title = f"{__version__}: pveha {options.command_name}"
+    with transcript.writing(options.transcript, title) if options.transcript else nullcontext():
+        try:
+            code: int = options.run(options)
+        except Exception as error:
+            if not isinstance(error, PvehaError):
+                error.add_note(transcript.advice(f"{_TRANSCRIPT} "))
+            raise
+        transcript.note(f"pveha {options.command_name} ended with exit code {code}")
+    return code
+
+
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the command; return its exit code."""
     options = parsed(argv)
@@ -138,7 +172,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         if signal.getsignal(number) is not signal.SIG_IGN:  # ignored under nohup
             signal.signal(number, _terminated)
     try:
-        code: int = options.run(options)
+        code = _run(options)
         sys.stdout.flush()
     except OSError as error:
         if error.errno not in (errno.EPIPE, errno.EIO):

@@ -11,6 +11,7 @@ from pytest_pveha.clock import READ, LiveClock
 from pytest_pveha.errors import CantTell, NotMet, SiteError, UsageError
 from pytest_pveha.faults.shutdown import CleanReboot
 from pytest_pveha.faults.update_command import UpdateCommand, for_node
+from pytest_pveha.handles import transcript
 from pytest_pveha.handles.nodes import software, system
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.observe.answer import Answer, never, no, yes
@@ -73,8 +74,12 @@ class NodeUpdated(CleanReboot):
         return no(work) if work else yes(f"nothing updates {self.node}")
 
     def inject(self, observer: Observer) -> None:
+        words = for_node(observer.site.nodes[self.node])
+        request = f"the update's command {transcript.without_arguments(words)}"
         try:
-            self.command.start(for_node(observer.site.nodes[self.node]))
+            with transcript.Call(observer.site.clock, "local", self.node, request, changes=True) as call:
+                self.command.start(words)
+                call.answered("started")
         except OSError as error:
             raise UsageError(f"the update's command can't be started: {error}") from error
         if observer.site.simulated:

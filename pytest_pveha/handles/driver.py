@@ -8,13 +8,15 @@ from __future__ import annotations
 import re
 from abc import abstractmethod
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 from pytest_pveha.clock import Clock
+from pytest_pveha.errors import InventoryError
 from pytest_pveha.handles.bmc import Bmc
 from pytest_pveha.handles.pdu import Pdu
-from pytest_pveha.handles.wire import redaction
+from pytest_pveha.handles.wire import redaction, transcript_file, transcript_secrets
 from pytest_pveha.handles.wire.bmc_login import RefusedLogins
 from pytest_pveha.inventory import SecretRef, driver
 
@@ -39,7 +41,14 @@ class Place:
 
     def secret(self, reference: SecretRef) -> Callable[[], str]:
         """Return a function that gives the secret, one line: call it at each use, and keep the result nowhere."""
-        return lambda: reference.resolve(self.folder)
+
+        def resolve() -> str:
+            return transcript_secrets.remember(reference.resolve(self.folder))
+
+        if transcript_file.path() and reference.kind != "cmd":
+            with suppress(InventoryError):  # its first use reports that
+                resolve()  # a node's reply may hold the password before we first need it
+        return resolve
 
     def login_file(self, reference: SecretRef | None, form: str = "") -> Callable[[], str]:
         """Return a function that gives the text of a login's file; messages never show that text, nor a word of it.

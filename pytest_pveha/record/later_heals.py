@@ -10,10 +10,10 @@ from pathlib import Path
 from typing import Final
 
 from pytest_pveha.clock import Clock
-from pytest_pveha.errors import Unrecorded
+from pytest_pveha.errors import EvidenceError, Unrecorded
 from pytest_pveha.record.journal import Journal, Line, read
 from pytest_pveha.record.kinds import RunClose
-from pytest_pveha.terms.sealed import JOURNAL, is_sealed
+from pytest_pveha.terms.sealed import CHANGES, JOURNAL, is_sealed
 
 HEALS: Final = "heals"
 """The folder beside a site's runs."""
@@ -38,12 +38,25 @@ def read_with_heals(run_dir: Path) -> list[Line]:
     return lines
 
 
+def changes_of_heals(run_dir: Path) -> Path:
+    """Return the file that lists what heals of that run change."""
+    try:
+        if not _has_ended(run_dir, read(run_dir / JOURNAL, tolerant_tail=True)):
+            return run_dir / CHANGES
+    except EvidenceError:  # the heal reports that
+        pass
+    return heals_of(run_dir).with_suffix(f".{CHANGES}")
+
+
+def _has_ended(run_dir: Path, lines: list[Line]) -> bool:
+    # a run releases the site when it has closed its journal, and seals the folder only afterwards
+    return is_sealed(run_dir) or any(line.kind == RunClose.KIND for line in lines)
+
+
 def open_for_healing(run_dir: Path, clock: Clock, *, by: str) -> Journal:
     """Open the file that takes a heal's lines. Raises EvidenceError if it can't be written."""
     lines = read(run_dir / JOURNAL, tolerant_tail=True)
-    # a run releases the site when it has closed its journal, and seals the folder only afterwards
-    has_ended = is_sealed(run_dir) or any(line.kind == RunClose.KIND for line in lines)
-    if not (lines and has_ended):
+    if not (lines and _has_ended(run_dir, lines)):
         return Journal.reopen(run_dir / JOURNAL, clock, by=by)
     heals = heals_of(run_dir)
     if not heals.exists():

@@ -28,6 +28,7 @@ from pytest_pveha.errors import (
 )
 from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.faults.safety.dead_man import DeadMen
+from pytest_pveha.handles.change_log import ChangeLog
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.sim_client.process import Embedded, start_or_attach
 from pytest_pveha.handles.site import Site
@@ -117,6 +118,7 @@ from pytest_pveha.terms.found_guests import found_to_json
 from pytest_pveha.terms.pasting import shell_word
 from pytest_pveha.terms.placement import Placement
 from pytest_pveha.terms.refusals import LEFT_OVER, RUN_ENDED, refusal
+from pytest_pveha.terms.sealed import CHANGES
 from pytest_pveha.terms.updates import WATCH
 
 ARRIVES = 600.0
@@ -156,6 +158,7 @@ class Run:
         self._runs: OpenRuns = open_runs(inventory.key, os.environ)
         self._embedded: Embedded | None = None
         self._journal: RunJournal | None = None
+        self._change_log: ChangeLog | None = None
         self._register: HealRegister | None = None
         self._hold: ClusterHold | None = None
         self._guarded = contextlib.ExitStack()
@@ -225,6 +228,8 @@ class Run:
         self.id = secrets.token_hex(4)
         self._journal = journal = RunJournal(self._reports / self.declared.name, self.id, self.clock)
         self.folder = journal.folder
+        self._change_log = ChangeLog(self.site, f"run {self.id}")
+        self._change_log.write_to(self.folder / CHANGES)
         self.began = self.clock.now()
         self._dead_men = DeadMen(self.site, self.id)
         self._stop_requests = StopRequests(self.declared, self._lease, self.site, self.id)
@@ -712,6 +717,8 @@ class Run:
             verdict = journal.judged()
             if self._listed:
                 self._list(verdict.verdict, digest(self.folder / "journal.jsonl"))
+                if exit_reason == "finished" and self._change_log is not None:
+                    self._change_log.ask_other_bmcs()
             return verdict
         finally:  # also if nothing more can be written
             self._leave(stop_site=not self._runs.list())
@@ -739,6 +746,9 @@ class Run:
             self._register.dismiss()
         if self._hold is not None and (warning := self._hold.give_back()):
             self.tell("", warning)
+        if self._change_log is not None:
+            for warning in self._change_log.close():
+                self.tell("", warning)
         if hasattr(self, "site"):
             self.site.close()
         if self._embedded is not None:

@@ -8,6 +8,7 @@ from typing import Final
 
 MANIFEST: Final = "MANIFEST"
 JOURNAL: Final = "journal.jsonl"
+CHANGES: Final = "changes.log"
 INCIDENT: Final = "incident.json"
 """The result in a sealed folder of ``pveha incident``."""
 RECORD: Final = "acceptance.json"

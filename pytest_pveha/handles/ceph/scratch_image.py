@@ -117,7 +117,7 @@ def check_tools(node: Node, pool: str, deadline: Deadline) -> None:
 def _run(node: Node, deadline: Deadline, verb: str, job: dict[str, Any]) -> tuple[str, int]:
     """Return what the program printed, and when its answer came (mono ns)."""
     line = quote(*ending_by(deadline), "python3", "-I", "-", verb, json.dumps(job))
-    result = node.ssh.run(line, deadline=deadline, input=PROGRAM.encode())
+    result = node.ssh.run(line, deadline=deadline, acts=verb == "start", input=PROGRAM.encode())
     if result.exit_status != 0:
         errors = " ".join(result.stderr.decode(errors="replace").split())[:200]
         raise ProtocolError(f"node {node.name}: the load's program ended with status {result.exit_status}: {errors}")
@@ -126,7 +126,7 @@ def _run(node: Node, deadline: Deadline, verb: str, job: dict[str, Any]) -> tupl
 
 def _rbd(node: Node, deadline: Deadline, *words: str) -> str:
     """Return what ``rbd`` printed; nothing if the pool or the image doesn't exist."""
-    result = node.ssh.run(quote(*ending_by(deadline), "rbd", *words), deadline=deadline)
+    result = node.ssh.run(quote(*ending_by(deadline), "rbd", *words), deadline=deadline, acts=words[0] != "ls")
     errors = " ".join(result.stderr.decode(errors="replace").split())[-200:]
     if result.exit_status == _NO_SUCH and re.search(r"rbd: (error opening pool|delete error)", errors):
         return ""

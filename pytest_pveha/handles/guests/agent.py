@@ -21,6 +21,7 @@ from pytest_pveha.errors import ProtocolError, Unreachable, UsageError
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.json_reply import an_object
 from pytest_pveha.handles.shell import into, quote
+from pytest_pveha.handles.wire import transcript
 from pytest_pveha.handles.wire.pve_api import PveApi, Reply, api_path
 from pytest_pveha.handles.wire.ssh import CommandResult, killed_after
 from pytest_pveha.passes import awaiting_answers
@@ -275,7 +276,8 @@ class Container:
     def run(self, deadline: Deadline | None = None, *words: str, input: str = "", reads: bool = False) -> ProgramResult:
         line = quote(*killed_after(deadline), *self._attached(*words))
         ssh = self._nodes[self.node].ssh
-        return self._result(ssh.run(line, deadline=deadline, acts=not reads, input=input.encode()))
+        with transcript.private(f"in {self.sid}: {transcript.without_arguments(words)}"):
+            return self._result(ssh.run(line, deadline=deadline, acts=not reads, input=input.encode()))
 
     def _attached(self, *words: str) -> tuple[str, ...]:
         return "lxc-attach", "-n", GuestId.of(self.sid).number, "--keep-env", "--", *words
@@ -291,7 +293,8 @@ class Container:
         return ProgramResult(result.exit_status, out, err, result.asked_at, result.answered_at)
 
     def read(self, path: str, deadline: Deadline | None = None) -> bytes:
-        text = self._good(self.run(deadline, "base64", path), f"{path} cannot be read")
+        with transcript.only_reads(), transcript.private(f"in {self.sid}: read {path}"):
+            text = self._good(self.run(deadline, "base64", path), f"{path} cannot be read")
         try:
             return base64.b64decode("".join(text.split()), validate=True)
         except ValueError as error:
@@ -300,7 +303,8 @@ class Container:
     def write(self, path: str, content: bytes, deadline: Deadline) -> None:
         text = base64.b64encode(content).decode()
         line = into(quote("base64", "-d"), path)
-        self._good(self.run(deadline, "/bin/sh", "-c", line, input=text), f"{path} cannot be written")
+        with transcript.private(f"in {self.sid}: write {path}"):
+            self._good(self.run(deadline, "/bin/sh", "-c", line, input=text), f"{path} cannot be written")
 
     def _good(self, ran: ProgramResult, what: str) -> str:
         if ran.status != 0:

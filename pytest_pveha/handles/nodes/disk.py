@@ -8,6 +8,7 @@ from typing import Protocol
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.shell import ShellLine, all_of, into, quote
+from pytest_pveha.handles.wire import transcript
 from pytest_pveha.handles.wire.ssh import CommandResult
 
 _ROOM = re.compile(rb"([0-9]{1,18}) ([0-9]{1,9})\n")
@@ -40,7 +41,8 @@ class Disk:
             quote("mv", "-f", draft, path),
             quote("sync", folder),
         )
-        self._act(deadline, line, content.encode())
+        with transcript.named(f"write {path}"):
+            self._act(deadline, line, content.encode())
 
     def overwrite(self, path: str, content: str, deadline: Deadline) -> None:
         """Write the file in place, for file systems such as pmxcfs that neither sync nor rename as disks do."""
@@ -52,7 +54,8 @@ class Disk:
 
     def read(self, path: str, deadline: Deadline | None = None) -> str:
         """Return the file's content. ProtocolError if it doesn't exist."""
-        return self._act(deadline, quote("cat", path)).stdout.decode(errors="replace")
+        with transcript.only_reads():
+            return self._act(deadline, quote("cat", path)).stdout.decode(errors="replace")
 
     def names(self, folder: str, deadline: Deadline | None = None) -> list[str]:
         """Return the sorted names in that folder; empty if it doesn't exist.

@@ -9,6 +9,7 @@ from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.nodes.disk import Disk, LineRunner
 from pytest_pveha.handles.shell import ShellLine, all_of, each_of, one_of, quote, whatever_comes
 from pytest_pveha.handles.shell_reading import Reading
+from pytest_pveha.handles.wire import transcript
 from pytest_pveha.handles.wire.ssh import CommandResult
 
 _STATES = {"active", "inactive", "failed", "activating", "deactivating", "reloading", "refreshing", "maintenance"}
@@ -129,7 +130,9 @@ class Units:
 
     def main_pid(self, unit: str, deadline: Deadline | None = None) -> int:
         """Return the unit's main process; 0 if it has none."""
-        output = self._act(deadline, quote("systemctl", "show", "-p", "MainPID", unit)).stdout.decode(errors="replace")
+        with transcript.only_reads():
+            result = self._act(deadline, quote("systemctl", "show", "-p", "MainPID", unit))
+        output = result.stdout.decode(errors="replace")
         if (match := _MAIN_PID.fullmatch(output.strip())) is None:
             raise ProtocolError(f"node {self._name}: `systemctl show -p MainPID {unit}` said {output[:100]!r}")
         return int(match[1])
@@ -158,7 +161,8 @@ class Units:
         ProtocolError if the list contains invalid names.
         """
         prefix = pattern.removesuffix("*")
-        output = self._act(deadline, quote("systemctl", "list-units", "--all", "--no-legend", "--plain", pattern))
+        with transcript.only_reads():
+            output = self._act(deadline, quote("systemctl", "list-units", "--all", "--no-legend", "--plain", pattern))
         loaded = {line.split()[0] for line in output.stdout.decode(errors="replace").split("\n") if line.split()}
         units = sorted(name for name in {*loaded, *self._disk.names(FOLDER, deadline)} if name.startswith(prefix))
         if strange := [name for name in units if not _NAME.fullmatch(name)]:

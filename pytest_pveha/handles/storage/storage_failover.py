@@ -9,6 +9,7 @@ from pytest_pveha.clock import Clock
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.guests.application import Client
 from pytest_pveha.handles.rack_operator import RackOperator
+from pytest_pveha.handles.wire import transcript
 
 TIMEOUT = 120.0
 """Seconds that one command may take."""
@@ -27,5 +28,11 @@ class Failover:
 
     def run(self, storage: str, key: str, clock: Clock) -> None:
         """Run ``command`` or ``back``, as ``key`` says. SiteError if it fails."""
-        if trouble := Client(getattr(self, key), self.folder, timeout=TIMEOUT).trouble(clock):
+        words = getattr(self, key)
+        with transcript.Call(
+            clock, "local", f"storage {storage}", f"failover.{key} (by {words[0]})", changes=True
+        ) as call:
+            trouble = Client(words, self.folder, timeout=TIMEOUT).trouble(clock)
+            call.answered(trouble or "ok", failed=bool(trouble))
+        if trouble:
             raise ProtocolError(f"storages.{storage}.failover.{key} failed: {trouble}")

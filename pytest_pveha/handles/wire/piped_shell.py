@@ -19,8 +19,9 @@ from typing import TYPE_CHECKING, Protocol, cast
 
 from pytest_pveha.clock import READ, Clock, Deadline, seconds_left
 from pytest_pveha.errors import AuthRefused, SiteError, TimedOut, Unreachable, UsageError
+from pytest_pveha.handles.wire import transcript
 from pytest_pveha.handles.wire.persistent_shell import KeptShell
-from pytest_pveha.handles.wire.ssh import CommandResult, Ssh, killed_after, quote
+from pytest_pveha.handles.wire.ssh import CommandResult, Ssh, killed_after, logged_command, quote
 from pytest_pveha.handles.wire.streams import CHUNK
 from pytest_pveha.passes import once_per_pass
 
@@ -221,7 +222,10 @@ class PipedShell(Ssh):
     def _started(self, words: Sequence[str], seconds: float) -> CommandResult:
         session = self._session()
         deadline, asked_at = self._clock.deadline(seconds), self._clock.now()
-        status, out, err = session.run(quote(*killed_after(deadline), *words), deadline)
+        command = words[2] if tuple(words[:2]) == ("sh", "-c") else quote(*words)
+        with logged_command(self._clock, self.who, command) as call:
+            status, out, err = session.run(quote(*killed_after(deadline), *words), deadline)
+            call.exited(status, out, err)
         self._idle.append(session)
         return CommandResult(status, out, err, asked_at, self._clock.now())
 
@@ -258,8 +262,10 @@ def _yes(value: bool) -> str:
 
 
 def _opened(who: str, words: Sequence[str], clock: Clock, seconds: float, first: Callable[[Deadline], str]) -> _Session:
-    session, deadline = _Session(who, words, clock), clock.deadline(seconds)
-    session.run(first(deadline), deadline)
+    with transcript.Call(clock, "ssh", who, "open a shell") as call:
+        session, deadline = _Session(who, words, clock), clock.deadline(seconds)
+        session.run(first(deadline), deadline)
+        call.answered("ok")
     return session
 
 

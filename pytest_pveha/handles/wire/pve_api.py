@@ -32,7 +32,7 @@ from pytest_pveha.errors import (
     UsageError,
     printable,
 )
-from pytest_pveha.handles.wire import ceph_json, redaction
+from pytest_pveha.handles.wire import ceph_json, redaction, transcript
 from pytest_pveha.handles.wire.https import (
     Adapter,
     KeptConnection,
@@ -44,6 +44,7 @@ from pytest_pveha.handles.wire.https import (
 )
 from pytest_pveha.handles.wire.tcp import BACKSTOP, Address, reason
 from pytest_pveha.handles.wire.tls import Trust
+from pytest_pveha.handles.wire.transcript_secrets import safe_parameter
 from pytest_pveha.handles.wire.transport import ApiConnection, Caller, DirectTransport, transport_of
 from pytest_pveha.passes import forget, once_per_pass
 
@@ -310,7 +311,7 @@ class PveApi:
         forget()
         line, index = self._reach(f"{method} {path}", deadline, at)
         try:
-            reply = self._exchange(line, method, path, params, deadline)
+            reply = self._exchange(line, method, path, params, deadline, changes=True)
         except _NodeGone as failure:
             carried = "was not carried out" if failure.status == _NOT_CONNECTED else "may have been carried out there"
             raise Unreachable(f"{failure}. {method} {path} {carried}") from None
@@ -329,7 +330,7 @@ class PveApi:
         """
         gone: list[str] = []
         for index, limit in self._tries(at, deadline, gone):
-            line = self._line(index)
+            line, began = self._line(index), self._clock.now()
             failure: SiteError
             try:
                 with self._clock.guard(limit, line.begin(), peers=[line.door.endpoint.port]):
@@ -340,12 +341,40 @@ class PveApi:
                 return line, index
             finally:
                 line.end()
+            with transcript.Call(self._clock, "api", line.door.endpoint.name, f"connect for {what}") as call:
+                call.began = began
+                call.answered(str(failure), failed=True)
             if not isinstance(failure, _Gone | UnknownCertificate):
                 raise failure
             gone.append(str(failure))
         raise self._none_left(f"{what} was not sent: no API endpoint could be connected to", gone)
 
-    def _exchange(self, line: _Line, method: str, path: str, params: Mapping[str, Any], deadline: Deadline) -> Reply:
+    def _exchange(
+        self,
+        line: _Line,
+        method: str,
+        path: str,
+        params: Mapping[str, Any],
+        deadline: Deadline,
+        *,
+        changes: bool = False,
+    ) -> Reply:
+        """Send one request, and write it into the transcript."""
+        in_guest = "/agent/exec" in path or "/agent/file" in path
+        request = _described(method, path, params, in_guest=in_guest)
+        with transcript.Call(
+            self._clock, "api", line.door.endpoint.name, request, changes=changes, private=in_guest
+        ) as call:
+            try:
+                reply = self._send(line, method, path, params, deadline)
+            except ProtocolError as error:
+                if in_guest and error.status == HTTPStatus.OK:  # the message quotes the reply
+                    call.answered("the reply can't be read", failed=True)
+                raise
+            call.answered("ok", reply.value)
+        return reply
+
+    def _send(self, line: _Line, method: str, path: str, params: Mapping[str, Any], deadline: Deadline) -> Reply:
         """Send one request and return its answer. Its SiteErrors hold nothing of the request's headers."""
         line.token.resolve()
         asked_at = self._clock.now()
@@ -374,6 +403,19 @@ class PveApi:
         if isinstance(self._transport, DirectTransport):
             return _DirectLine(door, self._token, self._service, self._transport.api(door.endpoint.port))
         return _Line(door, self._token, self._service)
+
+
+def _described(method: str, path: str, params: Mapping[str, Any], *, in_guest: bool) -> str:
+    """Return a request for the transcript, without the data that it sends into a guest."""
+    words = [method, path]
+    for name, value in params.items():
+        if in_guest and name == "command" and isinstance(value, list):
+            words.append(transcript.without_arguments(value))
+        elif in_guest and name not in ("file", "pid"):
+            words.append(f"{name}={redaction.BLANK}")
+        elif value is not None:
+            words.append(f"{name}={safe_parameter(name, _plain(value))}")
+    return " ".join(words)
 
 
 class _Gone(Unreachable):

@@ -31,7 +31,7 @@ from paramiko.ssh_exception import IncompatiblePeer
 
 from pytest_pveha.clock import READ, Clock, Deadline, Instant, seconds_left
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, TimedOut, Unreachable, UsageError
-from pytest_pveha.handles.wire import login_greeting, redaction
+from pytest_pveha.handles.wire import login_greeting, redaction, transcript
 from pytest_pveha.handles.wire.persistent_shell import KeptShell
 from pytest_pveha.handles.wire.streams import CHUNK, Stream
 from pytest_pveha.handles.wire.tcp import BACKSTOP, Address, Hold, reason
@@ -55,6 +55,10 @@ ENGLISH = "export LC_ALL=C; "
 sshd accepts a client's environment (AcceptEnv)."""
 _SUDO = "sudo --preserve-env=SSH_CONNECTION -n sh"
 """Root's shell. -n never asks for a password; SSH_CONNECTION tells faults which path they must not cut (sudo(8))."""
+_PRIVATE_OUTPUT = re.compile(
+    r"lxc-attach|pct exec|qm guest exec|/agent/(?:exec|file)|cat /etc/(?:pve/priv/(?!pveha)|shadow)|\bps (?:aux|-ef)"
+)
+"""Commands that print a guest's data, a node's keys, or the arguments of all processes."""
 _INPUT_POLL_MS = 20
 _REVOKED, _AUTHORITY = "@revoked", "@cert-authority"
 """Markers of a known_hosts file."""
@@ -118,6 +122,16 @@ def killed_after(deadline: Deadline | None, late: float = 1.0) -> tuple[str, ...
     return "timeout", "-s", "KILL", str(max(1, math.ceil(seconds_left(deadline) + late)))
 
 
+def logged_command(
+    clock: Clock, who: str, command: str, *, changes: bool = False, input: bytes | None = None
+) -> transcript.Call:
+    """Return a command's entry in the transcript. Input may be a password, so only rules for nft are shown."""
+    request = command
+    if input:
+        request += f" <<< {input.decode(errors='replace')}" if command == "nft -f -" else " (with input)"
+    return transcript.Call(clock, "ssh", who, request, changes=changes, private=bool(_PRIVATE_OUTPUT.search(command)))
+
+
 class Ssh:
     """Commands on one target. Connects at the first command, and again if the connection is gone.
 
@@ -170,6 +184,14 @@ class Ssh:
         return send() if acts or input is not None else once_per_pass((self, command), send)
 
     def _send(self, command: str, deadline: Deadline, acts: bool, input: bytes | None, *, reads: bool) -> CommandResult:
+        with logged_command(self._clock, self.target.name, command, changes=acts, input=input) as call:
+            result = self._send_on_live_link(command, deadline, acts, input, reads=reads)
+            call.exited(result.exit_status, result.stdout, result.stderr)
+        return result
+
+    def _send_on_live_link(
+        self, command: str, deadline: Deadline, acts: bool, input: bytes | None, *, reads: bool
+    ) -> CommandResult:
         for fresh in (False, True):
             if deadline.expired():
                 raise Unreachable(f"{self.target.who}: the deadline had passed before {_short(command)} was sent")
@@ -481,6 +503,14 @@ def _authenticate(transport: paramiko.Transport, target: SshTarget) -> None:
             if not refused and "transport shut down" in str(error):  # paramiko says the same about a lost link
                 raise EOFError("closed during authentication") from None
             refused.append(f"{named} ({_fingerprint(key)}): {reason(error)}")
+        except (paramiko.SSHException, EOFError, OSError):
+            if not refused:
+                raise
+            raise AuthRefused(
+                f"{target.who} closed the connection after {len(refused)} of our {len(keys)} keys, as sshd does at "
+                "its limit MaxAuthTries. Name the right key with ssh.key_file in the inventory or with --ssh-key, "
+                "or remove other keys from the agent."
+            ) from None
     tried = "; ".join(refused) or "the inventory names no key file, and the agent has none"
     # on a Proxmox VE node root's authorized_keys is a link into /etc/pve (seen on 9.2): no login without pmxcfs
     raise AuthRefused(

@@ -15,7 +15,7 @@ from testinfra.host import Host
 
 from pytest_pveha.clock import Clock
 from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles.wire import redaction
+from pytest_pveha.handles.wire import redaction, transcript
 from pytest_pveha.handles.wire.ssh import Ssh, quote
 
 _NOT_FOUND = 127
@@ -38,7 +38,8 @@ class _Backend(BaseBackend):  # type: ignore[misc]
         line = self.get_command(command, *args)
         # people write for root's login shell; --norc, because bash would print a greeting of ~/.bashrc again
         under_bash = quote("bash", "--norc", "-c", line)
-        done = self._ssh.run(under_bash, deadline=self._clock.deadline(self._per_command), acts=True)
+        with transcript.private(line):  # a test may read any file
+            done = self._ssh.run(under_bash, deadline=self._clock.deadline(self._per_command), acts=True)
         return self.result(done.exit_status, self.encode(line), done.stdout, done.stderr)
 
     def get_encoding(self) -> str:

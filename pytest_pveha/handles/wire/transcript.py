@@ -1,56 +1,171 @@
-"""Logs every request to a site. Each protocol wraps its one request function in a ``Call``."""
+"""Logs every request to a site. Each protocol wraps its one request function in a ``Call``.
+
+A call goes to Python's logging, to the run's list of changes, and to the full transcript if the user asked for one.
+The two files don't depend on log levels, so no setting of pytest can make them miss a call.
+"""
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping
-from typing import Self
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
+from functools import cached_property
+from typing import Protocol, Self
 
 from pytest_pveha.clock import SECOND, Clock
-from pytest_pveha.handles.wire import redaction
+from pytest_pveha.errors import PvehaError
+from pytest_pveha.handles.wire import transcript_file
+from pytest_pveha.handles.wire.transcript_secrets import safe_line, safe_reply
+
+_LONGEST_REPLY = 64_000
+"""Characters of a reply in the full transcript."""
 
 _log = logging.getLogger("pytest_pveha.transcript")
+_only_reads = ContextVar("only reads", default=False)
+_is_private = ContextVar("is private", default=False)
+_name = ContextVar("name of the request", default="")
+
+
+class Listener(Protocol):
+    """The list of changes."""
+
+    def before_change(self, call: Call) -> None: ...
+
+    def after_call(self, call: Call) -> None:
+        """Receive a change or a failed call that has ended."""
+
+    def note_bmc(self, target: str, identity: Mapping[str, str]) -> None: ...
+
+
+listener: Listener | None = None
+"""There is at most one, because a process runs or heals one site at a time."""
 
 
 class Call:
-    """One request and its result. An exception that leaves the ``with`` block makes it a failed call."""
+    """One request and its result. An exception that leaves the ``with`` block makes it a failed call.
 
-    def __init__(self, clock: Clock, protocol: str, target: str, request: str, *, changes: bool = False) -> None:
+    Args:
+        changes: the request may change something.
+        private: the reply may hold a guest's data, so it is written nowhere.
+    """
+
+    def __init__(
+        self, clock: Clock, protocol: str, target: str, request: str, *, changes: bool = False, private: bool = False
+    ) -> None:
         self._clock = clock
+        self._private = private or _is_private.get()
+        self._reply: tuple[object, ...] = ()
         self.protocol = protocol
         self.target = target
-        self.request = request
-        self.changes = changes
+        self.request = _name.get() or request
+        self.changes = changes and not _only_reads.get()
         self.began = clock.now()
+        self.seconds = 0.0
         self.result = ""
-        self.reply: tuple[object, ...] = ()
         self.failed = False
 
     def answered(self, result: str, *reply: object, failed: bool = False) -> None:
-        """Note the result, such as ``exit 0``, and the parts of the reply: bytes, text or parsed JSON."""
-        self.result, self.reply, self.failed = result, reply, failed
+        """Note the result, such as ``HTTP 200``, and the parts of the reply: bytes, text or parsed JSON."""
+        self.result, self._reply, self.failed = result, reply, failed
 
     def exited(self, status: int | None, *reply: object, good: tuple[int, ...] = (0,)) -> None:
         """Note how a program ended. The status None means that we killed it."""
-        self.answered(
-            "killed at its deadline" if status is None else f"exit {status}", *reply, failed=status not in good
-        )
+        result = "killed at its deadline" if status is None else f"exit {status}"
+        self.answered(result, *reply, failed=status not in good)
+
+    @cached_property
+    def heading(self) -> str:
+        """Time, kind, target and request, without secrets."""
+        kind = "CHANGE" if self.changes else "read"
+        return f"{self.began.iso()[:23]}Z {kind} {self.protocol} {safe_line(self.target)}: {safe_line(self.request)}"
+
+    @cached_property
+    def summary(self) -> str:
+        """The heading with result and duration, once the call has ended."""
+        return f"{self.heading} -> {'FAILED: ' if self.failed else ''}{safe_line(self.result)} ({self.seconds:.3f} s)"
+
+    def reply(self, longest: int) -> str:
+        """Return the reply as indented lines, without secrets. A longer one loses its middle."""
+        if self._private and self._reply:
+            return "    (the reply is left out, because it may hold private data)\n"
+        parts = [safe_reply(part, self.request) for part in self._reply]
+        text = "\n".join(filter(None, parts))
+        if len(text) > longest:
+            half = longest // 2
+            text = f"{text[:half]}\n({len(text) - longest} characters are left out)\n{text[-half:]}"
+        return "".join(f"    | {line}\n" for line in text.splitlines())
 
     def __enter__(self) -> Self:
+        if self.changes:  # before it is sent, because we may be killed while we wait
+            if listener is not None:
+                listener.before_change(self)
+            transcript_file.append(f"{self.heading} -> sending\n")
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         if error is not None and not self.result:
-            self.answered(str(error) or "no reply", failed=True)
-        level = logging.INFO if self.changes or self.failed else logging.DEBUG
+            self.answered(self._cause(error), failed=True)
+        self.seconds = (self._clock.now().mono - self.began.mono) / SECOND
+        is_notable = self.changes or self.failed
+        if is_notable and listener is not None:
+            listener.after_call(self)
+        level = logging.INFO if is_notable else logging.DEBUG
         if _log.isEnabledFor(level):
-            seconds = (self._clock.now().mono - self.began.mono) / SECOND
-            line = f"{self.protocol} {self.target}: {self.request} -> {self.result} ({seconds:.3f} s)"
-            _log.log(level, "%s %s", self.began.iso(), redaction.scrub(line))
+            _log.log(level, "%s", self.summary)
+        if transcript_file.path():
+            transcript_file.append_call((self.target, self.request), self.summary, self.reply(_LONGEST_REPLY))
+
+    def _cause(self, error: BaseException) -> str:
+        if isinstance(error, KeyboardInterrupt):
+            return "interrupted"
+        if isinstance(error, PvehaError):
+            text = str(error)
+            return text.partition("`")[0].rstrip() if self._private else text  # errors of SSH quote the command
+        return str(error) or "no reply"
+
+
+@contextmanager
+def only_reads() -> Iterator[None]:
+    """Log this thread's calls as reads, although they are sent as changes are: once, and never from a cache."""
+    token = _only_reads.set(True)
+    try:
+        yield
+    finally:
+        _only_reads.reset(token)
+
+
+@contextmanager
+def named(request: str) -> Iterator[None]:
+    """Log this thread's calls as that request. The name of an outer block wins."""
+    token = _name.set(_name.get() or request)
+    try:
+        yield
+    finally:
+        _name.reset(token)
+
+
+@contextmanager
+def private(request: str) -> Iterator[None]:
+    """Log this thread's calls as that request, and without their replies."""
+    token = _is_private.set(True)
+    try:
+        with named(request):
+            yield
+    finally:
+        _is_private.reset(token)
+
+
+def without_arguments(words: Sequence[str]) -> str:
+    """Return a command without its arguments, which may hold passwords. Our scripts come by input, and keep theirs."""
+    if len(words) > 1 and words[0] == "env" and "=" not in words[1]:
+        words = words[1:]
+    if len(words) < 2 or (words[0].rpartition("/")[2], words[1]) in (("perl", "-"), ("sh", "-s")):
+        return " ".join(words)
+    return f"{words[0]} (arguments left out)"
 
 
 def note_bmc(target: str, identity: Mapping[str, str]) -> None:
-    """Log a BMC's model and firmware."""
-    _log.info(
-        "%s: %s", target, ", ".join(f"{key} {identity.get(key)}" for key in ("manufacturer", "product", "firmware"))
-    )
+    """Pass a BMC's model and firmware on to the list of changes."""
+    if listener is not None:
+        listener.note_bmc(target, identity)

@@ -16,6 +16,7 @@ from pytest_pveha.clock import Clock, LiveClock
 from pytest_pveha.errors import EvidenceError, HealFailed, PvehaError, SiteBusy, SiteError
 from pytest_pveha.extensions import load_usable
 from pytest_pveha.faults.safety.dead_man import STORE, DeadMen, RunOnNodes, remembered
+from pytest_pveha.handles.change_log import ChangeLog
 from pytest_pveha.handles.cluster.cluster_lease import (
     HALF_MADE,
     RUNS_FOR,
@@ -35,10 +36,12 @@ from pytest_pveha.observe.site_facts.renewals import unknown_certificates
 from pytest_pveha.record.healer import take
 from pytest_pveha.record.journal import Journal, read
 from pytest_pveha.record.kinds import ChangeLine, FaultPlan, Note, RunOpen, SnapshotLine, StageLine
+from pytest_pveha.record.later_heals import changes_of_heals
 from pytest_pveha.record.lease import Lease
 from pytest_pveha.record.open_runs import OpenRuns, open_runs, state_home
 from pytest_pveha.record.operator_questions import OperatorInbox
 from pytest_pveha.staging.healing.heal_run import heal, run_id
+from pytest_pveha.terms.sealed import CHANGES
 
 Tell = Callable[[str], None]
 
@@ -96,12 +99,16 @@ def heal_site(
             bound, clock = embedded.inventory, embedded.clock()
         time: Clock = clock or LiveClock()
         site = connect(bound, time)
+        change_log = ChangeLog(site, by)
         try:
+            for path in left if only is None else [only]:
+                change_log.write_to(changes_of_heals(path))
             return _heal(
                 declared,
                 site,
                 runs,
                 left,
+                change_log,
                 by=by,
                 tell=tell,
                 elsewhere=only is None,
@@ -110,6 +117,10 @@ def heal_site(
                 release=release,
             )
         finally:
+            if change_log.lacks_file:  # we only removed a lease or files, and have no folder of their run
+                change_log.write_to(state_home(os.environ) / f"{declared.name}.{CHANGES}")
+            for warning in change_log.close():
+                tell(warning)
             for warning in unknown_certificates(site):
                 tell(f"warning: {warning}")
             site.close()
@@ -133,6 +144,7 @@ def _heal(
     site: Site,
     runs: OpenRuns,
     left: list[Path],
+    change_log: ChangeLog,
     *,
     by: str,
     tell: Tell,
@@ -164,6 +176,7 @@ def _heal(
             tell(f"the nodes remember run {kept.run} of {kept.about.get('host', 'an unknown machine')}: {path}")
             runs.add(path)
             left.append(path)
+            change_log.write_to(changes_of_heals(path))
             _recalled(kept, tell)
     failed: list[PvehaError] = []
     for path in left:

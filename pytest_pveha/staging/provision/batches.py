@@ -13,7 +13,7 @@ from typing import Final
 
 from pytest_pveha.clock import heed_interrupt
 from pytest_pveha.errors import NotMet, ProtocolError, SiteError
-from pytest_pveha.handles import programs
+from pytest_pveha.handles import programs, transcript
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.answer import Answer, never, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
@@ -93,7 +93,8 @@ class Batch:
         return self._ask(site, "start", json.dumps(commands))
 
     def state(self, site: Site) -> BatchState:
-        return self._ask(site, "state")
+        with transcript.only_reads():
+            return self._ask(site, "state")
 
     def cancel(self, site: Site) -> BatchState:
         """Let the present command end, and begin no other."""

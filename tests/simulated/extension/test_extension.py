@@ -88,6 +88,9 @@ def test_the_supervisor_heals_it(project: Bench, with_package: dict[str, str]) -
     (log,) = project.project.glob("reports/*/*/raw/supervisor.log")
     assert project.register == [], log.read_text(encoding="utf-8")
     assert "healing time-lost-1 (TimeLost of " in log.read_text(encoding="utf-8")
+    of_run, of_supervisor = (log.parents[1] / "changes.log").read_text(encoding="utf-8").split("# What ")[1:]
+    assert "systemctl stop chrony" in of_run
+    assert "systemctl start chrony" in of_supervisor
 
 
 def test_a_killed_run_is_healed_where_the_package_is(project: Bench, with_package: dict[str, str]) -> None:

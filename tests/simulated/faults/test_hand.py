@@ -53,6 +53,7 @@ def test_who_vanishes_leaves_a_dirty_site_until_somebody_answers(here: Place) ->
         assert heal_site(inventory, by="pveha heal", tell=told.append) == 1
     assert any("put ALL power cables of" in line for line in told)
     assert here.open_runs() == []
+    assert " CHANGE ssh " in heals_of(outcome.folder).with_suffix(".changes.log").read_text()
     lines = heals_of(outcome.folder).read_text().splitlines()
     assert any('"answer":"done"' in line and PLUG in line for line in lines)
 

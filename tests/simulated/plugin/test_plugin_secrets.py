@@ -297,6 +297,7 @@ def test_no_secret_is_shown_or_left(site: Embedded, tmp_path: Path, loud: bool) 
     loudly = [
         "-vv", "-l", "--tb=long", "--full-trace", "-rA", "--capture=no",
         "--log-level=DEBUG", "--log-cli-level=DEBUG", f"--log-file={place / 'log'}",
+        f"--pveha-transcript={place / 'transcript'}",
     ]  # fmt: skip
     # secrets given by env: are in the environment of whoever typed the command, and of what heals in its stead
     witness = Witness({name: text.encode() for name, text in canaries.items()}, frozenset({("token", "environ")}))
@@ -337,11 +338,13 @@ def test_no_secret_is_shown_or_left(site: Embedded, tmp_path: Path, loud: bool) 
     assert witness.looks > 20
     assert witness.shown == set()
     (folder,) = (place / "reports" / "realish").glob("2*")
-    papers = {"journal.jsonl", "verdict.json", "report.html", "junit.xml", "pytest.html", "MANIFEST.sig"}
+    papers = {"changes.log", "journal.jsonl", "verdict.json", "report.html", "junit.xml", "pytest.html", "MANIFEST.sig"}
     assert papers <= {path.name for path in folder.iterdir()}, output.decode()
     left = {str(path): path.read_bytes() for path in place.rglob("*") if path.is_file() and not path.is_symlink()}
     if loud:
         assert len(left[str(place / "log")]) > 10_000, "the libraries said nothing, so nothing is proven"
+        assert b" CHANGE ssh " in left[str(place / "transcript")]
+        assert str(place / "transcript").encode() in output
     left["what was printed"] = output
     leaks = [
         f"{name} in {where}: …{content[max(0, place_ - 80) : place_ + 20]!r}"

@@ -88,9 +88,17 @@ def test_a_dead_runs_fault_is_healed(broken: Broken) -> None:
     assert lines[0].startswith("healing f1 (PowerCut of {'node': 'pve1'})")
     assert lines[-1] == "healed: 1 run"
     assert len(lines) == len(set(lines))
+    assert "chassis power on" in (broken.run / "changes.log").read_text()
     assert broken.powered_on()
     assert broken.open() == []
     assert broken.heal() == (0, "nothing to heal\n", "")
+
+
+@pytest.mark.slow
+def test_a_heal_needs_no_room_for_its_transcripts(broken: Broken) -> None:
+    (broken.run / "changes.log").symlink_to("/dev/full")
+    assert broken.heal("--transcript", "/dev/full")[0] == 0
+    assert broken.powered_on()
 
 
 @pytest.mark.slow

@@ -35,7 +35,7 @@ class Place:
 
     def heal(self, *left: Path) -> int:
         anything: Any = None
-        return heal_all._heal(anything, fake_site(), anything, [*left], by="", tell=print, elsewhere=True)
+        return heal_all._heal(anything, fake_site(), anything, [*left], anything, by="", tell=print, elsewhere=True)
 
 
 def test_nothing_is_healed_under_a_run_that_lives_elsewhere(monkeypatch: pytest.MonkeyPatch) -> None:

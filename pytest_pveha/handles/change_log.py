@@ -1,0 +1,228 @@
+"""The readable list of all that a run or a heal changed, and of the calls that failed.
+
+Each change is appended before it is sent, so the list of a killed run is complete. At the end, a list with folded
+repeats replaces those lines. It comes from memory, so it also closes the gaps that a full disk has left.
+"""
+
+from __future__ import annotations
+
+import re
+import threading
+from collections.abc import Callable, Mapping
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass
+from functools import wraps
+from pathlib import Path
+from typing import Any
+
+from pytest_pveha.clock import SECOND, Instant
+from pytest_pveha.errors import PvehaError
+from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.site import Site
+from pytest_pveha.handles.wire import transcript
+from pytest_pveha.handles.wire.transcript import Call
+from pytest_pveha.handles.wire.transcript_file import append_to
+from pytest_pveha.handles.wire.transcript_secrets import safe_line
+from pytest_pveha.passes import in_parallel, one_pass
+from pytest_pveha.whole_files import write_whole
+
+MOST_FAILED_READS = 1000
+"""Further kinds of failed reads are only counted. Changes have no limit."""
+
+_FOLD_WITHIN = 90 * SECOND
+"""A change that is repeated after a longer pause gets a new entry."""
+_LONGEST_REPLY = 1000
+_BMC_SECONDS = 20.0
+_TIME_LIMIT = re.compile(r"timeout (?:-s KILL )?\d+")
+"""The part in which repeats of a command differ."""
+_VENDORS = {"11": "HP", "343": "Intel", "674": "Dell", "10876": "Supermicro", "19046": "Lenovo", "47196": "HPE"}
+"""IPMI names a manufacturer by its private enterprise number at IANA."""
+
+_Key = tuple[str, str, str]
+"""Target, request and result."""
+
+
+@dataclass(slots=True)
+class _Entry:
+    text: str
+    first: Instant
+    last: Instant
+    count: int = 1
+
+    def __str__(self) -> str:
+        if self.count == 1:
+            return self.text
+        return f"{self.text}    ({self.count} times, the last at {self.last.iso()[:23]}Z)\n"
+
+
+class ChangeLog:
+    """Lists the calls of this process from now until ``close``. A file that can't be written raises no error."""
+
+    def __init__(self, site: Site, by: str) -> None:
+        self._site = site
+        self._title = f"# What {by} changed, and which calls failed\n"
+        self._lock = threading.RLock()
+        self._files: dict[Path, int] = {}
+        """Each file with its size before our part."""
+        self._under_way: dict[int, Call] = {}
+        self._changes: list[_Entry] = []
+        self._latest_changes: dict[_Key, _Entry] = {}
+        self._failed_reads: dict[_Key, _Entry] = {}
+        self._unlisted_reads = 0
+        self._bmcs: dict[str, Mapping[str, str]] = {}
+        self._restore = ExitStack()
+        self._log_foreign_drivers()
+        transcript.listener = self
+
+    @property
+    def lacks_file(self) -> bool:
+        """Whether there are changes, but no file for them."""
+        return bool(self._changes) and not self._files
+
+    def write_to(self, path: Path) -> None:
+        """Append the list to that file, beginning with the changes so far."""
+        with self._lock:
+            if path in self._files:
+                return
+            self._files[path] = 0
+            with suppress(OSError):
+                path.parent.mkdir(mode=0o700, exist_ok=True)
+                self._files[path] = path.stat().st_size
+            append_to(path, self._title + "".join(map(str, self._changes)))
+
+    def before_change(self, call: Call) -> None:
+        with self._lock:
+            self._under_way[id(call)] = call
+            self._append(f"{call.heading} -> sending\n")
+
+    def after_call(self, call: Call) -> None:
+        key = (call.target, _TIME_LIMIT.sub("", call.request), _TIME_LIMIT.sub("", call.result))
+        with self._lock:
+            if call.changes:
+                self._add_change(key, call)
+            else:
+                self._add_failed_read(key, call)
+
+    def note_bmc(self, target: str, identity: Mapping[str, str]) -> None:
+        with self._lock:
+            if self._bmcs.get(target) != identity:
+                self._bmcs[target] = identity
+                self._append(f"{target}: {_model(identity)}\n")
+
+    def ask_other_bmcs(self) -> None:
+        """Read model and firmware of the BMCs that haven't told them yet."""
+
+        def ask(node: Node) -> None:
+            if node.bmc is not None and _bmc_name(node) not in self._bmcs:
+                with suppress(PvehaError):  # the list has the failed request
+                    self.note_bmc(_bmc_name(node), node.bmc.identity(self._site.clock.deadline(_BMC_SECONDS)))
+
+        with self._site.clock.shielded(), one_pass(self._site.clock):
+            in_parallel(self._site.nodes, ask)
+
+    def close(self) -> list[str]:
+        """Stop listening, and write the folded list. Return a warning for each file that can't be written."""
+        transcript.listener = None
+        self._restore.close()
+        with self._lock:
+            files, self._files = self._files, {}
+            folded = self._folded().encode()
+        warnings = []
+        for path, size in files.items():
+            try:
+                earlier = path.read_bytes()[:size] + b"\n" if size else b""
+                write_whole(path, earlier + folded, 0o600)
+            except OSError as error:
+                warnings.append(f"warning: the list of changes in {path} may be incomplete: {error.strerror}")
+        return warnings
+
+    def _add_change(self, key: _Key, call: Call) -> None:
+        self._under_way.pop(id(call), None)
+        text = _text(call)
+        self._append(text)
+        entry = self._latest_changes.get(key)
+        if entry is not None and call.began.mono - entry.last.mono <= _FOLD_WITHIN:
+            entry.count += 1
+            entry.last = call.began
+        else:
+            entry = self._latest_changes[key] = _Entry(text, call.began, call.began)
+            self._changes.append(entry)
+
+    def _add_failed_read(self, key: _Key, call: Call) -> None:
+        if (entry := self._failed_reads.get(key)) is not None:
+            entry.count += 1
+            entry.last = call.began
+        elif len(self._failed_reads) < MOST_FAILED_READS:
+            entry = self._failed_reads[key] = _Entry(_text(call), call.began, call.began)
+            self._append(entry.text)
+        else:
+            self._unlisted_reads += 1
+
+    def _append(self, text: str) -> None:
+        for path in self._files:
+            append_to(path, text)
+
+    def _folded(self) -> str:
+        parts = [self._title]
+        if bmcs := self._bmc_lines():
+            parts += ["\n## BMCs\n\n", *bmcs]
+        parts.append("\n## Changes\n\n")
+        parts += map(str, sorted(self._changes, key=lambda entry: entry.first))
+        parts += [f"{call.heading} -> sending\n" for call in self._under_way.values()]
+        parts.append(
+            "\n## Reads that failed\n\nMany are expected, such as those of a node that a test has taken down.\n\n"
+        )
+        parts += map(str, self._failed_reads.values())
+        if self._unlisted_reads:
+            parts.append(f"({self._unlisted_reads} more are left out)\n")
+        return "".join(parts)
+
+    def _bmc_lines(self) -> list[str]:
+        lines = []
+        for node in self._site.nodes:
+            if node.bmc_address is not None:
+                target = _bmc_name(node)
+                lines.append(f"{node.name}: {target}: {_model(self._bmcs.get(target, {}))}\n")
+        return lines
+
+    def _log_foreign_drivers(self) -> None:
+        """Log the power commands of other packages' drivers, whose requests we don't see."""
+        nodes: dict[int, str] = {}
+        methods: set[tuple[type, str]] = set()
+        for node in self._site.nodes:
+            for driver, name in ((node.bmc, "set_power"), (node.pdu, "switch")):
+                if driver is not None and not type(driver).__module__.startswith("pytest_pveha."):
+                    nodes[id(driver)] = node.name
+                    methods.add((type(driver), name))
+        for kind, name in methods:
+            method = getattr(kind, name)
+            self._restore.callback(setattr, kind, name, method)
+            setattr(kind, name, self._logged(method, nodes))
+
+    def _logged(self, method: Callable[..., None], nodes: Mapping[int, str]) -> Callable[..., None]:
+        @wraps(method)
+        def switch_and_log(driver: object, *values: Any, **named: Any) -> None:
+            words = [value for value in (*values, *named.values()) if isinstance(value, str)]
+            request = " ".join([method.__qualname__, *words])
+            with Call(self._site.clock, "driver", nodes.get(id(driver), ""), request, changes=True) as call:
+                method(driver, *values, **named)
+                call.answered("ok")
+
+        return switch_and_log
+
+
+def _text(call: Call) -> str:
+    return f"{call.summary}\n{call.reply(_LONGEST_REPLY) if call.failed else ''}"
+
+
+def _bmc_name(node: Node) -> str:
+    """Return the name under which the drivers log the node's BMC."""
+    host, port = node.bmc_address or (node.name, 0)
+    return f"BMC {host}:{port}"
+
+
+def _model(identity: Mapping[str, str]) -> str:
+    if not identity:
+        return "model and firmware weren't read"
+    vendor, product, firmware = (identity.get(key, "unknown") for key in ("manufacturer", "product", "firmware"))
+    return safe_line(f"manufacturer {_VENDORS.get(vendor, vendor)}, model {product}, firmware {firmware}")
