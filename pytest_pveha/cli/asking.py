@@ -10,6 +10,7 @@ from itertools import starmap
 
 from pytest_pveha.cli.asking_backups import ask_backups
 from pytest_pveha.cli.causes import Causes, cut_off, nodes_down, token_refusals
+from pytest_pveha.cli.local_programs import ask_local_programs
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PreflightRefused, SiteError
 from pytest_pveha.handles.bmc import Bmc, PowerReading
@@ -56,6 +57,7 @@ def ask_site(inventory: InventoryFile) -> Generator[PreflightAnswer, None, None]
         UsageError: a file or secret that the inventory names can't be used.
     """
     yield _left_unhealed(inventory)
+    yield from ask_local_programs(inventory)
     inventory, about_guests = _with_guests(inventory)
     with visited(inventory) as site:
         observer = Observer(site, lambda kind, data: None)  # a check keeps no journal

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import dataclasses
 from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -28,9 +29,14 @@ def update(path: Path, options: argparse.Namespace) -> int:
     inventory = load(path)
     written, found = by_id(data_of(path)), recorded(path)
     forwards = options.forwards or (Path(found["forwards"]) if found and "forwards" in found else None)
-    now = describe(
-        access(inventory, forwards, options.fingerprint), lambda draft: None, lambda what: None, any_size=True
+    way_in = access(inventory, forwards, options.fingerprint)
+    way_in = dataclasses.replace(
+        way_in,
+        ssh_port=options.ssh_port or way_in.ssh_port,
+        ssh_jump=options.ssh_jump or way_in.ssh_jump,
+        known_addresses={} if forwards else _addresses(found["inventory"] if found else written),
     )
+    now = describe(way_in, lambda draft: None, lambda what: None, any_size=True)
     if found is None:
         say(f"{record_of(path)} is missing, so the site is compared with the inventory itself")
         before, copy = _common(written, now.draft.data), now.simulator
@@ -72,7 +78,7 @@ def access(inventory: InventoryFile, forwards: Path | None, renewed: str | None)
     Args:
         renewed: the fingerprint of a certificate that isn't in the inventory yet.
     """
-    from pytest_pveha.cli.describe.access import Access
+    from pytest_pveha.cli.describe.access import KNOWN_HOSTS, SSH_PORT, Access
     from pytest_pveha.cli.describe.forwards import Forwards
     from pytest_pveha.inventory.values import host_port
 
@@ -83,7 +89,7 @@ def access(inventory: InventoryFile, forwards: Path | None, renewed: str | None)
         )
     nodes = list(inventory.model.nodes.values())
     bmc = next((node.bmc for node in nodes if node.bmc and node.bmc.password), None)
-    login = {"bmc_user": bmc.user or "", "bmc_password": _reference(bmc.password)} if bmc else {}
+    login: dict[str, Any] = {"bmc_user": bmc.user or "", "bmc_password": _reference(bmc.password)} if bmc else {}
     return Access(
         tuple(host_port(endpoint, 8006) for endpoint in api.endpoints),
         api.token_id,
@@ -95,8 +101,15 @@ def access(inventory: InventoryFile, forwards: Path | None, renewed: str | None)
         ssh_sudo=nodes[0].ssh.sudo,
         ssh_key=str(nodes[0].ssh.key_file or ""),
         forwards=Forwards.read(forwards) if forwards else Forwards(),
+        ssh_port=SSH_PORT if forwards else nodes[0].ssh.port,
+        ssh_jump=nodes[0].ssh.jump or "",
+        known_hosts=str(nodes[0].ssh.known_hosts or KNOWN_HOSTS),
         **login,
     )
+
+
+def _addresses(data: Mapping[str, Any]) -> dict[str, str]:
+    return {name: node["address"] for name, node in data.get("nodes", {}).items() if "address" in node}
 
 
 def _reference(secret: Any) -> str:

@@ -17,7 +17,11 @@ from pytest_pveha.handles.wire.bmc import (
 from pytest_pveha.handles.wire.bmc_login import ONCE, LoginRefused
 from pytest_pveha.handles.wire.name_lookup import ways
 
+LAN_CHANNELS = range(1, 12)
+"""IPMI channels that may be a LAN (IPMI 2.0 §6.3). Without a number, ``ipmitool lan print`` shows only the first."""
+
 __all__ = [
+    "LAN_CHANNELS",
     "NOT_INSTALLED",
     "ONCE",
     "AfterOutage",

@@ -40,7 +40,7 @@ class Ssh(Block):
     host_key: HostKey | None = None
     """The node's public host key."""
     jump: JumpHost | None = None
-    """A jump host. It must not be a node of this cluster."""
+    """A jump host. It must not be a node of this cluster, and `known_hosts` must have its key."""
 
 
 class Operator(Block):

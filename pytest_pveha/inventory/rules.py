@@ -288,7 +288,7 @@ def one_of_each(inventory: Inventory) -> Iterator[InventoryFinding]:
             saw = "has neither cidr nor interface" if network.cidr is None else "has both cidr and interface"
             yield InventoryFinding(("networks", name), f"{saw}; expected one of them")
     for name, node in inventory.nodes.items():
-        if node.ssh.known_hosts and node.ssh.host_key:
+        if node.ssh.known_hosts and node.ssh.host_key and not node.ssh.jump:  # a jump host's key needs the file
             yield InventoryFinding(("nodes", name, "ssh"), "has both known_hosts and host_key; expected one of them")
     if inventory.evidence.signing_key and not inventory.evidence.signer:
         yield InventoryFinding(

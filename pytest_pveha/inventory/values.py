@@ -299,7 +299,8 @@ Endpoint = Annotated[str, _endpoint(8006), WithJsonSchema({"type": "string", "mi
 """``host:port`` of a PVE API; the default port is 8006."""
 
 
-def _jump(value: object) -> str:
+def jump_host(value: object) -> str:
+    """Return ``user@host:port``. Raises ValueError."""
     text = _text(value, "user@host or user@host:port")
     user, at, host = text.rpartition("@")
     if not at or not re.fullmatch(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,31}", user):
@@ -307,7 +308,7 @@ def _jump(value: object) -> str:
     return f"{user}@{joined(*host_port(host, 22))}"
 
 
-JumpHost = Annotated[str, BeforeValidator(_jump), WithJsonSchema({"type": "string", "pattern": "^[^@]+@.+$"})]
+JumpHost = Annotated[str, BeforeValidator(jump_host), WithJsonSchema({"type": "string", "pattern": "^[^@]+@.+$"})]
 """``user@host:port``; the default port is 22."""
 
 

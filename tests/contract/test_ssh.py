@@ -18,6 +18,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import asyncssh
@@ -30,7 +31,8 @@ from pytest_pveha.clock import Deadline, LiveClock
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, Unreachable, UsageError
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.wire import streams
-from pytest_pveha.handles.wire.ssh import Ssh, SshTarget, quote
+from pytest_pveha.handles.wire.first_contact import host_key_behind
+from pytest_pveha.handles.wire.ssh import Ssh, SshTarget, _authenticate, quote
 from pytest_pveha.handles.wire.testinfra_host import host_over
 
 
@@ -698,6 +700,27 @@ def test_a_jump_host_leads_on(bench: Bench) -> None:
     assert time.monotonic() - begun < 2
     with pytest.raises(Unreachable, match=r"jump host jump .* cannot connect to it"):
         bench.ssh(jump=jump, port=1).run("true", deadline=bench.within())
+
+
+def test_a_host_key_is_read_only_through_a_known_jump_host(bench: Bench) -> None:
+    behind = ("127.0.0.1", bench.server.port, bench.clock, bench.within())
+    assert host_key_behind(bench.target(), *behind) == public(bench.server.host_key)
+    with pytest.raises(AuthRefused):
+        host_key_behind(bench.target(host_keys=()), *behind)
+    assert bench.server.logins == 1
+
+
+def test_a_server_that_hangs_up_after_too_many_keys_has_refused_us(monkeypatch: pytest.MonkeyPatch) -> None:
+    """paramiko's server hangs up after ten, as sshd does at MaxAuthTries."""
+    key = paramiko.ECDSAKey.generate()
+    monkeypatch.setattr(paramiko, "Agent", lambda: SimpleNamespace(get_keys=lambda: [key] * 14))
+    ours, theirs = socket.socketpair()
+    with ours, theirs, paramiko.Transport(theirs) as server, paramiko.Transport(ours) as client:
+        server.add_server_key(key)
+        server.start_server(threading.Event(), paramiko.ServerInterface())
+        client.start_client()
+        with pytest.raises(AuthRefused, match="MaxAuthTries"):
+            _authenticate(client, SshTarget("pve1", "127.0.0.1", agent=True))
 
 
 def test_a_refusal_behind_a_jump_host_is_told(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -145,11 +145,11 @@ def _of_cluster(way: WayIn, access: Access, tell: Tell) -> Assessment:
         checked = check_all(subject, tell)
         forecast = _forecast(lambda: what_if(subject.site), checked, tell)
         first = subject.site.nodes.names[0]
-        address = subject.site.cluster.addresses().get(first, first)
+        address, port = way.entrance or (subject.site.cluster.addresses().get(first, first), 8006)
     file = quote(f"{way.cluster}.yml")
     steps = (
         SuggestedCommand(
-            f"pveha init https://{joined(address, 8006)} --output {file}",
+            " ".join([f"pveha init https://{joined(address, port)} --output {file}", *map(quote, way.ssh_options)]),
             "writes an inventory; run it on a machine outside of the cluster",
         ),
         *_testing(file),

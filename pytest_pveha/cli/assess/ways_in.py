@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from pytest_pveha.clock import Clock, Deadline
@@ -12,7 +12,7 @@ from pytest_pveha.errors import AuthRefused, SiteError, Unreachable
 from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.handles.cluster.migration import known_by_file
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.wire.piped_shell import PeerNode, PipedShell, RootAccess
+from pytest_pveha.handles.wire.piped_shell import OwnSsh, PeerNode, PipedShell, RootAccess
 from pytest_pveha.handles.wire.pve_api import Endpoint, PveApi, Reply, Trust
 from pytest_pveha.handles.wire.pvesh import Pvesh, PveshShell
 from pytest_pveha.handles.wire.ssh import CommandResult, Ssh
@@ -40,6 +40,10 @@ class WayIn:
     clock: Clock
     denials: Denials = field(default_factory=Denials)
     has_shells: bool = True
+    entrance: tuple[str, int] | None = None
+    """The API's place at the address that the user came in by; None on a node itself."""
+    ssh_options: tuple[str, ...] = ()
+    """The options with which ``pveha init`` logs in as the user did."""
 
 
 @contextmanager
@@ -80,7 +84,22 @@ def as_root(
             missing = [apis[node] for node in others if not online[node]]  # they may only be cut off
             members = [kind[node] for kind in (apis, shells) for node in others if online[node]]
             in_parallel((*missing, *members), log_in, at_once=AT_ONCE + len(missing))
-        yield WayIn(name, Pvesh(apis), shells, clock)
+        way_in = WayIn(name, Pvesh(apis), shells, clock)
+        if isinstance(way, OwnSsh):
+            way_in = replace(way_in, entrance=(way.host, 8006), ssh_options=init_options(way))
+        yield way_in
+
+
+def init_options(login: OwnSsh) -> tuple[str, ...]:
+    """Return the options of ``pveha init`` for that login."""
+    options = []
+    if login.user != "root":
+        options += ["--ssh-user", login.user]
+    if login.port != 22:
+        options += ["--ssh-port", str(login.port)]
+    if jump := login.jump():
+        options += ["--ssh-jump", jump]
+    return tuple(options)
 
 
 @contextmanager
@@ -107,7 +126,7 @@ def by_token(
     auditor = _Auditor([Endpoint(nodes[0], *place)], token_id, secret, trust, clock)
     try:
         shells = dict.fromkeys(nodes, _NoShell(auditor.denials))
-        yield WayIn(name, auditor, shells, clock, auditor.denials, has_shells=False)
+        yield WayIn(name, auditor, shells, clock, auditor.denials, has_shells=False, entrance=place)
     finally:
         auditor.close()
 

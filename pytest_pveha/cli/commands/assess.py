@@ -13,7 +13,7 @@ from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pytest_pveha.cli.commands.init import TOKEN, api_endpoint
+from pytest_pveha.cli.commands.init import TOKEN, api_endpoint, ssh_jump
 from pytest_pveha.cli.output import complain, say
 from pytest_pveha.cli.questions import confirm
 from pytest_pveha.errors import PvehaError, UsageError, printable
@@ -33,7 +33,7 @@ _LOGIN = re.compile(
     r"(?:ssh://)?(?:(?P<user>\w[\w.@-]*)@)?(?:\[(?P<v6>[0-9A-Fa-f:.]+)\]|(?P<host>\w[\w.-]*))(?::(?P<port>[0-9]{1,5}))?"
 )
 _OPTIONS = {
-    "SSH": ("ssh_key", "ssh_config"),
+    "SSH": ("ssh_key", "ssh_config", "ssh_jump"),
     "the API": ("token_id", "token_file", "fingerprint", "ca_file"),
     "an inventory": ("reports",),
 }
@@ -56,7 +56,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         "target",
         metavar="TARGET",
         nargs="?",
-        help="[USER@]NODE for SSH, https://NODE:8006 for the API, or an inventory; default: this node",
+        help="[USER@]NODE[:PORT] for SSH, https://NODE:8006 for the API, or an inventory; default: this node",
     )
     parser.add_argument("--html", metavar="FILE", type=Path, help="also write the page, with a drawing of the cluster")
     form = parser.add_mutually_exclusive_group()
@@ -70,6 +70,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser.add_argument("--quiet", action="store_true", help="for cron: print nothing if the exit code is 0")
     parser.add_argument("--ssh-key", metavar="FILE", type=Path, help="the private key; default: what ssh uses")
     parser.add_argument("--ssh-config", metavar="FILE", type=Path, help="read this instead of ~/.ssh/config")
+    parser.add_argument("--ssh-jump", metavar="USER@HOST", type=ssh_jump, help="a jump host; may end with :PORT")
     parser.add_argument("--token-id", metavar="ID", help=f"a token with the role PVEAuditor; default: {TOKEN_ID}")
     parser.add_argument("--token-file", metavar="FILE", type=Path, help=f"its secret; default: the variable {TOKEN}")
     trust = parser.add_mutually_exclusive_group()
@@ -166,6 +167,8 @@ def _login(options: argparse.Namespace, clock: Clock) -> tuple[str, RootAccess]:
     if login["port"] == "8006":
         raise UsageError(f"8006 is the port of the API; type: pveha assess https://{options.target.rpartition('@')[2]}")
     words = ["-p", login["port"]] if login["port"] else []
+    if jump := getattr(options, "ssh_jump", None):  # other commands have only --ssh-config
+        words += ["-J", jump.removesuffix(":22")]  # an alias may have another port
     for flag, path in (("-i", options.ssh_key), ("-F", options.ssh_config)):
         if path is not None and not path.is_file():
             raise UsageError(f"{path}: there is no such file")

@@ -53,6 +53,13 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         "--ssh-user", metavar="NAME", default="root", help="who logs in to the nodes; any user but root needs sudo"
     )
     parser.add_argument("--ssh-key", metavar="FILE", type=Path, help="that user's key; default: the agent's")
+    parser.add_argument("--ssh-port", metavar="PORT", type=_port, help="the nodes' SSH port; default: 22")
+    parser.add_argument(
+        "--ssh-jump",
+        metavar="USER@HOST",
+        type=ssh_jump,
+        help="a jump host that is in ~/.ssh/known_hosts; may end with :PORT",
+    )
     parser.add_argument("--bmc-user", metavar="NAME", help="the user of the nodes' BMCs")
     parser.add_argument(
         "--bmc-password-file", metavar="FILE", type=Path, help=f"the password; default: the variable {BMC}"
@@ -65,6 +72,22 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser.add_argument("--update", action="store_true", help="compare the site with this inventory instead of URL")
     parser.add_argument("--write", action="store_true", help="with --update: also bring the inventory up to date")
     parser.set_defaults(run=run)
+
+
+def _port(text: str) -> int:
+    if not text.isdecimal() or not 0 < int(text) < 2**16:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a port; expected a number from 1 to 65535")
+    return int(text)
+
+
+def ssh_jump(text: str) -> str:
+    """Parse the value of ``--ssh-jump``."""
+    from pytest_pveha.inventory.values import jump_host
+
+    try:
+        return jump_host(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
 
 
 def run(options: argparse.Namespace) -> int:
@@ -100,7 +123,7 @@ class _Site:
 
     def access(self) -> Access:
         """Return how to reach the site."""
-        from pytest_pveha.cli.describe.access import Access
+        from pytest_pveha.cli.describe.access import SSH_PORT, Access
         from pytest_pveha.cli.describe.forwards import Forwards
 
         options = self.options
@@ -124,6 +147,8 @@ class _Site:
             bmc_user=options.bmc_user or "",
             bmc_password=self._bmc_password() or f"env:{BMC}",
             forwards=forwards,
+            ssh_port=options.ssh_port or SSH_PORT,
+            ssh_jump=options.ssh_jump or "",
         )
 
     def trusted(self, draft: Draft) -> None:
@@ -175,6 +200,11 @@ class _Site:
             return f"file:{kept.name}"
         typed = ask_secret(f"{text} (empty: later, in the variable {BMC})")
         return self._kept(name, typed) if typed else f"env:{BMC}"
+
+    def given_bmc_login(self) -> dict[str, str]:
+        """Return the keys ``user`` and ``password`` of a BMC, as far as the user has given them already."""
+        login = {"user": self.options.bmc_user, "password": self._bmc_password()}
+        return {key: value for key, value in login.items() if value}
 
     def ask_bmc_login(self, draft: Draft) -> None:
         """Ask for the login of the BMCs that were found, unless it is known."""
@@ -325,7 +355,7 @@ def _write(path: Path, description: Description, site: _Site, packages: MissingP
         guests = f"the standby for {counted(len(draft.get('standby', 'guests')), 'guest')}"
     else:
         description.propose(draft)
-        choose_power(draft, person)
+        choose_power(draft, person, site.given_bmc_login())
         fill_in(draft, person, getpass.getuser())
         tested = len(draft.get("guests") or ())
         guests = counted(tested, "HA guest")

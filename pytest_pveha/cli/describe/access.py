@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -10,22 +11,32 @@ from typing import Any
 
 from pytest_pveha.cli.describe.draft import Draft
 from pytest_pveha.cli.describe.forwards import Forwards, Place
+from pytest_pveha.cli.describe.node_addresses import API_PORT as API_PORT
+from pytest_pveha.cli.describe.node_addresses import CONTACT as CONTACT
+from pytest_pveha.cli.describe.node_addresses import AddressSearch
 from pytest_pveha.clock import Clock
-from pytest_pveha.errors import SiteError, UsageError
+from pytest_pveha.errors import AuthRefused, SiteError, UsageError
 from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.handles.json_reply import some_rows
-from pytest_pveha.handles.wire.first_contact import host_key, is_known
+from pytest_pveha.handles.wire.first_contact import host_key, host_key_behind, is_known, verified_certificate
 from pytest_pveha.handles.wire.pve_api import Endpoint, PveApi
+from pytest_pveha.handles.wire.ssh import SshTarget
 from pytest_pveha.handles.wire.tls import Trust
 from pytest_pveha.inventory.secrets import SecretRef
-from pytest_pveha.inventory.values import joined
+from pytest_pveha.inventory.values import host_port, joined
+from pytest_pveha.passes import in_parallel, one_pass
 from pytest_pveha.terms.site_size import too_large
 
 SITE_TIMEOUT = 20.0
 """Seconds for an answer of the site."""
-CONTACT = 5.0
-"""Seconds for a machine to identify itself."""
-API_PORT, SSH_PORT = 8006, 22
+SSH_PORT = 22
+KNOWN_HOSTS = "~/.ssh/known_hosts"
+
+_OTHER_PORT = "Its API responds, so SSH may need --ssh-port or --ssh-jump"
+_OTHER_ADDRESS = (
+    "If the node has another address, give the token SDN.Audit so that we can see its bridges, or write that address "
+    "into the inventory. Otherwise use --ssh-jump or --forwards"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,11 +57,21 @@ class Access:
     """Empty if the user named none."""
     bmc_password: str = "env:PVEHA_BMC_PASSWORD"
     forwards: Forwards = field(default_factory=Forwards)
+    ssh_port: int = SSH_PORT
+    ssh_jump: str = ""
+    """``USER@HOST:PORT``; empty without a jump host."""
+    known_hosts: str = KNOWN_HOSTS
+    """The file that has the jump host's key."""
+    known_addresses: Mapping[str, str] = field(default_factory=dict)
+    """The nodes' addresses as an earlier look found them."""
+
+    def file(self, name: str) -> Path:
+        return self.base / Path(name).expanduser()
 
     def api(self, clock: Clock) -> PveApi:
         """Return the client of these endpoints."""
         trust = Trust(
-            ca_file=self.base / Path(self.ca_file).expanduser() if self.ca_file else None,
+            ca_file=self.file(self.ca_file) if self.ca_file else None,
             fingerprints=self.fingerprints,
         )
         secret = SecretRef.parse(self.token_secret)
@@ -71,28 +92,45 @@ def refuse_large(cluster: Cluster, clock: Clock) -> None:
 def first_look(access: Access, api: PveApi, clock: Clock) -> Draft:
     """Return an inventory that names the cluster, and how to reach the API and the shell of each node.
 
-    A node's address is what its name resolves to on the cluster (/cluster/status, ``ip``). All certificates are known
-    once the first one is: GET /nodes has the fingerprint of each node's (pve-manager, API2/Nodes.pm).
+    All certificates are known once the first one is: GET /nodes has the fingerprint of each node's (pve-manager,
+    API2/Nodes.pm).
     """
     cluster, draft = Cluster(api), Draft()
-    name = cluster.membership(clock.deadline(SITE_TIMEOUT)).cluster
+    members = cluster.membership(clock.deadline(SITE_TIMEOUT))
+    name = members.cluster
     addresses = cluster.addresses(clock.deadline(SITE_TIMEOUT))
     rows = some_rows(api.get("/nodes", deadline=clock.deadline(SITE_TIMEOUT)).value, "GET /nodes")
     shown = {row.name("node"): row.word("ssl_fingerprint", "") for row in rows}
     draft.put("site", "name", value=re.sub(r"[^a-z0-9._-]", "-", name.lower()))
     draft.put("cluster", "name", value=name)
     numbers = cluster.node_ids(clock.deadline(SITE_TIMEOUT))
-    endpoints, fingerprints = [], {}
+    entrance = next(
+        (place for place in access.endpoints if joined(*place) == members.asked.endpoint), access.endpoints[0]
+    )
+    search = AddressSearch(api, clock, access.forwards, entrance, members.local or "", shown)
+    usual = {node: (access.known_addresses.get(node, address), address) for node, address in addresses.items()}
+    with one_pass(clock):
+        found = in_parallel(usual, lambda node: search.find(node, usual[node]))
+    endpoints, fingerprints, trusts_ca = [], {}, bool(access.ca_file)
     for node in sorted(addresses, key=lambda node: (numbers.get(node, 0), node)):
-        place = _by_name(access, node) or access.forwards.to(addresses[node], API_PORT)
+        address = found[node]
+        draft.addresses[node] = address.host
+        place = _by_name(access, node) or address.api
+        if place and trusts_ca and address.responds and address.host != addresses[node]:
+            trusts_ca = _is_verified(access, place, clock)
         if place and (access.ca_file or shown.get(node)):
             endpoints.append(joined(*place))
             fingerprints[endpoints[-1]] = shown.get(node, "")
-        _shell(access, node, addresses[node], draft, clock)
+        _shell(access, node, address.host, draft, clock)
+        if ("nodes", node, "ssh") in draft.unread and members.online.get(node):
+            draft.unread["nodes", node, "ssh"] += f". {_OTHER_PORT if address.responds else _OTHER_ADDRESS}"
+    if not trusts_ca:
+        fingerprints = {endpoint: pin for endpoint, pin in fingerprints.items() if pin}
+        endpoints = list(fingerprints)
     draft.put("cluster", "api", "endpoints", value=endpoints)
     draft.put("cluster", "api", "token_id", value=access.token_id)
     draft.put("cluster", "api", "token_secret", value=access.token_secret)
-    if access.ca_file:
+    if trusts_ca:
         draft.put("cluster", "api", "ca_file", value=access.ca_file)
     else:
         draft.put("cluster", "api", "fingerprints", value=fingerprints)
@@ -105,22 +143,47 @@ def _by_name(access: Access, node: str) -> Place | None:
     return next(named, None) if access.ca_file else None
 
 
+def _is_verified(access: Access, place: Place, clock: Clock) -> bool:
+    """Return whether the user's CA vouches for that address. A node's own certificate has only its usual one."""
+    try:
+        verified_certificate(*place, access.file(access.ca_file), clock, clock.deadline(CONTACT))
+    except SiteError:
+        return False
+    return True
+
+
+def _host_key(access: Access, host: str, port: int, clock: Clock) -> str:
+    """Return a node's host key. Raises UsageError if the jump host refuses us: more attempts may get us banned."""
+    if not access.ssh_jump:
+        return host_key(host, port, clock, clock.deadline(CONTACT))
+    user, _, place = access.ssh_jump.rpartition("@")
+    key = access.file(access.ssh_key) if access.ssh_key else None
+    jump = SshTarget(
+        "the jump host", *host_port(place, SSH_PORT), user, key, access.file(access.known_hosts), agent=key is None
+    )
+    try:
+        return host_key_behind(jump, host, port, clock, clock.deadline(SITE_TIMEOUT))
+    except AuthRefused as error:
+        raise UsageError(str(error)) from None
+
+
 def _shell(access: Access, node: str, address: str, draft: Draft, clock: Clock) -> None:
-    host, port = access.forwards.to(address, SSH_PORT) or (address, SSH_PORT)
+    host, port = access.forwards.to(address, access.ssh_port) or (address, access.ssh_port)
     draft.put("nodes", node, "address", value=host)
     ssh: dict[str, Any] = {"user": access.ssh_user}
     ssh |= {"sudo": True} if access.ssh_sudo else {}
     ssh |= {"port": port} if port != SSH_PORT else {}
     ssh |= {"key_file": access.ssh_key} if access.ssh_key else {}
+    ssh |= {"jump": access.ssh_jump, "known_hosts": access.known_hosts} if access.ssh_jump else {}
     draft.put("nodes", node, "ssh", value=ssh)
     try:
-        if access.forwards.to(address, SSH_PORT) is None:
-            raise SiteError(f"{address}:{SSH_PORT} isn't forwarded")
-        key = host_key(host, port, clock, clock.deadline(CONTACT))
+        if access.forwards.to(address, access.ssh_port) is None:
+            raise SiteError(f"{address}:{access.ssh_port} isn't forwarded")
+        key = _host_key(access, host, port, clock)
     except SiteError as error:
         draft.unread["nodes", node, "ssh"] = str(error)
         why = "SSH did not respond; write host_key instead, as ssh-keyscan prints it"
-        draft.put("nodes", node, "ssh", "known_hosts", value="~/.ssh/known_hosts", guess=why)
+        draft.put("nodes", node, "ssh", "known_hosts", value=access.known_hosts, guess=why)
     else:
         draft.put("nodes", node, "ssh", "host_key", value=key)
         if not is_known(host, port, key):

@@ -40,6 +40,8 @@ class Draft:
     """Blocks that couldn't be read now, each with the reason."""
     without_bmc: dict[str, Machine] = field(default_factory=dict)
     """The nodes on which no BMC was found."""
+    addresses: dict[str, str] = field(default_factory=dict)
+    """The address that was chosen for each node, before any port forward."""
 
     def put(self, *where: str, value: Any, guess: str = "") -> None:
         """Set a value, and say why if it is only a guess."""

@@ -19,7 +19,6 @@ from pytest_pveha.cli.describe.files import write_new
 from pytest_pveha.cli.describe.forwards import Place
 from pytest_pveha.clock import Clock
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.handles.json_reply import some_rows
 from pytest_pveha.handles.wire.first_contact import verified_certificate
 from pytest_pveha.handles.wire.pve_api import PveApi, api_path
@@ -51,17 +50,18 @@ def prefer_authority(access: Access, api: PveApi, clock: Clock, draft: Draft) ->
     Raises:
         UsageError: the CA's file can't be written.
     """
+    is_pinned = draft.get("cluster", "api", "ca_file") is None
     try:
-        proxies = _proxies(access, api, clock)
+        proxies = _proxies(access, api, clock, draft.addresses)
         if access.ca_file:
-            if all(proxy.cluster_ca for proxy in proxies):
+            if not is_pinned and all(proxy.cluster_ca for proxy in proxies):
                 return ""
-            _verify(proxies, access.base / Path(access.ca_file).expanduser(), clock)
+            _verify(proxies, access.file(access.ca_file), clock)
             ca_file = access.ca_file
         else:
             ca_file = _ca_file(proxies, access.base / f"{draft.get('site', 'name')}.ca.pem", clock)
     except (SiteError, _NoAuthority) as error:
-        return "" if access.ca_file else _still_pinned(draft, str(error).rstrip("."))
+        return _still_pinned(draft, str(error).rstrip(".")) if is_pinned else ""
     draft.put("cluster", "api", "endpoints", value=[joined(*proxy.place) for proxy in proxies])
     draft.put("cluster", "api", "ca_file", value=ca_file)
     draft.get("cluster", "api").pop("fingerprints", None)
@@ -77,12 +77,8 @@ def _still_pinned(draft: Draft, why: str) -> str:
     )
 
 
-def _proxies(access: Access, api: PveApi, clock: Clock) -> list[_Proxy]:
-    cluster = Cluster(api)
-    addresses = cluster.addresses(clock.deadline(SITE_TIMEOUT))
-    numbers = cluster.node_ids(clock.deadline(SITE_TIMEOUT))
-    nodes = sorted(addresses, key=lambda node: (numbers.get(node, 0), node))
-    reached = [node for node in nodes if access.forwards.to(addresses[node], API_PORT)]
+def _proxies(access: Access, api: PveApi, clock: Clock, addresses: dict[str, str]) -> list[_Proxy]:
+    reached = [node for node in addresses if access.forwards.to(addresses[node], API_PORT)]
     if not reached:
         raise _NoAuthority("no node's API is forwarded")
     return [_proxy(access, api, clock, node, addresses[node]) for node in reached]

@@ -5,13 +5,15 @@ from __future__ import annotations
 import json
 import re
 from collections import Counter
+from collections.abc import Iterator
 from contextlib import suppress
 from ipaddress import ip_address, ip_interface
-from typing import Any
+from typing import Any, NamedTuple
 
 from pytest_pveha.cli.describe.draft import Draft, Machine
 from pytest_pveha.cli.describe.source import Source
 from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.handles.bmc import LAN_CHANNELS
 from pytest_pveha.handles.cluster.cluster import FFSPLIT
 from pytest_pveha.handles.fence_path import NO_SUCH_TOOL
 from pytest_pveha.handles.node import Node
@@ -22,6 +24,7 @@ IPMI_PORT, REDFISH_PORT = 623, 443
 IPMI_DEVICE = "/dev/ipmi0"
 """A node with a BMC has it (ipmitool(1), OPEN INTERFACE)."""
 QNETD_PORT = "5403"
+_NO_RESPONSE = "this machine gets no response from it"
 _LAN = re.compile(r"^(IP Address|Subnet Mask|MAC Address)\s*: (\S+)\s*$", re.MULTILINE)
 """Lines of ``ipmitool lan print``."""
 _CEPH = re.compile(r"^\s*(public|cluster)[ _]network\s*=\s*(\S+)\s*$", re.MULTILINE)
@@ -114,20 +117,22 @@ def bmcs(source: Source, draft: Draft) -> None:
     found: set[str] = set()
     for name, node in source.nodes.items():
         with draft.reading("nodes", name, "bmc"):
-            has_bmc = False
+            has_bmc, has_tool, first, trouble = True, True, "", ""
             try:
-                lan = dict(_LAN.findall(node.command(source.deadline(), "ipmitool", "lan", "print")))
+                first = node.command(source.deadline(), "ipmitool", "lan", "print")
             except ProtocolError as error:
-                lan, has_bmc = {}, has_ipmi_device(node, source)
-                if has_bmc:
-                    is_missing = error.status == NO_SUCH_TOOL
-                    draft.unread["nodes", name, "bmc"] = "ipmitool isn't installed there" if is_missing else str(error)
-            if lan.get("IP Address", "0.0.0.0") == "0.0.0.0":
+                has_bmc, has_tool = has_ipmi_device(node, source), error.status != NO_SUCH_TOOL
+                trouble = str(error) if has_tool else "ipmitool isn't installed there"
+            channel = _best_channel(source, node, first) if has_bmc and has_tool else None
+            if channel is None:
+                if has_bmc and trouble:
+                    draft.unread["nodes", name, "bmc"] = trouble
                 hypervisor = _said(node, source, "systemd-detect-virt", "--vm")  # fails on hardware
                 uuid = _said(node, source, "cat", "/sys/class/dmi/id/product_uuid")
                 draft.without_bmc[name] = Machine(hypervisor, uuid, has_bmc)
                 continue
-            _bmc(source, draft, name, lan)
+            _bmc(source, draft, name, channel)
+            lan = channel.lan
             with suppress(ValueError):
                 found.add(str(ip_interface(f"{lan['IP Address']}/{lan.get('Subnet Mask')}").network))
     if len(found) == 1:
@@ -147,7 +152,38 @@ def _said(node: Node, source: Source, *words: str) -> str:
         return ""
 
 
-def _bmc(source: Source, draft: Draft, name: str, lan: dict[str, str]) -> None:
+class _Channel(NamedTuple):
+    """A LAN channel of a BMC: its lines of ``ipmitool lan print``, and the inventory's keys that lead to it."""
+
+    lan: dict[str, str]
+    block: dict[str, Any]
+    guess: str
+
+
+def _best_channel(source: Source, node: Node, first: str) -> _Channel | None:
+    """Return the first LAN channel that responds to this machine, else the first that has an address."""
+    silent: dict[str, _Channel] = {}
+    for text in _lan_settings(source, node, first):
+        lan = dict(_LAN.findall(text))
+        address = lan.get("IP Address", "0.0.0.0")
+        if address == "0.0.0.0" or address in silent:
+            continue
+        channel = _tried(source, lan)
+        if channel.guess != _NO_RESPONSE:
+            return channel
+        silent[address] = channel
+    return next(iter(silent.values()), None)
+
+
+def _lan_settings(source: Source, node: Node, first: str) -> Iterator[str]:
+    yield first
+    with suppress(SiteError):  # a channel that hangs must not cost us those before it
+        for number in LAN_CHANNELS:
+            yield _said(node, source, "ipmitool", "lan", "print", str(number))
+
+
+def _tried(source: Source, lan: dict[str, str]) -> _Channel:
+    """Find out whether the channel speaks IPMI or HTTPS with this machine."""
     address, access = lan["IP Address"], source.access
     ipmi, redfish = (access.forwards.to(address, port) for port in (IPMI_PORT, REDFISH_PORT))
     block: dict[str, Any] = {"address": address}
@@ -164,7 +200,13 @@ def _bmc(source: Source, draft: Draft, name: str, lan: dict[str, str]) -> None:
             block = {"driver": "redfish", "address": redfish[0], **port, "fingerprint": pin}
             guess = "it responds by HTTPS, and not by IPMI"
         else:
-            guess = "this machine gets no response from it"
+            guess = _NO_RESPONSE
+    return _Channel(lan, block, guess)
+
+
+def _bmc(source: Source, draft: Draft, name: str, channel: _Channel) -> None:
+    lan, block, guess = channel
+    access = source.access
     login = {"user": access.bmc_user or "pveha", "password": access.bmc_password}
     draft.put("nodes", name, "bmc", value={**block, **login})
     if not access.bmc_user:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Callable, Mapping
+from functools import partial
+from types import MappingProxyType
 from typing import Any
 
 from pydantic import ValidationError
@@ -34,10 +36,10 @@ Blocks = dict[str, dict[str, Any]]
 """Node → the keys to add to it."""
 
 
-def choose_power(draft: Draft, person: Person | None) -> None:
+def choose_power(draft: Draft, person: Person | None, bmc_login: Mapping[str, str] = MappingProxyType({})) -> None:
     """Give each node without a BMC the power control that the user chooses, or list the choices once."""
     machines = draft.without_bmc
-    chosen = _asked(machines, person) if machines and person is not None else None
+    chosen = _asked(machines, person, bmc_login) if machines and person is not None else None
     if chosen is None:
         for hypervisor in dict.fromkeys(machine.hypervisor for machine in machines.values()):
             _list_choices(draft, hypervisor)
@@ -74,7 +76,7 @@ def _list_choices(draft: Draft, hypervisor: str) -> None:
         draft.note("nodes", line='  pdu: {"off": [COMMAND], "on": [COMMAND]}  # or by hand, operator: {who: NAME}')
 
 
-def _asked(machines: Mapping[str, Machine], person: Person) -> Blocks | None:
+def _asked(machines: Mapping[str, Machine], person: Person, bmc_login: Mapping[str, str]) -> Blocks | None:
     """Return the user's choice; None if it is left for later."""
     unread = [name for name, machine in machines.items() if machine.has_bmc]
     if unread:
@@ -83,17 +85,18 @@ def _asked(machines: Mapping[str, Machine], person: Person) -> Blocks | None:
         person.say(f"No BMC was found on {', '.join(without)}.")
     if virtual := [name for name, machine in machines.items() if machine.hypervisor]:
         person.say(f"These are VMs, so a fence agent can switch them at their hypervisor: {', '.join(virtual)}.")
-    for word, (meaning, _) in _CHOICES.items():
+    choices = _choices(bmc_login)
+    for word, (meaning, _) in choices.items():
         person.say(f"  {word:<10}{meaning}")
     default = "agent" if virtual else "none"
     if unread:
         default = "bmc"
     while word := person.ask("How should tests switch their power?", default).lower():
-        if word not in _CHOICES:
-            person.say(f"Type one of: {', '.join(_CHOICES)}.")
+        if word not in choices:
+            person.say(f"Type one of: {', '.join(choices)}.")
             continue
         try:
-            blocks = _CHOICES[word][1](machines, person)
+            blocks = choices[word][1](machines, person)
             for block in blocks.values():
                 Node.model_validate(_strict(block))
         except ValidationError as error:
@@ -146,10 +149,10 @@ def _plug(agent: str, name: str, machine: Machine) -> str:
     return {"fence_virsh": machine.uuid, "fence_vmware_rest": name}.get(agent, "")
 
 
-def _bmc(machines: Mapping[str, Machine], person: Person) -> Blocks:
+def _bmc(given: Mapping[str, str], machines: Mapping[str, Machine], person: Person) -> Blocks:
     addresses = {name: person.ask(f"Address of the BMC of {name} (empty: it has none)") for name in machines}
-    user = person.ask("User of these BMCs, who may switch power", "pveha")
-    login = {"user": user, "password": person.secret("bmc-password", "That user's password")}
+    user = given.get("user") or person.ask("User of these BMCs, who may switch power", "pveha")
+    login = {"user": user, "password": given.get("password") or person.secret("bmc-password", "That user's password")}
     return {name: {"bmc": {"address": address, **login}} for name, address in addresses.items() if address}
 
 
@@ -170,10 +173,12 @@ def _operator(machines: Mapping[str, Machine], person: Person) -> Blocks:
     return {name: {"operator": {"who": who}} for name in machines}
 
 
-_CHOICES: Mapping[str, tuple[str, Callable[[Mapping[str, Machine], Person], Blocks]]] = {
-    "agent": ("a fence agent switches a PDU, a hypervisor or Intel AMT", _agent),
-    "command": ("your own commands switch a PDU or a smart plug", _commands),
-    "operator": ("a person pulls the power cables when a test asks", _operator),
-    "bmc": ("they do have BMCs that speak IPMI, and you type the addresses", _bmc),
-    "none": ("no power is cut: a test isolates the node, and its watchdog resets it", lambda machines, person: {}),
-}
+def _choices(bmc_login: Mapping[str, str]) -> dict[str, tuple[str, Callable[[Mapping[str, Machine], Person], Blocks]]]:
+    """Return each word that the user may type, with its meaning and its further questions."""
+    return {
+        "agent": ("a fence agent switches a PDU, a hypervisor or Intel AMT", _agent),
+        "command": ("your own commands switch a PDU or a smart plug", _commands),
+        "operator": ("a person pulls the power cables when a test asks", _operator),
+        "bmc": ("they do have BMCs that speak IPMI, and you type the addresses", partial(_bmc, bmc_login)),
+        "none": ("no power is cut: a test isolates the node, and its watchdog resets it", lambda machines, person: {}),
+    }

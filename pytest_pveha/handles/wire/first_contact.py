@@ -8,21 +8,20 @@ import socket
 import ssl
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
 
 import paramiko
 from paramiko.hostkeys import HostKeys
 
-from pytest_pveha.clock import Clock, Deadline
-from pytest_pveha.errors import PvehaError, Unreachable
+from pytest_pveha.clock import Clock, Deadline, LiveClock
+from pytest_pveha.errors import AuthRefused, PvehaError, Unreachable, UsageError
+from pytest_pveha.handles.wire import transcript
 from pytest_pveha.handles.wire.name_lookup import ways
+from pytest_pveha.handles.wire.ssh import SshTarget, tunnel
 from pytest_pveha.handles.wire.tcp import BACKSTOP, Address, Hold, reason
 from pytest_pveha.handles.wire.tls import Trust
 
 _ASKING = bytes.fromhex("0600ff07 00 00000000 00000000 09 2018c8 81 00 38 8e 04 b5")
 """Get Channel Authentication Capabilities, which needs no session (IPMI 2.0, §22.13 and §13.6)."""
-
-T = TypeVar("T")
 
 
 def certificate(host: str, port: int, clock: Clock, deadline: Deadline) -> str:
@@ -49,7 +48,7 @@ def _fingerprint(host: str, port: int, context: ssl.SSLContext, clock: Clock, de
             tls.do_handshake()
             return hashlib.sha256(tls.getpeercert(binary_form=True) or b"").hexdigest()
 
-    digits = _at(host, port, clock, deadline, shown)
+    digits = _at("tls", "show the certificate", host, port, clock, deadline, shown)
     return ":".join(digits[i : i + 2] for i in range(0, len(digits), 2)).upper()
 
 
@@ -59,17 +58,24 @@ def host_key(host: str, port: int, clock: Clock, deadline: Deadline) -> str:
     Raises:
         Unreachable: there is no SSH server.
     """
+    return _at("ssh", "show the host key", host, port, clock, deadline, lambda plain, hold: _shown_key(plain))
+
+
+def host_key_behind(jump: SshTarget, host: str, port: int, clock: Clock, deadline: Deadline) -> str:
+    """Do the same through a jump host. Raises AuthRefused if its own key is unknown, or if it refuses ours."""
 
     def shown(plain: socket.socket, hold: Hold) -> str:
-        transport = paramiko.Transport(plain)
-        try:
-            transport.start_client(timeout=BACKSTOP)
-            key = transport.get_remote_server_key()
-            return f"{key.get_name()} {key.get_base64()}"
-        finally:
-            transport.close()
+        with tunnel(plain, jump, host, port) as channel:
+            return _shown_key(channel)
 
-    return _at(host, port, clock, deadline, shown)
+    return _at("ssh", f"show the host key of {host}:{port}", jump.host, jump.port, clock, deadline, shown)
+
+
+def _shown_key(connection: socket.socket | paramiko.Channel) -> str:
+    with paramiko.Transport(connection) as transport:
+        transport.start_client(timeout=BACKSTOP)
+        key = transport.get_remote_server_key()
+        return f"{key.get_name()} {key.get_base64()}"
 
 
 def is_known(host: str, port: int, key: str) -> bool:
@@ -87,20 +93,36 @@ def speaks_ipmi(host: str, port: int, seconds: float) -> bool:
     """Return whether a BMC answers there by IPMI over LAN."""
     try:
         family, address = ways(host, port, patience=seconds)[0]
-        with socket.socket(family, socket.SOCK_DGRAM) as sock:
+        call = transcript.Call(LiveClock(), "ipmi", f"BMC {host}:{port}", "Get Channel Authentication Capabilities")
+        with call, socket.socket(family, socket.SOCK_DGRAM) as sock:
             sock.settimeout(seconds)
             sock.connect(address)
             sock.send(_ASKING)
-            return sock.recv(64)[:1] == b"\x06"
+            reply = sock.recv(64)
+            call.answered("ok", reply.hex(" "))
+            return reply[:1] == b"\x06"
     except OSError:
         return False
 
 
-def _at(host: str, port: int, clock: Clock, deadline: Deadline, shown: Callable[[socket.socket, Hold], T]) -> T:
+def _at(
+    protocol: str,
+    request: str,
+    host: str,
+    port: int,
+    clock: Clock,
+    deadline: Deadline,
+    shown: Callable[[socket.socket, Hold], str],
+) -> str:
     hold = Hold()
     try:
-        with clock.guard(deadline, hold.sever), Address(host, port).connect(hold) as plain:
-            return shown(plain, hold)
+        with transcript.Call(clock, protocol, f"{host}:{port}", request) as call:
+            with clock.guard(deadline, hold.sever), Address(host, port).connect(hold) as plain:
+                identity = shown(plain, hold)
+            call.answered("ok", identity)
+        return identity
+    except (AuthRefused, Unreachable, UsageError):  # about a jump host
+        raise
     except (OSError, EOFError, paramiko.SSHException, PvehaError) as error:
         raise Unreachable(f"{host}:{port} did not identify itself: {reason(error)}") from None
     finally:

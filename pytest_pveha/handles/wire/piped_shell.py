@@ -23,6 +23,7 @@ from pytest_pveha.handles.wire import transcript
 from pytest_pveha.handles.wire.persistent_shell import KeptShell
 from pytest_pveha.handles.wire.ssh import CommandResult, Ssh, killed_after, logged_command, quote
 from pytest_pveha.handles.wire.streams import CHUNK
+from pytest_pveha.inventory.values import joined
 from pytest_pveha.passes import once_per_pass
 
 if TYPE_CHECKING:
@@ -76,6 +77,9 @@ class OwnSsh:
         settings = _settings(self._target, options)
         self.user = user or settings.get("user", "")
         self.who = f"{self.user}@{host}"
+        self.host = settings.get("hostname", host)
+        self.port = int(settings.get("port", "22"))
+        self._proxy_jump, self._options = settings.get("proxyjump", ""), options
         patience = ("-o", "ConnectTimeout=10") if settings.get("connecttimeout", "none") == "none" else ()
         self._ssh = ["ssh", *options, *_QUIET, *patience]
         self._root = [] if self.user == "root" else ["sudo", "-n"]
@@ -84,6 +88,14 @@ class OwnSsh:
         self._logins: list[_Session] = []
         self._sessions = 0
         self._folder = ""
+
+    def jump(self) -> str:
+        """Return the jump host as ``USER@HOST:PORT``, without aliases; empty if there is none, or a chain of them."""
+        if not self._proxy_jump or "," in self._proxy_jump:
+            return ""
+        configuration = self._options[self._options.index("-F") :][:2] if "-F" in self._options else ()
+        settings = _settings(f"ssh://{self._proxy_jump}", configuration)
+        return f"{settings['user']}@{joined(settings['hostname'], int(settings['port']))}"
 
     def words(self, program: Sequence[str]) -> list[str]:
         with self._lock:

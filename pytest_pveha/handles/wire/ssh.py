@@ -19,7 +19,7 @@ import shlex
 import socket
 import stat
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -660,6 +660,15 @@ def _check_host_key(shown: paramiko.PKey, known: _HostKeys, target: SshTarget) -
         f"{target.who}: its host key is another one: {shows}; {have}. We did not log in. If the host was reinstalled, "
         f"compare with `ssh-keygen -lf` on its console and change that line; otherwise somebody is in between."
     )
+
+
+@contextlib.contextmanager
+def tunnel(sock: socket.socket, jump: SshTarget, host: str, port: int) -> Iterator[paramiko.Channel]:
+    """Log in to the jump host at the other end of that socket, and yield its connection to a port."""
+    _quieten()
+    with _transport(sock) as transport:
+        _log_in(transport, jump)
+        yield _through(transport, jump, SshTarget("the node", host, port))
 
 
 def _through(transport: paramiko.Transport, jump: SshTarget, target: SshTarget) -> paramiko.Channel:

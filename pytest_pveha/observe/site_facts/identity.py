@@ -16,7 +16,7 @@ from uuid import UUID
 
 from pytest_pveha.clock import READ
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.bmc import PowerOnly, sockets
+from pytest_pveha.handles.bmc import LAN_CHANNELS, PowerOnly, sockets
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import BmcIdentity, Node
 from pytest_pveha.handles.shell import quote
@@ -37,8 +37,6 @@ _IN_BAND = {
     "serial": (("cat", "/sys/class/dmi/id/product_serial"), re.compile(r"^\s*(\S(?:.{0,98}\S)?)\s*$")),
 }
 """How a node reads each part of its board's identity."""
-_CHANNELS = range(1, 12)
-"""IPMI channels that may be a LAN."""
 _UUID, _SERIAL = "system UUID", "serial number"
 _SUPPORT = frozenset({_UUID, _SERIAL})
 """A board and its BMC may differ in these. Then another match decides."""
@@ -206,7 +204,7 @@ def _reached(observer: Observer, node: Node, bmc: Mapping[str, str], seen: dict[
     theirs = bmc.get("mac", "")
     if node.bmc_identity.mac or not _usable(theirs) or _plain(seen.get("mac", theirs)) == _plain(theirs):
         return seen
-    for channel in _CHANNELS:
+    for channel in LAN_CHANNELS:
         with suppress(SiteError):
             text = node.command(observer.site.clock.deadline(READ), "ipmitool", "lan", "print", str(channel))
             if (port := _MAC.search(text)) and _plain(port[1]) == _plain(theirs):

@@ -10,6 +10,7 @@ from typing import Any
 from pytest_pveha.sim.servers.api_cluster import DISK, node_entry
 from pytest_pveha.sim.servers.api_registry import AUDIT, PARAMETERS, ApiError, Call, route
 from pytest_pveha.sim.servers.facts import CPUS, DESCRIPTIONS, KERNEL, KERNEL_BUILD, NodeFacts, clock_text, digest
+from pytest_pveha.sim.servers.links import links_with_addresses
 from pytest_pveha.sim.servers.node_memory import cache_size, used
 from pytest_pveha.sim.world import migratable
 
@@ -28,6 +29,18 @@ def certificates(call: Call, node: str) -> list[dict[str, Any]]:
     """Return the cluster's CA, the node's own certificate, and its custom one if it has any."""
     del node
     return call.certificate_files(call.node.name)
+
+
+@route("GET", "/nodes/{node}/network")
+def interfaces(call: Call, node: str) -> list[dict[str, Any]]:
+    """Return the interfaces that have an address, with a few of the fields of pve-manager's API2/Network.pm."""
+    del node
+    rows = []
+    for link in links_with_addresses(call.facts):
+        kind = "bridge" if link["ifname"].startswith("vmbr") else "eth"
+        for address in link["addr_info"]:
+            rows.append({"iface": link["ifname"], "type": kind, "cidr": f"{address['local']}/{address['prefixlen']}"})
+    return rows
 
 
 @route("GET", "/nodes/{node}/status", AUDIT, "/nodes/{node}")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass, replace
 from functools import partial
@@ -65,6 +66,8 @@ def unseen(observer: Observer, evacuations: Iterable[Evacuation]) -> Iterator[st
         yield f"we can't see into {', '.join(blind)}: no agent or address responds, so we would miss a freeze"
     if inside := [sid for sid, found in liveness.items() if found.ways and not found.by_network]:
         yield f"we can't reach {', '.join(inside)} over the network, so we would miss a lost VLAN"
+    if (blind or inside) and not observer.site.simulated and shutil.which("ping") is None:
+        yield "this machine lacks ping, which might reach them; install the package iputils-ping"
 
 
 def _works(observer: Observer, responds: LivenessProbe, otherwise: str) -> bool:

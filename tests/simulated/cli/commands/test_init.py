@@ -8,15 +8,17 @@ import shlex
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+import asyncssh
 import pytest
 
 from pytest_pveha.handles.sim_client.process import Embedded, start
 from pytest_pveha.inventory import load
 from pytest_pveha.record.evidence import sshsig
+from tests.contract.test_ssh import Server, public
 from tests.simulated.cli.commands.cli_kit import BACKSTOP, SIMULATED, Done, Shell, new_shell
 from tests.simulated.cli.commands.new_user import add_consent
 
@@ -362,6 +364,27 @@ def test_a_site_that_forbids_root_logins(somebody: Somebody) -> None:
     assert "not read" not in done.out
     assert {(node.ssh.user, node.ssh.sudo) for node in load(path).model.nodes.values()} == {("pveha", True)}
     assert somebody.shell.pveha("init", "--update", path).code == 0
+
+
+@pytest.mark.slow
+def test_nodes_on_another_ssh_port_behind_a_jump_host(
+    somebody: Somebody, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    runtime, path, forwards = somebody.site.runtime, tmp_path / "jump.yml", tmp_path / "forwards"
+    forwards.write_text((runtime / "forwards").read_text().replace(":22 ", ":2222 "))
+    monkeypatch.setitem(somebody.shell.environment, "HOME", str(tmp_path))
+    (tmp_path / ".ssh").mkdir()
+    with closing(Server(tmp_path, asyncssh.read_private_key(runtime / "id_ed25519"))) as jump:
+        words = ["init", f"https://{INSIDE}", *somebody.access, f"--forwards={forwards}", f"--output={path}"]
+        words += ["--no-questions", "--ssh-port=2222", f"--ssh-jump=me@localhost:{jump.port}"]
+        (tmp_path / ".ssh" / "known_hosts").touch()
+        assert (somebody.shell.pveha(*words).code, jump.logins) == (4, 0)
+        (tmp_path / ".ssh" / "known_hosts").write_text(f"[localhost]:{jump.port} {public(jump.host_key)}\n")
+        done = somebody.shell.pveha(*words)
+        assert done.code == 0, done.err
+    for node in load(path).model.nodes.values():
+        assert node.ssh.jump == f"me@localhost:{jump.port}"
+        assert node.bmc is not None  # only its shell tells that
 
 
 def test_an_unconfirmed_certificate_gets_nothing(somebody: Somebody) -> None:

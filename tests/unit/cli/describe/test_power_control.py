@@ -49,6 +49,12 @@ def chosen(draft: Draft, *answers: str) -> list[Node]:
     return list(load(Path("s.yml"), YamlText(draft).inventory([]).encode()).model.nodes.values())
 
 
+def test_typed_bmc_addresses_get_the_login_of_the_command_line() -> None:
+    draft, login = site(), {"user": "operator", "password": "file:given"}
+    choose_power(draft, Typist("bmc", "192.0.2.1", "192.0.2.2"), login)
+    assert draft.get("nodes", "pve2", "bmc") == {"address": "192.0.2.2", **login}
+
+
 def test_a_vm_gets_the_agent_of_its_hypervisor() -> None:
     draft = site("kvm")
     chosen(draft, "", "", "127.0.0.1", "101", "", "102", "fence@pve", "")
