@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from ipaddress import ip_address, ip_interface
 
 from pytest_pveha.cli.describe.forwards import Forwards, Place
-from pytest_pveha.clock import Clock
+from pytest_pveha.clock import READ, Clock
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.bmc import sockets
 from pytest_pveha.handles.json_reply import some_rows
@@ -72,7 +72,7 @@ class AddressSearch:
         """
         path = api_path("nodes", node, "network")
         try:
-            rows = some_rows(self.api.get(path).value, f"GET {path}")
+            rows = some_rows(self.api.get(path, deadline=self.clock.deadline(READ)).value, f"GET {path}")
         except SiteError:
             return []
         entrances = [ip_address(host) for host, _ in sockets(*self.entrance)]

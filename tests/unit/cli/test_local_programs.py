@@ -13,7 +13,7 @@ INVENTORY = """
 site: {name: s}
 cluster:
   name: s
-  api: {endpoints: [pve1, pve2], token_id: "a@pve!b", token_secret: "env:PVEHA_TOKEN_SECRET", ca_file: ca.pem}
+  api: {endpoints: [pve1, pve2], token_id: "pveha@pve!run", token_secret: "env:PVEHA_TOKEN_SECRET", ca_file: ca.pem}
 nodes:
   pve1: {address: pve1, ssh: {known_hosts: hosts}}
   pve2: {address: pve2, ssh: {known_hosts: hosts}}

@@ -40,7 +40,7 @@ def test_a_node_gets_an_address_that_shows_its_certificate(
 
     monkeypatch.setattr(node_addresses, "certificate", certificate)
     interfaces = [{"iface": "eno1"}, *({"cidr": f"{address}/24"} for address in (PRIVATE, STORAGE, MANAGEMENT))]
-    api = SimpleNamespace(get=lambda path: SimpleNamespace(value=interfaces))
+    api = SimpleNamespace(get=lambda path, deadline: SimpleNamespace(value=interfaces))
     search = AddressSearch(api, LiveClock(), Forwards(), (TYPED, 8006), "pve1", {"pve1": "A", "pve2": "B"})
     assert search.find(node, [PRIVATE]) == NodeAddress(host, (host, 8006), responds)
 
