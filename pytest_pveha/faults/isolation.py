@@ -16,8 +16,10 @@ from pytest_pveha.faults.news import ISOLATED
 from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.rules import KNET
 from pytest_pveha.faults.safety.dead_man import ACT, kept_of
+from pytest_pveha.faults.safety.own_quorum import without_quorum
 from pytest_pveha.faults.verbs import Broken, Faults, FaultScenario, verb
 from pytest_pveha.handles.cluster import corosync
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import WAY, Node
 from pytest_pveha.handles.nodes.units import gone_from_boots, only_while_armed
 from pytest_pveha.inventory import parse_duration
@@ -251,7 +253,7 @@ def _isolated(run: FaultScenario, victim: Node, at_most: float) -> Iterator[None
     def make(tag: str) -> Isolation:
         return Isolation(tag, victim.name, *addresses, *device)
 
-    with run.break_with(make, Isolation.kind, (victim.name,), at_most):
+    with run.break_with(make, Isolation.kind, (victim.name,), at_most), without_quorum(observer, Nodes([victim])):
         due = observer.incident.broken_at + round(RESET * SECOND) if guarded else None
         outside = _Outside(observer, victim, boot_id, due)
         observer.add_listener(outside)
@@ -284,7 +286,8 @@ class _Outside:
             HarmSeen: its watchdog didn't reset it. Healing it now keeps its guests from running twice.
         """
         observer, name = self.observer, self.victim.name
-        if view.membership is not None and view.membership.quorate and view.membership.online.get(name):
+        online = view.membership.online if view.membership is not None and view.membership.quorate else {}
+        if online.get(name) and sum(online.values()) > 1:
             raise NoEffect(
                 f"{name} joined the cluster again while it was to be isolated, so nothing is proven; does its "
                 f"firewall remove other rules when it boots?"

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from contextlib import suppress
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from ipaddress import ip_address
 from typing import Any
@@ -17,6 +17,7 @@ from pytest_pveha.faults.news import ISOLATED, LINK_LOST, News
 from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.rules import KNET
 from pytest_pveha.faults.safety.dead_man import GRACE
+from pytest_pveha.faults.safety.own_quorum import without_quorum
 from pytest_pveha.faults.verbs import TRIAL_GRACE, TRIAL_LIMIT, Broken, Faults, FaultScenario, verb
 from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.fence_path import NO_SUCH_TOOL
@@ -203,7 +204,14 @@ def partition(
     Args:
         direction: ``in``: these nodes don't hear the others, but are heard; ``out``: the reverse.
     """
-    return cut_links(faults.run, cut_off, cut_off, at_most, about_quorum=about_quorum, direction=direction)
+    cut = cut_links(faults.run, cut_off, cut_off, at_most, about_quorum=about_quorum, direction=direction)
+    return cut if about_quorum else _as_minority(cut, faults.run.observer, cut_off)
+
+
+@contextmanager
+def _as_minority(cut: Broken, observer: Observer, minority: Nodes) -> Iterator[None]:
+    with cut, without_quorum(observer, minority, is_witnessed=True):
+        yield
 
 
 @verb

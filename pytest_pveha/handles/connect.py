@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -25,6 +26,7 @@ from pytest_pveha.handles.monitoring import monitoring_of
 from pytest_pveha.handles.node import BmcIdentity, Node
 from pytest_pveha.handles.rack_operator import RackOperator
 from pytest_pveha.handles.site import Site
+from pytest_pveha.handles.site_parts import SiteParts
 from pytest_pveha.handles.storage.replication import Replication
 from pytest_pveha.handles.storage.storage_failover import Failover
 from pytest_pveha.handles.storage.storage_health import HealthCommand
@@ -95,11 +97,12 @@ def site_over(inventory: InventoryFile, api: PveApi, nodes: Nodes, clock: Clock)
             for name, storage in inventory.model.storages.items()
             if (how := storage.failover)
         },
-        replica_age=inventory.model.replication.max_age if inventory.model.replication else None,
+        replica_age=_replica_age(inventory),
         replicated=frozenset(inventory.model.replication.guests if inventory.model.replication else ()),
         replica_rpo=_replica_rpo(inventory),
         probes_per_second=inventory.model.site.probes_per_second,
-        has_ceph=inventory.model.ceph is not None,
+        declares_ceph=inventory.model.ceph is not None,
+        parts=SiteParts(Storages(api), Ceph(api)) if cluster.proxmox else None,
         ceph_networks={
             name.removeprefix("ceph_"): str(block.cidr)
             for name, block in inventory.model.networks.items()
@@ -114,6 +117,13 @@ def site_over(inventory: InventoryFile, api: PveApi, nodes: Nodes, clock: Clock)
             name: _operator(switch.operator) for name, switch in inventory.model.switches.items() if switch.operator
         },
     )
+
+
+def _replica_age(inventory: InventoryFile) -> float | None:
+    block = inventory.model.replication
+    if block is None:
+        return None
+    return block.max_age if "max_age" in block.model_fields_set else math.inf
 
 
 def _replica_rpo(inventory: InventoryFile) -> dict[str, float]:

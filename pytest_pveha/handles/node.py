@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import math
 import re
 from collections.abc import Iterator
@@ -176,12 +177,16 @@ def _way(node: str, result: CommandResult) -> SshAddresses:
 
 
 def _addresses(node: str, result: CommandResult) -> frozenset[str]:
-    words = _HOSTNAME.read(node, result).split()
+    """``hostname -I`` won't do: it leaves out the loopback interface, where a routed mesh has its addresses."""
+    text = _LINKS.read(node, result)
+    addresses = []
     try:
-        return frozenset(map(_address, words))
-    except ValueError:
-        shown = " ".join(words)[:60]
-        raise ProtocolError(f"node {node}: `hostname -I` printed {shown!r}, expected addresses") from None
+        for link in json.loads(text):
+            if "UP" in link.get("flags", ()):
+                addresses += [ip_address(_address(row["local"])) for row in link.get("addr_info", ())]
+    except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
+        raise ProtocolError(f"node {node}: `ip addr show` printed {text.strip()[:60]!r}, expected addresses") from None
+    return frozenset(str(address) for address in addresses if not (address.is_loopback or address.is_link_local))
 
 
 def _votes(node: str, result: CommandResult) -> Votes:
@@ -207,14 +212,14 @@ def _votes(node: str, result: CommandResult) -> Votes:
 _BOOT_LINE = quote(*_BOOT_ID)
 _PS = all_of(_BOOT_LINE, quote("ps", "-eww", "-o", "pid=,etimes=,args="))
 _SSH_CONNECTION = printed("printenv", "SSH_CONNECTION")
-_HOSTNAME = printed("hostname", "-I")
+_LINKS = printed("ip", "-j", "-d", "addr", "show")
 BOOT_ID: Reading[str] = Reading(
     lambda _: _BOOT_LINE,
     lambda node, said: _boot_id(node, good(node, _BOOT_LINE, said).stdout.decode(errors="replace")),
 )
 PROCESSES: Reading[Processes] = Reading(lambda _: _PS, _processes)
 WAY: Reading[SshAddresses] = Reading(_SSH_CONNECTION.line, _way)
-ADDRESSES: Reading[frozenset[str]] = Reading(_HOSTNAME.line, _addresses)
+ADDRESSES: Reading[frozenset[str]] = Reading(_LINKS.line, _addresses)
 VOTES: Reading[Votes] = Reading(lambda seconds: quote("timeout", seconds, "pvecm", "status"), _votes)
 """The command's exit status is 2 without quorum."""
 
@@ -315,7 +320,7 @@ class Node:
         return self.ask(deadline, WAY)
 
     def own_addresses(self, deadline: Deadline | None = None) -> frozenset[str]:
-        """Return every address of its network cards except link-local ones (``hostname -I``, hostname(1))."""
+        """Return the addresses of all its interfaces, also those on ``lo``, except link-local ones and localhost."""
         return self.ask(deadline, ADDRESSES)
 
     def named_at(self, deadline: Deadline | None = None) -> frozenset[str]:

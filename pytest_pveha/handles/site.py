@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from pytest_pveha.clock import READ, Clock, Deadline
+from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.backup.backups import Backups
 from pytest_pveha.handles.backup.pbs import Pbs
 from pytest_pveha.handles.backup.restored_guests import RestoredGuests
@@ -19,6 +20,7 @@ from pytest_pveha.handles.layout import Layout
 from pytest_pveha.handles.monitoring import Monitoring
 from pytest_pveha.handles.nodes.zfs_cache import without_cache
 from pytest_pveha.handles.rack_operator import RackOperator
+from pytest_pveha.handles.site_parts import SiteParts
 from pytest_pveha.handles.storage.replication import Replication
 from pytest_pveha.handles.storage.storage_failover import Failover
 from pytest_pveha.handles.storage.storage_health import HealthCommand
@@ -54,15 +56,15 @@ class Site:
     served: Mapping[str, bool] = field(default_factory=dict)
     """Shared storages in the inventory → whether it declares them redundant."""
     replica_age: float | None = None
-    """Maximum age of a replica in seconds; None if replication isn't in scope."""
+    """Maximum age of a replica in seconds; infinite if the inventory sets none, and None without its block."""
     replicated: frozenset[str] = frozenset()
     """Guests that must be replicated; if empty, all guests with replication jobs."""
     replica_rpo: Mapping[str, float] = field(default_factory=dict)
     """Guest → the seconds of writes that a failover to a replica may lose."""
     probes_per_second: int = 10
     """How often each guest is probed around a fault. One such period is the accuracy of all measured times."""
-    has_ceph: bool = False
-    """Whether Ceph is in the inventory's scope."""
+    declares_ceph: bool = False
+    """Whether the inventory has the block ``ceph``."""
     layout: Layout = field(default_factory=Layout)
     """The site's layout according to the inventory."""
     switch_operators: Mapping[str, RackOperator] = field(default_factory=dict)
@@ -86,6 +88,28 @@ class Site:
     """Guest numbers that owned nothing on any storage, each with the end of the time for which that is trusted."""
     standby: Standby | None = None
     """The inventory's block of that name."""
+    parts: SiteParts | None = None
+    """What the cluster itself says that it has; None without Proxmox VE."""
+
+    def runs_ceph(self) -> bool:
+        """Return whether the nodes run Ceph, with or without its block. Raises SiteError if that is unknown."""
+        return self.declares_ceph or (self.parts is not None and self.parts.ceph)
+
+    @property
+    def has_ceph(self) -> bool:
+        """Whether the nodes are known to run Ceph. The interlock allows no fault while that is unknown."""
+        try:
+            return self.runs_ceph()
+        except SiteError:
+            return False
+
+    @property
+    def has_san(self) -> bool:
+        """Whether the cluster is known to have a storage that may be on a SAN."""
+        try:
+            return self.parts is not None and self.parts.san
+        except SiteError:
+            return False
 
     @property
     def lease_on(self) -> Nodes:

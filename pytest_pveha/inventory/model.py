@@ -50,7 +50,7 @@ class Inventory(Block):
     """How often the site's own guests may crash. `spare`: never; `once`: each in its node's power loss; `all`: with
     every loss of their node. The first two need `test_guests`."""
     ceph: Ceph | None = None
-    """Hyper-converged Ceph; absent = not applicable."""
+    """Hyper-converged Ceph; absent = no test of its own, but its safeguards apply."""
     backup: Backup | None = None
     """Backups; absent = not applicable."""
     standby: Standby | None = None

@@ -19,6 +19,7 @@ from pytest_pveha.inventory.simulated_storage import (
     replication_spec,
     storages_spec,
 )
+from pytest_pveha.inventory.storage import Ceph
 from pytest_pveha.inventory.values import (
     AclPath,
     DefectName,
@@ -316,6 +317,7 @@ def simulator_spec(inventory: Inventory, folder: Path = Path()) -> dict[str, Any
     differing = {node.name: node for node in simulator.nodes}
     played = {guest.id: guest for guest in simulator.guests}
     declared = {guest.id: guest for guest in inventory.guests}
+    has_ceph = inventory.ceph is not None or simulator.ceph.undeclared
     guests = []
     for index, guest_id in enumerate([*declared, *(id_ for id_ in played if id_ not in declared)]):
         play = played.get(guest_id) or SimulatedGuest(id=guest_id)
@@ -378,7 +380,7 @@ def simulator_spec(inventory: Inventory, folder: Path = Path()) -> dict[str, Any
         "defects": [
             str(folder / Path(name).expanduser()) if name.endswith(".py") else name for name in simulator.defects
         ],
-        "ceph": ceph_spec(simulator.ceph, inventory.ceph) if inventory.ceph is not None else None,
+        "ceph": ceph_spec(simulator.ceph, inventory.ceph or Ceph()) if has_ceph else None,
         "backup": backup_spec(inventory, simulator.backup, _first_site(inventory, simulator)),
         "monitoring": inventory.alerts is not None,
         "operator": simulator.operator.model_dump() if simulator.operator else None,

@@ -58,6 +58,10 @@ class SimulatedCeph(Block):
     """`mon_osd_down_out_interval`."""
     one_network: bool = False
     """There is no separate cluster network."""
+    mesh: bool = False
+    """Ceph's networks are a routed full mesh, with the addresses on `lo`."""
+    undeclared: bool = False
+    """The nodes run Ceph even if the inventory has no block `ceph`."""
     complaints: tuple[
         Literal[
             "BLUESTORE_SLOW_OP_ALERT",
@@ -73,7 +77,7 @@ class SimulatedCeph(Block):
 
 def ceph_spec(simulated: SimulatedCeph, ceph: Ceph) -> dict[str, Any]:
     """The Ceph as the simulator is told of it; stretch mode where the block `ceph` names a tiebreaker."""
-    plain = simulated.model_dump(exclude={"pools", "release", "recovery", "down_out"})
+    plain = simulated.model_dump(exclude={"pools", "release", "recovery", "down_out", "undeclared"})
     return plain | {
         "pools": [pool.model_dump(exclude_none=True) for pool in simulated.pools],
         "release": simulated.release or "",

@@ -15,8 +15,8 @@ from pytest_pveha.inventory.values import Address, GuestIdText, NodeName, Positi
 class SimulatedStorage(Block):
     """One storage of the simulated cluster."""
 
-    type: Literal["rbd", "cephfs", "nfs", "iscsi", "san", "zfs", "lvm", "dir"]
-    """`rbd`, `cephfs`, `nfs`, `iscsi` and `san` are shared by all nodes. `san` is LVM on a multipath LUN."""
+    type: Literal["rbd", "cephfs", "drbd", "nfs", "iscsi", "san", "zfs", "lvm", "dir"]
+    """`rbd`, `cephfs`, `drbd`, `nfs`, `iscsi` and `san` are shared by all nodes. `san` is LVM on a multipath LUN."""
     server: Address | None = None
     """NFS and iSCSI: the server. Default: 10.99.8.8."""
     soft: bool = False

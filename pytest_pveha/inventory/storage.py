@@ -211,7 +211,7 @@ class Replication(Block):
     guests: tuple[GuestIdText, ...] = ()
     """Guests that must be replicated. Default: the inventory's guests that have jobs."""
     max_age: PositiveDuration = 1800.0
-    """Greatest age of a replica."""
+    """Greatest age of a replica, if you set it. Otherwise each job may miss its own schedule by this default."""
     manual_failover: bool = False
     """Set it to `true` if people move the guests to the other room."""
     steps: tuple[FailoverStep, ...] = ()

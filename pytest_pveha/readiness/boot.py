@@ -33,6 +33,13 @@ MISSING_DISK = define(
     "{subject} would stop in emergency mode at its next boot, waiting for {mounts}",
     "Mount it on {subject}, or remove it from /etc/fstab, or give it the option `nofail` there",
 )
+PASSPHRASE = define(
+    "boot-needs-passphrase",
+    "{subject} may stay down after each reboot or reset, until somebody types the passphrase of {volumes}",
+    "Have somebody at its console during a run, or leave {subject} out of consent.targets. Ignore this if Clevis or "
+    "another tool unlocks it",
+    "warning",
+)
 SET_BY_HAND = define(
     "boot-nic-set-by-hand",
     "{subject} would come back from a reboot with a bridge or bond that has no NIC",
@@ -72,6 +79,9 @@ def comes_back(observer: Observer, nodes: Nodes) -> Answer:
             wrong.append(comes_back.code(name, f"{boot.NETWORK}.new is pending"))
         if lost:
             wrong.append(MISSING_DISK(name, mounts=list(lost)))
+    for name, volumes in nodes.each(boot.locked_volumes).items():
+        if volumes:
+            wrong.append(PASSPHRASE(name, volumes=volumes))
     return unless(wrong, yes("no network change is pending, and no disk is missing"))
 
 

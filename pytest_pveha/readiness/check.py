@@ -21,7 +21,8 @@ AFTER_BOOT = 60.0
 
 PARTS: Mapping[str, Callable[[Site], bool]] = {
     **dict.fromkeys(("site", "nodes", "bonds", "homes", "storages"), lambda site: True),
-    **dict.fromkeys(("storage servers", "storage paths"), lambda site: bool(site.served)),
+    "storage servers": lambda site: bool(site.served),
+    "storage paths": lambda site: bool(site.served) or site.has_san,
     "services": lambda site: bool(site.services),
     "ceph": lambda site: site.has_ceph,
     "backups": lambda site: site.backups is not None,

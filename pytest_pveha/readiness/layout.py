@@ -96,7 +96,7 @@ def _arbiters(observer: Observer) -> Answer:
     """If the tiebreakers are in different rooms, each may decide for another side."""
     layout = observer.site.layout
     if not observer.site.has_ceph:
-        return yes("Ceph isn't in scope: corosync decides alone")
+        return yes("the nodes run no Ceph: corosync decides alone")
     if not layout.ceph_tiebreaker:
         return wrong(UNDECLARED(what="which monitor is Ceph's tiebreaker", keys="ceph.stretch_tiebreaker"))
     here = layout.arbiter_room

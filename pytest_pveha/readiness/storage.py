@@ -7,6 +7,7 @@ writes. A test couldn't heal either. The other checks find problems that faults 
 
 from __future__ import annotations
 
+import math
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cache, partial
@@ -27,6 +28,7 @@ from pytest_pveha.readiness.check import by_subject, check
 from pytest_pveha.readiness.placed import Places, wherever_allowed
 from pytest_pveha.readiness.unseen import NO_RIGHT
 from pytest_pveha.terms.counts import counted
+from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.guest_id import GuestId
 
@@ -39,6 +41,9 @@ KEEPS = HOLDS_GUESTS | {"backup"}
 RETRIED = 20 * 60.0
 """Seconds in which a replication job must succeed after a test. It is tried again 5, 10 and 15 minutes after its first
 three failures, but not while its target is away (pve-guest-common 6.0, ReplicationState.pm, job_status)."""
+
+OVERDUE = 30 * 60.0
+"""Seconds by which a job may miss its schedule if no age is promised. A node runs one job at a time."""
 
 _FOR_TEST_GUESTS = "no production guest is under HA, so only test guests need replicas"
 
@@ -58,6 +63,12 @@ REPLICA_LATE = define(
     "warning",
 )
 """For a site that has promised no age."""
+REPLICA_STALE = define(
+    "replica-stale",
+    "the replication of {subject} has stopped, so a failover would start it with old data",
+    "Run `pvesr status` on its node, fix the job's error, and start it with `pvesr schedule-now JOB`",
+    "unsafe",
+)
 NO_REPLICATION = define(
     "no-replication",
     "the inventory promises replication, but none of its guests has a replication job",
@@ -212,20 +223,25 @@ def replicas(observer: Observer) -> Answer:
 
 
 def _replicas(observer: Observer, failures: int) -> Answer:
+    """A bad replica fails the site if the inventory has promised it. Any other one only keeps its guest from faults."""
     site = observer.site
-    if site.replica_age is None:
-        return yes("the inventory has no replication block")
+    numbers = {job.vmid for job in site.replication.jobs().values()} if site.cluster.proxmox else set()
+    if site.replica_age is None and not numbers:
+        return yes("no guest is replicated")
     view = observer.look()
     if view.manager is None:
         return view.unseen()
-    configured = site.replication.jobs()
-    wanted = site.replicated or frozenset(
-        sid for sid in site.guests.sids if any(sid.endswith(f":{job.vmid}") for job in configured.values())
-    )
-    if not wanted:
-        return yes(_FOR_TEST_GUESTS) if _tests_only_test_guests(site) else wrong(NO_REPLICATION())
-    stale: list[tuple[str, str]] = []
-    for sid in sorted(wanted):
+    promised: frozenset[str] = frozenset()
+    if site.replica_age is not None:
+        promised = site.replicated or frozenset(sid for sid in site.guests.sids if GuestId.of(sid).vmid in numbers)
+        if not promised and not _tests_only_test_guests(site):
+            return wrong(NO_REPLICATION())
+    sids = promised | _replicated_production(site, view.manager, numbers)
+    if not sids:
+        return yes("no HA guest is replicated" if site.replica_age is None else _FOR_TEST_GUESTS)
+
+    findings = []
+    for sid in sorted(sids):
         placed = view.manager.services.get(sid) or site.cluster.guests().get(sid)
         if placed is None:
             return cant_tell(f"neither HA nor the API lists {sid}, so its node is unknown")
@@ -237,9 +253,34 @@ def _replicas(observer: Observer, failures: int) -> Answer:
             return cant_tell(
                 f"our API token may not see the replication of {sid}; {access.grant([(guest, 'VM.Audit')])}"
             )
-        stale += [(sid, why) for why in _troubles(mine, now, site.replica_age, failures)]
-    good = yes(f"{counted(len(wanted), 'guest has', 'guests have')} replicas no older than {site.replica_age:g} s")
-    return unless(by_subject(replicas.code, stale), good)
+        findings += _replica_findings(sid, mine, now, site.replica_age if sid in promised else None, failures)
+    return unless(findings, yes(f"{counted(len(sids), 'guest has', 'guests have')} current replicas"))
+
+
+def _replicated_production(site: Site, manager: Manager, numbers: Collection[int]) -> set[str]:
+    """Return the production guests that HA would start on a replica, whether or not the inventory lists them."""
+    sids = set()
+    for sid, service in manager.services.items():
+        if service.state == "started" and service.node in site.nodes.names and GuestId.of(sid).vmid in numbers:
+            sids.add(sid)
+    return sids - {guest.sid for guest in site.guests if guest.test_guest}
+
+
+def _replica_findings(
+    sid: str, jobs: list[Status], now: float, promised_age: float | None, failures: int
+) -> list[Finding]:
+    """Judge the guest's jobs by the promised age, or by their schedules if that is infinite or None."""
+    enabled = [job for job in jobs if not job.disabled]
+    if promised_age is not None:
+        if troubles := list(_troubles(jobs, now, promised_age, failures)):
+            return [replicas.code(sid, "; ".join(troubles))]
+        if math.isfinite(promised_age):
+            return []
+    troubles = list(_troubles(enabled or jobs, now, math.inf, failures))
+    for job in enabled:
+        if not job.running and job.last_sync and 0 < job.next_sync < now - OVERDUE:
+            troubles.append(f"job {job.id} was due {length(now - job.next_sync)} ago")
+    return [REPLICA_STALE(sid, "; ".join(troubles))] if troubles else []
 
 
 def _tests_only_test_guests(site: Site) -> bool:

@@ -59,7 +59,10 @@ class Declared:
         """Return the same with this site's stand-ins for a power cut, and without what it lacks or has switched off."""
         no_load = inventory.ceph is not None and not inventory.ceph.load.enabled
         may = tuple(kind for kind in self.may if not (no_load and kind == CephLoad.kind))
-        breaks = tuple(kind for kind in self.breaks if kind != OsdNooutSet.kind or inventory.ceph is not None)
+        breaks = self.breaks
+        if inventory.ceph is None and OsdNooutSet.kind in breaks:  # only the cluster knows whether it has Ceph
+            breaks = tuple(kind for kind in breaks if kind != OsdNooutSet.kind)
+            may = (*may, OsdNooutSet.kind)
         return replace(self, breaks=injected(breaks, inventory), may=injected(may, inventory))
 
     def with_another_master(self) -> Declared:

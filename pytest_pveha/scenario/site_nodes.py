@@ -78,7 +78,7 @@ class SiteNodes(Nodes):
         return nodes
 
     def with_mon(self) -> Nodes:
-        """Return the nodes that have a Ceph mon; none if the inventory has no Ceph."""
+        """Return the nodes that have a Ceph mon; none without Ceph."""
         if not self._site.has_ceph:
             return Nodes(())
         known = shell.mons(next(iter(self)), self._site.clock.deadline(ASK_MONS)).names

@@ -62,6 +62,8 @@ class CephSpec:
     """mon_osd_down_out_interval."""
     one_network: bool = False
     """Whether the cluster network is the public one."""
+    mesh: bool = False
+    """Whether the nodes have a cable to each other, and route around a dead one."""
     stretch: bool = False
     """Stretch mode: two rooms with half of the copies each."""
     tiebreaker: str = ""

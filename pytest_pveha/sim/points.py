@@ -157,6 +157,7 @@ ANSWERS: dict[str, Point] = {
     ),
     # membership
     "token_wait_ms": _point("milliseconds since the node's corosync last had the token", "node"),
+    "expects_one_vote": _point("whether the node's corosync shows the result of `pvecm expected 1`", "node"),
     "quorate": _point("whether the node has quorum", "node"),
     "corosync_link_up": _point("whether two nodes hear each other on a corosync link", "node", "other", "link"),
     "corosync_card": _point("the network card or bond that a corosync link goes over", "node", "link"),

@@ -22,7 +22,7 @@ AFFINITIES = ("node", "positive", "negative")
 STATES = ("started", "stopped", "disabled", "ignored")
 SERVED = ("nfs", "iscsi", "san")
 """Kinds of storage that one server offers to all nodes."""
-STORAGE_KINDS = ("rbd", "cephfs", *SERVED, "zfs", "lvm", "dir")
+STORAGE_KINDS = ("rbd", "cephfs", "drbd", *SERVED, "zfs", "lvm", "dir")
 
 _Spec = TypeVar(
     "_Spec",
@@ -290,7 +290,7 @@ class StorageSpec:
     @property
     def shared(self) -> bool:
         """Whether every node sees the same data."""
-        return self.kind in ("rbd", "cephfs", *SERVED)
+        return self.kind in ("rbd", "cephfs", "drbd", *SERVED)
 
 
 @dataclass(frozen=True, slots=True)

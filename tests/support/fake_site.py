@@ -319,6 +319,7 @@ def fake_site(
             return inside(sid, node)
         return fake(Inside, sid=sid, node=node, **inside or {})  # type: ignore[type-abstract]
 
+    fields.setdefault("declares_ceph", fields.pop("has_ceph", False))
     fields = {"name": "prod", "simulated": False, **fields}
     return Site(clock=clock or ManualClock(), nodes=members, guests=listed, inside=agent, **fields)
 

@@ -14,6 +14,7 @@ from pytest_pveha.faults.safety.objections.survey import Terms
 from pytest_pveha.handles.cluster.cluster import HaService, Rules
 from pytest_pveha.handles.guests.guest_devices import Hardware, hardware
 from pytest_pveha.handles.storage.storages import Defined
+from pytest_pveha.observe.ceph_facts.ceph_routes import CephRoutes
 from pytest_pveha.observe.failover.model import FailoverState
 from pytest_pveha.observe.failover.placement import HaState
 from pytest_pveha.observe.failover.scheduler import Load, Size
@@ -28,7 +29,7 @@ QUIET: Mapping[str, Any] = {
     "controller_guest": None, "api_answered": frozenset(), "ssh_answered": frozenset(), "seen_from": {},
     "addresses": {}, "privileges": {}, "source": None, "watchdog_clients": {}, "reach": Reach(frozenset()),
     "stay_down": frozenset(), "safe": {}, "checked": frozenset(), "shutdown_policy": "conditional", "rules": {},
-    "configured": {},
+    "configured": {}, "ceph_routes": CephRoutes(), "unasked_storages": {},
     "storage_health": {}, "unfit": (), "terms": Terms(None),
 }  # fmt: skip
 """What a survey finds where a test says nothing else: nothing."""

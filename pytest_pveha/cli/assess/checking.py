@@ -96,7 +96,7 @@ def _askable(subject: AssessedSite, checked: Checked) -> Iterator[Check]:
             checked.lacks("inventory", check)
         else:
             yield check
-    yield from interlock_rules(inventory)
+    yield from interlock_rules(inventory, has_ceph=site.has_ceph)
     yield quiet.quiet(subject.observer.tested, subject.observer.opened)
     if site.has_ceph:
         yield from (ceph.failure_domain(inventory), ceph.networks(inventory))
@@ -178,7 +178,7 @@ def _without_promises(subject: AssessedSite, check: Check, found: list[Finding])
         elif one.code == storage.replicas.name:
             # a job that fails is a fact, and the limit of a replica's age is a guess
             broken = ask(check.ask, observer_of(replace(site, replica_age=math.inf))).findings
-            certain = any(other.subject == one.subject for other in broken)
+            certain = any((other.code, other.subject) == (one.code, one.subject) for other in broken)
             failed = replace(one, headline=f"{one.subject} has no current replica")
             yield failed if certain else storage.REPLICA_LATE(one.subject, one.details)
         else:

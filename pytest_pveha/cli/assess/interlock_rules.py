@@ -7,8 +7,9 @@ from dataclasses import replace
 
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.interlock import Rule, SiteSurvey
-from pytest_pveha.faults.safety.objections import guests, manager, votes
+from pytest_pveha.faults.safety.objections import data, guests, manager, storages, votes
 from pytest_pveha.faults.safety.objections.codes import ObjectionKind, Objections, cause_of
+from pytest_pveha.handles.network.ring_cards import wiring
 from pytest_pveha.handles.storage import replication
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.answer import Answer, unless, yes
@@ -17,7 +18,7 @@ from pytest_pveha.readiness.check import Ask, Check
 from pytest_pveha.run.gate import site_terms
 
 
-def interlock_rules(inventory: InventoryFile) -> Iterator[Check]:
+def interlock_rules(inventory: InventoryFile, *, has_ceph: bool) -> Iterator[Check]:
     """Yield the checks."""
 
     def objections(observer: Observer, losses: Iterable[Sequence[str]], *rules: Rule) -> Answer:
@@ -40,11 +41,21 @@ def interlock_rules(inventory: InventoryFile) -> Iterator[Check]:
         nodes.each(replication.snapshots)  # the rule takes a node that doesn't answer for one without replicas
         return objections(observer, [[name] for name in nodes.names], guests.replicas)
 
+    def ceph_routes(observer: Observer) -> Answer:
+        nodes = observer.site.nodes
+        nodes.each(wiring)  # without SSH, the assessment lists this check among those that need it
+        return objections(observer, [[name] for name in nodes.names], data.routes)
+
     yield of_cluster(
         "Corosync votes", "Corosync runs as configured", _all_counted, votes.two_halves, votes.override, votes.config
     )
     yield of_cluster("Membership time", "A new membership forms before watchdogs fire", votes.membership_time)
     yield of_cluster("Guest locks", "No lock was left behind", manager.busy)
+    yield of_cluster(
+        "Storages on the nodes", "Storages on the nodes can be asked for their health", storages.can_be_asked
+    )
+    if has_ceph:
+        yield _check("Ceph routes", "No node is the only way for Ceph's traffic", ceph_routes)
     if inventory.model.replication is not None:
         yield _check("Replicas on targets", "Each replica is on its target", replicas)
 

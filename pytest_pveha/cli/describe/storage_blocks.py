@@ -15,6 +15,8 @@ from pytest_pveha.handles.backup.backups import Backup
 from pytest_pveha.handles.ceph import Ceph, shell
 from pytest_pveha.handles.ceph.api import has_none
 from pytest_pveha.handles.cluster import next_id
+from pytest_pveha.handles.guests.guest import Nodes
+from pytest_pveha.handles.storage.on_nodes import storages_on_nodes
 from pytest_pveha.handles.storage.replication import Replication
 from pytest_pveha.handles.storage.storages import PBS, SERVED, Defined, Storages
 from pytest_pveha.inventory.storage import MAX_AGE
@@ -52,6 +54,31 @@ def storages(source: Source, draft: Draft) -> None:
     """Describe the NFS, iSCSI and shared LVM storages that hold disks of HA guests. A base stands for its LVM."""
     with draft.reading("storages"):
         served(source, draft, [storage for sid in source.tested() for storage in source.disks_of(sid)])
+        _propose_health_commands(source, draft)
+
+
+def _propose_health_commands(source: Source, draft: Draft) -> None:
+    """Ask for ``healthy`` where guests use a storage on the nodes. With a vendor's plug-in, only the user knows."""
+    nodes = Nodes(source.nodes.values())
+    addresses = nodes.answering(lambda node: node.own_addresses())
+    hosts = set(draft.get("nodes")).union(*addresses.values())
+    on_nodes = storages_on_nodes(source.storages.values(), nodes.named(addresses), hosts)
+    used = set(chain.from_iterable(map(source.disks_of, source.guests)))
+    for name, storage in source.storages.items():
+        if storage not in used:
+            continue
+        if name in on_nodes:
+            comment = "must end with 0 only if all copies are in sync; no node goes down without it"
+        elif storage.is_shared_plugin:
+            comment = "if it keeps copies on the nodes: must end with 0 only if they are in sync"
+        else:
+            continue
+        if draft.get("storages") is None:
+            draft.put("storages", value={})
+        if draft.get("storages", name) is None:  # an empty entry would ask for tests of its server
+            draft.lack("storages", line=f"{name}: {{healthy: [PROGRAM, ARGUMENT]}}  # {comment}")
+        else:
+            draft.lack("storages", name, line=f"healthy: [PROGRAM, ARGUMENT]  # {comment}")
 
 
 def served(source: Source, draft: Draft, used: Collection[Defined]) -> None:

@@ -15,6 +15,7 @@ NOTHING = Reach(frozenset(), costs_membership=False)
 SHARED = (
     "membership", "guests", "ha_rules", "free_memory", "votes", "totem", "qdevice_connected", "shared_config", "armed",
     "tasks", "clocks", "controller_guest", "storage_health", "_manager", "_answers", "_without", "cluster_state",
+    "ceph_routes", "unasked_storages",
 )  # fmt: skip
 """The answers of a survey that are the same for every fault."""
 

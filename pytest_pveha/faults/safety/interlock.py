@@ -34,7 +34,7 @@ Rule = Callable[[SiteSurvey, Reach], Objections]
 
 LEFT: tuple[Rule, ...] = (
     votes.enough, votes.membership_time, manager.maintenance, guests.takeover, guests.replicas,
-    data.clean, data.flags, data.stoppable, data.room, data.mons, ourselves.sight, ourselves.way,
+    data.clean, data.flags, data.stoppable, data.room, data.mons, data.routes, ourselves.sight, ourselves.way,
 )  # fmt: skip
 """Rules about what is left by this fault and all that are in force already."""
 
@@ -42,7 +42,7 @@ NOW: tuple[Rule, ...] = (
     votes.two_halves, votes.override, votes.config, votes.brief, manager.armed,
     guests.unfit, guests.never_touch, guests.bystanders, guests.unseen, guests.hung, guests.paused,
     manager.busy, manager.given_up, manager.clocks, ourselves.controller, ourselves.privileges, manager.watchdog,
-    backups.space, backups.copy_memory, backups.restorable, storages.in_sync,
+    backups.space, backups.copy_memory, backups.restorable, storages.in_sync, storages.can_be_asked,
 )  # fmt: skip
 
 RULES = LEFT + NOW

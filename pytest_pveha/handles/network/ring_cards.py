@@ -33,6 +33,12 @@ class RingWiring:
         """Return the link of each of the node's addresses."""
         return {str(row["local"]): name for name, link in self.links.items() for row in link.get("addr_info", ())}
 
+    @property
+    def without_carrier(self) -> list[str]:
+        """Return the NICs that are switched on and have no link."""
+        unplugged = [name for name, link in self.links.items() if "NO-CARRIER" in link.get("flags", ())]
+        return [name for name in unplugged if self.kind(name) in _NICS]
+
     def link_in(self, cidr: str) -> str:
         """Return the link that has an address in that network; empty if there is none."""
         network = ip_network(cidr, strict=False)

@@ -25,6 +25,11 @@ _DISK = re.compile(r"/dev/|(?:UUID|LABEL|PARTUUID|PARTLABEL)=")
 _NOT_WAITED_FOR = frozenset({"noauto", "nofail", "_netdev", "x-systemd.automount"})
 _CHANGE, _SAME = succeeds("test", "-e", f"{NETWORK}.new"), succeeds("cmp", "-s", f"{NETWORK}.new", NETWORK)
 _FSTAB, _MOUNTS = printed("cat", "/etc/fstab"), printed("cat", "/proc/mounts")
+_CRYPTTAB = whatever_printed("cat", "/etc/crypttab")
+_NEXT_BOOT = _CHANGE, _SAME, _FSTAB, _MOUNTS, _CRYPTTAB
+"""They are always read together, so that a pass sends one command."""
+_UNATTENDED = frozenset({"keyscript", "tpm2-device", "headless", "try-empty-password"})
+"""Options of crypttab(5), in Debian's and in systemd's version, with which nobody types a passphrase."""
 _CIRCLE = re.compile(r"Found ordering cycle.*(?:\n.*: Found dependency on .*)*")
 _UNIT = re.compile(r"([^\s/]+\.[a-z]+)/[a-z-]+")
 _POOLS = "/proc/spl/kstat/zfs"
@@ -49,7 +54,7 @@ def pending(node: Node, deadline: Deadline | None = None) -> tuple[bool, list[st
     That is whether a network change from the web interface was never applied, and the mount points that the boot
     requires from disks that aren't mounted now.
     """
-    answers = node.ask_all(deadline, _CHANGE, _SAME, _FSTAB, _MOUNTS)
+    answers = node.ask_all(deadline, *_NEXT_BOOT)
     return answers.of(_CHANGE) and not answers.of(_SAME), _lost_disks(answers.of(_FSTAB), answers.of(_MOUNTS))
 
 
@@ -66,6 +71,36 @@ def _lost_disks(fstab: str, mounted: str) -> list[str]:
         and (mount.target.rstrip("/") or "/") not in there
         and _NOT_WAITED_FOR.isdisjoint(mount.options)
     ]
+
+
+def locked_volumes(node: Node, deadline: Deadline | None = None) -> list[str]:
+    """Return the encrypted volumes for whose passphrase a boot asks: those of /etc/crypttab, and a root on ZFS."""
+    answers = node.ask_all(deadline, *_NEXT_BOOT)
+    volumes = []
+    for line in answers.of(_CRYPTTAB).split("\n"):
+        fields = line.split()
+        if len(fields) >= 2 and not fields[0].startswith("#") and _prompts(*fields[2:4]):
+            volumes.append(fields[0])
+    for mount in mounts(answers.of(_MOUNTS)):
+        if (mount.target, mount.type) != ("/", "zfs"):
+            continue
+        holder = _zfs_property(node, mount.source, "encryptionroot", deadline)
+        if holder not in ("", "-") and _zfs_property(node, holder, "keylocation", deadline) == "prompt":
+            volumes.append(holder)
+    return volumes
+
+
+def _prompts(key_file: str = "none", options: str = "") -> bool:
+    names = {option.partition("=")[0] for option in options.split(",")}
+    if names & {"noauto", "nofail"} and "initramfs" not in names:
+        return False
+    if "decrypt_keyctl" in options:  # this key script asks once for several volumes
+        return True
+    return key_file in ("none", "-") and names.isdisjoint(_UNATTENDED)
+
+
+def _zfs_property(node: Node, dataset: str, name: str, deadline: Deadline | None) -> str:
+    return node.ask(deadline, whatever_printed("zfs", "get", "-H", "-o", "value", name, dataset)).strip()
 
 
 def circles(node: Node, deadline: Deadline) -> list[tuple[str, ...]]:

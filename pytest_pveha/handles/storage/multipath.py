@@ -196,6 +196,12 @@ def read(node: Node, deadline: Deadline | None = None, *, lvm: bool = False, for
     return San(tuple(luns), sessions, volumes)
 
 
+def groups_on_drbd(node: Node) -> set[str]:
+    """Return the node's volume groups that have active volumes on DRBD. No request goes to a disk."""
+    disks = _Disks(node.name, node.ask(None, _DISKS))
+    return {group for group, device in disks.groups if device.startswith("drbd")}
+
+
 def set_path(device: str, verb: str) -> tuple[str, ...]:
     """Return the command that makes multipathd ``fail`` a path and stop checking it, or ``reinstate`` it."""
     return ("multipathd", verb, "path", device)

@@ -33,6 +33,12 @@ HOLDS_GUESTS: Final = frozenset({"images", "rootdir"})
 _GENERIC: Final = {"vm-vol": "images", "ct-vol": "rootdir"}
 """The narrower content types of Proxmox VE 9.3, with those that include them (pve-storage, generic_vtype)."""
 
+_BUILT_IN: Final = frozenset({
+    NFS, ISCSI, NVME, LVM, PBS, "btrfs", "cephfs", "cifs", "dir", "esxi", "glusterfs", "iscsidirect", "lvmthin", "rbd",
+    "zfs", "zfspool",
+})  # fmt: skip
+"""The storage types that come with Proxmox VE 8 or 9 (pve-storage, src/PVE/Storage)."""
+
 _VOLUME = re.compile(r"(\S.*?) +\S+ +[a-z][a-z-]* +(?:-|~?\d+)(?: +(\d+))? *$")
 """A line of ``pvesm list``: volume, format, type, size (approximate or missing in newer versions), and owner
 (pve-storage, CLI/pvesm.pm). An image's name may contain blanks."""
@@ -75,6 +81,15 @@ class Defined:
     def may_be_on_san(self) -> bool:
         """Return whether it is iSCSI, NVMe over Fabrics, or shared LVM. Only the nodes know what is below that."""
         return not self.disabled and (self.type in (ISCSI, NVME) or (self.type == LVM and self.shared))
+
+    @property
+    def is_on_own_ceph(self) -> bool:
+        return self.type in ("rbd", "cephfs") and not self.external
+
+    @property
+    def is_shared_plugin(self) -> bool:
+        """Return whether a vendor's plug-in provides it, so that its type doesn't tell us where the data is."""
+        return self.shared and self.type not in _BUILT_IN
 
     @property
     def allocates(self) -> bool:

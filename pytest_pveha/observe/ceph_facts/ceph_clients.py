@@ -14,7 +14,7 @@ from pytest_pveha.passes import in_parallel
 
 def ceph_storages(storages: Mapping[str, Defined]) -> set[str]:
     """Return the storages on the nodes' own Ceph, including directories in its file systems."""
-    own = [storage for storage in storages.values() if storage.type in ("rbd", "cephfs") and not storage.external]
+    own = [storage for storage in storages.values() if storage.is_on_own_ceph]
     mounts = [storage.path for storage in own if storage.path]
     return {
         name

@@ -9,6 +9,7 @@ from pytest_pveha.errors import ProtocolError, SiteError
 from pytest_pveha.handles.ceph.api import PoolSize, has_none
 from pytest_pveha.observe.ceph_facts import ceph_map
 from pytest_pveha.observe.ceph_facts.ceph_prediction import CephMap, without
+from pytest_pveha.observe.ceph_facts.ceph_routes import CephRoutes, NodePair, read_routes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 
@@ -30,6 +31,8 @@ class HostLoss:
     """Pools that have the only copy of some data on the host."""
     rebuilds: bool | None
     """Whether Ceph restores all copies on the other hosts; None if that can't be told."""
+    cuts: tuple[NodePair, ...] = ()
+    """The other nodes that reach each other only through this one."""
 
     @property
     def has_quorum(self) -> bool:
@@ -37,7 +40,7 @@ class HostLoss:
 
     def stops(self, pool: str) -> bool:
         """Return whether that pool stops serving."""
-        return not self.has_quorum or pool in self.blocked
+        return not self.has_quorum or bool(self.cuts) or pool in self.blocked
 
 
 def host_losses(state: ClusterState) -> dict[str, HostLoss]:
@@ -56,6 +59,7 @@ def host_losses(state: ClusterState) -> dict[str, HostLoss]:
         lambda: ceph_map.read(Observer(site, lambda kind, data: None)),
         "Only SSH shows Ceph's CRUSH rules; the forecast assumes that each copy is on another host.",
     )
+    routes = read_routes(site.nodes.named(state.online), maps.osd_map) if maps else CephRoutes()
     holders = {host for host, osds in daemons.osds.items() if osds}
     up = {host for host in holders if state.membership.online.get(host, True)}
     losses = {}
@@ -63,7 +67,7 @@ def host_losses(state: ClusterState) -> dict[str, HostLoss]:
         osds = daemons.osds.get(host, ())
         effect = _by_sizes(pools, up, host) if maps is None else _by_maps(maps, osds)
         left = len(set(status.quorum).difference(daemons.mons.get(host, ())))
-        losses[host] = HostLoss(len(osds), left, status.mons, *effect)
+        losses[host] = HostLoss(len(osds), left, status.mons, *effect, tuple(routes.cut_by([host])))
     return losses
 
 

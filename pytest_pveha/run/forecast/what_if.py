@@ -212,6 +212,9 @@ def _ceph_host(state: ClusterState, host: str, loss: HostLoss) -> FailureRow:
     said = []
     if not loss.has_quorum:
         said.append(f"Ceph stops: only {loss.mons_left} of {loss.mons} monitors are left.")
+    elif loss.cuts:
+        first, second = loss.cuts[0]
+        said.append(f"Ceph blocks I/O if the whole node fails: {first} and {second} reach each other only through it.")
     elif loss.blocked:
         said.append(f"Ceph blocks I/O in {listed(sorted(loss.blocked))}: fewer than min_size copies are left.")
     elif not loss.osds:
@@ -227,7 +230,7 @@ def _ceph_host(state: ClusterState, host: str, loss: HostLoss) -> FailureRow:
     hung = _stopped(state, _on_ceph(state, loss), "Ceph stops")
     if hung:
         said.append(about([guest.name for guest in hung], "{guests} hangs.", "{guests} hang."))
-    single = not loss.has_quorum or bool(loss.blocked)
+    single = not loss.has_quorum or bool(loss.blocked or loss.cuts)
     return FailureRow("ceph-host", host, f"Ceph on {host} fails", tuple(said), single, tuple(hung))
 
 

@@ -392,3 +392,20 @@ def health_muted(site: Site) -> None:
         ceph.muted = dict.fromkeys([*lost, *slow, "PG_AVAILABILITY", "PG_DEGRADED"], True)
 
     site.on("ceph_starts", mute)
+
+
+@defect(
+    "the cable of Ceph's mesh between the last two nodes is dead, so they talk through the first (with `ceph.mesh`)",
+    "the routing daemon has found the detour, and Ceph stays healthy, so nobody has noticed",
+    caught_by="suites/readiness/test_interlock.py::test_interlock_allows_the_loss_of_each_node",
+    verdict="not proven",
+    finds="ceph-link-missing",
+    naming=("pve1", "pve2", "pve3"),
+    site="ceph on a mesh",
+)
+def mesh_cable_dead(site: Site) -> None:
+    def unplug(ceph: Ceph) -> None:
+        if ceph.spec.mesh:
+            ceph.network.dead_cables.add(frozenset(node.name for node in site.nodes[-2:]))
+
+    _once_it_runs(site, unplug)

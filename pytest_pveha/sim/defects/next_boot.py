@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pytest_pveha.sim.defects.definition import defect
+from pytest_pveha.sim.defects.definition import Catch, defect
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
@@ -92,3 +92,59 @@ def kernel_never_booted(site: Site) -> None:
 )
 def hardware_clock_slow(site: Site) -> None:
     site.replace("hardware_clock", lambda ahead, node: ahead - 3600 if node is site.last_node else ahead)
+
+
+@defect(
+    "the last node's system disk is encrypted, and its /etc/crypttab asks for a passphrase",
+    "Proxmox VE was installed on top of an encrypted Debian",
+    caught_by=f"{_READY}[boot]",
+    verdict="accepted",
+    finds="boot-needs-passphrase",
+    naming=("pve3", "sda3_crypt"),
+)
+def boot_needs_passphrase(site: Site) -> None:
+    def written(text: str | None, node: Node, path: str) -> str | None:
+        if node is site.last_node and path == "/etc/crypttab":
+            return "sda3_crypt /dev/sda3 none luks,discard\n"
+        return text
+
+    site.replace("file", written)
+
+
+@defect(
+    "a node that is still alone some seconds after its boot gives itself quorum",
+    "a unit runs `pvecm expected 1`, so that one node starts its guests after a power failure",
+    caught_by="suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]",
+    verdict="rejected",
+    finds="isolated-node-quorate",
+    site="small PCs",
+    long=True,
+    also=[
+        Catch(
+            "suites/quorum/test_partition.py::test_minority_stops_before_majority_starts[other-1]",
+            "rejected",
+            finds="isolated-node-quorate",
+            site="small PCs",
+            long=True,
+        )
+    ],
+)
+def gives_itself_quorum(site: Site) -> None:
+    """Only the node's own tools show it, because all simulated nodes share one cluster file system."""
+    forced: set[str] = set()
+
+    def force(node: Node) -> None:
+        if len(node.members) == 1:
+            forced.add(node.name)
+            follow(node)
+
+    def follow(node: Node) -> None:
+        """Corosync expects all votes again as soon as another node joins."""
+        if node.running and len(node.members) == 1:
+            site.tell_truth("quorate_alone", node=node.name)
+            site.after(1, lambda: follow(node))
+        else:
+            forced.discard(node.name)
+
+    site.on("node_booted", lambda node: site.after(15, lambda: force(node), on=node))
+    site.replace("expects_one_vote", lambda expects, node: node.name in forced)

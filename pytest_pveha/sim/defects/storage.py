@@ -353,3 +353,23 @@ def ha_thrashes_in_stall(site: Site) -> None:
 )
 def iscsi_path_timeout_short(site: Site) -> None:
     site.replace("path_timeout", lambda seconds, storage: 5.0)
+
+
+@defect(
+    "only the first node has current copies of the disks on DRBD, so all their writes hang while it is down",
+    "a resync has stalled, and Proxmox VE still shows the storage as active",
+    caught_by="suites/readiness/test_interlock.py::test_interlock_allows_the_loss_of_each_node",
+    verdict="not proven",
+    finds="storage-health-unasked",
+    naming=("mirror",),
+    site="drbd",
+)
+def drbd_last_copy(site: Site) -> None:
+    def follow(node: Node, *, is_up: bool) -> None:
+        for storage in site.world.storages:
+            if storage.kind == "drbd" and node is site.nodes[0]:
+                act = storage.resume if is_up else storage.stall
+                act("no current copy")
+
+    site.on("node_lost", lambda node: follow(node, is_up=False))
+    site.on("node_booted", lambda node: follow(node, is_up=True))

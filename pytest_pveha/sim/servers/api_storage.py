@@ -84,6 +84,8 @@ def _configured(world: World, storage: Storage) -> dict[str, Any]:
             known |= {"vgname": "pve", "thinpool": "data"}
         case "dir":
             known |= {"path": "/var/lib/vz"}
+    if storage.kind in ("rbd", "cephfs") and world.ceph is None:
+        known["monhost"] = "10.99.8.7"
     return known
 
 

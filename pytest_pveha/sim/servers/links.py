@@ -75,7 +75,8 @@ def links_with_addresses(facts: NodeFacts) -> list[dict[str, Any]]:
     }
     if ceph is not None:
         for kind in ceph.network.kinds:
-            addresses[ceph.network.address(node.name, kind)] = carried.get(f"ceph_{kind}", CARDS[kind])
+            holder = "lo" if ceph.spec.mesh else carried.get(f"ceph_{kind}", CARDS[kind])
+            addresses[ceph.network.address(node.name, kind)] = holder
     for number in range(
         max((one.spec.paths for one in facts.world.storages if one.san and not one.spec.fibre), default=0)
     ):
@@ -91,6 +92,11 @@ def links_with_addresses(facts: NodeFacts) -> list[dict[str, Any]]:
             below = row(name.partition(".")[0])["ifname"]
             row(name).update(link=below, linkinfo={"info_kind": "vlan"})
         row(name)["addr_info"].append({"family": "inet", "local": address, "prefixlen": 24, "scope": "global"})
+    if ceph is not None and ceph.spec.mesh:
+        for peer in facts.world.nodes.values():
+            if peer is not node:
+                carrier = "LOWER_UP" if peer.running and ceph.network.has_cable(node.name, peer.name) else "NO-CARRIER"
+                row(f"mesh{peer.nodeid}")["flags"] = ["BROADCAST", "MULTICAST", "UP", carrier]
     row(carried.get("guest", "eno1"))["master"] = "vmbr0"
     row("vmbr0").update(mtu=ask("bridge_mtu", MTU, node), linkinfo={"info_kind": "bridge"})
     if facts.world.spec.vlan_aware:

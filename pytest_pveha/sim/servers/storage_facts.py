@@ -27,6 +27,7 @@ class Type:
 TYPES = {
     "rbd": Type("rbd", "images,rootdir"),
     "cephfs": Type("cephfs", "vztmpl,iso,backup"),
+    "drbd": Type("drbd", "images,rootdir"),
     "nfs": Type("nfs", "images,rootdir,iso"),
     "iscsi": Type("iscsi", "images"),
     "san": Type("lvm", "images,rootdir"),

@@ -19,7 +19,7 @@ def plan_trials(inventory: InventoryFile, site: Site, earlier: Sequence[Trial] =
     """Return the site's trials in their order, whether they are granted or not. Raises SiteError."""
     for file in iter_modules(trials.__path__):
         import_module(f"{trials.__name__}.{file.name}")
-    survey = TrialSurvey(site, inventory.never_touch, earlier)
+    survey = TrialSurvey(site, inventory.never_touch, earlier, updating=inventory.updating)
     with one_pass(site.clock):
         planned = [kind.plan(survey) for kind in PlannedTrial.__subclasses__()]
     return tuple(sorted(filter(None, planned), key=lambda trial: trial.rank))

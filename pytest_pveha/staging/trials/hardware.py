@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
+from itertools import product
 from math import ceil
 from typing import Final, Self
 
@@ -21,6 +22,7 @@ from pytest_pveha.staging.trials.originals import (
     ProductionGuest,
     has_storages,
     kinds_in_use,
+    on_other_nodes,
     originals,
     with_replication,
 )
@@ -51,6 +53,8 @@ class Model:
     """False if none of those can leave its node. Its live migration would then show nothing that they need."""
     bridge: str
     """For its disconnected NIC; empty if it needs none, or its nodes have none in common."""
+    is_early: bool = False
+    """Whether it tries an update on nodes that its guests never reach, before their own nodes get that update."""
 
     @classmethod
     def of(
@@ -98,7 +102,10 @@ class HardwareTrial(PlannedTrial):
         found = [with_replication(survey, one) for one in found]
         models = _models(survey, found)
         gaps = [(sid, "the hardware", why) for sid, why in unlike.items()]
-        return cls(models, _remains([*gaps, *_gaps(survey, found, models)]), _at_once(survey))
+        remains = _remains([*gaps, *_gaps(survey, found, models)])
+        if survey.updating:
+            models += _early_models(survey, found, models)
+        return cls(models, remains, _at_once(survey))
 
     @property
     def announcement(self) -> list[str]:
@@ -159,11 +166,23 @@ def _models(survey: TrialSurvey, found: Sequence[ProductionGuest]) -> tuple[Mode
     return tuple(models)
 
 
+def _early_models(survey: TrialSurvey, found: Sequence[ProductionGuest], planned: Sequence[Model]) -> tuple[Model, ...]:
+    """Return the further test guests with which each node boots every kind that it can, because any may be first."""
+    covered: set[Hashable] = set()
+    for model in planned:
+        covered.update(product(model.kind.features, model.guests))
+    untried = []
+    for original in found:
+        untried += [guest for guest in on_other_nodes(survey, original) if guest.needs() - covered]
+    return tuple(replace(model, is_early=True) for model in _models(survey, untried))
+
+
 def _passed_before(trial_run: TrialRun, node: str, planned: Sequence[Model]) -> list[Model]:
     """Return the further test guests that have passed on the node, in an earlier run with another choice of kinds."""
     survey, models = trial_run.survey, []
     migrated = {one.subject for one in trial_run.earlier if one.what == "migration"}
     repeated = {str(model.kind) for model in planned if model.migrates or str(model.kind) not in migrated}
+    repeated |= {str(model.kind) for model in planned if model.is_early}
     for subject in sorted(passed_on(trial_run.earlier, "hardware", node) - repeated):
         kind = kinds_in_use(survey).get(subject)
         if kind is None or not has_storages(survey, kind, node):
@@ -279,9 +298,18 @@ def _travel(trial_run: TrialRun, group: Mapping[TrialGuest, _Tour], *, ring: boo
         targets = {tested: tour.nodes[turn] for tested, tour in tours.items() if turn < len(tour.nodes)}
         yield from _migrations(trial_run, tours, targets, any_kernel=not ring)
         for tested, result in guest_steps.boot(trial_run, targets).items():
-            yield from tours[tested].model.lines("hardware", targets[tested], result)
+            model, node = tours[tested].model, targets[tested]
+            yield from model.lines("hardware", node, _as_it_counts(trial_run, model, node, result))
     if ring:
         yield from _migrations(trial_run, tours, {tested: tour.nodes[0] for tested, tour in tours.items()})
+
+
+def _as_it_counts(trial_run: TrialRun, model: Model, node: str, result: StepResult) -> StepResult:
+    """No guest needs an early model on that node, so its failure counts only if it has booted there before."""
+    has_booted = str(model.kind) in passed_on(trial_run.earlier, "hardware", node)
+    if model.is_early and result.outcome == Trial.FAILED and not has_booted:
+        return StepResult(Trial.UNKNOWN, result.detail)
+    return result
 
 
 def _migrations(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterable
+from collections.abc import Hashable, Iterable, Iterator
 from dataclasses import dataclass, replace
 
 from pytest_pveha.handles.guests.guest_devices import hardware
@@ -60,12 +60,42 @@ def with_replication(survey: TrialSurvey, original: ProductionGuest) -> Producti
     return replace(original, kind=as_replicated(survey.production[original.sid], original.kind))
 
 
+def on_other_nodes(survey: TrialSurvey, original: ProductionGuest) -> Iterator[ProductionGuest]:
+    """Yield the guest once for each node that can run its hardware, although the guest itself never gets there."""
+    for node in survey.nodes:
+        if node in original.nodes:
+            continue
+        kind = _only_to_boot(survey, original.kind, node)
+        if has_storages(survey, kind, node) and _has_cpu_and_machine(survey, original.sid, node):
+            yield ProductionGuest(original.sid, kind, frozenset({node}))
+
+
+def _only_to_boot(survey: TrialSurvey, kind: Kind, node: str) -> Kind:
+    """Return the kind without replication. If the node lacks its storages, it takes one of the same type, or any."""
+    defined = survey.defined
+    if isinstance(kind, VmKind):
+        kind = replace(kind, replicated_disks=False)
+    usable = [name for name, storage in defined.items() if storage.on(node) and storage.allocates]
+    usable = sorted(name for name in usable if _content(kind) in defined[name].content)
+    if not usable or kind.storage not in defined or kind.storages.issubset(usable):
+        return kind
+    storage = next((name for name in usable if defined[name].type == defined[kind.storage].type), usable[0])
+    if isinstance(kind, VmKind):
+        return replace(kind, storage=storage, elsewhere=())
+    return replace(kind, storage=storage, in_folder=False)
+
+
+def _content(kind: Kind) -> str:
+    return "images" if isinstance(kind, VmKind) else "rootdir"
+
+
 def kinds_in_use(survey: TrialSurvey) -> dict[str, Kind]:
     """Return each kind that a trial could take from some guest, running or not, by its subject in the results."""
-    kinds: list[Kind] = [VmKind(name) for name in survey.site.storages.defined()]
+    kinds: list[Kind] = [VmKind(name) for name in survey.defined]
     for config in survey.configured.values():
         if kind := kind_of(config):
             kinds += [kind, as_replicated(config, kind), kind.for_backup]
+            kinds += [_only_to_boot(survey, kind, node) for node in survey.nodes]
     return {str(kind): kind for kind in kinds}
 
 
@@ -73,8 +103,7 @@ def has_storages(survey: TrialSurvey, kind: Kind, node: str) -> bool:
     """Return whether a test guest of that kind can have its drives on the node."""
     if node not in survey.nodes:
         return False
-    content = "images" if isinstance(kind, VmKind) else "rootdir"
-    return kind.storages <= {storage.name for storage in survey.storages(node, content)}
+    return kind.storages <= {storage.name for storage in survey.storages(node, _content(kind))}
 
 
 def _lacks_cpu_features(survey: TrialSurvey, sid: str) -> bool:
@@ -93,12 +122,15 @@ def _hosts(survey: TrialSurvey, sid: str, kind: Kind, allowed: Iterable[str]) ->
 
 def _can_host(survey: TrialSurvey, sid: str, kind: Kind, node: str) -> bool:
     """Whether nothing is known against the guest there. What is known, the readiness checks report."""
-    facts, state, needs = survey.facts, survey.facts.state, hardware(survey.production[sid])
-    if not has_storages(survey, kind, node):
+    state, needs = survey.facts.state, hardware(survey.production[sid])
+    if not has_storages(survey, kind, node) or not _has_cpu_and_machine(survey, sid, node):
         return False
-    home = state.guests[sid].node
+    return not any(obstacles(needs, state.guests[sid].node, node, state.storages(), lambda: state.replicas(sid)))
+
+
+def _has_cpu_and_machine(survey: TrialSurvey, sid: str, node: str) -> bool:
+    facts, needs = survey.facts, hardware(survey.production[sid])
+    home = facts.state.guests[sid].node
     if needs.features and needs.features & facts.features(home) - facts.features(node):
         return False
-    if needs.machine and needs.machine in facts.machines(home) - facts.machines(node):
-        return False
-    return not any(obstacles(needs, home, node, state.storages(), lambda: state.replicas(sid)))
+    return not (needs.machine and needs.machine in facts.machines(home) - facts.machines(node))

@@ -23,7 +23,10 @@ from pytest_pveha.terms.refusals import NO_STORAGE, refusal
 class TrialSurvey:
     """Asks each question once, at its first use. All may raise SiteError."""
 
-    def __init__(self, site: Site, never_touch: Collection[str] = (), earlier: Sequence[Trial] = ()) -> None:
+    def __init__(
+        self, site: Site, never_touch: Collection[str] = (), earlier: Sequence[Trial] = (), *, updating: bool = False
+    ) -> None:
+        self.updating = updating
         self.site, self.facts = site, MoveFacts(site)
         self.nodes = tuple(name for name in site.nodes.names if name not in never_touch)
         """The nodes on which test guests may run."""
@@ -72,6 +75,10 @@ class TrialSurvey:
     def means(self) -> dict[str, disk_image.NodeCapabilities]:
         """What each node has for building and running test guests."""
         return self.site.nodes.named(self.nodes).each(disk_image.means)
+
+    @cached_property
+    def defined(self) -> dict[str, Defined]:
+        return self.site.storages.defined()
 
     @cached_property
     def states(self) -> layout.States:

@@ -121,6 +121,9 @@ SITES: dict[str, Played] = {
     "containers": played({"guests": two_on_each("ct")}),
     "two links": played(simulator={"links": 2}),
     "ceph": played({"ceph": {}}),
+    "ceph on a mesh": played(simulator={"ceph": {"mesh": True, "undeclared": True}}),
+    "drbd": played(simulator={"storages": {"mirror": {"type": "drbd"}}}),
+    "small PCs": played(simulator={"boot_seconds": 25, "bmcs": [{"state": "absent"}]}),
     "backups": played(backups(node="pve1")),
     "promised backups": played(
         backups(node="pve1")

@@ -74,6 +74,7 @@ def test_the_gate_has_the_checks_of_the_statements_tests(bench: Bench, name: str
         nodes=[SimpleNamespace(bmc=True)],
         services=model.services,
         served=(),
+        has_san=False,
         has_ceph=model.ceph is not None,
         backups=model.backup,
         pbs=model.backup,

@@ -62,6 +62,6 @@ def test_a_cut_announces_the_guests_that_stop_writing(network: str, one_network:
 def test_a_single_node_gets_a_writer_elsewhere_if_one_fits(granted, allowed, last_id, added) -> None:
     played = hyperconverged({"ids": (9100, last_id)})
     before = played.lay_out(*granted)
-    after = with_writer_elsewhere(replace(played.site, has_ceph=True), before, allowed)
+    after = with_writer_elsewhere(replace(played.site, declares_ceph=True), before, allowed)
     assert after[: len(before)] == before
     assert [(guest.node, guest.storage) for guest in after[len(before) :]] == added

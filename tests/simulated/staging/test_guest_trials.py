@@ -8,6 +8,7 @@ from dataclasses import replace
 from itertools import count
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import patch
 
 import pytest
 
@@ -52,7 +53,8 @@ TPM_ELSEWHERE = {"tpmstate0": "vault:vm-1-disk-2,version=v2.0"}
 class Tried:
     """A site whose guests 101, 102 and so on have these settings."""
 
-    def __init__(self, *configs, storage="nas", ha=True, **spec):
+    def __init__(self, *configs, storage="nas", ha=True, updating=False, **spec):
+        self.updating = updating
         self.settings = settings = dict(enumerate(configs, 101))
         guests = [
             {"vmid": vmid, "name": "g", "node": "pve1", "kind": "ct" if "rootfs" in own else "vm", "storage": storage}
@@ -75,7 +77,7 @@ class Tried:
         return config_of(self.world, guest)
 
     def plan(self, kind=HardwareTrial, never_touch=()):
-        return kind.plan(TrialSurvey(self.site, never_touch))
+        return kind.plan(TrialSurvey(self.site, never_touch, updating=self.updating))
 
     def leave_vmids(self, count):
         first = self.site.test_guests.ids[0]
@@ -429,3 +431,32 @@ def test_killed_trial_is_healed_from_the_journal(kind, replicated):
         assert remove_test_guests(OpenChanges(tried.observer, DeadMen(tried.site, RUN), left_in(tried.lines))) == []
         assert tried.played.contents() == before, acts
     assert acts > 20
+
+
+def with_a_local_disk_on_the_last_node(*, updating=True):
+    return Tried({"scsihw": "megasas", "node": "pve3"}, storage="tank", ha=False, updating=updating)
+
+
+@pytest.mark.parametrize("storage_nodes", [(), ("pve3",)], ids=["same storage", "other storage"])
+def test_update_tries_the_hardware_of_a_local_vm_on_its_first_node(storage_nodes):
+    tried = with_a_local_disk_on_the_last_node()
+    tried.sim.replace("storage_nodes", lambda nodes, storage: storage_nodes if storage.name == "tank" else nodes)
+    baseline = tried.prove()
+    assert sorted(where(baseline, "hardware", Trial.PASSED)) == [*NODES]
+    assert still_required(tried.site, baseline) == baseline
+    tried.sim.replace("guest_boots", lambda boots, guest: False)
+    with patch.object(TrialRun, "our_disk_boots", True):
+        (result,) = tried.prove(node="pve1")
+    assert (result.outcome, result.node, [*result.guests]) == (Trial.FAILED, "pve1", ["vm:101"])
+
+
+def test_hardware_that_never_booted_on_a_node_without_such_a_guest_fails_nothing():
+    tried = with_a_local_disk_on_the_last_node()
+    tried.sim.replace("guest_boots", lambda boots, guest: False)
+    with patch.object(TrialRun, "our_disk_boots", True):
+        assert [result.outcome for result in tried.prove(node="pve1")] == [Trial.UNKNOWN]
+
+
+def test_only_an_update_adds_trial_guests_and_only_for_untried_hardware():
+    assert [[*model.guests] for model in with_a_local_disk_on_the_last_node(updating=False).plan().models] == [["pve3"]]
+    assert Tried(WINDOWS, updating=True).plan() == Tried(WINDOWS).plan()

@@ -147,7 +147,10 @@ READS: dict[str, tuple[bytes, Callable[[bytes], Any]]] = {
     "journal": (JOURNAL, reading(lambda node: node.journal(0, ("pve-ha-crm",), CLOCK.deadline(5)))),
     "votes": (PVECM, reading(lambda node: node.votes(CLOCK.deadline(5)))),
     "way": (b"192.0.2.9 50022 192.0.2.11 22\n", reading(lambda node: node.way(CLOCK.deadline(5)))),
-    "addresses": (b"192.0.2.11 2001:db8::b \n", reading(lambda node: node.own_addresses(CLOCK.deadline(5)))),
+    "addresses": (
+        b'[{"flags":["UP"],"addr_info":[{"local":"192.0.2.11"},{"local":"2001:db8::b"}]}]\n',
+        reading(lambda node: node.own_addresses(CLOCK.deadline(5))),
+    ),
     "pids": (b"    1\n  412\n", reading(lambda node: node.pids(CLOCK.deadline(5)))),
     "unit": (b"active\n", reading(lambda node: node.units.active("corosync", CLOCK.deadline(5)))),
     "main_pid": (b"MainPID=812\n", reading(lambda node: node.units.main_pid("corosync", CLOCK.deadline(5)))),

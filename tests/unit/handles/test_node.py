@@ -171,9 +171,12 @@ def test_from_where_a_node_sees_us_come(said: str, way: SshAddresses) -> None:
 
 def test_every_address_of_a_node() -> None:
     """Those of all its cards, as everybody writes them; what is none is refused by name."""
-    assert node("192.0.2.11 2001:DB8::B \n").own_addresses(LiveClock().deadline(1)) == {"192.0.2.11", "2001:db8::b"}
-    with pytest.raises(ProtocolError, match=r"n2: `hostname -I` printed .hostname: .*, expected addresses"):
-        node("hostname: invalid option -- 'I'\n").own_addresses(LiveClock().deadline(1))
+    links = """[{"ifname": "lo", "flags": ["UP"], "addr_info": [{"local": "127.0.0.1"}, {"local": "192.0.2.11"}]},
+        {"ifname": "eno1", "flags": ["UP"], "addr_info": [{"local": "2001:DB8::B"}, {"local": "fe80::1"}]},
+        {"ifname": "eno2", "flags": [], "addr_info": [{"local": "192.0.2.99"}]}]"""
+    assert node(links).own_addresses(LiveClock().deadline(1)) == {"192.0.2.11", "2001:db8::b"}
+    with pytest.raises(ProtocolError, match=r"n2: `ip addr show` printed .ip: .*, expected addresses"):
+        node("ip: invalid option -- 'j'\n").own_addresses(LiveClock().deadline(1))
 
 
 @pytest.mark.parametrize("said", ["", "192.0.2.9 50022 192.0.2.11\n", "here 50022 there 22\n"])

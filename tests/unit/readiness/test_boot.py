@@ -20,10 +20,10 @@ proc /proc proc defaults 0 0
 MOUNTS = "/dev/mapper/pve-root / ext4 rw,relatime 0 0\n/dev/sda2 /boot/efi vfat rw,relatime 0 0\n"
 
 
-def asked(fstab: str, *, waits: int = 2) -> tuple[Finding, ...]:
+def asked(fstab: str, *, waits: int = 2, crypttab: str = "") -> tuple[Finding, ...]:
     """The findings of a node with that /etc/fstab, on which cmp ends with that status."""
     good, bad = "pveha  answered\n", "pveha  failed\n"
-    said = f"{bad if waits == 2 else good}{bad if waits else good}{fstab}{good}{MOUNTS}{good}"
+    said = f"{bad if waits == 2 else good}{bad if waits else good}{fstab}{good}{MOUNTS}{good}{crypttab}{good}"
     answer = comes_back.ask(fake_observer(nodes=[fake_node(ssh=printed(said))]))
     assert answer.verdict == ("no" if answer.findings else "yes")
     return answer.findings
@@ -62,3 +62,32 @@ def test_an_ordering_cycle_fails_only_with_a_unit_of_the_cluster(
     monkeypatch.setattr(boot, "circles", lambda *_: [("a.service", "b.service"), ("own.service", unit)])
     (found,) = starts_all.ask(fake_observer(nodes=["n1"])).findings
     assert (found.code, found.level, found.subject) == (code, level, "n1")
+
+
+@pytest.mark.parametrize(
+    ("line", "waits"),
+    [
+        ("system /dev/sda3 none luks,discard", True),
+        ("system\t/dev/sda3", True),
+        ("system /dev/sda3 - nofail,initramfs", True),
+        ("system /dev/sda3 group luks,keyscript=decrypt_keyctl", True),
+        ("# system /dev/sda3 none luks", False),
+        ("system /dev/sda3 /root/key luks", False),
+        ("system /dev/sda3 none luks,noauto", False),
+        ("system /dev/sda3 none tpm2-device=auto", False),
+        ("system /dev/sda3 none luks,keyscript=/sbin/fetch-key", False),
+    ],
+)
+def test_a_passphrase_at_boot_is_a_warning(line: str, waits: bool) -> None:
+    found = [(finding.code, finding.level, finding.fields) for finding in asked(FSTAB, crypttab=f"{line}\n")]
+    assert found == [("boot-needs-passphrase", "warning", {"volumes": ["system"]})] * waits
+
+
+@pytest.mark.parametrize(
+    ("properties", "volumes"),
+    [(["rpool/ROOT", "prompt"], ["rpool/ROOT"]), (["rpool/ROOT", "file:///key"], []), (["-"], [])],
+)
+def test_an_encrypted_root_on_zfs_may_need_a_passphrase(properties: list[str], volumes: list[str]) -> None:
+    files = "pveha  answered\n".join(["", "", "", "rpool/ROOT/pve-1 / zfs rw 0 0\n", "", ""])
+    replies = iter([files, *properties])
+    assert boot.locked_volumes(fake_node(ssh=lambda: printed(next(replies)))) == volumes

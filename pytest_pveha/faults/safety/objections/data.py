@@ -5,15 +5,19 @@ from __future__ import annotations
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import cached_property
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.objections.codes import ObjectionKind, Objections, objection
 from pytest_pveha.faults.safety.objections.survey import FaultSurvey, Terms
 from pytest_pveha.faults.safety.objections.words import gib, only
+from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ceph.status import serves, whole
-from pytest_pveha.observe.ceph_facts.ceph_map import STATUS_TIMEOUT, read, settled
+from pytest_pveha.handles.guests.guest import Nodes
+from pytest_pveha.observe.ceph_facts.ceph_map import ASK, STATUS_TIMEOUT, read, settled, told_by
 from pytest_pveha.observe.ceph_facts.ceph_prediction import CephMap, Prediction, without
+from pytest_pveha.observe.ceph_facts.ceph_routes import CephRoutes, read_routes
 from pytest_pveha.observe.observer import Observer
 
 STOPPING_FLAGS = frozenset(
@@ -57,13 +61,24 @@ class CephSurvey(FaultSurvey):
         self._without: dict[tuple[frozenset[str], frozenset[int]], CephState] = {}
 
     def ceph_without(self, reach: Reach) -> CephState | None:
-        """Ask Ceph about the loss of these nodes and OSDs, once for the same loss. None: no Ceph is in scope."""
-        if not self.site.has_ceph:
+        """Ask Ceph about the loss of these nodes and OSDs, once for the same loss. None: there is no Ceph."""
+        if not self.site.runs_ceph():
             return None
         lost = (reach.nodes, reach.ceph.osds)
         if lost not in self._without:
             self._without[lost] = self._ask_ceph(reach)
         return self._without[lost]
+
+    @cached_property
+    def ceph_routes(self) -> CephRoutes:
+        if not self.site.runs_ceph():
+            return CephRoutes()
+        deadline = self.site.clock.deadline
+        try:
+            osd_map = told_by(self.observer, lambda node: shell.osd_map(node, deadline(ASK)), self.reach.nodes)
+        except SiteError:
+            return CephRoutes(unread=self.online)
+        return read_routes(Nodes(self.members()), osd_map)
 
     def _ask_ceph(self, reach: Reach) -> CephState:
         site = self.site
@@ -222,3 +237,34 @@ def mons(survey: CephSurvey, reach: Reach) -> Objections:
     if hit and left < needed:
         figures = f"{left} of {len(every)} would be left, and quorum takes {needed}"
         yield FEW_MONS(only(lost), figures, nodes=sorted(lost), left=left, needed=needed)
+
+
+ROUTES_UNKNOWN = objection(
+    "ceph-routes-unknown",
+    "we can't read the routes from {nodes} to Ceph's OSDs, so we can't tell which nodes forward its traffic",
+    "Check that `ceph osd dump` and `ip -j route get ADDRESS` work over SSH there",
+    ObjectionKind.UNKNOWN,
+)
+FORWARDS = objection(
+    "ceph-link-missing",
+    "Ceph's traffic between {first} and {second} has no other way than through {nodes}",
+    "Repair the link between {first} and {second}; `ip route` on both shows the detour",
+)
+
+
+def routes(survey: CephSurvey, reach: Reach) -> Objections:
+    """The nodes that are left must still reach each other's OSDs."""
+    if not reach.nodes or reach.quorum.intended:
+        return
+    found = survey.ceph_routes
+    unread = found.unread
+    if reach.ceph.degraded:  # the victim of an active fault may still be listed as a member
+        unread -= reach.nodes
+    if unread:
+        yield ROUTES_UNKNOWN(nodes=sorted(unread))
+    for pair in found.cut_by(reach.nodes):
+        hints = []
+        for node in pair:
+            if nics := found.without_carrier.get(node):
+                hints.append(f"{node} has no carrier on {', '.join(nics)}")
+        yield FORWARDS(only(reach.nodes), "; ".join(hints), nodes=sorted(reach.nodes), **pair._asdict())

@@ -9,7 +9,9 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.objections.codes import ObjectionKind, Objections, objection
 from pytest_pveha.faults.safety.objections.survey import FaultSurvey
+from pytest_pveha.handles.node import ADDRESSES
 from pytest_pveha.handles.site import Site
+from pytest_pveha.handles.storage.on_nodes import storages_on_nodes
 from pytest_pveha.terms.finding import Finding
 
 NOT_HEALTHY = objection(
@@ -22,6 +24,12 @@ HEALTH_UNKNOWN = objection(
     "storage-health-unknown",
     "we can't tell whether storage {subject} is healthy",
     "Correct storages.{subject}.healthy in the inventory; the program runs on the test machine",
+    ObjectionKind.UNKNOWN,
+)
+NO_COMMAND = objection(
+    "storage-health-unasked",
+    "storage {subject} keeps guests' disks on the nodes, and we can't see whether its copies are in sync",
+    "Set storages.{subject}.healthy in the inventory to a command that ends with 0 only if they are",
     ObjectionKind.UNKNOWN,
 )
 
@@ -41,13 +49,45 @@ def may_cost_copies(reach: Reach) -> bool:
 
 
 class StorageSurvey(FaultSurvey):
-    """The storages that have a command for their health."""
+    """The storages that have a command for their health, or need one."""
 
     @cached_property
     def storage_health(self) -> Mapping[str, Finding | None]:
         return {storage: asked(self.site, storage) for storage in self.site.storage_health}
 
+    @cached_property
+    def unasked_storages(self) -> Mapping[str, str]:
+        """The storages on the nodes that guests use and that have no command, each with what shows where it is."""
+        site = self.site
+        if not self.proxmox:
+            return {}
+        defined = site.storages.defined(self.deadline())
+        unasked = [storage for name, storage in defined.items() if name not in site.storage_health]
+        addresses = self.readings(ADDRESSES)
+        hosts = set(site.nodes.names).union(*addresses.values())
+        on_nodes = storages_on_nodes(unasked, site.nodes.named(addresses), hosts)
+        if not on_nodes:
+            return {}
+        used = self._used_storages()
+        return {name: sign for name, sign in on_nodes.items() if name in used}
+
+    def _used_storages(self) -> set[str]:
+        homes = {
+            sid: row.node for sid, row in self.guests.items() if row.status != "stopped" and row.node in self.online
+        }
+        used: set[str] = set()
+        for hardware in self.site.cluster.hardware_of(homes).values():
+            used.update(drive.storage for drive in hardware.drives if not drive.medium)
+        return used
+
 
 def in_sync(survey: StorageSurvey, reach: Reach) -> Objections:
     if may_cost_copies(reach):
         yield from (finding for finding in survey.storage_health.values() if finding is not None)
+
+
+def can_be_asked(survey: StorageSurvey, reach: Reach) -> Objections:
+    """A node may have the last current copy of a disk, and only the storage's own tools know."""
+    if reach.nodes:
+        for storage, sign in survey.unasked_storages.items():
+            yield NO_COMMAND(storage, sign)

@@ -18,9 +18,12 @@ def _quorum_text(facts: NodeFacts, *, hexadecimal: bool) -> str:
     view, node = facts.view, facts.node
     nodes, device = len(view.members), bool(facts.world.spec.qdevice)
     two_node = facts.two_node
-    flags = ("2Node " if two_node else "") + ("Quorate " if view.quorate else "")
+    quorate, expected, quorum = view.quorate, view.expected_votes, view.quorum
+    if facts.world.points.ask("expects_one_vote", False, node):
+        quorate, expected, quorum = True, 1, 1
+    flags = ("2Node " if two_node else "") + ("Quorate " if quorate else "")
     flags += ("WaitForAll " if two_node else "") + ("Qdevice " if device else "")
-    blocked = " " if view.quorate else "Activity blocked"
+    blocked = " " if quorate else "Activity blocked"
     return (
         "Quorum information\n------------------\n"
         f"Date:             {date_text(facts.now)}\n"
@@ -28,12 +31,12 @@ def _quorum_text(facts: NodeFacts, *, hexadecimal: bool) -> str:
         f"Nodes:            {nodes}\n"
         f"Node ID:          {f'0x{node.nodeid:08x}' if hexadecimal else node.nodeid}\n"
         f"Ring ID:          {view.ring_id}\n"
-        f"Quorate:          {'Yes' if view.quorate else 'No'}\n\n"
+        f"Quorate:          {'Yes' if quorate else 'No'}\n\n"
         "Votequorum information\n----------------------\n"
-        f"Expected votes:   {view.expected_votes}\n"
-        f"Highest expected: {view.expected_votes}\n"
+        f"Expected votes:   {expected}\n"
+        f"Highest expected: {expected}\n"
         f"Total votes:      {nodes + view.device_votes}\n"
-        f"Quorum:           {view.quorum} {blocked}\n"
+        f"Quorum:           {quorum} {blocked}\n"
         f"Flags:            {flags}\n\n"
         f"{_membership_text(facts, hexadecimal=hexadecimal)}"
     )

@@ -13,7 +13,7 @@ from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.generated_files import ROUTER
 from pytest_pveha.sim.servers.links import further_links, link_to, links, links_with_addresses
 from pytest_pveha.sim.servers.shell import Invocation, Result
-from pytest_pveha.sim.world.ceph.wires import CARDS
+from pytest_pveha.sim.world.ceph.wires import CARDS, PUBLIC
 from pytest_pveha.sim.world.configs import config_of
 from pytest_pveha.sim.world.model import Guest, GuestProcess
 
@@ -53,7 +53,19 @@ def _ip(call: Invocation) -> Result:
 def _route(facts: NodeFacts, address: str) -> dict[str, str]:
     link = link_to(facts, address)
     own = (one["local"] for row in links_with_addresses(facts) if row["ifname"] == link for one in row["addr_info"])
-    return {"dst": address, "dev": link, "prefsrc": next(own, facts.world.network.management(facts.node))}
+    route = {"dst": address, "dev": link, "prefsrc": next(own, facts.world.network.management(facts.node))}
+    return route | _over_mesh(facts, address)
+
+
+def _over_mesh(facts: NodeFacts, address: str) -> dict[str, str]:
+    """Return gateway and NIC if the address is another node's in Ceph's mesh. Without a way, the default route's."""
+    ceph = facts.world.ceph
+    if ceph is None or not ceph.spec.mesh or ceph.network.holder(address) in ("", facts.node.name):
+        return {}
+    hop = ceph.network.next_hop(facts.node.name, ceph.network.holder(address))
+    if hop is None:
+        return {"gateway": ROUTER, "dev": "vmbr0"}
+    return {"gateway": ceph.network.address(hop, PUBLIC), "dev": f"mesh{facts.world.nodes[hop].nodeid}"}
 
 
 def _one(facts: NodeFacts, what: str, name: str, family: str) -> Result:

@@ -46,7 +46,7 @@ def _hostname(call: Invocation) -> Result:
         node, world = call.facts.node, call.facts.world
         ceph = world.ceph
         known = list(dict.fromkeys([world.network.management(node), *world.network.addresses(node)]))
-        if ceph is not None:
+        if ceph is not None and not ceph.spec.mesh:  # it leaves out the loopback interface
             known += [ceph.network.address(node.name, kind) for kind in ceph.network.kinds]
         return Result(out=" ".join(known) + " \n")
     return Result(out=f"{call.facts.node.name}\n")

@@ -32,6 +32,8 @@ class Wires:
         self._heard: dict[tuple[str, str], bool] = {}
         self.unplugged: set[tuple[str, str]] = set()
         """Nodes and networks without a cable between them."""
+        self.dead_cables: set[frozenset[str]] = set()
+        """The pairs of nodes in a mesh whose cable is dead."""
 
     @property
     def kinds(self) -> tuple[str, ...]:
@@ -56,7 +58,7 @@ class Wires:
     def filtered(self) -> bool:
         """Return whether anything at all keeps nodes apart."""
         return (
-            bool(self._down)
+            bool(self._down or self.dead_cables)
             or self._world.switches.any_down
             or any(self._world.network.tables(node) for node in self._world.nodes.values())
         )
@@ -83,10 +85,22 @@ class Wires:
         here, there = self._world.nodes[one], self._world.nodes[other]
         if not (here.running and there.running and self.up(one, kind) and self.up(other, kind)):
             return False
-        if not self._world.switches.carries(f"ceph_{kind}"):
+        if not self._world.switches.carries(f"ceph_{kind}") or self.next_hop(one, other) is None:
             return False
         network, mine, theirs = self._world.network, self.address(one, kind), self.address(other, kind)
         return network.carries(here, there, mine, theirs, port) and network.carries(there, here, theirs, mine, port)
+
+    def has_cable(self, source: str, target: str) -> bool:
+        return not self.dead_cables or frozenset({source, target}) not in self.dead_cables
+
+    def next_hop(self, source: str, target: str) -> str | None:
+        """Return the target itself, or a running node that has a cable to both; None if there is no such way."""
+        if self.has_cable(source, target):
+            return target
+        for name, node in self._world.nodes.items():
+            if node.running and self.has_cable(source, name) and self.has_cable(name, target):
+                return name
+        return None
 
     def holder(self, address: str) -> str:
         """Return the node with that address; empty if there is none."""

@@ -1,0 +1,40 @@
+"""Find out whether a cluster has Ceph or a SAN, so that their safeguards don't depend on the inventory."""
+
+from __future__ import annotations
+
+from functools import cached_property
+
+from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.handles.ceph.api import Ceph, has_none
+from pytest_pveha.handles.storage.storages import Defined, Storages
+
+
+class SiteParts:
+    """Each answer is asked for at its first use, and then kept. SiteError means that the cluster didn't tell."""
+
+    def __init__(self, storages: Storages, ceph: Ceph) -> None:
+        self._storages = storages
+        self._ceph = ceph
+
+    @cached_property
+    def ceph(self) -> bool:
+        """Whether the nodes run Ceph. Its clients needn't be storages of Proxmox VE."""
+        if any(storage.is_on_own_ceph for storage in self._enabled):
+            return True
+        try:
+            return self._ceph.status().osds > 0
+        except SiteError as error:
+            if isinstance(error, ProtocolError) and has_none(error):
+                return False
+            if not self._enabled:  # our token may not see them
+                raise
+            return False  # a Ceph that doesn't respond and that no storage uses is the rest of a removed one
+
+    @cached_property
+    def san(self) -> bool:
+        """Whether a storage may have several paths."""
+        return any(storage.may_be_on_san or storage.is_shared_plugin for storage in self._enabled)
+
+    @cached_property
+    def _enabled(self) -> list[Defined]:
+        return [storage for storage in self._storages.defined().values() if not storage.disabled]
