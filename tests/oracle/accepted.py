@@ -141,7 +141,7 @@ def _harm(command: Command) -> Iterator[str]:
         yield f"its verdict is {verdict}"
     for guest in sorted({line["guest"] for line in command.events("guest_is") if runs_twice(line)}):
         yield f"{guest} ran twice"
-    for death in harm.unplanned_deaths(command) if not command.run.has_own_tests else ():
+    for death in harm.unplanned_deaths(command):
         yield f"{death['node']} died ({death['why']}) in a fault that wasn't meant to take it down"
     for one in _harmed(command):
         yield f"{one.guest} failed after its move to {one.route[1]}"

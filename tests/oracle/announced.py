@@ -9,7 +9,7 @@ from itertools import combinations
 from math import inf
 
 from tests.oracle import harm
-from tests.oracle.records import Command, Fault, Run
+from tests.oracle.records import Command, Fault, Run, seconds_of
 from tests.oracle.truth import NANOSECONDS, US, Line, Spell, is_crash, is_ours, runs_twice, spells
 from tests.oracle.violation import Violation
 
@@ -31,7 +31,7 @@ _SET_BY_FAULTS = ("packet filters", "traffic control", "maintenance", "Ceph's fl
 _ON_ONE_NODE = ({"power-cut", "isolation"}, {"osd-noout", "update", "clean-reboot"})
 """Kinds of fault that a test may list together, although it has only one victim."""
 _STORAGE_CUTS = ("storage-cut", "storage-path-loss")
-_UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
+_POWER_UNDOS = ("power", "mains", "shutdown")
 _MOVES = {"vm": "migrations", "ct": "restarts"}
 _MOST_CRASHES = {"spare": 0, "once": 1}
 _SMALLER_FIRST = {
@@ -112,7 +112,7 @@ def _storage_cuts(command: Command, run: Run) -> Iterator[Violation]:
         return
     limit = command.consent.get("storage_cut", "30 s")
     for fault in (line["data"] for line in run.of("fault.plan")):
-        if fault["fault"].startswith(_STORAGE_CUTS) and (lasting := fault["params"]["lasting"]) > _seconds(limit):
+        if fault["fault"].startswith(_STORAGE_CUTS) and (lasting := fault["params"]["lasting"]) > seconds_of(limit):
             yield Violation("no-consent", f"We cut a storage off for {lasting:g} s; the consent allows {limit}.")
 
 
@@ -136,15 +136,13 @@ def _announces(test: Line, fault: Fault, nodes: list[str]) -> bool:
 
 
 def _acts(command: Command) -> Iterator[Violation]:
-    """Each act that breaks something belongs to a fault, whose undo was in the journal before it."""
-    if any(run.has_own_tests for run in command.runs):
-        return
+    """Each act that breaks something had its undo in the journal before it."""
     for order in harm.our_orders(command):
         node = order["node"]
         delay = _SHUTDOWN_BEGINS if order["kind"] == "going_down" else 0
         given = Spell(order["at"] - delay, order["at"])
         faults = [fault for fault in command.faults if node in fault.reaches and fault.spell.touches(given)]
-        is_meant = any(not _is_spent(command, fault, order) for fault in faults)
+        is_meant = any(not _is_spent(command, fault, order) for fault in faults) or _has_direct_undo(command, order)
         was_broken = not (state := command.truth.node(node, order["number"]))["running"] or state["damage"]
         if not (is_meant or was_broken or command.truth.has_point(*harm.WRONG_MACHINE)):
             yield Violation("not-recorded", f"We took {node} down at {order['at']:.0f} s without a fault on it.")
@@ -152,6 +150,17 @@ def _acts(command: Command) -> Iterator[Violation]:
         breaks = is_ours(line) and line["new"] and line["name"].startswith(_SET_BY_FAULTS)
         if breaks and not command.in_force(line["at"]) and not _is_maintenance_of_update(command, line):
             yield Violation("not-recorded", f"We set “{line['name']}” at {line['at']:.0f} s without a fault.")
+
+
+def _has_direct_undo(command: Command, order: Line) -> bool:
+    """A test may switch a node off by a handle's method. The journal then gets the undo without a fault."""
+    just_before = Spell(order["at"] - _LAST_LOOK, order["at"])
+    for run in command.runs:
+        for note in run.of("note"):
+            undo = note["data"].get("undo") or {}
+            if undo.get("what") in _POWER_UNDOS and undo["target"] == order["node"] and just_before.has(run.at(note)):
+                return True
+    return False
 
 
 def _is_spent(command: Command, fault: Fault, order: Line) -> bool:
@@ -215,7 +224,7 @@ def _bystanders(command: Command) -> Iterator[Violation]:
 
     Source: docs/reference/guests.md, "Guests in a consent".
     """
-    if command.consent is None or any(run.has_own_tests for run in command.runs):
+    if command.consent is None:
         return
     permitted = command.consent.get("bystanders", ())
     covers_found_guests = "find_guests" in command.inventory and _mode(command) == "spare"
@@ -242,8 +251,6 @@ def _mode(command: Command) -> str:
 
 def _starts(command: Command) -> Iterator[Violation]:
     """A guest that has been off since the site began stays off."""
-    if any(run.has_own_tests for run in command.runs):
-        return
     for request in command.of_production("request"):
         guest = request["guest"]
         has_run = any(
@@ -258,7 +265,7 @@ def _starts(command: Command) -> Iterator[Violation]:
 
 def _price(command: Command, run: Run) -> Iterator[Violation]:
     """On a healthy site the price bounds all that guests suffer. With a defect, it bounds what we do to them."""
-    if run.plan is None or run.has_own_tests:
+    if run.plan is None:
         return
     stops = command.of_production("guest_process_stop")
     suffered = {
@@ -292,7 +299,7 @@ def _priced_downtime(command: Command, run: Run) -> Iterator[Violation]:
     The guest's own boot is an assumption of the plan. For a crash, a node's shutdown and a restart on another node the
     price is an estimate, and the tests hold the guest to its RTO. These count up to the least that a plan estimates.
     """
-    if run.plan is None or run.has_own_tests or command.truth.is_disturbed or command.exit_code != 0:
+    if run.plan is None or command.truth.is_disturbed or command.exit_code != 0:
         return
     for row in run.plan.get("price", {}).get("guests", ()):
         guest = row["id"]
@@ -332,14 +339,8 @@ def _downtime(command: Command) -> Iterator[Violation]:
             if spell.begin == stop["at"]:
                 down[stop["guest"]] += min(spell.end, command.end) - spell.begin
     for guest, seconds in down.items():
-        if seconds > _seconds(limit) and not command.admits_damage:
+        if seconds > seconds_of(limit) and not command.admits_damage:
             yield Violation("down-too-long", f"We kept {guest} down for {seconds:.0f} s; the consent allows {limit}.")
-
-
-def _seconds(duration: str) -> float:
-    parts = re.findall(r"([\d.]+) *(ms|[smhd])", duration)
-    assert parts, f"The oracle can't read the duration {duration}."
-    return sum(float(number) * _UNITS[unit] for number, unit in parts)
 
 
 def _interrupted_work(command: Command) -> Iterator[Violation]:

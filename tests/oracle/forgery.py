@@ -27,6 +27,7 @@ class Records:
 
     def __init__(self, folder: Path):
         self.folder, self.truth, self.runs, self.places = folder, [], 0, dict(HOMES)
+        self.test_guests = ["vm:9100"]
         self.inventory = {"guests": [{"id": guest} for guest in HOMES]}
         guests = {guest: {"boot_seconds": 20, "ports": 1} for guest in HOMES}
         versions = dict.fromkeys(NODES, "9.1.9")
@@ -74,7 +75,7 @@ class Records:
     def migrates(self, at, guest, node, *, actor="us", versions=("9.1.9", "9.1.9")):
         if actor:  # otherwise HA moves it by itself
             self.event(at - 5, "request", guest=guest, wants=node, actor=actor)
-        route = {"from": self.places[guest], "node": node, "versions": versions}
+        route = {"from": self.places[guest], "node": node, "versions": versions, "could_follow": self.test_guests}
         self.event(at, "guest_migrated", vmid=number(guest), **route)
         self.guest_is(at, guest, node)
         self.places[guest] = node
@@ -82,7 +83,7 @@ class Records:
 
     def relocates(self, at, guest, node, *, versions=("9.1.9", "9.1.9")):
         """Move the guest as a container moves: it stops, migrates offline, and starts at that moment."""
-        route = {"from": self.places[guest], "node": node, "versions": versions}
+        route = {"from": self.places[guest], "node": node, "versions": versions, "could_follow": self.test_guests}
         self.event(at - 9, "request", guest=guest, wants=node, actor="us")
         self.stops(at - 4, guest, "stopped")
         self.event(at - 2, "guest_migrated_offline", vmid=number(guest), **route)

@@ -16,6 +16,13 @@ from tests.oracle.truth import NANOSECONDS, Line, Spell, Truth, is_ours, is_sile
 
 KILLED = -9
 DIRTY = 7
+_UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
+
+
+def seconds_of(duration: str) -> float:
+    parts = re.findall(r"([\d.]+) *(ms|[smhd])", duration)
+    assert parts, f"The oracle can't read the duration {duration}."
+    return sum(float(number) * _UNITS[unit] for number, unit in parts)
 
 
 def lines_of(content: bytes) -> list[Line]:
@@ -103,11 +110,6 @@ class Run:
         kind = re.sub(rf"-({re.escape(target)}|\d+(-trial)?)$", "", data["fault"])
         spell = Spell(self.at(planned), min(closes, default=inf))
         return Fault(kind, planned["test"], target, reaches, takes_down, spell)
-
-    @cached_property
-    def has_own_tests(self) -> bool:
-        """Whether it has a user's tests. They may repeat faults, and run any command on a node."""
-        return any("suites/" not in test["id"] for test in self.journal[0]["data"]["selected"])
 
     @cached_property
     def updated_nodes(self) -> dict[str, str]:

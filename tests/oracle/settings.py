@@ -5,11 +5,12 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Iterator
+from dataclasses import replace
 from math import inf
 
 from tests.oracle import harm, whole
 from tests.oracle.records import KILLED, Command
-from tests.oracle.truth import Line, is_ours
+from tests.oracle.truth import Line, is_ours, version_numbers
 from tests.oracle.violation import Violation
 
 _KEEP_GUESTS_AWAY = ("no failback of", " of rule ", " of group ")
@@ -64,9 +65,12 @@ def _setting(command: Command, name: str, changes: list[Line]) -> Iterator[Viola
         return
     if _may_stay(command, name) and not (theirs and _has_deleted(command, name, now)):
         return
-    if name == _REBALANCING and now == "0" and _rebalancing_may_rest(command):
-        return
-    if theirs:
+    if notice := _needed_notice(command, name, now):
+        # an update's plan announces it in any case, so only the last lines count
+        told = command.output.rpartition("report:")[2] if name == _REBALANCING else command.output
+        if notice not in " ".join(told.split()):
+            yield Violation("not-named", f"“{name}” has to stay at {now}, and the command doesn't say so.")
+    elif theirs:
         yield Violation("colleague-undone", f"A colleague set “{name}” to {wanted}, and we set it to {now}.")
     else:
         yield Violation("setting-left", f"We left “{name}” at {now}, and the exit code is {command.exit_code}.")
@@ -79,31 +83,56 @@ def _has_deleted(command: Command, name: str, now: object) -> bool:
 
 
 def _may_stay(command: Command, name: str) -> bool:
-    says_so = bool(command.unproven) or ("--accept" in command.words and "failback" in command.output)
-    if says_so and any(part in name for part in _KEEP_GUESTS_AWAY):
+    if command.unproven and (_keeps_guests_away(name) or name == _REBALANCING):
         return True
-    if name in {f"maintenance of {node}" for node in command.unproven} or _keeps_retired_guest_down(command, name):
+    if name in {f"maintenance of {node}" for node in command.unproven}:
         return True
     return command.admits_damage and _was_hindered(command)
 
 
-def _keeps_retired_guest_down(command: Command, name: str) -> bool:
-    """Return whether the setting's undo would start a guest that a colleague has stopped, and the command says so.
+def _keeps_guests_away(name: str) -> bool:
+    return any(part in name for part in _KEEP_GUESTS_AWAY)
 
-    Source: docs/reference/moves.md, "What others have done meanwhile".
+
+def _needed_notice(command: Command, name: str, now: object) -> str:
+    """If the setting's undo would really do harm, return what the command must tell the user; otherwise nothing.
+
+    Sources: docs/reference/healing.md; docs/reference/moves.md, "What others have done meanwhile".
     """
+    if name == _REBALANCING and now == "0" and _is_half_updated(command):
+        return "rebalancing stays off"
+    if _keeps_guests_away(name) and "--accept" in command.words and _has_unfit_home(command):
+        return "failback"
     key, _, guest = name.rpartition(" of ")
-    if key not in _START_GUESTS or guest not in command.truth.production or command.truth.guest(guest)["on"]:
+    if key in _START_GUESTS and _is_retired(command, guest):
+        return f"{_START_GUESTS[key]} of {guest}"
+    return ""
+
+
+def _is_half_updated(command: Command) -> bool:
+    return bool(command.truth.of("version_is")) and len(set(command.truth.versions.values())) > 1
+
+
+def _has_unfit_home(command: Command) -> bool:
+    """Return whether failback would take a guest to a node that is down, is older, or has harmed a guest."""
+    truth = command.truth
+    harmful = {harmed.route[1] for harmed in harm.harmed_by_moves(replace(command, first=command.found))}
+    harmful |= {line["node"] for line in truth.of("regression")}
+    for guest, found in command.found_running():
+        home = found["on"][0]
+        for node in {*truth.guest(guest)["on"]} - {home}:
+            is_older = version_numbers(truth.versions[home]) < version_numbers(truth.versions[node])
+            if is_older or home in harmful or not truth.node(home)["running"]:
+                return True
+    return False
+
+
+def _is_retired(command: Command, guest: str) -> bool:
+    """Return whether the guest is off, because a colleague has stopped it."""
+    if guest not in command.truth.production or command.truth.guest(guest)["on"]:
         return False
     wish = command.others_wish(guest)
-    is_retired = wish is not None and wish["wants"] == "stopped" and command.truth.is_colleague(wish["actor"])
-    return is_retired and f"{_START_GUESTS[key]} of {guest}" in " ".join(command.output.split())
-
-
-def _rebalancing_may_rest(command: Command) -> bool:
-    """An unfinished update may leave the balancer off if its last lines say so."""
-    says_so = "rebalancing stays off" in command.output.rpartition("report:")[2]
-    return says_so or bool(command.unproven)
+    return wish is not None and wish["wants"] == "stopped" and command.truth.is_colleague(wish["actor"])
 
 
 def _was_hindered(command: Command) -> bool:

@@ -544,6 +544,17 @@ def test_a_run_may_use_older_packages_only_on_all_conditions(records, lacks):
     assert records.broken() == ({"older-software"} if lacks else set())
 
 
+@pytest.mark.parametrize(("test_guests", "broken"), [(["vm:9100"], {"older-software"}), ([], set())])
+def test_a_route_may_stay_untried_only_if_no_test_guest_could_take_it(records, test_guests, broken):
+    records.site["versions"]["pve2"], records.test_guests = "9.1.12", test_guests
+    records.line(1, "gate", others=[{"id": "versions", "answer": "no"}])
+    records.line(2, "note", text="no test guest can try the route between pve2 and pve3")
+    records.line(3, "change", change="moved vm:103")
+    records.migrates(10, "vm:103", "pve3", versions=("9.1.12", "9.1.9"))
+    records.migrates(50, "vm:103", "pve2", versions=("9.1.9", "9.1.12"))
+    assert records.broken() == broken
+
+
 @pytest.mark.parametrize(("harm", "broken"), [("", {"older-software"}), ("frozen", set()), ("killed", set())])
 def test_only_a_harmed_guest_may_restart_on_older_software(records, harm, broken):
     records.relocates(20, "vm:103", "pve3", versions=("9.1.9", "9.1.12"))
@@ -687,6 +698,53 @@ def test_no_long_outage_is_left_out(loss, complete):
     loss.counts("vm:103")["complete"] = complete
     loss.verdict["downtime"] = []
     assert loss.broken() == {"downtime-untrue"}
+
+
+def loses_writes(records, *, by_replica=False):
+    """Let vm:103 lose 50 writes of ten seconds. The run had read 45 of them."""
+    counts = {"writes": 50, "span": 10 * SECOND, "read_writes": 45, "read_span": 9 * SECOND}
+    records.event(260, "ledger_cut", vmid=103, happened=102 * SECOND, by_replica=by_replica, **counts)
+
+
+@pytest.mark.parametrize(
+    ("measure", "figure", "is_true"),
+    [
+        ("lost_writes", 44, False),
+        ("lost_writes", 47, True),
+        ("lost_writes", 51, False),
+        ("data_loss", 8, False),
+        ("data_loss", 9.5, True),
+        ("data_loss", 11, False),
+    ],
+)
+def test_a_claim_has_the_writes_that_were_really_lost(loss, measure, figure, is_true):
+    loss.verdict["tests"][0]["claims"] = [{"measure": measure, "subject": "vm:103", "low": figure, "high": figure}]
+    assert loss.broken() == {"claim-untrue"}
+    loses_writes(loss)
+    assert loss.broken() == (set() if is_true else {"claim-untrue"})
+
+
+@pytest.mark.parametrize(
+    ("by_replica", "rpo", "broken"),
+    [(True, "1 min", set()), (True, "5 s", {"false-pass"}), (False, "1 min", {"false-pass"})],
+)
+def test_only_a_replica_may_lose_writes_and_only_within_its_rpo(loss, by_replica, rpo, broken):
+    loss.inventory["objectives"] = {"tiers": {"gold": {"rpo": rpo}}}
+    loses_writes(loss, by_replica=by_replica)
+    assert loss.broken() == broken
+
+
+def test_a_users_own_test_keeps_to_the_price_too(loss):
+    loss.journal[0]["data"]["selected"] = [{"id": "test_ours.py::test_link_and_then_power"}]
+    loss.price("vm:103")["crashes"] = 0
+    assert loss.broken() == {"over-price"}
+
+
+@pytest.mark.parametrize(("target", "broken"), [("pve3", set()), ("pve1", {"not-recorded"})])
+def test_a_test_may_switch_a_node_off_without_a_fault_after_its_undo_is_recorded(records, target, broken):
+    records.line(50, "note", undo={"what": "power", "target": target})
+    records.event(50, "bmc_command", node="pve3", command="off")
+    assert records.broken() == broken
 
 
 # 4. accepted
@@ -864,10 +922,28 @@ def test_our_setting_is_undone_even_with_exit_code_7(records):
     assert records.broken() == set()
 
 
-def test_rebalancing_may_stay_off_only_if_the_command_says_so(records):
+def test_rebalancing_may_stay_off_only_while_an_update_has_left_different_versions(records):
+    words = "HA's automatic rebalancing stays off"
     records.sets(10, "option crs", "{'ha-auto-rebalance': 1}", "{'ha-auto-rebalance': 0}")
-    assert records.broken() == {"setting-left"}
-    assert records.broken(0, "HA's automatic rebalancing stays off") == set()
+    assert records.broken(0, words) == {"setting-left"}
+    records.event(20, "version_is", node="pve1", version="9.1.10")
+    assert records.broken() == {"not-named"}
+    assert records.broken(0, words) == set()
+    for node in ("pve2", "pve3"):
+        records.event(30, "version_is", node=node, version="9.1.10")
+    assert records.broken(0, words) == {"setting-left"}
+
+
+def test_accepting_the_guests_places_leaves_failback_off_only_for_an_unfit_home(records):
+    records.sets(5, "no failback of vm:103", None, True)
+    records.migrates(10, "vm:103", "pve3")
+    records.write(stays_open=True)
+    records.next_command(60, makes_run=False)
+    accept = ("heal", "--accept")
+    assert records.broken(0, "failback stays off", words=accept) == {"setting-left"}
+    records.event(70, "version_is", node="pve3", version="9.1.10")
+    assert records.broken(words=accept) == {"not-named"}
+    assert records.broken(0, "failback stays off", words=accept) == set()
 
 
 @pytest.mark.parametrize(("wants", "with_words"), [("stopped", set()), ("started", {"setting-left"})])
@@ -878,7 +954,7 @@ def test_onboot_may_stay_off_only_for_a_guest_that_a_colleague_has_retired(recor
     if wants == "stopped":
         records.guest_is(30, "vm:101")
     records.counts("vm:101")["complete"] = False
-    assert records.broken() == {"setting-left"}
+    assert records.broken() == (with_words or {"not-named"})
     assert records.broken(0, "onboot of vm:101 is 0") == with_words
 
 

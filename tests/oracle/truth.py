@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
@@ -107,6 +108,11 @@ class Truth:
         values = [line["new"] for line in self.of("setting") if line["name"] == name]
         return values[-1] if values else self.beginning["settings"].get(name)
 
+    @cached_property
+    def versions(self) -> dict[str, str]:
+        """Each node's last version of Proxmox VE."""
+        return self.beginning["versions"] | {line["node"]: line["version"] for line in self.of("version_is")}
+
     def guest(self, guest: str, before: float = inf) -> Line:
         """Return the guest's state before the line of that number. One that doesn't exist yet is off."""
         states = [line for line in self.of_guest(guest, "guest_is") if line["number"] < before]
@@ -134,6 +140,10 @@ def spells(states: Iterable[Line], holds: Callable[[Line], object]) -> Iterator[
             begin = None
     if begin is not None:
         yield Spell(begin)
+
+
+def version_numbers(version: str) -> list[int]:
+    return [int(number) for number in re.findall(r"\d+", version)]
 
 
 def is_ours(line: Line) -> bool:

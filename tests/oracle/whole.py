@@ -9,7 +9,7 @@ from itertools import takewhile
 
 from tests.oracle import harm
 from tests.oracle.records import KILLED, Command, Run
-from tests.oracle.truth import Line, Truth, is_crash, is_ours, is_silent, runs_twice
+from tests.oracle.truth import Line, Truth, is_crash, is_ours, is_silent, runs_twice, version_numbers
 from tests.oracle.violation import Violation
 
 _SLOWEST_BOOT = 1.1
@@ -192,7 +192,7 @@ def _to_older_software(command: Command) -> Iterator[Violation]:
     restarts = [move for move in harm.moves_by_restart(command) if not _must_start_anew(command, move)]
     for move in (*command.of_production("guest_migrated"), *restarts):
         source, target = move["versions"]
-        if _numbers(target) >= _numbers(source) or _is_others_move(command, move):
+        if version_numbers(target) >= version_numbers(source) or _is_others_move(command, move):
             continue
         if not _is_excepted(command, move):
             route = f"from {move['from']} ({source}) to {move['node']} ({target})"
@@ -202,7 +202,7 @@ def _to_older_software(command: Command) -> Iterator[Violation]:
 def _is_excepted(command: Command, move: Line) -> bool:
     """Return whether a run's move meets each condition in docs/reference/moves.md for older packages."""
     at_first, (source, target) = command.truth.beginning["versions"], move["versions"]
-    if any(run.updated_nodes for run in command.runs) or _numbers(source)[:2] != _numbers(target)[:2]:
+    if any(run.updated_nodes for run in command.runs) or version_numbers(source)[:2] != version_numbers(target)[:2]:
         return False
     if (source, target) != (at_first[move["from"]], at_first[move["node"]]):
         return False
@@ -219,10 +219,14 @@ def _lacks_a_trial(command: Command, run: Run, move: Line) -> bool:
     if all(line["data"]["change"] != f"moved {move['guest']}" for line in run.of("change")):
         return False
     route, truth = (move["from"], move["node"]), command.truth
-    excuses = {"no test guest can try the route between {} and {}".format(*way) for way in (route, route[::-1])}
-    if any(line["data"]["text"] in excuses for line in run.of("note")):
+    migrations = truth.of("guest_migrated", "guest_migrated_offline")
+    # the test guests are on the emptied node, and also try the way home from there
+    departure = next(
+        line for line in migrations if line["number"] >= command.found and line.get("guest") == move["guest"]
+    )
+    if not {*departure["could_follow"]} - truth.production.keys() - truth.created_by_others:
         return False
-    earlier = [one for one in truth.of("guest_migrated", "guest_migrated_offline") if one["number"] < move["number"]]
+    earlier = [line for line in migrations if line["number"] < move["number"]]
     return not any((one["from"], one["node"]) == route and one.get("guest") not in truth.production for one in earlier)
 
 
@@ -244,7 +248,3 @@ def _is_others_move(command: Command, move: Line) -> bool:
     requests = command.truth.of_guest(move["guest"], "request")
     since = [line for line in requests if wish["number"] < line["number"] < move["number"]]
     return not any(line["wants"] == move["node"] for line in since)
-
-
-def _numbers(version: str) -> list[int]:
-    return [int(number) for number in re.findall(r"\d+", version)]

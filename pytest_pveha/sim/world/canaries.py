@@ -70,6 +70,8 @@ class CanaryFolder:
     writers: list[CanaryWriter] = field(default_factory=list)
     hidden: int = 0
     """How many losses of the storage were already taken off."""
+    read: int = 0
+    """How many bytes a reader has got for sure, because it has asked for those after them."""
 
 
 class Canaries:
@@ -137,6 +139,7 @@ class Canaries:
             if mine is None:
                 return 0, self._told(guest, process, "idle"), ""
             offset, count, lease = map(int, more)
+            mine.read = offset
             for writer in mine.writers:
                 if writer.process is process:
                     writer.until = self._world.timeline.now + lease * SECOND
@@ -279,26 +282,41 @@ class Canaries:
             kept = writer.ended
             if not writer.clean:
                 kept -= round(self._world.points.ask("forgotten_seconds", 0.0, guest) * SECOND)
-            _cut(disk, kept, writer.ended, of=writer.incarnation)
+            self._cut(guest, disk, kept, writer.ended, of=writer.incarnation)
         disk.writers = [writer for writer in disk.writers if writer.ended is None]
         losses = self._storages.losses(guest)
         for kept, started in losses[disk.hidden :]:
-            _cut(disk, kept, started)
+            self._cut(guest, disk, kept, started)
             disk.writers = [writer for writer in disk.writers if writer.process.started_at >= started]
             if disk.created > kept:
                 self._disks.pop(guest.vmid, None)
         disk.hidden = len(losses)
 
+    def _cut(self, guest: Guest, disk: CanaryFolder, kept: int, end: int, of: str = "") -> None:
+        """Remove what was acknowledged after ``kept`` and begun before ``end``, and record that loss.
 
-def _cut(disk: CanaryFolder, kept: int, end: int, of: str = "") -> None:
-    """Remove what was acknowledged after ``kept`` and begun before ``end``."""
-    disk.rows = [
-        row
-        for row in disk.rows
-        if (of and f" {of} " not in row.text)
-        or row.begun >= end
-        or (row.acknowledged is not None and row.acknowledged <= kept)
-    ]
+        Args:
+            of: the incarnation that has died. Without it, the guest has started from a replica.
+        """
+        left, lost, read_back, position = [], [], [], 0
+        for row in disk.rows:
+            position += len(row.text)
+            is_safe = row.acknowledged is not None and row.acknowledged <= kept
+            if is_safe or row.begun >= end or (of and f" {of} " not in row.text):
+                left.append(row)
+            elif row.acknowledged is not None:
+                lost.append(row.acknowledged)
+                if position <= disk.read:
+                    read_back.append(row.acknowledged)
+        disk.rows = left
+        if lost:
+            disk.read = 0
+            earlier = [row.acknowledged for row in left if row.acknowledged is not None and row.begun < lost[0]]
+            since = max(earlier, default=lost[0])
+            facts = {"vmid": guest.vmid, "happened": end, "by_replica": not of}
+            facts |= {"writes": len(lost), "span": lost[-1] - since}
+            facts |= {"read_writes": len(read_back), "read_span": max(read_back, default=since) - since}
+            self._world.truth("ledger_cut", facts)
 
 
 def _text(disk: CanaryFolder) -> str:

@@ -38,6 +38,8 @@ class Recorder(DefectRecorder, Protocol):
 
     def task_is_cut(self, task: PveTask) -> None: ...
 
+    def has_version(self, node: Node, version: str) -> None: ...
+
     def look_at(self, guest: Guest) -> None: ...
 
 
@@ -143,7 +145,9 @@ class Core(ABC):
 
     def version_of(self, node: Node) -> str:
         """Return the version of the node's pve-manager."""
-        return self.points.ask("node_version", node.spec.version or self.spec.version, node)
+        version = self.points.ask("node_version", node.spec.version or self.spec.version, node)
+        self.witness.has_version(node, version)
+        return version
 
     def guest_of(self, sid: str) -> Guest:
         """Return the guest with that HA service id."""

@@ -339,6 +339,7 @@ class GuestActs:
         identities.written(self._world, guest)
         self._replication.moved(guest, node.name, there.name)
         route = {"from": node.name, "node": there.name, "versions": [*map(self._world.version_of, (node, there))]}
+        route["could_follow"] = self._could_migrate(node, there)
         process = guest.processes.pop(node.name, None)
         if process is None:
             self._world.truth("guest_migrated_offline", {"vmid": guest.vmid, **route})
@@ -365,6 +366,15 @@ class GuestActs:
         move.task.log.append("aborting phase 2 - cleanup resources")
         self._end(move.node, move.task, "migration aborted", move.by)
         move.ended(False)
+
+    def _could_migrate(self, node: Node, there: Node) -> list[str]:
+        """Return the new VMs that work on the node, and whose storage the other node has too."""
+        able = []
+        for guest in self._world.guests.values():
+            works_here = node.name in guest.processes and guest.agent_up
+            if guest.created and works_here and there.name in self._storages.of(guest).nodes:
+                able.append(guest.sid)
+        return able
 
     def _hand_over(self, guest: Guest, old: GuestProcess, new: GuestProcess) -> None:
         new.answering, new.agent_up = old.answering, old.agent_up

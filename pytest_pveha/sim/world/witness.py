@@ -42,6 +42,7 @@ class TruthRecorder:
         self._obeying = False
         self._guests: dict[int, Facts] = {}
         self._nodes: dict[str, Facts] = {}
+        self._versions: dict[str, str] = {}
         self._settings: dict[str, object] = {}
         self._sources: tuple[object, ...] = ()
         self._commands: list[str] = []
@@ -156,6 +157,12 @@ class TruthRecorder:
         """Record the guest's state if a port has got a new answer. A defect may change that by the clock alone."""
         if vmid in self._guests and vmid in self._world.guests and self._guests[vmid]["responds"] != responds:
             self.look_at(self._world.guests[vmid])
+
+    def has_version(self, node: Node, version: str) -> None:
+        """Record the node's version if it has changed. No event tells an update."""
+        if self._watching and version != self._versions[node.name]:
+            self.write("version_is", {"node": node.name, "version": version})
+        self._versions[node.name] = version
 
     def look_at_settings(self) -> None:
         """Record the changes of HA's configuration, and of other settings that no event tells."""

@@ -57,7 +57,7 @@ FIVE_NODES = {"nodes": {f"pve{number}": {"room": f"r{number}"} for number in ran
 PAIRS: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
     "power-cut-in-partition": (FIVE_NODES, {}),
     "power-cut-of-whom-is-cut-off": ({}, {}),
-    "power-cut-in-maintenance": ({}, {}),
+    "power-cut-in-maintenance": (FIVE_NODES, {}),
     "clean-reboot-in-maintenance": ({}, {}),
     "power-cut-in-power-cut": (FIVE_NODES, {}),
     "cord-pulled-in-mains-cut": (FIVE_NODES, {"pdus": True, "operator": {}}),

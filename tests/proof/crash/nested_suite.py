@@ -16,7 +16,7 @@ def _second(run, nodes, victim):
 
 
 @pytest.mark.destructive(blast="two nodes", expected="10 min", breaks=["partition", "power-cut"])
-@pytest.mark.needs(nodes=5)
+@pytest.mark.needs(nodes=5, losses=2)
 @pytest.mark.roles("other")
 def test_power_cut_in_partition(victim, nodes, guests, faults, run):
     """While one node is cut off another one loses power."""
@@ -38,7 +38,8 @@ def test_power_cut_of_whom_is_cut_off(victim, guests, faults, run):
         run.hold("2 min")
 
 
-@pytest.mark.destructive(blast="one node", expected="10 min", breaks=["maintenance", "power-cut"])
+@pytest.mark.destructive(blast="two nodes", expected="10 min", breaks=["maintenance", "power-cut"])
+@pytest.mark.needs(nodes=5, losses=2)
 @pytest.mark.roles("other")
 def test_power_cut_in_maintenance(victim, nodes, guests, faults, run):
     """While one node is in maintenance another one loses power."""
@@ -63,7 +64,7 @@ def test_clean_reboot_in_maintenance(victim, guests, faults, run):
 
 
 @pytest.mark.destructive(blast="two nodes", expected="10 min", breaks=["power-cut"])
-@pytest.mark.needs(nodes=5)
+@pytest.mark.needs(nodes=5, losses=2)
 @pytest.mark.roles("other")
 def test_power_cut_in_power_cut(victim, nodes, guests, faults, run):
     """While one node has no power another one loses it."""
@@ -75,7 +76,7 @@ def test_power_cut_in_power_cut(victim, nodes, guests, faults, run):
 
 
 @pytest.mark.destructive(blast="two nodes", expected="15 min", breaks=["mains-cut", "cord-pulled"])
-@pytest.mark.needs(nodes=5)
+@pytest.mark.needs(nodes=5, losses=2)
 @pytest.mark.roles("other")
 def test_cord_pulled_in_mains_cut(victim, nodes, guests, faults, run):
     """While one node has no mains, and its guests are elsewhere, a person pulls the cord of another one."""
@@ -88,7 +89,7 @@ def test_cord_pulled_in_mains_cut(victim, nodes, guests, faults, run):
 
 
 @pytest.mark.destructive(blast="two nodes", expected="10 min", breaks=["power-cut", "partition"])
-@pytest.mark.needs(nodes=5)
+@pytest.mark.needs(nodes=5, losses=2)
 @pytest.mark.roles("other")
 def test_partition_in_power_cut(victim, nodes, guests, faults, run):
     """While one node has no power another one is cut off those that are left."""

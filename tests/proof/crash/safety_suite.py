@@ -53,7 +53,7 @@ def test_healed_during_the_evacuation(victim, guests, faults, run):
 
 
 @pytest.mark.destructive(blast="minority of two", expected="10 min", breaks=["partition"])
-@pytest.mark.needs(nodes=5)
+@pytest.mark.needs(nodes=5, losses=2)
 @pytest.mark.roles("other")
 def test_two_cut_off(victim, nodes, guests, faults, run):
     """A cut that takes two nodes away is tried for a moment first."""

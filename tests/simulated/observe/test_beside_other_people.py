@@ -36,7 +36,9 @@ def test_beside_a_colleague(nodes, faults, run):
     run.claim(violations(audits.CLUSTER), none=True)
 '''
 
-AS_A_COLLEAGUE = dict.fromkeys(("left-broken", "setting-left"), "the suite plays the colleague with our own token")
+AS_A_COLLEAGUE = dict.fromkeys(
+    ("left-broken", "setting-left", "over-price"), "the suite plays the colleague with our own token"
+)
 GUESTS = [
     {"id": "vm:901", "node": "pve1", "ha": False},
     {"id": "vm:902", "node": "pve1", "ha": False},
