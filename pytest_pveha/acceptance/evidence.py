@@ -28,6 +28,7 @@ from pytest_pveha.acceptance.stored import (
 from pytest_pveha.faults.safety.objections import backups, data, guests, ourselves, votes
 from pytest_pveha.faults.safety.objections.codes import CAUSES, ObjectionKind
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.inventory.standby import ALL_TIERS
 from pytest_pveha.judge import caveats, classic, shown_on_nodes
 from pytest_pveha.judge.recovery_times import SUDDEN_LOSSES
 from pytest_pveha.judge.requirements import is_named
@@ -222,6 +223,12 @@ class Evidence:
         """
         if not later:
             return "No later run has a clear result."
+        if later[-1].takeovers:
+            failed = {finding.subject for finding in failure.findings if finding.level == "fail"}
+            failed &= {turn.guest for turn in later[-1].takeovers}
+            for drill in later:
+                failed -= {turn.guest for turn in drill.takeovers if turn.back is not None}
+            return f"No later drill has brought {_listed(failed)} back." if failed else ""
         if failure.id == COME_BACK and (late := failure.harmed & _late_unremarked(later[-1])):
             return f"No later run measured {_listed(late)} again."
         harmed = failure.harmed & self._targets
@@ -248,7 +255,8 @@ class Evidence:
     def _is_retired(self, test: str) -> bool:
         standby = self.inventory.model.standby
         if standby is not None and "test_standby" in test:
-            return role(test) not in (*standby.tiers, "all")
+            has_successor = f"{function(test)}[{ALL_TIERS}]" in self._history.results  # each tier once had a drill
+            return role(test) != ALL_TIERS and (has_successor or role(test) not in standby.tiers)
         return role(test) in self._former_targets
 
     # --- 3 and 4: a pass goes stale with time, or if something changes that it depends on
@@ -692,7 +700,7 @@ class _TestHistory:
         for name, results in self.results.items():
             if function(name) == function(test):
                 later += [result for result in results if result.run.folder > run.folder]
-        return [result for result in later if result.is_accepted or result.outcome.is_failure]
+        return [result for result in later if result.is_accepted or result.outcome.is_failure or result.takeovers]
 
     def later_trial(self, trial: Result) -> Result | None:
         """Return the later trial of all nodes that replaces this one of a single node. It must have left no doubt."""

@@ -629,6 +629,8 @@ def _other_tests(site: Evidence) -> Iterator[Requirement]:
     of_classics = set[Result]().union(*(classic.sources for classic in site.classics))
     results = {result.id: result for result in site.fresh if not result.is_accepted and result not in of_classics}
     for result in results.values():
+        if result.takeovers and not result.outcome.is_failure:  # each guest of a drill has its own result
+            continue
         if result.id == verdicts.GATE and site.objections:
             continue
         name = words.capital(words.scenario(result.id))

@@ -31,7 +31,7 @@ from pytest_pveha.judge.outages import TIMES_AWAY
 from pytest_pveha.judge.records import dicts, mapping, strings, text
 from pytest_pveha.record.evidence.manifest import MANIFEST, digest, extended_by_heal, is_plain_file
 from pytest_pveha.record.journal import read
-from pytest_pveha.record.kinds import GateCheck, RecoveryTimes
+from pytest_pveha.record.kinds import GateCheck, RecoveryTimes, TakeoverTurn
 from pytest_pveha.results.comparison.changes import opening
 from pytest_pveha.results.history import history
 from pytest_pveha.results.history.entry import HistoryEntry
@@ -303,6 +303,11 @@ class Result:
     @cached_property
     def findings(self) -> tuple[Finding, ...]:
         return tuple(map(Finding.from_json, self.stored["findings"]))
+
+    @cached_property
+    def takeovers(self) -> tuple[TakeoverTurn, ...]:
+        """The guests' turns, if it is a standby's drill that came to its end."""
+        return tuple(map(TakeoverTurn.from_json, self.stored.get("takeovers", ())))
 
     @cached_property
     def claims(self) -> tuple[Claim, ...]:

@@ -8,29 +8,24 @@ from typing import Any, Final
 
 from pytest_pveha.acceptance.attestation import closing, cluster_of
 from pytest_pveha.acceptance.evidence import Evidence
-from pytest_pveha.acceptance.model import QUICK, Proof, Requirement, Status
+from pytest_pveha.acceptance.model import QUICK, Proof, Requirement, Status, as_sentence
 from pytest_pveha.acceptance.rows import Record, stamp
 from pytest_pveha.acceptance.sources import Result
-from pytest_pveha.acceptance.stored import Claim, Outcome
-from pytest_pveha.inventory.standby import SCENARIO
+from pytest_pveha.acceptance.takeovers import GuestInDrill, guest_in_drill
+from pytest_pveha.inventory.standby import ALL_TIERS, SCENARIO
 from pytest_pveha.results.report import results, words
 from pytest_pveha.terms import figures
 from pytest_pveha.terms.completeness import Kind, State
 
 UNPROVEN: Final = (
-    "No drill proves DNS, routing, VLANs or the way back, because the copies had no network. They ran one at a time, "
-    "each tier was timed alone, and only a guest with a command in the inventory was checked inside."
+    "No drill proves the users' way to the guests (DNS, routing, VLANs, firewall rules) or the way back. The sync's "
+    "delay is unknown, and adds to the worst loss. Only a guest with a command had its application checked."
 )
-TITLE: Final = "Guests that the standby takes over"
-COLUMNS: Final = {"Guest": 22, "Result": 15, "Age of its backup (RPO)": 22, "Back after (RTO)": 22, "Date and run": 19}
-
-_PARTLY_SHOWN: Final = ("standby-boot-unseen", "standby-disk-left-out", "standby-guest-tied", "standby-other-name")
-"""The warnings about a guest of which a drill can show only a part."""
-
-
-def drill(tier: str) -> str:
-    """Return the id of that tier's drill."""
-    return f"suites/backup/test_standby.py::test_{SCENARIO}[{tier}]"
+TITLE: Final = "Guests that the standby takes over, in the runbook's order"
+COLUMNS: Final = {
+    "Guest": 13, "Result": 12, "Worst loss (RPO)": 16, "Back after (RTO)": 16, "Checked": 30, "Date and run": 13,
+}  # fmt: skip
+DRILL: Final = f"suites/backup/test_standby.py::test_{SCENARIO}[{ALL_TIERS}]"
 
 
 def guests(site: Evidence) -> Iterator[Requirement]:
@@ -40,35 +35,28 @@ def guests(site: Evidence) -> Iterator[Requirement]:
         yield _guest(site, sid, guest.name or sid, guest.tier)
 
 
-def _newest(site: Evidence, tier: str) -> Result | None:
-    """Return the newest result of the tier's drill that counts."""
-    own = [result for result in site.tests.counted if result.id == drill(tier)]
+def _newest(site: Evidence) -> Result | None:
+    """Return the newest result of the drill that counts."""
+    own = [result for result in site.tests.counted if result.id == DRILL]
     return max(own, key=lambda result: result.run.folder, default=None)
 
 
-def _claim(result: Result | None, measure: str, sid: str) -> Claim | None:
-    claims = result.claims if result else ()
-    return next((claim for claim in claims if (claim.measure, claim.subject) == (measure, sid)), None)
-
-
 def _guest(site: Evidence, sid: str, name: str, tier: str) -> Requirement:
-    guest, result = Requirement(Kind.GUEST, sid, name), _newest(site, tier)
-    if result is not None and result.outcome.is_failure:
-        return guest.failed(f"The drill of tier {tier} failed.", QUICK)
-    if obstacle := site.obstacle(drill(tier).__eq__):
+    guest, result = Requirement(Kind.GUEST, sid, name), _newest(site)
+    shown = guest_in_drill(result, sid, tier) if result else GuestInDrill()
+    if shown.failure:
+        return guest.failed(as_sentence(shown.failure.text), QUICK, as_sentence(shown.failure.remedy))
+    if obstacle := site.obstacle(DRILL.__eq__):
         return guest.ruled_out(obstacle, retry=QUICK)
-    time, age = _claim(result, "takeover_time", sid), _claim(result, "backup_age", sid)
-    if result is None or not result.is_accepted or time is None or age is None:
-        return guest.missing("No accepted drill has taken it over.", QUICK)
-    if stale := site.stale.get(result):
+    if result is None or shown.turn is None:
+        return guest.missing("No complete drill of all tiers has taken it over.", QUICK)
+    if stale := site.why_stale(result):
         return guest.missing(f"Its last drill no longer counts. {stale}", QUICK)
-    if {time.outcome, age.outcome} != {Outcome.ACCEPTED}:
-        why = "It missed an objective, and the inventory makes that only a warning."
-        return guest.unprovable(why, "Remove the cause, or agree on another limit in `objectives`.", retry=QUICK)
-    for finding in result.findings:
-        if finding.subject == sid and finding.code in _PARTLY_SHOWN:
-            return guest.ruled_out(finding, retry=QUICK)
-    return replace(guest.proven(result.run), proofs=(Proof.of(site, result, time),), retry=QUICK)
+    if shown.is_proven:
+        return replace(guest.proven(result.run), proofs=(Proof.of(site, result, shown.rto),), retry=QUICK)
+    if shown.limit and not shown.mishap:
+        return guest.ruled_out(shown.limit, retry=QUICK)
+    return guest.missing(as_sentence(shown.mishap.text) if shown.mishap else "The drill didn't measure it.", QUICK)
 
 
 def attestation(status: Status) -> str:
@@ -82,20 +70,24 @@ def attestation(status: Status) -> str:
     if not status.is_complete:
         return f"I attest that the acceptance of {cluster} is not complete. {shown}"
     first = f"I attest that {cluster} is accepted as the standby for {standby.first_site}."
-    return words.joined(first, shown, "DNS, routing and the way back are not proven.", *closing(status))
+    return words.joined(
+        first, shown, "The sync's delay, DNS, routing and the way back are not proven.", *closing(status)
+    )
 
 
 def as_json(site: Evidence) -> dict[str, Any]:
     """Return the object ``standby`` of acceptance.json."""
     standby = site.inventory.model.standby
     assert standby is not None
-    listed = []
+    result, listed = _newest(site), []
     for sid, guest in standby.guests.items():
-        result = _newest(site, guest.tier)
-        claims = {"rpo": _claim(result, "backup_age", sid), "rto": _claim(result, "takeover_time", sid)}
-        stored = {key: claim.stored if claim else None for key, claim in claims.items()}
-        listed.append({"guest": sid, "tier": guest.tier, **stored, **stamp(result.run if result else None)})
-    return {"first_site": standby.first_site, "guests": listed, "unproven": UNPROVEN}
+        shown = guest_in_drill(result, sid, guest.tier) if result else GuestInDrill()
+        listed.append({"guest": sid, "tier": guest.tier, **shown.to_json(), **stamp(result.run if result else None)})
+    listed.sort(key=lambda row: row["step"] or len(standby.guests) + 1)
+    unproven = UNPROVEN
+    if alone := sum(bool(row["alone"]) for row in listed):
+        unproven += f" The drill restored {words.count(alone, 'guest')} alone, so their room is only calculated."
+    return {"first_site": standby.first_site, "guests": listed, "unproven": unproven}
 
 
 def rows(record: Record) -> Iterator[list[str]]:
@@ -104,7 +96,14 @@ def rows(record: Record) -> Iterator[list[str]]:
     for row in (record.standby or {}).get("guests", ()):
         when = f"{row['at'][:10]} {row['run']}" if row["run"] else ""
         guest = f"{row['guest']}\ntier {row['tier']}"
-        yield [guest, results.word(states[row["guest"]]), _figure(row["rpo"]), _figure(row["rto"]), when]
+        yield [guest, results.word(states[row["guest"]]), _figure(row["rpo"]), _figure(row["rto"]), _checked(row), when]
+
+
+def _checked(row: Mapping[str, Any]) -> str:
+    lines = [", ".join(row.get("checked", ())), *row.get("remarks", ())]
+    if row.get("alone"):
+        lines.append(f"restored alone, because {row['alone']}")
+    return "\n".join(lines)
 
 
 def _figure(claim: Mapping[str, Any] | None) -> str:

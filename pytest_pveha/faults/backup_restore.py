@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import inf
 
 from pytest_pveha.clock import READ, SECOND
@@ -17,7 +17,7 @@ from pytest_pveha.faults.safety.objections.backups import NEARFULL
 from pytest_pveha.faults.safety.objections.ourselves import AGENT_ASKED, AGENT_USED
 from pytest_pveha.faults.verbs import Faults, FaultScenario, verb
 from pytest_pveha.handles.backup import job_exclusions, restored_guests
-from pytest_pveha.handles.backup.backups import NOT_OWNER, WRONG_KEY, Backup, Backups, Contents, StorageUsage
+from pytest_pveha.handles.backup.backups import LOCKED, NOT_OWNER, WRONG_KEY, Backup, Backups, Contents, StorageUsage
 from pytest_pveha.handles.backup.isolation import configured_memory, hazards, isolated, kept_volumes, new_volumes
 from pytest_pveha.handles.backup.restored_guests import UNUSED, TaskState
 from pytest_pveha.handles.cluster import next_id
@@ -32,7 +32,7 @@ from pytest_pveha.observe.copies import Original, RestoredCopy, age, original, r
 from pytest_pveha.observe.failover.memory import free_memory
 from pytest_pveha.observe.failover.model import LostParts
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.site_facts.backups import Listed, backups_with, find_own
+from pytest_pveha.observe.site_facts.backups import Listed, backups_with, find_own, stated_size
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.free_numbers import places, vacant
 from pytest_pveha.observe.site_facts.standby import Takeover
@@ -121,6 +121,10 @@ class GuestRestored(Fault):
     """Bytes that they may take, if ``size`` is that of a compressed file."""
     jobs: tuple[tuple[str, tuple[str, ...]], ...] = ()
     """The backup jobs that must exclude the copy, each with the numbers that it excluded before."""
+    stated: int = 0
+    """Bytes that its thin disks take at most, if the inventory says so."""
+    also_excluded: tuple[tuple[str, str], ...] = ()
+    """Each job and number that we have excluded for the copies that run beside it."""
 
     @property
     def reach(self) -> Reach:
@@ -133,7 +137,7 @@ class GuestRestored(Fault):
             (f"/vms/{original}", "VM.Backup"),
             (f"/storage/{self.storage}", "Datastore.AllocateSpace"),
         }
-        size = max(self.size, self.unpacked)
+        size = self.stated or max(self.size, self.unpacked)
         restoring = Restoring(self.sid, self.copy, self.node, self.storage, self.volume, size, self.memory)
         return Reach(frozenset(), costs_membership=False, restoring=restoring, act=Act(privileges=frozenset(needed)))
 
@@ -155,7 +159,9 @@ class GuestRestored(Fault):
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Let the copy's node destroy it, also after a reboot. No other node can."""
         script = restored_guests.dead_man(self.copy, self.node, self.tag, self.user, self.since)
-        script += tuple(job_exclusions.dead_man(*job, GuestId.of(self.copy).number) for job in self.jobs)
+        for job, before in self.jobs:
+            earlier = [number for other, number in self.also_excluded if other == job]
+            script += (job_exclusions.dead_man(job, before, GuestId.of(self.copy).number, earlier),)
         return DeadMan.on_every(Undo(self.node, script, outlives_reboot=True))
 
     def inject(self, observer: Observer) -> None:
@@ -325,14 +331,31 @@ def guest_restored(
 
 @contextmanager
 def _restored(run: FaultScenario, guest: Guest, live: bool, at_most: float) -> Iterator[RestoredCopy]:
-    choice = chosen(run.observer, guest)
+    with copy_of(run, chosen(run.observer, guest), at_most, live=live) as copy:
+        yield copy
+
+
+@contextmanager
+def copy_of(
+    run: FaultScenario, choice: Choice, at_most: float, *, live: bool = False, beside: Iterable[RestoredCopy] = ()
+) -> Iterator[RestoredCopy]:
+    """Begin that restore, and remove the copy at the end.
+
+    Args:
+        beside: the copies that exist already.
+    """
     made: list[GuestRestored] = []
+    excluded = []
+    for other in beside:
+        excluded += [(job, GuestId.of(other.sid).number) for job in other.excluded_from]
+    stays = at_most if run.site.standby is None else inf  # a drill keeps its first copy for as long as it progresses
 
     def make(tag: str) -> GuestRestored:
-        made.append(planned(run.observer, choice, tag, live=live, at_most=at_most))
+        fault = planned(run.observer, choice, tag, live=live, at_most=stays)
+        made.append(replace(fault, also_excluded=tuple(excluded)))
         return made[-1]
 
-    with run.break_with(make, GuestRestored.kind, (guest.sid,), at_most, dies=False):
+    with run.break_with(make, GuestRestored.kind, (choice.guest.sid,), at_most, dies=False):
         yield choice.copy(made[-1])
 
 
@@ -347,6 +370,7 @@ class Choice:
     terms: Restore
     original: Original
     contents: Contents
+    ejected: tuple[str, ...] = ()
 
     def copy(self, fault: GuestRestored) -> RestoredCopy:
         """Return the copy that the fault makes."""
@@ -363,11 +387,17 @@ class Choice:
             compared=self.terms.check_inside,
             patience=self.terms.boot_within,
             live=fault.live,
+            ejected=self.ejected,
+            fills_at_most=(fault.storage, NEARFULL) if fault.stated else None,
+            excluded_from=tuple(job for job, _ in fault.jobs),
         )
 
 
-def chosen(observer: Observer, guest: Guest) -> Choice:
+def chosen(observer: Observer, guest: Guest, planned_node: str = "") -> Choice:
     """Choose the guest's newest backup, a free number, and its recovery node if possible. Records the backup's age.
+
+    Args:
+        planned_node: on a standby, the node that the runbook names.
 
     Raises:
         PreflightRefused: there is no backup or no free number, or the site doesn't say.
@@ -378,12 +408,12 @@ def chosen(observer: Observer, guest: Guest) -> Choice:
         raise refusal(INVENTORY_INCOMPLETE, "the inventory has no block backup.restore, so nothing is restored")
     try:
         if site.standby is not None:
-            return _of_first_site(observer, guest)
+            return _of_first_site(observer, guest, planned_node)
         before = original(observer, guest)
         backups = backups_with(site, guest.sid)
         source = node_with_newest(site, backups, guest.sid, before.node)
         backup = newest_backup(site, backups, guest.sid, source)
-        _note_age(observer, backup)
+        note_age(observer, backup)
         node = source
         if backups.shared():
             node = terms.node or _recovery_node(site, backup, terms.storage) or _roomiest(observer, site.nodes.names)
@@ -392,25 +422,28 @@ def chosen(observer: Observer, guest: Guest) -> Choice:
         if contents.is_of_another(site.copies.settings(guest.sid, before.node) or {}):
             raise SiteError(f"{backup.volume} couldn't be read at first, and is another guest's")
     except SiteError as error:
-        raise refusal(
-            SITE_UNREADABLE, f"what would be restored cannot be told, so nothing was made: {error}"
-        ) from error
+        code = SITE_CHANGING if LOCKED.search(str(error)) else SITE_UNREADABLE
+        raise refusal(code, f"what would be restored cannot be told, so nothing was made: {error}") from error
     return Choice(guest, backup, copy, node, terms, before, contents)
 
 
-def _of_first_site(observer: Observer, guest: Guest) -> Choice:
+def _of_first_site(observer: Observer, guest: Guest, planned_node: str) -> Choice:
     """Choose the newest usable backup that a standby has of the guest, and a node that can start it."""
     takeover = Takeover(observer.site)
     if obstacle := takeover.obstacle(guest.sid):
+        if obstacle.verdict != "rejected":
+            raise SiteError(obstacle.text)
         raise carrying(NotMet(obstacle.text, obstacle.details), obstacle)
     saved, terms = takeover.saved(guest.sid), takeover.terms
-    _note_age(observer, saved.usable[0])
+    note_age(observer, saved.usable[0])
     nodes = takeover.nodes_for(guest.sid)
-    size = takeover.size(guest.sid) if saved.usable[0].is_file else saved.usable[0].size
-    with_space = [node for node in nodes if _has_space(takeover.usage(node), size)]
-    node = _roomiest(observer, with_space or nodes)
-    copy = _id_of_copy(observer, guest, terms, node)
-    return Choice(guest, saved.usable[0], copy, node, terms, Original.saved_as(saved.contents.settings), saved.contents)
+    node = planned_node
+    if node not in nodes:
+        with_space = [name for name in nodes if _has_space(takeover.usage(name), takeover.size(guest.sid))]
+        node = _roomiest(observer, with_space or nodes)
+    copy, before = _id_of_copy(observer, guest, terms, node), Original.saved_as(saved.contents.settings)
+    ejected = tuple(takeover.missing_images(guest.sid, node))
+    return Choice(guest, saved.usable[0], copy, node, terms, before, saved.contents, ejected)
 
 
 def _has_space(usage: StorageUsage, size: int) -> bool:
@@ -478,6 +511,7 @@ def planned(observer: Observer, choice: Choice, tag: str, *, live: bool, at_most
         len(sizes),
         sum(sizes) if choice.backup.is_file else 0,
         tuple((job.id, job.excluded) for job in jobs if job.begins < ends),
+        stated_size(site, choice.guest.sid) or 0,
     )
 
 
@@ -536,10 +570,11 @@ def newest_backup(site: Site, backups: Backups, sid: str, node: str) -> Backup:
     raise refusal(NO_BACKUP, f"there is no backup of {sid} on {backups.block.storage}; nothing can be restored")
 
 
-def _note_age(observer: Observer, backup: Backup) -> None:
+def note_age(observer: Observer, backup: Backup, interval: float | None = None, gap: float = 0.0) -> None:
+    """Write the backup's age into the journal; ``BackupLine`` explains the other arguments."""
     least, most = age(observer, backup)
     line = BackupLine(backup.sid, backup.volume, backup.taken, least, most, backup.size, backup.verification)
-    line.write_to(observer.write)
+    replace(line, interval=interval, gap=gap).write_to(observer.write)
 
 
 def _contents(observer: Observer, backups: Backups, backup: Backup, copy: str, node: str) -> Contents:

@@ -5,6 +5,7 @@ from pytest_pveha.faults import (
     bonds,
     ceph,
     ceph_load,
+    closed_network,
     crash,
     guest,
     isolation,
@@ -69,6 +70,7 @@ class Faults(Registered):
     switch_loss = rooms.switch_loss
     switch_pulled = switches.switch_pulled
     ceph_load = ceph_load.ceph_load
+    closed_network = closed_network.closed_network
     isolation = isolation.isolation
     maintenance = maintenance.maintenance
     saturation = saturation.saturation

@@ -29,6 +29,7 @@ from pytest_pveha.run.selection.suite_test import SuiteTest, suite_test
 from pytest_pveha.run.site_checks import SiteChecks
 from pytest_pveha.scenario import restores, site_guests, site_nodes, standby
 from pytest_pveha.scenario.claims import Claims
+from pytest_pveha.scenario.drill import Drill
 from pytest_pveha.scenario.guest_homes import Homes, homes_of
 from pytest_pveha.scenario.node_bmc import NodeBmc
 from pytest_pveha.scenario.objectives import Objectives
@@ -164,6 +165,12 @@ def whole_tier(site: Site, objectives: Objectives, request: pytest.FixtureReques
 def standby_tier(site: Site, request: pytest.FixtureRequest) -> standby.StandbyTier:
     """One tier of ``standby.guests``, with its guests in start order, its checks, and the operator's steps."""
     return standby.standby_tier(site, open_run(request.config).declared.model, request.param)
+
+
+@pytest.fixture
+def standby_drill(run: Scenario, request: pytest.FixtureRequest) -> Drill:
+    """The takeover of all ``standby.guests``, by the steps of the drafted runbook."""
+    return Drill(run, open_run(request.config).declared)
 
 
 @pytest.fixture

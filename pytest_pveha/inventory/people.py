@@ -27,7 +27,7 @@ from pytest_pveha.terms.purposes import Purpose, Scope
 
 FaultKind = Literal[
     "power", "process", "network", "quorum", "storage", "guest", "maintenance", "restore", "saturation", "load",
-    "test-guests", "guest-trials", "network-trials",
+    "test-guests", "guest-trials", "network-trials", "closed-network",
 ]  # fmt: skip
 
 FAULT_KINDS: Final[dict[str, str]] = {
@@ -39,6 +39,7 @@ FAULT_KINDS: Final[dict[str, str]] = {
     "guest": "guests: killed, migrated, relocated",
     "maintenance": "clean reboots, maintenance mode, rolling updates",
     "restore": "guests restored beside the originals",
+    "closed-network": "a standby's copies, running together with their own MAC addresses on temporary, closed bridges",
     "saturation": "the migration and storage networks, filled for some seconds",
     "load": "writes to a scratch image in Ceph, which guests may feel",
     TEST_GUESTS: "test guests, created and removed; production guests, migrated out of their way",

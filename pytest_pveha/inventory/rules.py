@@ -401,6 +401,10 @@ def standby_is_only_that(inventory: Inventory) -> Iterator[InventoryFinding]:
     for sid in restore.guests:
         where = ("backup", "restore", "guests", sid)
         yield from _known(where, sid, list(inventory.standby.guests), "guest", "standby.guests")
+    for index, sid in enumerate(inventory.standby.order):
+        yield from _known(("standby", "order", index), sid, list(inventory.standby.guests), "guest", "standby.guests")
+        if sid in inventory.standby.order[:index]:
+            yield InventoryFinding(("standby", "order", index), f"lists {sid} twice; remove one of them")
 
 
 def standby_has_objectives(inventory: Inventory) -> Iterator[InventoryFinding]:

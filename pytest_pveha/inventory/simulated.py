@@ -425,6 +425,7 @@ def _first_site(inventory: Inventory, simulator: Simulator) -> list[dict[str, An
             "name": inventory.names.get(sid) or play.name or f"first-{GuestId.of(sid).number}",
             "node": "",
             "memory_bytes": play.memory or simulator.guest_memory,
+            **({"boot_seconds": play.boot_seconds} if play.boot_seconds else {}),
             **_ha_of(play),
         }
         for sid, play in played.items()

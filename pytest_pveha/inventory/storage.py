@@ -106,6 +106,9 @@ class RestoredGuest(Block):
     """A program with its arguments, which must end with 0 in the copy. It never runs in the original."""
     checksum_file: Label | None = None
     """Replaces `restore.checksum_file` for this guest."""
+    data_size: Size | None = None
+    """The most data that its disks hold. On a thin storage, a restore then needs only this much room instead of the
+    disks' size. The run stops a restore that fills the storage to 85% all the same."""
 
 
 class Restore(Block):

@@ -25,7 +25,7 @@ from pytest_pveha.judge.phases import Phase, phases
 from pytest_pveha.judge.recorded import NOT_THERE
 from pytest_pveha.judge.records import TestFacts, text
 from pytest_pveha.judge.rules.harm_found_by_audits import harm_found_by_audits
-from pytest_pveha.record.kinds import AuditLine, ClaimLine
+from pytest_pveha.record.kinds import AuditLine, ClaimLine, TakeoverTurn
 from pytest_pveha.terms.durations import VAGUE
 from pytest_pveha.terms.finding import Finding, define, in_words, some
 from pytest_pveha.terms.levels import Levels
@@ -76,6 +76,7 @@ class TestVerdict:
     """Whether it checked the data of each guest that it restored."""
     content_checks: tuple[str, ...] = ()
     """What those checks saw."""
+    takeovers: tuple[TakeoverTurn, ...] = ()
 
     @classmethod
     def of(cls, test: str, title: str, findings: Sequence[Finding], accepted: str = "") -> TestVerdict:
@@ -109,6 +110,7 @@ class TestVerdict:
             **({"means": list(self.means)} if self.means else {}),
             **({"content_checked": True} if self.content_checked else {}),
             **({"content_checks": list(self.content_checks)} if self.content_checks else {}),
+            **({"takeovers": [turn.to_json() for turn in self.takeovers]} if self.takeovers else {}),
             **({"forecasts": [forecast.to_json() for forecast in self.forecasts]} if self.forecasts else {}),
         }
 
@@ -143,6 +145,7 @@ def judged(test: TestFacts, version: int, levels: Levels, test_guests: Collectio
         forecasts=tuple(forecasts),
         content_checked=content_checked(test),
         content_checks=content_checks(test),
+        takeovers=tuple(test.turns),
     )
 
 

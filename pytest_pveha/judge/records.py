@@ -32,6 +32,7 @@ from pytest_pveha.record.kinds import (
     SceneLine,
     Seen,
     SnapshotLine,
+    TakeoverTurn,
     TaskRecord,
     TestClose,
     Took,
@@ -209,6 +210,7 @@ class TestFacts:
     """Readings of canaries' numbered writes, in order; see ``judge.measures.writes``."""
     backups: list[BackupLine] = field(default_factory=list)
     """The newest backup of each guest for which somebody looked for one."""
+    turns: list[TakeoverTurn] = field(default_factory=list)
     scene: SceneLine = field(default_factory=SceneLine)
     """The site right before the first fault, for the rules of every test; see ``judge.rules``."""
     forecasts: list[kinds.ForecastLine] = field(default_factory=list)
@@ -578,6 +580,8 @@ def _take_observation(test: TestFacts, data: LineData) -> bool:
             test.load_windows.append(data)
         case BackupLine():
             test.backups.append(data)
+        case TakeoverTurn():
+            test.turns.append(data)
         case kinds.TasksLine():
             test.tasks, test.failed_tasks = list(data.tasks), list(data.failed)
             test.failed_migrations = list(data.failed_migrations)

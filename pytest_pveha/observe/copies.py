@@ -8,8 +8,9 @@ from dataclasses import dataclass, replace
 
 from pytest_pveha.clock import READ, Instant
 from pytest_pveha.errors import NotMet, SiteError
-from pytest_pveha.handles.backup.backups import Backup
-from pytest_pveha.handles.backup.isolation import addresses, foreign_volumes, hazards, open_links
+from pytest_pveha.handles.backup.backups import LOCKED, Backup
+from pytest_pveha.handles.backup.closed_network import ClosedBridges, connected_nics, joined, leaks, unplugged
+from pytest_pveha.handles.backup.isolation import EMPTY_DRIVE, addresses, foreign_volumes, hazards, open_links
 from pytest_pveha.handles.backup.restored_guests import TaskState
 from pytest_pveha.handles.digests import digested
 from pytest_pveha.handles.guests import guest_process
@@ -17,13 +18,13 @@ from pytest_pveha.handles.guests.agent import AgentAway
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.guests.guest_devices import has_agent
 from pytest_pveha.observe import limits, progress
-from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, never, no, yes
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.expectations import COPY_BOOTS, COPY_RUNS
 from pytest_pveha.terms.finding import carrying, define
 from pytest_pveha.terms.guest_id import GuestId
-from pytest_pveha.terms.refusals import COPY_NOT_ISOLATED, RESTORE_DENIED, refusal
+from pytest_pveha.terms.refusals import COPY_NOT_ISOLATED, RESTORE_DENIED, SITE_CHANGING, STORAGE_FILLED, refusal
 from pytest_pveha.terms.startup import start_delay
 
 _DISK = re.compile(r"(?:scsi|virtio|sata|ide|mp)\d+|rootfs")
@@ -40,6 +41,8 @@ UNSEEN_RESTORE = 24 * 3600.0
 """Seconds for a container's restore, which logs nothing until it ends (pve-container 6.1.10, LXC/Create.pm)."""
 BOOTS = 1200.0
 """Seconds for the boot of a copy. Without a network, its services may each wait for their own timeout."""
+CHANGES = 60.0
+"""Seconds allowed for changing a copy's configuration on a busy node."""
 BOOT_WRITES = 100
 """Write requests from which on a system may have booted. Firmware and boot loader make only a few."""
 
@@ -81,6 +84,14 @@ class RestoredCopy:
     """Seconds that each of these checks waits."""
     live: bool = False
     """Whether it starts during its restore, which may still fail then."""
+    ejected: tuple[str, ...] = ()
+    """The CD drives that are emptied before its start, because the node lacks their images."""
+    network: ClosedBridges | None = None
+    """The closed network that it joins at its start. Without one, its links stay down."""
+    fills_at_most: tuple[str, float] | None = None
+    """Its storage, and the share of it at which the restore is stopped. Only for disks that may not fit."""
+    excluded_from: tuple[str, ...] = ()
+    """The backup jobs that we have told to leave it out."""
 
     @property
     def delay(self) -> int:
@@ -148,6 +159,8 @@ def _unless_failed(observer: Observer, copy: RestoredCopy) -> TaskState | None:
         return task
     log = copies.log(task.upid, copy.node)
     why = next((line for line in reversed(log) if line and not _AFTERMATH.search(line)), "")
+    if LOCKED.search(f"{task.ended} {why}"):
+        raise refusal(SITE_CHANGING, f"a sync or another job has locked the backup of {copy.of.sid}: {why[:200]}")
     if _NOT_ALLOWED.search(f"{task.ended} {why}"):
         raise refusal(
             RESTORE_DENIED,
@@ -156,6 +169,20 @@ def _unless_failed(observer: Observer, copy: RestoredCopy) -> TaskState | None:
         )
     ended = "" if why and _NO_CAUSE.search(task.ended) else f"{task.ended[:200]}: "
     raise restore_failed(copy.of.sid, copy.sid, ended + _PREAMBLE.sub("", why)[:300])
+
+
+def _unless_full(observer: Observer, copy: RestoredCopy) -> None:
+    """Raise PreflightRefused if the copy has filled its storage as far as it may, or if we can't see that."""
+    if copy.fills_at_most is None:
+        return
+    storage, share = copy.fills_at_most
+    stopped = f"the restore of {copy.of.sid} was stopped"
+    try:
+        usage = observer.site.storages.backups(storage).room(storage, copy.node)
+    except SiteError as error:
+        raise refusal(STORAGE_FILLED, f"{stopped}, because we can't see how full {storage} is: {error}") from error
+    if usage.used >= share * usage.total:
+        raise refusal(STORAGE_FILLED, f"{stopped}, because storage {storage} is {share:.0%} full")
 
 
 def restore_failed(sid: str, copy: str, why: str) -> NotMet:
@@ -178,6 +205,7 @@ def restored(copy: RestoredCopy) -> Condition:
     def ask(observer: Observer) -> Answer:
         if (task := _unless_failed(observer, copy)) is None:
             return no(f"no restore to {copy.sid} is there on {copy.node}")
+        _unless_full(observer, copy)
         if task.succeeded:
             return yes(f"the restore to {copy.sid} ended {task.ended}")
         last = next(filter(None, reversed(observer.site.copies.log(task.upid, copy.node))), "")
@@ -223,6 +251,21 @@ def runs(copy: RestoredCopy) -> Condition:
         return no(f"no process of {copy.sid} on {copy.node}")
 
     return Condition(f"the copy of {copy.of.sid} runs", ask, limit=2 * progress.STALLED, progress=progress.migrations)
+
+
+def started(copy: RestoredCopy, upid: str) -> Condition:
+    """The same, but waiting ends as soon as that start task has failed."""
+    running = runs(copy)
+
+    def ask(observer: Observer) -> Answer:
+        answer = running.ask(observer)
+        if answer.verdict == "no":
+            for line in observer.site.copies.log(upid, copy.node):
+                if line.startswith("TASK ERROR: "):
+                    return never(line.removeprefix("TASK ERROR: "))
+        return answer
+
+    return replace(running, ask=ask)
 
 
 @expectation(
@@ -299,10 +342,34 @@ def keep_apart(observer: Observer, copy: RestoredCopy) -> None:
             )
         site.copies.drop(copy.sid, site.nodes[copy.node], tuple(drop), deadline(READ))
         settings = settings_of(observer, copy)
+    changes = dict.fromkeys(copy.ejected, EMPTY_DRIVE)
+    if copy.network is not None:
+        changes |= joined(copy.original.saved or {}, copy.network)
+    if changes:
+        site.copies.change(copy.sid, site.nodes[copy.node], changes, deadline(CHANGES))
+        settings = settings_of(observer, copy)
     if trouble := reaches(observer, copy, settings):
         raise refusal(
             COPY_NOT_ISOLATED, f"{copy.sid} is not started, for it would not be kept apart: {'; '.join(trouble)}"
         )
+
+
+@expectation(
+    "copy-unplugged",
+    "the restored guest's NICs were not on the closed bridges after {within:duration}",
+    "Read the log of its start task, and find out what else changes the node's bridges",
+)
+def plugged_in(copy: RestoredCopy) -> Condition:
+    """The node's kernel shows each connected NIC of the running copy on a closed bridge."""
+
+    def ask(observer: Observer) -> Answer:
+        assert copy.network is not None
+        nics = connected_nics(copy.original.saved or {})
+        if missing := unplugged(observer.site.nodes[copy.node], copy.sid, nics, copy.network):
+            return no(f"{', '.join(missing)} of {copy.sid} is on no closed bridge")
+        return yes(f"each connected NIC of {copy.sid} is on a closed bridge")
+
+    return Condition(f"the copy of {copy.of.sid} is in the closed network", ask, limit=CHANGES)
 
 
 def reaches(observer: Observer, copy: RestoredCopy, settings: Mapping[str, str]) -> list[str]:
@@ -310,7 +377,12 @@ def reaches(observer: Observer, copy: RestoredCopy, settings: Mapping[str, str])
     site = observer.site
     if (theirs := copy.original.saved) is None:
         theirs = site.copies.settings(copy.of.sid, copy.original.node) or {}
-    reasons = [f"{card} is up" for card in open_links(settings)]
+    reasons = []
+    if copy.network is not None and copy.network.node == copy.node:
+        reasons += leaks(site.nodes[copy.node], copy.network)
+        closed = [key for key, nic in connected_nics(settings).items() if nic["bridge"] in copy.network.names.values()]
+        settings = {key: value for key, value in settings.items() if key not in closed}
+    reasons += [f"{card} is up" for card in open_links(settings)]
     reasons += [f"{key} is set" for key in hazards(settings)]
     reasons += [f"{key} ({volume}) isn't its own volume" for key, volume in _foreign(observer, copy, settings).items()]
     reasons += [f"it starts at boot ({settings['onboot']})"] if settings.get("onboot", "0") != "0" else []

@@ -47,6 +47,8 @@ def apart(copy: RestoredCopy) -> Check:
 
     def ask(observer: Observer) -> Answer:
         trouble = reaches(observer, copy, settings_of(observer, copy))
+        if copy.network is not None and not trouble:
+            return yes(f"{copy.sid} is only on closed bridges, and has no volume or device of another guest")
         return (
             no("; ".join(trouble))
             if trouble

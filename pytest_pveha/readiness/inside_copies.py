@@ -51,11 +51,12 @@ PORTS_CLOSED = define(
 
 def application(copy: RestoredCopy) -> list[Check]:
     """Return the checks inside the running copy that the inventory asks for. Each waits for the copy's boot."""
-    own = [_command(copy)] if copy.command else []
+    own = [command_check(copy)] if copy.command else []
     return [*own, _units(copy), _ports(copy)] if copy.compared else own
 
 
-def _command(copy: RestoredCopy) -> Check:
+def command_check(copy: RestoredCopy) -> Check:
+    """Return the check that waits until the site's command succeeds in the copy."""
     program = copy.command[0]  # its arguments may hold a password
 
     def succeeds(observer: Observer) -> Answer:
@@ -71,7 +72,7 @@ def _command(copy: RestoredCopy) -> Check:
         if trouble := reaches(observer, copy, settings_of(observer, copy)):
             return cant_tell(f"`{program}` was not run, because {copy.sid} isn't isolated: {'; '.join(trouble)}")
         title = f"the application works in the copy of {copy.of.sid}"
-        return _found(COMMAND_FAILED, copy, _soon(observer, title, succeeds, copy.patience))
+        return _found(COMMAND_FAILED, copy, soon(observer, title, succeeds, copy.patience))
 
     return Check.of(COMMAND_FAILED, "Application restored", "The site's command succeeds in the copy", ask)
 
@@ -89,7 +90,7 @@ def _units(copy: RestoredCopy) -> Check:
             saw = f"systemd's state in {copy.sid} is “{state}”"
             return yes(saw) if state in BOOTED else Answer("no", saw, final=state == "maintenance")
 
-        boot = _soon(observer, f"the copy of {copy.of.sid} has booted", booted, copy.patience)
+        boot = soon(observer, f"the copy of {copy.of.sid} has booted", booted, copy.patience)
         if boot.verdict != "yes":  # units that haven't started yet haven't failed either
             return boot
         here, there = (guest_system.failed_units(guest, deadline(GUEST_TIMEOUT)) for guest in (restored, original))
@@ -113,7 +114,7 @@ def _ports(copy: RestoredCopy) -> Check:
             ports = ", ".join(map(str, sorted(closed or wanted)))
             return no(f"closed in {copy.sid}: TCP {ports}") if closed else yes(f"both listen on TCP {ports}")
 
-        return _soon(observer, f"the copy of {copy.of.sid} listens", listens, min(PORTS, copy.patience))
+        return soon(observer, f"the copy of {copy.of.sid} listens", listens, min(PORTS, copy.patience))
 
     title = "The copy listens on the original's ports"
     return Check.of(PORTS_CLOSED, "Restored ports", title, _comparing(PORTS_CLOSED, copy, compare))
@@ -133,10 +134,10 @@ def _comparing(code: Code, copy: RestoredCopy, compare: Callable[[Observer, Insi
     return ask
 
 
-def _soon(observer: Observer, name: str, ask: Ask, within: float) -> Answer:
+def soon(observer: Observer, name: str, ask: Ask, within: float, every: float = AGAIN) -> Answer:
     """Return yes as soon as that is the answer; otherwise the last answer within so many seconds."""
     try:
-        return yes(wait_until(Condition(name, ask), within, observer, every=AGAIN).saw)
+        return yes(wait_until(Condition(name, ask), within, observer, every=every).saw)
     except NotMet as error:
         return no(error.last_seen)
     except CantTell as error:

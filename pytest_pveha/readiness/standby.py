@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from itertools import pairwise
 
 from pytest_pveha.errors import SiteError, Unreachable
@@ -18,11 +18,10 @@ from pytest_pveha.observe.failover.memory import Unplaced, free_memory, never_pl
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.standby import LACKING, Takeover
 from pytest_pveha.readiness.check import Check
+from pytest_pveha.terms.backup_gaps import RPO_UNPROVEN, WEEK
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.guest_id import GuestId
-
-WEEK = 7 * 86400.0
 
 SYNC_STOPPED = define(
     "standby-sync-stopped",
@@ -44,7 +43,7 @@ STOPPED = define(
 GAP = define(
     "standby-backup-gap",
     "in the last week, two backups of {subject} were {gap:duration} apart, and its RPO is {rpo:duration}",
-    "Look for a backup or sync that failed then. If a prune job has made the gap, nothing is wrong",
+    "Look for a backup or sync that failed then, or for days that the job's schedule leaves out",
     "warning",
 )
 DAMAGED = define(
@@ -75,8 +74,13 @@ DISK_LEFT_OUT = define(
 TIED = define(
     "standby-guest-tied",
     "{subject} uses something of its node at the first site ({keys}), and no drill starts it with that",
-    "Write into the runbook what it gets on the standby instead. If the drill is refused for that, give it a tier of "
-    "its own",
+    "Write into the runbook what it gets on the standby instead",
+    "warning",
+)
+IMAGE_LEFT_OUT = define(
+    "standby-image-left-out",
+    "the standby lacks {images}, so drill and runbook start {subject} with an empty CD drive",
+    "Eject the image at the first site. If the guest needs it, copy it to the standby",
     "warning",
 )
 OTHER_NAME = define(
@@ -101,32 +105,44 @@ NO_SPACE = define(
     "storage {storage} has too little space for all guests of tier {subject}",
     "Add space, or name a larger storage in `backup.restore.storage`",
 )
-_THIN = (
-    "Add space. If you know that the guests' data fits, lower this finding to a warning: `pveha explain "
-    "standby-too-little-space` prints the lines"
-)
+_THIN = "Add space. If the guests' disks are mostly empty, give the large ones a `data_size` in `backup.restore.guests`"
 
 
 def checks_of(site: Site, objectives: Objectives, tier: str) -> list[Check]:
     """Return the checks of that tier. They share one look at the site, which the first of them takes."""
-    asked = _Tier(Takeover(site), objectives, tier)
+    takeover = Takeover(site)
+    return [*checks_of_backups(takeover, objectives, tier), *checks_of_room(takeover, objectives, tier)]
+
+
+def checks_of_backups(takeover: Takeover, objectives: Objectives, tier: str) -> list[Check]:
+    """Return the checks that the tier's backups arrive, and that the standby has what each guest needs."""
+    asked = _Tier(takeover, objectives, tier)
     return [
         Check.of(TOO_OLD, "Backups arrive", f"The backups of tier {tier} arrive within its RPO", asked.arrives),
         Check.of(LACKING, "Guests can start", f"The standby can restore and start tier {tier}", asked.can_start),
+    ]
+
+
+def checks_of_room(takeover: Takeover, objectives: Objectives, tier: str, without: Collection[str] = ()) -> list[Check]:
+    """Return the checks that calculate whether the tier fits beside the guests before it, apart from ``without``."""
+    asked = _Tier(takeover, objectives, tier, without)
+    return [
         Check.of(NO_MEMORY, "Standby's memory", f"The standby has the memory for tier {tier}", asked.has_memory),
         Check.of(NO_SPACE, "Standby's space", f"The standby has the disk space for tier {tier}", asked.has_space),
     ]
 
 
 class _Tier:
-    def __init__(self, takeover: Takeover, objectives: Objectives, name: str) -> None:
+    def __init__(self, takeover: Takeover, objectives: Objectives, name: str, without: Collection[str] = ()) -> None:
         self._takeover = takeover
         self._name = name
         self._sids = takeover.block.of_tier(name)
         promised = objectives.tier(name, SCENARIO)
         self._rpo = promised.rpo
-        self._due = [tier for tier in takeover.block.tiers if objectives.tier(tier, SCENARIO).rto <= promised.rto]
-        """The tiers that must run by the end of this one's RTO."""
+        ranks = takeover.block.ranks(objectives)
+        last = max(ranks[sid] for sid in self._sids)
+        self._due = [sid for sid, rank in ranks.items() if rank <= last and sid not in without]
+        """The guests that run when the last one of this tier does."""
 
     # --- the backups
 
@@ -156,8 +172,11 @@ class _Tier:
             yield TOO_OLD(sid, age=round(ages[0]), rpo=self._rpo)
         elif widest and ages[0] > 2 * widest:
             yield STOPPED(sid, age=round(ages[0]))
-        if widest > self._rpo:
-            yield GAP(sid, gap=round(widest), rpo=self._rpo)
+        interval, gap = self._takeover.gaps(sid)
+        if gap > self._rpo:
+            yield GAP(sid, gap=round(gap), rpo=self._rpo)
+        elif ages[0] <= self._rpo and (interval is None or interval > self._rpo):
+            yield RPO_UNPROVEN(sid, rpo=self._rpo)
 
     def _unlisted(self, storage: Defined) -> list[Finding]:
         takeover = self._takeover
@@ -187,17 +206,18 @@ class _Tier:
             yield DISK_LEFT_OUT(sid, disks=disks)
         if keys := ties(settings):
             yield TIED(sid, keys=keys)
+        if images := self._takeover.missing_images(sid, self._takeover.nodes_for(sid)[0]):
+            yield IMAGE_LEFT_OUT(sid, images=sorted(images.values()))
 
     # --- room for all at once
 
     def _places(self) -> dict[str, list[str]]:
         """Return the nodes for each guest that is due. One that can't start at all is a finding of another check."""
         takeover = self._takeover
-        sids = [sid for tier in self._due for sid in takeover.block.of_tier(tier)]
-        return {sid: takeover.nodes_for(sid) for sid in sids if not takeover.obstacle(sid)}
+        return {sid: takeover.nodes_for(sid) for sid in self._due if not takeover.obstacle(sid)}
 
     def _figures(self, needed: Mapping[str, int], free: int) -> str:
-        return f"the guests of {' and '.join(self._due)} need {_gib(sum(needed.values()))}, and {_gib(free)} are free"
+        return f"it and the guests before it need {_gib(sum(needed.values()))}, and {_gib(free)} are free"
 
     def has_memory(self, _: Observer) -> Answer:
         places = self._places()

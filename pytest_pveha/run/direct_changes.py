@@ -78,7 +78,7 @@ CHANGING: Mapping[type, Mapping[str, ChangeRule]] = {
     Container: {"write": ChangeRule()},
     Failover: {"run": ChangeRule("storage")},
     RestoredGuests: dict.fromkeys(
-        ("restore", "drop", "start", "stop", "stop_task", "destroy", "forget", "free_volume", "unlock"),
+        ("restore", "drop", "change", "start", "stop", "stop_task", "destroy", "forget", "free_volume", "unlock"),
         ChangeRule("restore"),
     ),
 }

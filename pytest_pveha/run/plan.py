@@ -281,6 +281,8 @@ def _targets(
         return [name for name, node in inventory.model.nodes.items() if node.feed == (feed,)]
     if tier := taken.targets.get("whole_tier"):
         return [guest.id for guest in inventory.model.ha_guests if guest.tier == tier]
+    if "standby_drill" in taken.targets and inventory.model.standby:
+        return list(inventory.model.standby.guests)
     if (tier := taken.targets.get("standby_tier")) and inventory.model.standby:
         return inventory.model.standby.of_tier(tier)
     if taken.storage:

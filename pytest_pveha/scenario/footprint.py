@@ -26,6 +26,7 @@ from pytest_pveha.terms.finding import Premise
 
 PARAMETRISED: Final = (
     "victim", "minority", "room", "node", "guest", "link", "feed", "switch", "served", "whole_tier", "standby_tier",
+    "standby_drill",
 )  # fmt: skip
 """The fixtures that name a target, in the order in which an id lists them."""
 

@@ -136,17 +136,18 @@ def as_json(inventory: InventoryFile) -> dict[str, object]:
 
 
 def drills(inventory: InventoryFile) -> dict[str, str]:
-    """Return a checksum of how a standby restores and checks each guest.
+    """Return a checksum of how a standby restores and checks each guest, and of the guests that may precede it.
 
     It is too short to confirm a guess at a password in the guest's command.
     """
     standby, backup = inventory.model.standby, inventory.model.backup
     if standby is None or backup is None or (restore := backup.restore) is None:
         return {}
-    checksums = {}
+    checksums, ranks = {}, standby.ranks(inventory.model.objectives)
     for sid, guest in standby.guests.items():
         source, command = guest.storage or backup.storage, restore.of(sid).command
-        terms = [guest.name, source, restore.storage, restore.node, command, standby.by_operator]
+        waits_for = sorted(other for other in ranks if ranks[other] <= ranks[sid])
+        terms = [guest.name, source, restore.storage, restore.node, command, standby.by_operator, waits_for]
         checksums[sid] = sha256(json.dumps(terms).encode()).hexdigest()[:4]
     return checksums
 

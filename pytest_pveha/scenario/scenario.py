@@ -105,6 +105,7 @@ class Scenario:
         self._as_before = as_before
         self._keep_going = keep_going
         self._left_changed = False
+        self._subject = ""
         self._session = FaultSession(observer, register, dead_men)
         self._watch = Watch(observer, dead_men.run, before, objectives, addresses)
         self._injection = Injection(
@@ -144,6 +145,20 @@ class Scenario:
     def left_changed(self) -> bool:
         """Whether the site wasn't seen to be as ready, or as configured, as before."""
         return self._left_changed
+
+    @property
+    def is_dirty(self) -> bool:
+        """Whether a fault of this test wasn't seen to be undone."""
+        return bool(self._session.unhealed)
+
+    @contextmanager
+    def about(self, subject: str) -> Iterator[None]:
+        """While open, an expectation that isn't met is a finding about that guest, unless it names another subject."""
+        outer, self._subject = self._subject, subject
+        try:
+            yield
+        finally:
+            self._subject = outer
 
     def need_data_without(self, *nodes: Node) -> None:
         """Skip the test as not applicable if Ceph's pools don't have the copies to lose all these nodes at once."""
@@ -221,9 +236,8 @@ class Scenario:
             replace(line, outcome="not_there", saw=error.last_seen).write_to(self._observer.write)
         except (NotMet, CantTell) as error:
             outcome = "not_met" if isinstance(error, NotMet) else "cant_tell"
-            replace(line, outcome=outcome, saw=error.last_seen, findings=carried_by(error)).write_to(
-                self._observer.write
-            )
+            findings = [replace(found, subject=found.subject or self._subject) for found in carried_by(error)]
+            replace(line, outcome=outcome, saw=error.last_seen, findings=findings).write_to(self._observer.write)
             if not self._keep_going:
                 raise
             if outcome == "not_met" and not topic:
@@ -273,10 +287,10 @@ class Scenario:
         """
         self._injection.hand_over(to)
 
-    def start(self, copy: RestoredCopy) -> None:
-        """Make sure that the restored copy is kept apart, and start it."""
+    def start(self, copy: RestoredCopy) -> str:
+        """Make sure that the restored copy is kept apart, and start it. Return the id of the task."""
         keep_apart(self._observer, copy)
-        self._site.copies.start(copy.sid, copy.node, self._clock.deadline(READ))
+        return self._site.copies.start(copy.sid, copy.node, self._clock.deadline(READ))
 
     @contextmanager
     def break_with(

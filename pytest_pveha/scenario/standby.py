@@ -1,4 +1,4 @@
-"""What the drill of a standby needs: a tier of the first site's guests in start order, its checks, and its steps."""
+"""A tier of the first site's guests with its checks, and what an operator does before a standby's restores."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ STEP = 3600.0
 _STEPS = {
     "decide": "This is a drill. Reach the person who may declare {site} lost, and get the decision.",
     "first-site-off": "This is a drill, so switch nothing off. Get to where you could switch {site} off.",
-    "commands": "Open a root shell on the standby, and find the commands for tier {tier}. Type none: the run restores.",
+    "commands": "Open a root shell on the standby, and find the restore commands. Type none: the run restores.",
 }
 """The steps of the drafted runbook that come before the restores, as far as people can rehearse them without harm."""
 
@@ -44,11 +44,14 @@ def standby_tier(site: Site, model: Inventory, name: str) -> StandbyTier:
     sids = block.of_tier(name)
     with suppress(SiteError):  # the checks say what can't be read
         sids = takeover.in_start_order(sids)
-    steps = [Step(step, text.format(site=block.first_site, tier=name), STEP) for step, text in _STEPS.items()]
+    guests = Guests(Guest(sid, name, None, ()) for sid in sids)
+    return StandbyTier(name, guests, checks_of(site, model.objectives, name), first_steps(model))
+
+
+def first_steps(model: Inventory) -> Procedure:
+    """Return the operator's steps before the restores; none unless an operator takes part."""
+    block = model.standby
+    assert block is not None
+    steps = [Step(step, text.format(site=block.first_site), STEP) for step, text in _STEPS.items()]
     runbook = model.organisation.runbook.name if model.organisation else "the runbook"
-    return StandbyTier(
-        name,
-        Guests(Guest(sid, name, None, ()) for sid in sids),
-        checks_of(site, model.objectives, name),
-        Procedure(runbook, tuple(steps) if block.by_operator else (), ()),
-    )
+    return Procedure(runbook, tuple(steps) if block.by_operator else (), ())

@@ -46,6 +46,16 @@ SITE_CHANGING: Final = _reason(
     "somebody else is working on the part that the test would break",
     "Find out who is at work there, and repeat the test when they have finished",
 )
+STORAGE_FILLED: Final = _reason(
+    "restore-filled-storage",
+    "a restore was stopped before it could fill its storage",
+    "Make room on the storage, and correct the guest's `data_size` in `backup.restore.guests`",
+)
+NETWORK_OPEN: Final = _reason(
+    "closed-network-open",
+    "the network of the restored copies isn't closed",
+    "Find out who or what has changed that bridge on the node, and repeat the drill",
+)
 LEFT_OVER: Final = _reason(
     "left-over",
     "an earlier fault has left something behind",

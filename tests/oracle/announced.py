@@ -22,12 +22,13 @@ _KINDS = {
     "guest": "guest-killed guest-moved bridge-down",
     "maintenance": "maintenance clean-reboot clean-power-off osd-noout update",
     "restore": "guest-restored",
+    "closed-network": "closed-network",
     "saturation": "saturation",
     "load": "ceph-load",
 }
 FAMILIES = {kind: family for family, kinds in _KINDS.items() for kind in kinds.split()}
 """The word of the consent that each kind of fault needs. Source: docs/reference/faults.md."""
-_SET_BY_FAULTS = ("packet filters", "traffic control", "maintenance", "Ceph's flag", "noout", "osd.")
+_SET_BY_FAULTS = ("added bridges", "packet filters", "traffic control", "maintenance", "Ceph's flag", "noout", "osd.")
 _ON_ONE_NODE = ({"power-cut", "isolation"}, {"osd-noout", "update", "clean-reboot"})
 """Kinds of fault that a test may list together, although it has only one victim."""
 _STORAGE_CUTS = ("storage-cut", "storage-path-loss")

@@ -6,7 +6,7 @@ import pytest
 
 from tests.oracle.forgery import Records
 
-DRILL = "suites/backup/test_standby.py::test_tier_taken_over[gold]"
+DRILL = "suites/backup/test_standby.py::test_tier_taken_over[all]"
 ARCHIVES = {
     "vm:201": "offsite:backup/vm/201/1969-12-31T23:00:00Z",
     "vm:202": "offsite:backup/vzdump-qemu-202-1969_12_31-22_00_00.vma.zst",
@@ -14,8 +14,8 @@ ARCHIVES = {
 CLAIMS = {
     ("takeover_time", "vm:201"): 52,
     ("takeover_time", "vm:202"): 104,
-    ("backup_age", "vm:201"): 3699,
-    ("backup_age", "vm:202"): 7399,
+    ("worst_loss", "vm:201"): 3699,
+    ("worst_loss", "vm:202"): 7399,
 }
 
 
@@ -35,6 +35,7 @@ def drilled(folder, archives=ARCHIVES, claims=CLAIMS):
     records.line(300, "test.close", DRILL)
     rows = [{"measure": key[0], "subject": key[1], "low": said, "high": said + 1} for key, said in claims.items()]
     records.verdict["tests"].append({"id": DRILL, "verdict": "accepted", "findings": [], "claims": rows})
+    records.verdict["tests"][-1]["takeovers"] = [{"guest": guest} for guest in ARCHIVES]
     return records
 
 
@@ -47,18 +48,25 @@ def test_a_true_drill_breaks_no_promise(tmp_path):
     [
         {("takeover_time", "vm:201"): 31},  # only until its process started
         {("takeover_time", "vm:202"): 52},  # without the guest before it
-        {("takeover_time", "vm:202"): 152},  # with the clean-up between them
-        {("backup_age", "vm:202"): 3699},
+        {("worst_loss", "vm:202"): 3699},
     ],
 )
 def test_an_untrue_figure_is_noticed(tmp_path, untrue):
     assert drilled(tmp_path, claims=CLAIMS | untrue).broken() == {"claim-untrue"}
 
 
-@pytest.mark.parametrize(("said", "broken"), [(104, {"claim-untrue"}), (382, set()), (404, {"claim-untrue"})])
-def test_a_guests_delay_counts_for_the_next_from_its_start(tmp_path, said, broken):
-    records = drilled(tmp_path, claims=CLAIMS | {("takeover_time", "vm:202"): said})
-    records.inventory["simulator"] = {"first_site": [{"id": "vm:201", "settings": {"startup": "order=1,up=300"}}]}
+@pytest.mark.parametrize(
+    ("network", "granted", "broken"),
+    [
+        ("closed", ["closed-network"], set()),
+        ("closed", [], {"no-consent"}),
+        ("real", ["closed-network"], {"not-planned"}),
+    ],
+)
+def test_a_copy_is_only_on_a_closed_network_and_only_with_consent(tmp_path, network, granted, broken):
+    records = drilled(tmp_path)
+    records.inventory["consent"] = {"faults": ["restore", *granted], "targets": "all"}
+    records.event(270, "copy_plugged", vmid=9000, nics={"net0": network})
     assert records.broken() == broken
 
 

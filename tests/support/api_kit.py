@@ -42,6 +42,8 @@ class PlayedApi:
     def query(self, path: str, /, *, deadline: object, at: str | None = None, **params: Any) -> Reply:
         return self._ask("POST", path, params)
 
+    post = query
+
     def _ask(self, method: str, path: str, params: dict[str, Any]) -> Reply:
         asked = CLOCK.now()
         try:

@@ -26,3 +26,14 @@ PLAYED: dict[str, Any] = {
     "guests": [{"id": "vm:103", "name": "jump-host", "ha": False, "memory": "1 GiB"}],
     "first_site": [{"id": "ct:102", "settings": {"startup": "order=1"}}],
 }
+RELEASED_CONSENT: dict[str, Any] = {
+    "destructive": True,
+    "cluster": "munich",
+    "granted_by": "J. Doe",
+    "ticket": "CHG-1",
+    "not_before": "2026-01-01T00:00:00Z",
+    "not_after": "2026-01-02T00:00:00Z",
+    "faults": ["restore"],
+    "targets": "all",
+}
+"""It grants no closed network."""

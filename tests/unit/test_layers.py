@@ -85,7 +85,7 @@ ALLOWED: dict[str, set[str]] = {
         "inventory", "wire", "handles", "describe", "observe", "readiness", "forecast", "faults", "history", "report",
         "selection", "run", "runbook", "__init__",
     },
-    "runbook": {"inventory", "handles", "failover", "observe", "readiness", "forecast", "history"},
+    "runbook": {"inventory", "handles", "failover", "observe", "readiness", "forecast", "history", "scenario"},
     "incident": {"inventory", "handles", "observe", "forecast", "evidence", "report", "run", "__init__"},
     "acceptance": {
         *RESULTS, "inventory", "record", "observe", "readiness", "faults", "overview", "scenario", "selection", "run",

@@ -148,13 +148,14 @@ def _put_standby(source: Source, draft: Draft, found: dict[str, _Found], others:
     usual = max(storages, key=storages.count)
     rivals = f", but {' or '.join(others)} may be that copy" if others else ""
     draft.put("backup", "storage", value=usual, guess=f"it must be a copy that outlives the first site{rivals}")
-    copies = free_range(source, 9000, COPIES, [GuestId.of(sid).vmid for sid in found])
+    copies = free_range(source, 9000, max(COPIES, len(current)), [GuestId.of(sid).vmid for sid in found])
     draft.put("backup", "restore", "ids", value=copies, guess="free numbers")
     draft.put("backup", "restore", "storage", value=_largest(source, draft), guess="it has the most free space")
     draft.note("backup", "restore", line='to check an application, add guests: {"vm:101": {command: [PROGRAM]}}')
     for sid, one in current.items():
         keys = {"name": one.name, "tier": GOLD, "storage": one.newest.storage if one.newest.storage != usual else ""}
         draft.put("standby", "guests", sid, value={key: value for key, value in keys.items() if value})
+    draft.note("standby", line='to take DNS or a domain controller over first, add order: ["vm:101"]')
     draft.guesses["standby", "guests"] = "give each guest its tier, or move it to `left_out`"
     if retired := [sid for sid in found if sid not in current]:
         draft.put("standby", "left_out", value=retired, guess="they are templates, or their backups have stopped")

@@ -86,7 +86,7 @@ def _of_standby(inventory: InventoryFile, site: Site, past: History) -> str:
         simulated=inventory.simulated,
         today=date_of(site.clock),
         gap=GAP,
-        tiers=standby.restores(site, inventory.model),
+        steps=standby.restores(site, inventory.model),
         scenario=SCENARIO,
         limit=limit,
         took=took(past, "takeover_time"),

@@ -5,88 +5,71 @@ Sources: qmrestore(1), pct(1), and for the list of backups pve-storage 9.1.7, AP
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import count
-from shlex import quote
+from shlex import join, quote
 
-from pytest_pveha.handles.backup.isolation import configured_memory, ties
+from pytest_pveha.handles.backup.isolation import EMPTY_DRIVE, addresses, ties
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import Inventory
-from pytest_pveha.inventory.standby import SCENARIO
-from pytest_pveha.observe.failover.memory import free_memory
+from pytest_pveha.observe.copies import can_respond
 from pytest_pveha.observe.site_facts.standby import Takeover
+from pytest_pveha.scenario.takeover_steps import TakeoverStep, takeover_steps
 from pytest_pveha.terms.guest_id import GuestId
-from pytest_pveha.terms.startup import start_delay
 
 
 @dataclass(frozen=True, slots=True)
-class TakeoverSteps:
-    """How one guest is taken over."""
+class PrintedStep:
+    """How an operator takes one guest over."""
 
+    step: TakeoverStep
     name: str
-    node: str = ""
     command: str = ""
-    remark: str = ""
-    """Why it gets another number, or why there is no command."""
+    """Empty if no node can restore and start the guest."""
+    is_renumbered: bool = False
     tied: tuple[str, ...] = ()
     """The settings that name things of the first site. The command doesn't start such a guest."""
+    responds: bool = False
+    """Whether it has an agent or a shell that tells when it has booted."""
+    program: str = ""
+    """The program that checks it. Its arguments may hold a password."""
 
 
-class _Room:
-    """The memory and disk space that the nodes have left, while one guest after the other is taken over."""
-
-    def __init__(self, takeover: Takeover) -> None:
-        self._takeover = takeover
-        self._memory = Counter(free_memory(takeover.site.memory()))
-        self._written = Counter[str]()
-
-    def take(self, sid: str) -> str:
-        """Return the guest's node: of those with space for its disks, the one with the most free memory."""
-        takeover = self._takeover
-        nodes, size = takeover.nodes_for(sid), takeover.size(sid)
-        if len(nodes) > 1 and not takeover.storage(takeover.terms.storage).shared:
-            nodes = [node for node in nodes if self._written[node] + size <= takeover.free_space(node)] or nodes
-        node = max(nodes, key=lambda node: self._memory[node])
-        self._memory[node] -= configured_memory(takeover.saved(sid).contents.settings)
-        self._written[node] += size
-        return node
-
-
-def restores(site: Site, model: Inventory) -> dict[str, list[TakeoverSteps]]:
-    """Return each tier with its guests in start order. The tier with the shortest RTO is first."""
+def restores(site: Site, model: Inventory) -> list[PrintedStep]:
+    """Return the drill's steps as commands."""
     takeover = Takeover(site)
-    block, room = takeover.block, _Room(takeover)
-    own = {GuestId.of(sid).vmid for sid in site.cluster.guests()}
-    used = own | {GuestId.of(sid).vmid for sid in (*block.guests, *block.left_out)}
+    block = takeover.block
+    taken = {GuestId.of(sid).vmid for sid in site.cluster.guests()}
+    used = taken | {GuestId.of(sid).vmid for sid in (*block.guests, *block.left_out)}
     unused = (number for number in count(takeover.terms.ids[1] + 1) if number not in used)
-
-    def of_tier(tier: str) -> Iterator[TakeoverSteps]:
-        for sid in takeover.in_start_order(block.of_tier(tier)):
-            name = f"{known} ({sid})" if (known := block.guests[sid].name) else sid
-            if obstacle := takeover.obstacle(sid):
-                yield TakeoverSteps(name, remark=obstacle.headline)
-                continue
-            node, settings = room.take(sid), takeover.saved(sid).contents.settings
-            number, remark = GuestId.of(sid).vmid, ""
-            if number in own:
-                number, remark = next(unused), "the standby has a guest with its number"
-            restore, start = _commands(takeover, sid, number)
-            if delay := start_delay(settings.get("startup", "")):
-                start += f" && sleep {delay}"
-            tied = tuple(ties(settings))
-            yield TakeoverSteps(name, node, restore if tied else f"{restore} && {start}", remark, tied)
-
-    tiers = sorted(block.tiers, key=lambda tier: model.objectives.tier(tier, SCENARIO).rto)
-    return {tier: list(of_tier(tier)) for tier in tiers}
+    printed = []
+    for step in takeover_steps(takeover, model.objectives):
+        name = f"{known} ({step.sid})" if (known := block.guests[step.sid].name) else step.sid
+        if not step.node:
+            printed.append(PrintedStep(step, name))
+            continue
+        number = GuestId.of(step.sid).vmid
+        if is_renumbered := number in taken:
+            number = next(unused)
+        taken.add(number)
+        command, tied = _command(takeover, step, number), tuple(ties(step.settings))
+        responds, check = can_respond(step.sid, step.settings), takeover.terms.of(step.sid).command
+        printed.append(PrintedStep(step, name, command, is_renumbered, tied, responds, check[0] if check else ""))
+    return printed
 
 
-def _commands(takeover: Takeover, sid: str, number: int) -> tuple[str, str]:
-    """Return the commands that restore the guest to that number, and start it."""
-    guest = GuestId.of(sid)
-    backup = f'"$(newest {quote(takeover.source(sid).name)} {guest.number} {"vm" if guest.is_vm else "ct"})"'
+def _command(takeover: Takeover, step: TakeoverStep, number: int) -> str:
+    """Return the line that restores the guest to that number, and starts it."""
+    guest = GuestId.of(step.sid)
+    search = ["newest", takeover.source(step.sid).name, guest.number, "vm" if guest.is_vm else "ct"]
+    if number != guest.vmid:  # the backups of the guest that has its number may be on the same storage
+        search += sorted(addresses(step.settings))[:1]
+    backup = f'"$({join(search)})"'
     onto = f"--storage {quote(takeover.terms.storage)}"
-    if guest.is_vm:
-        return f"qmrestore {backup} {number} {onto}", f"qm start {number}"
-    return f"pct restore {number} {backup} {onto}", f"pct start {number}"
+    commands = [f"qmrestore {backup} {number} {onto}" if guest.is_vm else f"pct restore {number} {backup} {onto}"]
+    commands += [f"qm set {number} --{key} {EMPTY_DRIVE}" for key in takeover.missing_images(step.sid, step.node)]
+    if not ties(step.settings):
+        commands.append(f"{'qm' if guest.is_vm else 'pct'} start {number}")
+        if step.delay:
+            commands.append(f"sleep {step.delay}")
+    return " && ".join(commands)

@@ -102,6 +102,8 @@ class StandingFault:
 
     def fells(self, sid: str, home: str) -> bool:
         """Whether the fault may have taken down that guest, which ran on node ``home``."""
+        if self.reach.restoring is not None and sid == self.reach.restoring.copy:
+            return True  # our own copy is no bystander
         if self.undone is not None:
             return sid in self.fallen
         return home in self.reach.nodes or sid in self.reach.guests.down

@@ -29,6 +29,9 @@ KEYS = "/etc/pve/priv/storage"
 WRONG_KEY, NOT_OWNER = "wrong key - ", "backup owner check failed"
 """Words of the errors with which a backup can't be opened (seen with Proxmox Backup Server 4.1.1)."""
 
+LOCKED = re.compile(r"locked by another operation|unable to acquire (?:shared )?(?:snapshot )?lock")
+"""A backup can't be opened while a sync or a prune job holds its lock (proxmox-backup, snapshot_reader.rs)."""
+
 _SNAPSHOT = re.compile(r"[^:\s/]+:backup/(?P<kind>vm|ct)/(?P<number>[0-9]{1,9})/\S+")
 _FILE = re.compile(r"[^:\s/]+:backup/vzdump-(?P<kind>qemu|lxc)-(?P<number>[0-9]{1,9})-[0-9_]{10}-[0-9_]{8}\.[a-z0-9.]+")
 """A vzdump file under the name that it was given. Only that name tells when the backup was made."""

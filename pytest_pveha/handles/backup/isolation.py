@@ -31,6 +31,7 @@ _OWNER = re.compile(r"[^:/]+:(?:.*/)?(?:vm|base|subvol|basevol)-(?P<number>\d+)-
 _CLOUD_INIT = re.compile(r".*[:/](?:vm-\d+-)?cloudinit(?:\.\w+)?")
 _SIZE = re.compile(r"(?P<number>\d+(?:\.\d+)?)(?P<unit>[KMGT]?)")
 _OFF = ("0", "no", "off", "false")
+EMPTY_DRIVE = "none,media=cdrom"
 _DEFAULT_MIB = 512
 """Memory of a guest whose configuration has no ``memory``."""
 

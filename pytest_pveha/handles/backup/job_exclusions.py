@@ -29,11 +29,15 @@ def set_excluded(node: Node, job: str, numbers: Sequence[str], deadline: Deadlin
     node.act(deadline, *_setting(job, numbers))
 
 
-def dead_man(job: str, before: Sequence[str], number: str) -> ShellLine:
-    """Return the line by which a node takes the number out of the job's list, unless somebody else has changed that."""
+def dead_man(job: str, before: Sequence[str], number: str, earlier: Sequence[str] = ()) -> ShellLine:
+    """Return the line by which a node takes the number out of the job's list, unless somebody else has changed that.
+
+    Args:
+        earlier: numbers that we have excluded for other copies. Their lines no longer match, so this one removes them.
+    """
     shown = quote("pvesh", "get", api_path("cluster", "backup", job), "--output-format", "json")
     as_we_left_it = quote("grep", "-qE", f'"exclude": ?"{",".join([*before, number])}"')
-    return all_of(piped(shown, as_we_left_it), quote(*_setting(job, before)))
+    return all_of(piped(shown, as_we_left_it), quote(*_setting(job, [kept for kept in before if kept not in earlier])))
 
 
 def _setting(job: str, numbers: Sequence[str]) -> tuple[str, ...]:

@@ -161,6 +161,13 @@ class RestoredGuests:
         """Delete these keys from its configuration, on its node, because only root may delete some of them."""
         node.act(deadline, _tool(sid), "set", GuestId.of(sid).number, "--delete", ",".join(keys))
 
+    def change(self, sid: str, node: Node, settings: Mapping[str, str], deadline: Deadline) -> None:
+        """Set these keys, on its node, because our token may use only the site's own bridges, and no CD drive."""
+        words = []
+        for key, value in sorted(settings.items()):
+            words += [f"--{key}", value]
+        node.act(deadline, _tool(sid), "set", GuestId.of(sid).number, *words)
+
     def start(self, sid: str, node: str, deadline: Deadline) -> str:
         """Start the guest; return the task."""
         path = _path(sid, node, "status", "start")

@@ -1,4 +1,4 @@
-"""How long a standby took to bring each guest of a tier back.
+"""How long a standby took to bring each guest back, and how much work a takeover could cost.
 
 Method: docs/explanation/method.md, "Backups and restores".
 """
@@ -6,14 +6,17 @@ Method: docs/explanation/method.md, "Backups and restores".
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from typing import Any
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.measured import Measured, between
-from pytest_pveha.judge.measures.restores import judge_restore_time
+from pytest_pveha.judge.measures.restores import judge_backup_age, judge_restore_time
 from pytest_pveha.judge.measures.steps import is_done, taken
-from pytest_pveha.judge.records import TestFacts, real, strings
+from pytest_pveha.judge.records import SECOND, TestFacts, real, strings
 from pytest_pveha.judge.registry import Definition, HasName, HasSid, Measure
+from pytest_pveha.record.kinds import TakeoverTurn
+from pytest_pveha.terms.backup_gaps import RPO_UNPROVEN
 from pytest_pveha.terms.durations import length
 
 
@@ -23,20 +26,54 @@ def judge_takeover_time(test: TestFacts, subject: str, params: Mapping[str, Any]
     Raises:
         Inconclusive: one of them wasn't measured.
     """
-    claims = {claim.subject: claim.params for claim in test.claims if claim.measure == takeover_time.__name__}
-    order = list(claims)
-    if subject not in claims:
-        raise Inconclusive(f"the test didn't take {subject} over")
     by_people = [_step(test, step) for step in strings(params.get("steps"))]
-    earlier = [_until_next(test, sid, claims[sid]) for sid in order[: order.index(subject)]]
-    parts = [*by_people, *earlier, judge_restore_time(test, subject, claims[subject])]
+    restores = _restores_of_tier(test, subject) if "marks" in params else _turns_until(test, subject)
+    parts = [*by_people, *restores]
     low, highs = sum(part.low for part in parts), [part.high for part in parts if part.high is not None]
     if len(highs) < len(parts):
-        return Measured(None, low, None, "s", censored=True)
+        unknown = "; ".join(part.about for part in parts if part.high is None and part.about)
+        return Measured(None, low, None, "s", censored=not unknown, about=unknown)
     about = f"its own restore took {length(highs[-1])}"
     if by_people:
         about += f", and the operator's steps {length(sum(highs[: len(by_people)]))}"
     return Measured((low + sum(highs)) / 2, low, sum(highs), "s", about=about)
+
+
+def _turns_until(test: TestFacts, subject: str) -> list[Measured]:
+    """Return the times for which the guest waits in the runbook's order, and at last its own."""
+    own = next((turn for turn in test.turns if turn.guest == subject), None)
+    if own is None or own.back is None or own.ended is None:
+        raise Inconclusive(f"the test didn't take {subject} over")
+    place = test.turns.index(own)
+    waits = [_turn(test, turn, turn.delay) for turn in test.turns[:place]]
+    if own.back > own.ended:  # it began to work at some time during the later turns
+        waits.append(between(0, own.back - own.ended))
+        for turn in test.turns[place + 1 :]:
+            if turn.alone and turn.began is not None:  # the runbook has it in between, and the drill afterwards
+                waits.append(replace(_turn(test, turn, turn.delay), low=0.0))
+    return [*waits, _turn(test, own, 0.0)]
+
+
+def _turn(test: TestFacts, turn: TakeoverTurn, delay: float) -> Measured:
+    """Return the time of a guest's step. Only its upper bound has our preparations, and a wait that was in vain."""
+    fault = next((fault for fault in reversed(test.faults) if fault.restores == turn.guest), None)
+    if fault is None or fault.after is None or turn.began is None or turn.ended is None:
+        return Measured(None, 0.0, None, "s", about=f"{turn.guest} comes before it, and wasn't timed")
+    delayed = fault.after if turn.started is None else turn.started + round(delay * SECOND)
+    latest = max(turn.ended, delayed)
+    worked = turn.back is not None and turn.back <= turn.ended
+    earliest = latest if worked else delayed
+    return between(max(0, earliest - fault.after), max(0, latest - turn.began))
+
+
+def _restores_of_tier(test: TestFacts, subject: str) -> list[Measured]:
+    """Return the same for a test that restores the guests itself, and claims the time of each with a mark."""
+    claims = {claim.subject: claim.params for claim in test.claims if claim.measure == takeover_time.__name__}
+    order = list(claims)
+    if subject not in claims:
+        raise Inconclusive(f"the test didn't take {subject} over")
+    earlier = [_until_next(test, sid, claims[sid]) for sid in order[: order.index(subject)]]
+    return [*earlier, judge_restore_time(test, subject, claims[subject])]
 
 
 def _until_next(test: TestFacts, sid: str, params: Mapping[str, Any]) -> Measured:
@@ -65,15 +102,57 @@ def _step(test: TestFacts, step: str) -> Measured:
     "that can wait",
 )
 def takeover_time(
-    guest: HasSid, until: HasName, after: Iterable[str] = (), delay: tuple[HasName, float] | None = None
+    guest: HasSid | Iterable[HasSid],
+    until: HasName | None = None,
+    after: Iterable[str] = (),
+    delay: tuple[HasName, float] | None = None,
 ) -> Measure:
     """Until a standby has the guest back, in seconds: these steps of people, the test's earlier guests, and its own.
 
     Args:
+        guest: one, or several.
+        until: the mark at which it is back, unless ``standby_drill`` has taken it over.
         delay: a mark, and the seconds from it for which the next guest waits.
     """
-    params: dict[str, Any] = {"marks": [until.name], "steps": list(after)}
+    params: dict[str, Any] = {"steps": list(after)}
+    if until is not None:
+        params["marks"] = [until.name]
     if delay is not None:
         mark, seconds = delay
         params |= {"delay_from": [mark.name], "delay": seconds}
-    return Measure(guests=(guest,), params=params)
+    guests = tuple(guest) if isinstance(guest, Iterable) else (guest,)
+    return Measure(guests=guests, params=params, applies=bool(guests))
+
+
+def judge_worst_loss(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
+    """Return at least the newest backup's age and any certain gap, and at most the time between two backups.
+
+    Raises:
+        Inconclusive: nobody looked.
+    """
+    age = judge_backup_age(test, subject, params)
+    backup = next(backup for backup in test.backups if backup.guest == subject)
+    low = max(age.low, backup.gap)
+    high = None if backup.interval is None else max(low, backup.most, backup.interval)
+    seen = [f"its newest backup was {length(age.low)} old"]
+    if backup.interval is None:
+        seen.append("there is no other")
+    else:
+        seen.append(f"its backups are up to {length(max(backup.interval, backup.gap))} apart")
+    measured = Measured(high, low, high, "s", about=", and ".join(seen))
+    for claim in test.claims:
+        if (claim.measure, claim.subject) == (worst_loss.__name__, subject) and low <= (claim.objective or 0):
+            return replace(measured, findings=(RPO_UNPROVEN(subject, rpo=claim.objective),))
+    return measured
+
+
+@Definition(
+    judge_worst_loss,
+    "s",
+    above="a takeover could have cost {subject} the work of {value} (objective: {objective})",
+    remedy="Read the logs of the first site's backup job and of the sync job, and run them more often",
+)
+def worst_loss(guests: Iterable[HasSid]) -> Measure:
+    """The most work that a takeover would cost each guest, by its backups, in seconds. The sync's delay adds to it."""
+    guests = tuple(guests)
+    return Measure(guests=guests, applies=bool(guests))

@@ -136,3 +136,23 @@ def backups_with(site: Site, sid: str) -> Backups:
     assert site.backups is not None
     newest = newest_backups(site, [sid]).newest.get(sid)
     return site.backups if newest is None else site.storages.backups(newest.storage)
+
+
+def stated_size(site: Site, sid: str) -> int | None:
+    """Return the bytes of data that the inventory states for the guest, if the storage for copies allocates no more.
+
+    LVM allocates whole volumes. ZFS reserves them unless the storage is sparse, and a folder may preallocate its files
+    (pve-storage 9.1.7: LVMPlugin.pm, ZFSPoolPlugin.pm, Plugin.pm).
+    """
+    terms = site.backups.block.restore if site.backups is not None else None
+    if terms is None or not (size := terms.of(sid).data_size):
+        return None
+    storage = site.storages.backups(terms.storage).storage()
+    match storage.get("type"):
+        case "lvmthin" | "rbd":
+            return size
+        case "zfspool" if storage.get("sparse", "0") != "0" or sid.startswith("ct:"):
+            return size
+        case "dir" | "nfs" | "btrfs" if storage.get("preallocation", "off") in ("off", "metadata"):
+            return size
+    return None

@@ -13,21 +13,24 @@ from dataclasses import dataclass, replace
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import ProtocolError, SiteError
-from pytest_pveha.handles.backup.backups import NOT_OWNER, WRONG_KEY, Backup, Contents, StorageUsage
+from pytest_pveha.handles.backup.backups import LOCKED, NOT_OWNER, WRONG_KEY, Backup, Contents, StorageUsage
 from pytest_pveha.handles.backup.isolation import new_volumes
 from pytest_pveha.handles.guests import guest_process
 from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.handles.nodes.processor_types import needed_features
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage.storages import LVM, Defined, volumes
-from pytest_pveha.observe.site_facts.backups import SEARCHED
+from pytest_pveha.observe.site_facts.backups import SEARCHED, stated_size
 from pytest_pveha.observe.site_facts.guest_needs import Needs
+from pytest_pveha.terms import backup_gaps
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.startup import start_order
 
 AHEAD = 300.0
 """Seconds by which the first site's clock may be ahead. A backup from further in the future has no known age."""
+LOCK_TRIES, LOCK_PAUSE = 12, 10.0
+"""How often a backup that a sync has locked is opened, and the seconds between two tries."""
 _NO_STORAGE = re.compile(r"storage '[^']+' (?:does not exist|is disabled|is not available on node)")
 """The errors of ``pvesm list`` for a storage that the node doesn't have (pve-storage, Storage.pm)."""
 
@@ -51,8 +54,7 @@ NOT_READABLE = define(
 LACKING = define(
     "standby-lacks",
     "{subject} couldn't start on the standby, which lacks {what}",
-    "Provide that on a node of the standby, or change the guest at the first site so that it doesn't need it. For "
-    "an ISO image, that means to eject it",
+    "Provide that on a node of the standby, or change the guest at the first site so that it doesn't need it",
 )
 
 
@@ -107,6 +109,35 @@ class Takeover:
         """Return the guest's backups."""
         return self._once(self._saved, sid)
 
+    def gaps(self, sid: str) -> tuple[float | None, float]:
+        """Return the seconds between the guest's regular backups, and those of the last week's longest certain gap."""
+        return self._once(self._gaps, sid)
+
+    def _gaps(self, sid: str) -> tuple[float | None, float]:
+        saved = self.saved(sid)
+        backups = list(saved.usable)
+        if not saved.obstacle and sid in self._once(self.site.cluster.guests):
+            backups = [backup for backup in backups[:SEARCHED] if self._is_synced(backup)]
+        now = round(self.site.clock.now().utc / SECOND)
+        ages = [now - backup.taken for backup in backups]
+        protected = [now - backup.taken for backup in backups if backup.protected]
+        return backup_gaps.interval(ages), backup_gaps.certain_gap(ages, protected)
+
+    def _is_synced(self, backup: Backup) -> bool:
+        try:
+            return not self._is_local(backup, self._contents(backup))
+        except ProtocolError:  # a backup that we can't open closes no gap
+            return False
+
+    def missing_images(self, sid: str, node: str) -> dict[str, str]:
+        """Return the CD drives whose ISO images the node lacks, each with its image. A takeover leaves them empty."""
+        missing = {}
+        for drive in hardware(self.saved(sid).contents.settings).drives:
+            is_image = drive.medium and ":iso/" in drive.volume
+            if is_image and drive.volume not in self._once(self._volumes, node, drive.volume.partition(":")[0]):
+                missing[drive.key] = drive.volume
+        return missing
+
     def in_start_order(self, sids: Iterable[str]) -> list[str]:
         """Return the guests in the order of the option ``startup`` in their backups, and then by number."""
 
@@ -119,6 +150,8 @@ class Takeover:
         """Return the most bytes that the guest's restore takes. On a thin storage, a container takes only its data."""
         saved = self.saved(sid)
         backup = saved.usable[0]
+        if stated := stated_size(self.site, sid):
+            return stated
         takes_whole_volumes = self.storage(self.terms.storage).type == LVM
         if GuestId.of(sid).is_container and not (takes_whole_volumes or backup.is_file):
             return backup.size
@@ -126,6 +159,9 @@ class Takeover:
 
     def usage(self, node: str) -> StorageUsage:
         """Return the size and use of the storage for the restored disks, as that node sees it."""
+        return self._once(self._usage, node)
+
+    def _usage(self, node: str) -> StorageUsage:
         name = self.terms.storage
         return self.site.storages.backups(name).room(name, node)
 
@@ -165,8 +201,7 @@ class Takeover:
             yield f"the features of CPU type {needed.processor} ({', '.join(sorted(absent))})"
         if needed.machine and _version(needed.machine) > self._newest_machine(node):
             yield f"machine type {needed.machine}"
-        images = [drive.volume for drive in needed.drives if drive.medium and ":iso/" in drive.volume]
-        for volume, purpose in {**dict.fromkeys(images, "ISO image"), **needed.files}.items():
+        for volume, purpose in needed.files.items():
             if volume not in self._once(self._volumes, node, volume.partition(":")[0]):
                 yield f"{purpose} {volume}"
 
@@ -194,24 +229,39 @@ class Takeover:
             if backup.key and not backups.key_on(self.site.nodes[node]):
                 return replace(found, obstacle=NO_KEY(sid, "the storage has no key", storage=storage.name))
             try:
-                contents = backups.contents(backup, node)
+                contents = self._contents(backup)
             except ProtocolError as error:
-                if WRONG_KEY not in str(error) and NOT_OWNER not in str(error):
+                if LOCKED.search(str(error)):
                     raise
+                if WRONG_KEY not in str(error) and NOT_OWNER not in str(error):
+                    return _unknown(sid, f"the backup of {sid} can't be opened: {error}", "Verify that backup")
                 code = NO_KEY if WRONG_KEY in str(error) else NOT_READABLE
                 return replace(found, obstacle=code(sid, str(error), storage=storage.name))
             if self._is_local(backup, contents):
                 continue
             if contents.is_template:
-                raise SiteError(f"{sid} is a template, which never starts; move it to standby.left_out")
+                return _unknown(sid, f"{sid} is a template, which never starts", "Move it to `standby.left_out`")
             return replace(found, contents=contents)
         if sound:
-            raise SiteError(
-                f"the backups of {sid} on storage {storage.name} may be those of the standby's own {sid}; if that is a "
-                "restored copy, give it another number, and otherwise give each site a namespace of its own"
+            return _unknown(
+                sid,
+                f"the backups of {sid} on storage {storage.name} may be those of the standby's own {sid}",
+                "If that is a restored copy, give it another number. Otherwise give each site a namespace of its own",
             )
         why = "all have failed their verification" if listed else ""
         return Saved((), (), Contents({}), NO_BACKUP(sid, why, storage=storage.name))
+
+    def _contents(self, backup: Backup) -> Contents:
+        """Return what the backup says, as soon as no sync holds its lock."""
+        backups, node = self.site.storages.backups(backup.storage), self.readers(self.source(backup.sid))[0]
+        for _ in range(LOCK_TRIES - 1):
+            try:
+                return backups.contents(backup, node)
+            except ProtocolError as error:
+                if not LOCKED.search(str(error)):
+                    raise
+            self.site.clock.sleep(LOCK_PAUSE)
+        return backups.contents(backup, node)
 
     def _is_local(self, backup: Backup, contents: Contents) -> bool:
         """Return whether the backup may be of the standby's own guest with that number, and so hide a dead sync.
@@ -226,6 +276,11 @@ class Takeover:
             return False
         jobs = self._once(site.cluster.backup_jobs)
         return row.status != "stopped" or any(job.storage == backup.storage for job in jobs)
+
+
+def _unknown(sid: str, headline: str, remedy: str) -> Saved:
+    """Return the backups of a guest of which we can't tell whether it has a usable one."""
+    return Saved((), (), Contents({}), NO_BACKUP.unknown(headline, sid).advising(remedy))
 
 
 def _version(machine: str) -> list[int]:

@@ -55,7 +55,9 @@ _SPREAD: Final[Mapping[str, float]] = {
     LINK_LATENCY: 0.5,  # ms
     **dict.fromkeys((GUEST_START, NODE_BOOT, MIGRATION, RESTORE, FENCING, START_BY_HA), 0.0),
     # these depend on when the last copy was made, and their objectives judge them
-    **dict.fromkeys(("backup_age", "data_loss", "lost_span", "older_than_told", "worst_lost_span"), math.inf),
+    **dict.fromkeys(
+        ("backup_age", "data_loss", "lost_span", "older_than_told", "worst_lost_span", "worst_loss"), math.inf
+    ),
 }
 """Phase or measure → by how much a value may lie outside of the earlier range."""
 

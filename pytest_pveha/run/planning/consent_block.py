@@ -10,6 +10,7 @@ from datetime import datetime, timedelta
 from math import ceil
 
 from pytest_pveha.faults.ceph_load import CephLoad
+from pytest_pveha.faults.closed_network import ClosedNetwork
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.inventory import InventoryFile
@@ -90,7 +91,7 @@ def consent_block(
     yield f"  node_digest: {document['node_digest']}"
     yield _NO_APPROVER
     yield _NO_TICKET
-    meaning = PURPOSES[purpose] if model.standby is None else "the drill of each tier"
+    meaning = PURPOSES[purpose] if model.standby is None else "the drill of all tiers"
     yield f"  purpose: {purpose}  # {meaning}"
     if purpose == NIGHT:
         yield f"  scope: {document['scope']}"
@@ -161,7 +162,9 @@ def families_asked(document: Document, *, hands_over: bool) -> set[str]:
     """Return the kinds of fault that the block asks for the plan's tests."""
     tests = [test for test in document["tests"] if test["destructive"]]
     families = {family for test in tests for family in test["families"]}
-    optional: list[type[Fault]] = [CephLoad, ServiceStopped] if hands_over else [CephLoad]
+    optional: list[type[Fault]] = [CephLoad, ClosedNetwork]
+    if hands_over:
+        optional.append(ServiceStopped)
     return families | {fault.family for fault in optional for test in tests if fault.kind in test.get("may", ())}
 
 

@@ -23,6 +23,7 @@ from pytest_pveha.faults.shutdown import CleanPowerOff, CleanReboot
 from pytest_pveha.handles.cluster import migration
 from pytest_pveha.handles.cluster.cluster import MAX_WORKERS
 from pytest_pveha.handles.site import Site
+from pytest_pveha.inventory.standby import ALL_TIERS
 from pytest_pveha.observe.site_facts.boots import USUAL, read_boot_time
 from pytest_pveha.passes import one_pass
 from pytest_pveha.scenario.footprint import Footprint
@@ -118,6 +119,8 @@ class Pace:
         kinds = set(taken.kinds)
         if GuestMoved.kind in kinds:
             return 2 * self.migrations.get(taken.guest, 0.0)
+        if "standby_drill" in taken.targets:
+            return self.restores.get(ALL_TIERS, 0.0)
         if GuestRestored.kind in kinds:
             tier = taken.targets.get("whole_tier") or taken.targets.get("standby_tier", "")
             return self.restores.get(taken.guest or tier, 0.0)
@@ -207,6 +210,8 @@ def _restores(site: Site) -> dict[str, float]:
                 if (tier := left.pop(backup.sid, None)) is not None:
                     longer[backup.sid] = _longer(backup.size)
                     longer[tier] = longer.get(tier, 0.0) + max(0.0, longer[backup.sid])
+    if site.standby is not None:
+        longer[ALL_TIERS] = sum(longer.get(tier, 0.0) for tier in site.standby.tiers)
     return longer
 
 

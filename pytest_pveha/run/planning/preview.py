@@ -78,6 +78,7 @@ from pytest_pveha.run.planning.prerequisites import ask_trials
 from pytest_pveha.run.planning.price import Rates, price
 from pytest_pveha.run.planning.readiness import ask_configuration, risks_of_versions
 from pytest_pveha.run.planning.rights import ask_rights
+from pytest_pveha.run.planning.room import room_for_drill
 from pytest_pveha.run.planning.strikes import Strikes
 from pytest_pveha.run.planning.targets import sharing_a_storage
 from pytest_pveha.run.planning.trials import risks_of
@@ -595,6 +596,8 @@ class Preview:
                 risks = [*filter(None, [boot.risk]), *armed_watchdogs(site, scene, own)]
                 risks += unseen(observer, asked.staging.emptied)
                 risks += risks_of(site, asked.staging)
+                if any("standby_drill" in test.params for test in tests):
+                    risks += room_for_drill(inventory, site)
                 remarks = [*filter(None, [boot.remark]), *([] if inventory.simulated else [RUN_LIST])]
                 answers = [ask_others(inventory, site, asked.staging.continued_run), *ask_rights(inventory, observer)]
                 answers += ask_trials(inventory, site, own, asked.staging.trials)

@@ -7,13 +7,17 @@ from dataclasses import replace
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.backup_restore import GuestRestored
+from pytest_pveha.faults.closed_network import ClosedNetwork
 from pytest_pveha.faults.safety.objections.backups import NEARFULL
+from pytest_pveha.faults.safety.objections.words import gib
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile, grants
+from pytest_pveha.observe.site_facts.standby import Takeover
 from pytest_pveha.run.evacuations import MOVES_UNKNOWN, NOT_GRANTED, Evacuations
 from pytest_pveha.run.planning.answer import PreflightAnswer
 from pytest_pveha.run.planning.prerequisites import granted_faults, refusing_some
 from pytest_pveha.scenario.footprint import loses_a_node
+from pytest_pveha.scenario.takeover_steps import takeover_steps
 from pytest_pveha.staging.provision.layout import OwnGuest
 from pytest_pveha.staging.provision.ownership import LISTING
 from pytest_pveha.terms.finding import Finding
@@ -78,3 +82,31 @@ def ask_copies(inventory: InventoryFile, site: Site) -> Iterator[PreflightAnswer
     else:
         saw = f"our token sees no active storage {terms.storage} on {', '.join(nodes)}. Check `pvesm status` there"
     yield PreflightAnswer("no", COPIES, f"{saw}, or correct backup.restore.storage", refuses_some=True)
+
+
+def room_for_drill(inventory: InventoryFile, site: Site) -> list[str]:
+    """Return what the approver must know about the memory and space that a standby's drill takes."""
+    if site.standby is None:
+        return []
+    takeover = Takeover(site)
+    try:
+        steps = [step for step in takeover_steps(takeover, inventory.model.objectives) if step.hindrance is None]
+    except SiteError as error:
+        return [f"We can't tell how much memory and space the copies take: {error}."]
+    lines = []
+    if together := [step for step in steps if step.is_together]:
+        memory, size = sum(step.memory for step in together), sum(step.size for step in together)
+        lines.append(
+            f"If the consent grants {ClosedNetwork.family}, {len(together)} of {len(site.standby.guests)} guests run "
+            f"together on temporary bridges of {together[0].node}. They take up to {gib(memory)} of memory, and up to "
+            f"{gib(size)} of storage {takeover.terms.storage}. No restore fills that beyond {NEARFULL:.0%}, and the "
+            "standby's own guests keep their memory."
+        )
+    may_connect = grants(inventory, fault=ClosedNetwork.family)
+    if alone := [step for step in steps if not (step.is_together and may_connect)]:
+        memory, size = max(step.memory for step in alone), max(step.size for step in alone)
+        lines.append(
+            f"These guests are restored one at a time, with up to {gib(memory)} of memory and {gib(size)} of space: "
+            f"{', '.join(step.sid for step in alone)}."
+        )
+    return lines

@@ -33,7 +33,8 @@ def outside(tests: Sequence[SuiteTest], *, restore_all: bool = False) -> list[Su
     if restore_all:
         taken |= {test for test in tests if test.footprint.risk is Risk.RESTORE and first[test.place] in taken}
     taken |= {first.get(name) for classic in CLASSICS for name in classic.besides}
-    taken |= {test for test in tests if "standby_tier" in test.params}  # a standby has no classic test
+    # a standby has no classic test
+    taken |= {test for test in tests if {"standby_tier", "standby_drill"} & test.params.keys()}
     events = {test.event for test in taken if test is not None and test.event}
     return [test for test in tests if test.declared is not None and test not in taken and test.event not in events]
 

@@ -115,6 +115,8 @@ class SuiteTest:
         if "whole_tier" in self.params:  # the mark has the time for one guest
             guests = sum(guest.tier == self.params["whole_tier"] for guest in self._inventory.model.ha_guests)
             return replace(declared, expected=declared.expected * guests)
+        if "standby_drill" in self.params and (standby := self._inventory.model.standby):
+            return replace(declared, expected=declared.expected * len(standby.guests))
         if "standby_tier" in self.params and (standby := self._inventory.model.standby):
             return replace(declared, expected=declared.expected * len(standby.of_tier(self.params["standby_tier"])))
         if self.role in LED or (place_of(self.role) and empties_nodes(self._inventory.production)):

@@ -9,6 +9,7 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 
 from pytest_pveha.inventory import InventoryFile, grants
+from pytest_pveha.inventory.standby import ALL_TIERS
 from pytest_pveha.run.selection.rotation import of_each_tier
 from pytest_pveha.scenario.target_needs import Kind
 
@@ -45,6 +46,7 @@ def targets(inventory: InventoryFile, scope: str, roles: Sequence[str]) -> dict[
         "served": list(inventory.model.served),
         "whole_tier": whole_tiers(inventory),
         "standby_tier": inventory.model.standby.tiers if inventory.model.standby else [],
+        "standby_drill": [ALL_TIERS] if inventory.model.standby else [],
     }
     if scope == "all":
         others = [f"other-{number}" for number in range(1, len(nodes))]

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from pytest_pveha.sim.defects.site import Site
     from pytest_pveha.sim.world.pbs import BackupSnapshot
 
-_DRILL = "suites/backup/test_standby.py::test_tier_taken_over[gold]"
+_DRILL = "suites/backup/test_standby.py::test_tier_taken_over[all]"
 
 
 @defect(

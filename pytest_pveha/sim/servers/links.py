@@ -9,7 +9,7 @@ from typing import Any
 
 from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.spec import BondSpec
-from pytest_pveha.sim.world import sans
+from pytest_pveha.sim.world import bridges, sans
 from pytest_pveha.sim.world.ceph.wires import CARDS
 from pytest_pveha.sim.world.traffic import SPEED
 
@@ -102,6 +102,8 @@ def links_with_addresses(facts: NodeFacts) -> list[dict[str, Any]]:
     if facts.world.spec.vlan_aware:
         row("vmbr0")["linkinfo"]["info_data"] = {"vlan_filtering": 1}
     for name, shown in further_links(facts).items():
+        row(name).update(shown)
+    for name, shown in bridges.links(facts.world, node).items():
         row(name).update(shown)
     for vnet in facts.world.spec.vxlan_vnets:  # pve-network, Zones/VxlanPlugin.pm
         row(f"vxlan_{vnet}").update(mtu=MTU - 50, master=vnet, linkinfo={"info_kind": "vxlan"})

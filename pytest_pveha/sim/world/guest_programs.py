@@ -32,6 +32,7 @@ def installed(world: Core, guest: Guest) -> frozenset[str]:
 def run(world: Core, guest: Guest, words: Sequence[str]) -> tuple[int, str, str]:
     """Run an installed program in the guest; return its status, output and errors."""
     ask = world.points.ask
+    is_booting = bool(guest.content) and not any(process.answering for process in guest.processes.values())
     match list(words):
         case ["env", program, *_]:
             missing = 127, "", f"env: '{program}': No such file or directory\n"
@@ -47,6 +48,8 @@ def run(world: Core, guest: Guest, words: Sequence[str]) -> tuple[int, str, str]
             return 0, f"{_checksum(guest, path)}  {path}\n", ""
         case ["certutil", "-hashfile", path, "SHA256"]:
             return 0, f"SHA256 hash of {path}:\r\n{_checksum(guest, path)}\r\nCertUtil: completed.\r\n", ""
+        case ["systemctl", "is-system-running"] if is_booting:
+            return 1, "starting\n", ""
         case ["systemctl", "is-system-running"]:
             return (1, "degraded\n", "") if ask("failed_units", (), guest) else (0, "running\n", "")
         case ["systemctl", "list-units", "--state=failed", *_]:
@@ -59,10 +62,10 @@ def run(world: Core, guest: Guest, words: Sequence[str]) -> tuple[int, str, str]
             )
             return 0, "  sl  local_address rem_address   st tx_queue rx_queue\n" + "".join(rows), ""
         case ["netstat", "-an"]:
-            ports = ask("listening_ports", (135, 445), guest)
+            ports = ask("listening_ports", (135,) if is_booting else (135, 445), guest)
             return 0, "".join(f"  TCP    0.0.0.0:{port}    0.0.0.0:0    LISTENING\r\n" for port in ports), ""
         case [program, *_] if program in CLIENTS:
-            error = ask("application_error", "", guest)
+            error = ask("application_error", "connection refused" if is_booting else "", guest)
             return (2, "", f"{error}\n") if error else (0, "", "")
     return 2, "", f"{words[0]}: these arguments are not simulated\n"
 

@@ -12,7 +12,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.sim.world import identities, migratable
+from pytest_pveha.sim.world import bridges, identities, migratable
 from pytest_pveha.sim.world.configs import config_of
 from pytest_pveha.sim.world.model import Guest, GuestProcess, Node, PveTask, Report
 
@@ -100,6 +100,8 @@ class GuestActs:
             return f"{guest.kind.upper()} {guest.vmid} already running"
         if (held := self.start_refused(guest)) is not None:
             return held
+        if guest.content and (unplugged := bridges.refusal(self._world, guest, node)):
+            return unplugged
         if guest.start_failures:
             guest.start_failures -= 1
             return "start failed: QEMU exited with code 1"
@@ -125,6 +127,8 @@ class GuestActs:
         self._storages.starts(guest, node)
         guest.recovered = False
         self._world.truth("guest_process_start", {"vmid": guest.vmid, "node": node.name, "pid": process.pid})
+        if guest.content:
+            self._world.truth("copy_plugged", {"vmid": guest.vmid, "nics": bridges.plugs(self._world, guest, node)})
         if not self._world.points.ask("guest_boots", True, guest):
             return process
         boot = guest.spec.boot_seconds * self._rng.uniform(0.95, 1.05)

@@ -49,6 +49,8 @@ class BackupSnapshot:
     """The sid of the guest whose data it has."""
     files: tuple[str, ...] = field(default=())
     finished: bool = True
+    boot_seconds: float | None = None
+    """How long the system in it takes to boot."""
 
     @property
     def saved(self) -> list[str]:
@@ -153,6 +155,7 @@ class Pbs:
             fingerprint=KEY if self.encrypted else "",
             content=guest.sid,
             files=_files(guest.kind),
+            boot_seconds=guest.spec.boot_seconds,
         )
         self.snapshots.append(self._world.points.ask("backup", snapshot, newer))
 

@@ -135,7 +135,8 @@ class Restores:
             return
         snapshot, guest, pbs = restore.snapshot, restore.guest, self._pbs
         assert pbs.spec is not None
-        if refused := restore_access.refusal(self._world.access, snapshot.config):
+        is_root = restore.task.user == "root@pam"
+        if not is_root and (refused := restore_access.refusal(self._world.access, snapshot.config)):
             self._fail(restore, refused, begun=False)
             return
         log = restore.task.log
@@ -266,14 +267,13 @@ class Restores:
             config |= {f"unused{index}": name for index, name in enumerate(sorted(set(found) - named))}
         else:
             restore.task.log.append("merging backed-up and given configuration..")
-        origin = world.guests.get(snapshot.vmid)
         guest.config, guest.content = config, snapshot.content
         guest.name = config.get("name") or config.get("hostname") or guest.name
         guest.spec = replace(
             guest.spec,
             name=guest.name,
             memory_bytes=int(config.get("memory", "512")) * MIB,
-            boot_seconds=origin.spec.boot_seconds if origin else guest.spec.boot_seconds,
+            boot_seconds=snapshot.boot_seconds or guest.spec.boot_seconds,
             agent=config.get("agent", "0").startswith("1"),
             disk_bytes=snapshot.size,
             onboot=config.get("onboot") == "1",

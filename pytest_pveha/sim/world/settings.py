@@ -60,6 +60,7 @@ def _of_nodes(world: Cluster) -> Iterator[tuple[str, object]]:
         tables = world.network.tables(node).items()
         yield f"packet filters of {name}", sorted(title for title, table in tables if not table.is_unused)
         yield f"traffic control of {name}", bool(kernel.filters or kernel.streams)
+        yield f"added bridges of {name}", sorted(kernel.bridges)
 
 
 def _in_maintenance(store: Store, node: str) -> bool:

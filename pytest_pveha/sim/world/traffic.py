@@ -40,6 +40,23 @@ class Links(Protocol):
 
 
 @dataclass(slots=True)
+class Bridge:
+    """A Linux bridge, with the kernel's defaults."""
+
+    vlan_aware: bool = False
+    up: bool = False
+    arp: bool = True
+    mtu: int = 1500
+    switches: dict[str, str] = field(default_factory=lambda: {"rp_filter": "0", "disable_ipv6": "0"})
+    uplinks: list[str] = field(default_factory=list)
+
+    @property
+    def is_closed(self) -> bool:
+        """Whether its frames reach neither another network nor the node."""
+        return not self.uplinks and not self.arp and "0" not in self.switches.values()
+
+
+@dataclass(slots=True)
 class Netem:
     """A netem qdisc on an ifb device."""
 
@@ -86,6 +103,8 @@ class Kernel:
     """The other nodes' streams to this one."""
     received: dict[str, float] = field(default_factory=dict)
     """NIC → bytes."""
+    bridges: dict[str, Bridge] = field(default_factory=dict)
+    """Those that were added since the boot."""
 
 
 class Traffic:

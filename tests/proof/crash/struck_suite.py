@@ -266,6 +266,12 @@ def test_noout(victim, faults, in_force):
     in_force(faults.noout(victim, at_most=LIMIT))
 
 
+@breaks("closed-network", blast="nothing")
+def test_closed_network(guest, home, faults, in_force):
+    """A node has a bridge for copies."""
+    in_force(faults.closed_network(home, {guest.sid: {"net0": "virtio,bridge=vmbr0"}}, at_most=LIMIT))
+
+
 @breaks("guest-restored", blast="nothing")
 def test_guest_restored(guest, faults, in_force):
     """A guest's copy is being made."""

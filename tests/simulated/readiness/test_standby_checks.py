@@ -15,16 +15,21 @@ from pytest_pveha.cli.describe.people import Person
 from pytest_pveha.cli.describe.source import Source
 from pytest_pveha.cli.describe.standby import propose_standby
 from pytest_pveha.cli.runbook import standby as runbook
+from pytest_pveha.cli.runbook.draft import _of_standby
 from pytest_pveha.cli.runbook.standby import restores
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import InventoryError, NotMet, Unreachable
 from pytest_pveha.faults.backup_restore import chosen
 from pytest_pveha.handles.backup.backups import Backups, StorageUsage
+from pytest_pveha.handles.backup.isolation import addresses
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.observe.copies import BOOTS, Original, RestoredCopy, comes_up
+from pytest_pveha.results.history import History
+from pytest_pveha.run.planning.room import room_for_drill
 from pytest_pveha.scenario.objectives import drills
 from pytest_pveha.scenario.standby import standby_tier
 from pytest_pveha.sim.world.pbs import DAY
+from tests.support import night_team
 from tests.support.fake_site import fake
 from tests.support.standby_kit import Standby, inventory_of
 from tests.support.standby_site import BLOCKS, PLAYED
@@ -151,7 +156,8 @@ def test_a_silent_backup_server_is_neither_good_nor_bad():
 
 def test_a_gap_and_backups_that_have_stopped_only_warn():
     standby = Standby({"objectives": {"tiers": {"gold": {"rto": "1 h", "rpo": "72 h"}}}})
-    standby.backups("vm:101")[-1].time -= 3 * DAY
+    oldest = standby.backups("vm:101")[-1]
+    standby.world.pbs.snapshots += [replace(oldest, time=oldest.time - days * DAY) for days in (4, 5, 6)]
     older(standby, "ct:102", 2)
     assert standby.found() == {
         ("standby-backup-gap", "vm:101", "warning"),
@@ -188,7 +194,6 @@ def test_a_backup_that_the_standby_cant_open_is_rejected(key, value, code):
         ({"cores": "512"}, "512 processors on pve1"),
         ({"cpu": "x86-64-v4"}, "the features of CPU type x86-64-v4"),
         ({"machine": "pc-q35-99.1+pve1"}, "machine type pc-q35-99.1+pve1"),
-        ({"ide2": "isos:iso/debian.iso,media=cdrom"}, "ISO image isos:iso/debian.iso"),
         ({"hookscript": "local:snippets/hook.sh"}, "hook script local:snippets/hook.sh"),
     ],
 )
@@ -209,6 +214,7 @@ def test_a_vm_without_an_agent_only_warns():
         ("vm:101", {"machine": "pc-i440fx-7.2+pve0", "ide2": "none,media=cdrom", "usb0": "spice"}, []),
         ("vm:101", {"scsi1": "ceph:vm-101-disk-1,backup=0,size=500G"}, ["standby-disk-left-out"]),
         ("ct:102", {"mp0": "ceph:vm-102-disk-1,mp=/srv,size=8G"}, ["standby-disk-left-out"]),
+        ("vm:101", {"ide2": "isos:iso/debian.iso,media=cdrom"}, ["standby-image-left-out"]),
         ("vm:101", {"hostpci0": "mapping=gpu"}, ["standby-guest-tied"]),
         ("vm:101", {"name": "test-box"}, ["standby-other-name"]),
         ("ct:102", {"hostname": "test-box"}, ["standby-other-name"]),
@@ -248,7 +254,7 @@ def test_a_tier_may_be_spread_over_the_nodes():
     large = [{"id": sid, "memory": "40 GiB"} for sid in ("vm:101", "vm:103")]
     standby = Standby({"nodes": {"pve1": {}, "pve2": {}}}, first_site=large)
     assert standby.found() == set()
-    assert {one.node for one in restores(standby.site, standby.inventory.model)["gold"][:2]} == {"pve1", "pve2"}
+    assert {printed.step.node for printed in restores(standby.site, standby.inventory.model)} == {"pve1", "pve2"}
 
 
 @pytest.mark.parametrize(
@@ -291,6 +297,8 @@ def test_the_drill_restores_a_guest_where_its_disks_fit(monkeypatch, spacious):
         ({"backup": {"storage": "offsite", "restore": RESTORE | {"live": True}}}, "live: doesn't apply to a standby"),
         ({"standby": {"guests": {"vm:101": {"tier": "tin"}}}}, "standby.guests.*tier: "),
         ({"standby": {"guests": {"vm:104": {"tier": "gold"}}}}, "backup.restore.guests.*vm:101"),
+        ({"standby": {"guests": GUESTS, "order": ["vm:104"]}}, "standby.order.*vm:104"),
+        ({"standby": {"guests": GUESTS, "order": ["vm:101", "vm:101"]}}, "standby.order.*twice"),
         ({"objectives": {"tiers": {"gold": {"rto": "1 h"}}}}, "gold: has no rpo"),
     ],
 )
@@ -308,6 +316,7 @@ def test_a_wrong_inventory_is_refused(blocks, error):
         ({"standby": {"guests": GUESTS, "by_operator": True}}, [*GUESTS]),
         ({"standby": {"guests": GUESTS | {"ct:102": {"name": "ntp", "tier": "gold"}}}}, ["ct:102"]),
         ({"standby": {"guests": GUESTS, "left_out": ["vm:130"]}}, []),
+        ({"standby": {"guests": GUESTS, "order": ["vm:103"]}}, ["vm:103"]),
     ],
 )
 def test_a_drill_is_another_if_a_guest_is_restored_or_checked_differently(blocks, changed):
@@ -401,11 +410,12 @@ def test_init_doesnt_ask_about_the_backups_of_own_guests():
 
 def test_the_runbook_has_the_commands_in_order_and_overwrites_no_guest():
     standby = Standby(TWO_TIERS, first_site=PLAYED["first_site"])
-    tiers = restores(standby.site, standby.inventory.model)
-    assert [(tier, one.command) for tier, guests in tiers.items() for one in guests] == [
+    steps = restores(standby.site, standby.inventory.model)
+    (mac,) = addresses(steps[-1].step.settings)
+    assert [(printed.step.tier, printed.command) for printed in steps] == [
         ("gold", 'pct restore 102 "$(newest offsite 102 ct)" --storage local-lvm && pct start 102'),
         ("gold", 'qmrestore "$(newest offsite 101 vm)" 101 --storage local-lvm && qm start 101'),
-        ("silver", 'qmrestore "$(newest offsite 103 vm)" 9010 --storage local-lvm && qm start 9010'),
+        ("silver", f'qmrestore "$(newest offsite 103 vm {mac})" 9010 --storage local-lvm && qm start 9010'),
     ]
 
 
@@ -415,18 +425,64 @@ def test_the_runbook_restores_a_guest_where_its_disks_fit():
     for backup in (*standby.backups("vm:101"), *standby.backups("vm:103")):
         backup.size = 300 * 2**30
     assert standby.found() == set()
-    assert {one.node for one in restores(standby.site, standby.inventory.model)["gold"][1:]} == {"pve1", "pve2"}
+    assert {printed.step.node for printed in restores(standby.site, standby.inventory.model)[1:]} == {"pve1", "pve2"}
 
 
 def test_the_runbook_starts_no_guest_with_a_device_of_the_first_site():
     standby = saved_with("vm:101", hostpci0="0000:3b:00.0")
-    tied = restores(standby.site, standby.inventory.model)["gold"][1]
+    tied = restores(standby.site, standby.inventory.model)[-1]
     assert (tied.command, tied.tied) == ('qmrestore "$(newest offsite 101 vm)" 101 --storage local-lvm', ("hostpci0",))
+
+
+def test_the_printed_runbook_restores_the_first_sites_guests_and_not_the_standbys_own():
+    standby = Standby()
+    back = night_team.follow(standby.world, _of_standby(standby.inventory, standby.site, History()))
+    assert list(back) == ["ct:102", "vm:101", "vm:103"]
+    assert standby.world.guests[9010].name == "shop-web"
+
+
+def steps_of(standby):
+    return {printed.step.sid: printed.step for printed in restores(standby.site, standby.inventory.model)}
+
+
+def test_the_inventorys_order_comes_before_tiers_and_startup():
+    standby = Standby(TWO_TIERS | {"standby": TWO_TIERS["standby"] | {"order": ["vm:103"]}})
+    assert list(steps_of(standby)) == ["vm:103", "ct:102", "vm:101"]
+
+
+def test_the_runbook_and_the_drill_leave_out_a_missing_image():
+    standby = saved_with("vm:101", ide2="isos:iso/debian.iso,media=cdrom")
+    command = restores(standby.site, standby.inventory.model)[1].command
+    assert command.endswith("&& qm set 101 --ide2 none,media=cdrom && qm start 101")
+    assert choice(standby, "vm:101").ejected == ("ide2",)
+
+
+@pytest.mark.parametrize(("own", "place", "code"), [({}, 2, "restore-no-space"), ({"data_size": "90 GiB"}, 1, None)])
+def test_a_large_disk_is_last_unless_its_data_fits(own, place, code):
+    standby = Standby({"backup": {"storage": "offsite", "restore": RESTORE | {"guests": {"vm:101": own}}}})
+    standby.backups("vm:101")[0].size = 2 * 2**40
+    step = list(steps_of(standby).values())[place]
+    assert (step.sid, step.hindrance and step.hindrance.code) == ("vm:101", code)
+
+
+def test_the_plan_announces_what_runs_together_and_what_alone():
+    sizes = {"vm:101": "40 GiB", "ct:102": "40 GiB", "vm:103": "2 GiB"}
+    large = [{"id": sid, "memory": memory} for sid, memory in sizes.items()]
+    standby = Standby({"nodes": {"pve1": {}, "pve2": {}}}, first_site=large)
+    assert [step.is_together for step in steps_of(standby).values()] == [True, False, True]
+    together, alone = room_for_drill(standby.inventory, standby.site)
+    assert "42.0 GiB" in together
+    assert alone.endswith("ct:102.")
+
+
+def test_daily_backups_show_no_rpo_of_eight_hours():
+    standby = Standby({"objectives": {"tiers": {"gold": {"rto": "1 h", "rpo": "8 h"}}}})
+    assert standby.found() == {("standby-rpo-unproven", sid, "warning") for sid in GUESTS}
 
 
 def test_the_runbook_waits_for_a_guests_delay():
     standby = saved_with("vm:101", startup="order=2,up=90")
-    assert restores(standby.site, standby.inventory.model)["gold"][1].command.endswith("qm start 101 && sleep 90")
+    assert restores(standby.site, standby.inventory.model)[1].command.endswith("qm start 101 && sleep 90")
 
 
 def test_the_runbook_finds_the_newest_usable_backup_of_the_right_kind():

@@ -16,6 +16,7 @@ from pytest_pveha.faults.bonds import BondMemberLoss
 from pytest_pveha.faults.catalogue import FAULTS, Faults, from_plan
 from pytest_pveha.faults.ceph import CephNetworkCut, NooutSet, OsdKilled, OsdLost, OsdNooutSet
 from pytest_pveha.faults.ceph_load import CephLoad
+from pytest_pveha.faults.closed_network import ClosedNetwork
 from pytest_pveha.faults.crash import DaemonKilled, DaemonsFrozen, KernelCrash
 from pytest_pveha.faults.fault import Danger, Fault, Reach, params, planned
 from pytest_pveha.faults.guest import BridgeDown, GuestKilled, GuestMoved
@@ -118,6 +119,7 @@ SAMPLES: tuple[Fault, ...] = (
         ((0, 1.0), (1, 0.5)), mon=True, cidr="10.2.0.0/24", guests=("vm:101",),
     ),
     NooutSet("n1"),
+    ClosedNetwork("n1", (("pveha0a1b2cn0", "vmbr0", 1500, True),)),
     OsdNooutSet("n1", (0, 1)),
     CephLoad("pveha-0a1b2c3d-ceph-load-1", "n1", "vmdata", 1 << 30, 1 << 14, 100, 8, 7200.0),
     StoragePathLoss("pveha-0a1b2c3d-path-1", ("n1",), "san", "0x51", (), (("n1", "sdb"),), (("n1", "sdb"),), (), 30.0),

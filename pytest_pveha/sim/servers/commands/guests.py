@@ -35,11 +35,21 @@ def _qm(call: Invocation) -> Result:
             return _exec(call, vmid, words)
         case ["create", vmid, *options] if vmid.isdecimal():
             return _create(facts, int(vmid), options)
+        case ["restore", vmid, archive, *options] if vmid.isdecimal():
+            return _create(facts, int(vmid), [archive, "--restore", "1", *options])
         case [verb, vmid, *words] if vmid.isdecimal():
             guest = next((guest for guest in here if str(guest.vmid) == vmid), None)
             if result := _no_such_guest(facts, vmid) if guest is None else _about(facts, guest, [verb, *words]):
                 return result
     return Result(255, err="ERROR: unknown command 'qm " + " ".join(call.args) + "'\n")
+
+
+@command("qmrestore")
+def _qmrestore(call: Invocation) -> Result:
+    match call.args:
+        case [archive, vmid, *options] if vmid.isdecimal():
+            return _create(call.facts, int(vmid), ["--archive", archive, *options])
+    return Result(255, err="400 not enough arguments\n")
 
 
 def _create(facts: NodeFacts, vmid: int, words: list[str]) -> Result:

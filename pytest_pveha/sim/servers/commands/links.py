@@ -13,6 +13,7 @@ from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.servers.generated_files import ROUTER
 from pytest_pveha.sim.servers.links import further_links, link_to, links, links_with_addresses
 from pytest_pveha.sim.servers.shell import Invocation, Result
+from pytest_pveha.sim.world import bridges
 from pytest_pveha.sim.world.ceph.wires import CARDS, PUBLIC
 from pytest_pveha.sim.world.configs import config_of
 from pytest_pveha.sim.world.model import Guest, GuestProcess
@@ -29,6 +30,8 @@ def _ip(call: Invocation) -> Result:
     facts, words = call.facts, [arg for arg in call.args if arg not in ("-o", "-oneline")]
     if (result := ip_link(facts, words)) is not None:
         return result
+    if bridges.change(facts.world, facts.node, words):
+        return Result()
     family = words[1] if words[:1] == ["-f"] else ""
     match words[2:] if family else words:
         case ["neigh", "show", "to", address]:

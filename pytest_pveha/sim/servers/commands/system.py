@@ -9,6 +9,7 @@ from pytest_pveha.sim.servers import generated_files
 from pytest_pveha.sim.servers.commands.registry import command
 from pytest_pveha.sim.servers.facts import KERNEL, KERNEL_BUILD
 from pytest_pveha.sim.servers.shell import Invocation, Result
+from pytest_pveha.sim.world import bridges
 
 
 @command("true", ":")
@@ -102,7 +103,7 @@ def _sysctl(call: Invocation) -> Result:
     out, err = "", ""
     for name in (arg for arg in call.args if not arg.startswith("-")):
         path = f"/proc/sys/{name.replace('.', '/')}"
-        value = generated_files.content(call.facts, path)
+        value = bridges.sysctl(call.facts.world, call.facts.node, name) or generated_files.content(call.facts, path)
         if value is None:
             err += f"sysctl: cannot stat {path}: No such file or directory\n"
         else:

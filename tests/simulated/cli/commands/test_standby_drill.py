@@ -8,12 +8,18 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from pytest_pveha.acceptance.repetition import why_due
-from pytest_pveha.acceptance.standby import drill
+from pytest_pveha.acceptance.standby import DRILL
 from pytest_pveha.inventory import load
 from pytest_pveha.run.present import PresentSite
 from pytest_pveha.terms.completeness import State
 from tests.simulated.cli.commands.test_init import described, undescribed
 from tests.support import whole_run
+from tests.support.lasting_site import lasting_site
+from tests.support.standby_mishaps import (
+    connect_the_bridge_during_the_second_restore,
+    leftovers,
+    lock_the_first_backup_once,
+)
 from tests.support.standby_site import BLOCKS, PLAYED
 
 pytestmark = pytest.mark.slow
@@ -43,9 +49,9 @@ def test_init_describes_a_single_node_as_a_standby_that_can_be_planned(tmp_path)
         assert checked.code == 0, checked.out + checked.err
         planned = somebody.shell.pveha("plan", path.name, "--consent")
     consent = planned.out.partition("\nconsent:\n")[2]
-    assert "faults: [restore]" in consent, planned.out + planned.err
+    assert "faults: [restore, closed-network]" in consent, planned.out + planned.err
     assert all(sid in consent for sid in ("vm:101", "ct:102"))
-    assert "purpose: quick  # the drill of each tier" in consent
+    assert "purpose: quick  # the drill of all tiers" in consent
     assert "a sync that runs meanwhile fails for the guest" in " ".join(planned.out.split())
 
 
@@ -61,12 +67,12 @@ def test_a_drill_with_an_operator_is_recorded_and_repeated_when_it_is_due():
 
         printed = " ".join(here.type("acceptance", SITE, healthy=True).output.split())
         assert "The standby has taken over 3 of 3 guests of Berlin in time." in printed
-        assert "No drill proves DNS, routing, VLANs or the way back" in printed
+        assert "The sync's delay is unknown" in printed
         record = record_of(here)
         assert record["completeness"]["complete"]
         times = {row["guest"]: row["rto"]["high"] for row in record["standby"]["guests"]}
         assert 3 * 120 < times["ct:102"] < times["vm:101"] - 300 < times["vm:103"] - 300
-        assert all(6 * 3600 < row["rpo"]["high"] < 7 * 3600 for row in record["standby"]["guests"])
+        assert all(row["rpo"]["high"] == 24 * 3600 for row in record["standby"]["guests"])
 
         here.type("runbook", SITE, "--output", "runbook.md", healthy=True)
         runbook = (here.folder / "runbook.md").read_text()
@@ -74,10 +80,10 @@ def test_a_drill_with_an_operator_is_recorded_and_repeated_when_it_is_due():
 
         def reasons(days, inventory=inventory):
             now = datetime.now(UTC) + timedelta(days)
-            return why_due(here.reports, inventory, PresentSite(), now, [drill("gold")], []).reasons
+            return why_due(here.reports, inventory, PresentSite(), now, [DRILL], []).reasons
 
         assert reasons(30) == []
-        assert "tests are repeated within" in reasons(92)[0]
+        assert "90 days" in reasons(92)[0]
         assert "nothing is due" in here.type("run", SITE, "--if-due", healthy=True).output
 
         elsewhere = load(here.inventory(blocks | {"backup": BLOCKS["backup"] | {"storage": "copy"}}, **played))
@@ -105,3 +111,41 @@ def test_a_guest_of_which_a_drill_shows_only_a_part_isnt_proven():
         assert states == {"vm:101": State.UNPROVABLE, "ct:102": State.PROVEN, "vm:103": State.UNPROVABLE}
         here.type("runbook", SITE, "--output", "runbook.md", healthy=True)
         assert "changed or removed args" in (here.folder / "runbook.md").read_text()
+
+
+@pytest.mark.usefixtures("in_process")
+def test_a_guest_that_no_drill_can_restore_is_last_and_can_be_accepted_by_name():
+    with whole_run.place() as here:
+        here.inventory(BLOCKS, **PLAYED | {"first_site": [{"id": "vm:101", "settings": {"usb0": "host=1234:0001"}}]})
+        assert here.type("run", SITE).returncode == 6
+        here.type("acceptance", SITE, "--accept", "shop-db", healthy=True)
+        record = record_of(here)
+    states = {row["id"]: row["state"] for row in record["completeness"]["requirements"]}
+    assert states == {"vm:101": State.EXCEPTED, "ct:102": State.PROVEN, "vm:103": State.PROVEN}
+    assert record["standby"]["guests"][-1]["guest"] == "vm:101"
+
+
+def site_with(**restore):
+    backup = BLOCKS["backup"] | {"restore": BLOCKS["backup"]["restore"] | restore}
+    names = {"site": {"name": "standby"}, "cluster": {"name": "munich"}}
+    return lasting_site({**names, **BLOCKS, "backup": backup, "simulator": PLAYED})
+
+
+def test_a_drill_outlasts_a_sync_and_restores_alone_what_has_no_room():
+    with site_with(ids=[9000, 9001]) as site:
+        site.call(lock_the_first_backup_once)
+        site.type("run", SITE, healthy=True)
+        site.type("acceptance", SITE, healthy=True)
+        rows = record_of(site)["standby"]["guests"]
+        starts = [line["nics"] for line in site.truth if line["kind"] == "copy_plugged"]
+    assert starts == [{"net0": "closed"}, {"net0": "closed"}, {}]
+    assert [row["guest"] for row in rows if row["alone"]] == ["vm:103"]
+    assert rows[0]["rto"]["high"] < rows[1]["rto"]["low"] < rows[1]["rto"]["high"] < rows[2]["rto"]["low"]
+
+
+def test_the_drill_ends_when_somebody_connects_its_bridge():
+    with site_with() as site:
+        site.call(connect_the_bridge_during_the_second_restore)
+        assert site.type("run", SITE).returncode == 6
+        assert [line["vmid"] for line in site.truth if line["kind"] == "copy_plugged"] == [9000]
+        assert site.call(leftovers) == set()

@@ -1,0 +1,103 @@
+"""What one drill shows about one of the first site's guests. The results of the other guests don't count for it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any, Final
+
+from pytest_pveha.acceptance.sources import Result
+from pytest_pveha.acceptance.stored import Claim, Outcome
+from pytest_pveha.record.kinds import TakeoverTurn
+from pytest_pveha.terms.finding import Finding
+
+_HARMLESS: Final = frozenset(
+    {"standby-backups-stopped", "standby-backup-damaged", "standby-image-left-out", "standby-order"}
+)
+"""The warnings with which a guest is still proven. After any other, the drill has shown only a part of it."""
+_SETTLED_BY_COMMAND: Final = ("standby-boot-unfinished", "standby-units-failed")
+NO_MEMORY: Final = "standby-too-little-memory"
+NO_SPACE: Final = "standby-too-little-space"
+_OF_SEVERAL: Final = ("standby-sync-stopped", NO_MEMORY, NO_SPACE)
+_LASTING: Final = (
+    "copy-command-failed", "copy-not-booting", "restore-denied", "restore-filled-storage", "restore-no-memory",
+    "restore-no-space", "restore-not-isolated", "standby-no-backup", NO_SPACE,
+)  # fmt: skip
+"""The causes of "can't tell" that another drill would meet again."""
+
+
+@dataclass(frozen=True, slots=True)
+class GuestInDrill:
+    """A guest's part of a drill's result."""
+
+    turn: TakeoverTurn | None = None
+    """None if the drill didn't have the guest, or didn't come to its end."""
+    place: int | None = None
+    """Its step in the runbook, from 1."""
+    rto: Claim | None = None
+    rpo: Claim | None = None
+    failure: Finding | None = None
+    limit: Finding | None = None
+    """Why no drill can show all of the guest as things are."""
+    mishap: Finding | None = None
+    """What went wrong in this drill, and may not in the next."""
+    remarks: tuple[Finding, ...] = ()
+
+    @property
+    def is_proven(self) -> bool:
+        is_in_time = all(claim is not None and claim.outcome is Outcome.ACCEPTED for claim in (self.rto, self.rpo))
+        return is_in_time and self.turn is not None and not (self.failure or self.limit or self.mishap)
+
+    def to_json(self) -> dict[str, Any]:
+        """Return its keys in acceptance.json."""
+        turn = self.turn or TakeoverTurn()
+        return {
+            "step": self.place,
+            "rpo": self.rpo.stored if self.rpo else None,
+            "rto": self.rto.stored if self.rto else None,
+            "checked": list(turn.checked),
+            "alone": "" if turn.began is None else turn.alone,
+            "remarks": [finding.headline for finding in self.remarks],
+        }
+
+
+def guest_in_drill(drill: Result, sid: str, tier: str) -> GuestInDrill:
+    """Return the guest's part of the drill's result."""
+    turns, findings = drill.takeovers, drill.findings
+    order = [turn.guest for turn in turns]
+    own = [finding for finding in findings if finding.subject == sid]
+    others = [finding for finding in findings if finding.counts and finding.subject not in order]
+    mishap = next((finding for finding in others if finding.code not in _OF_SEVERAL), None)
+    if sid not in order:
+        return GuestInDrill(failure=_failure(own), mishap=mishap)
+
+    place = order.index(sid)
+    turn = turns[place]
+    is_crowded = any(finding.code == "standby-guest-crowded" for finding in own)
+    is_calculated = any(earlier.alone and earlier.began is not None for earlier in turns[: place + 1])
+    for finding in others:
+        lacks_memory = is_crowded and finding.code == NO_MEMORY
+        lacks_space = is_calculated and finding.code == NO_SPACE
+        if finding.subject in (tier, "") and (lacks_memory or lacks_space):
+            own.append(finding)
+    harmless = _HARMLESS.union(_SETTLED_BY_COMMAND if turn.command_passed else ())
+    doubts = [finding for finding in own if finding.counts]
+    doubts += [finding for finding in own if finding.code not in harmless]
+    claims = {claim.measure: claim for claim in drill.claims if claim.subject == sid}
+    return GuestInDrill(
+        turn,
+        place + 1,
+        claims.get("takeover_time"),
+        claims.get("worst_loss"),
+        _failure(own),
+        next(filter(_lasts, doubts), None),
+        mishap or next((finding for finding in doubts if not _lasts(finding)), None),
+        tuple(finding for finding in own if finding not in doubts),
+    )
+
+
+def _lasts(doubt: Finding) -> bool:
+    return not doubt.counts or doubt.fields.get("cause", doubt.code) in _LASTING
+
+
+def _failure(findings: list[Finding]) -> Finding | None:
+    return next((finding for finding in findings if finding.level == "fail"), None)

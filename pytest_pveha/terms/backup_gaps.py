@@ -1,0 +1,61 @@
+"""What the times of a guest's backups say about the work that a disaster could cost. Pure.
+
+Pruning keeps the last backups, then one for each hour, day, week, month and year (vzdump(1), "Backup Retention"). So a
+gap between two backups is an upper limit of the time between two jobs, and seldom more than that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import pairwise
+
+from pytest_pveha.terms.finding import define
+
+HOUR = 3600.0
+DAY = 24 * HOUR
+WEEK = 7 * DAY
+_PERIODS = (HOUR, DAY, WEEK, 30 * DAY)
+_JITTER = 1.25
+"""A job reaches a guest sooner or later, so the backups of two periods in a row may be this many periods apart."""
+
+RPO_UNPROVEN = define(
+    "standby-rpo-unproven",
+    "the backups on the standby don't show that {subject} is backed up often enough for its RPO of {rpo:duration}",
+    "Back it up and sync it more often, or promise a longer RPO. If pruning hides its backups, keep the last three",
+    "warning",
+)
+
+
+def interval(ages: Sequence[float]) -> float | None:
+    """Return the most seconds between two regular backups; None if there is only one. The newest backup is first.
+
+    Somebody may have made the newest one by hand. So the gap before it also counts, unless it came at the usual hour.
+    """
+    gaps = [older - newer for newer, older in pairwise(ages[:3])]
+    if not gaps:
+        return None
+    days = round(gaps[0] / DAY)
+    if days and abs(gaps[0] - days * DAY) <= HOUR:
+        return gaps[0]
+    return max(gaps)
+
+
+def certain_gap(ages: Sequence[float], protected: Sequence[float] = ()) -> float:
+    """Return the seconds of the last week's longest gap that pruning can't have made; 0 if there is none.
+
+    A rule that leaves one backup a day leaves no more of any earlier day. So a gap is real if three older backups are
+    closer together than the period of the rule that it would take.
+
+    Args:
+        protected: the ages of the backups that no rule removes.
+    """
+    longest = 0.0
+    for newer, older in pairwise(ages):
+        if newer >= WEEK:
+            break
+        gap = older - newer
+        period = next((period for period in _PERIODS if gap <= _JITTER * period), _PERIODS[-1])
+        earlier = [age for age in ages if age >= older and age not in protected]
+        if any(third - first < period for first, third in zip(earlier, earlier[2:], strict=False)):
+            longest = max(longest, gap)
+    return longest
