@@ -1,4 +1,4 @@
-"""Programs that we run on nodes, and their Debian packages."""
+"""Programs that we run on nodes, their Debian packages, and our own extras."""
 
 from __future__ import annotations
 
@@ -8,6 +8,11 @@ from typing import Final
 
 FENCE_PACKAGE = "fence-agents-NAME (such as fence-agents-pve; before Debian 13: fence-agents)"
 """On Debian 13, fence-agents 4.16.0-3 depends on every agent, and pulls gigabytes."""
+
+
+def extra_advice(extra: str) -> str:
+    """Return how to install one of this package's extras. The package is installed from a clone."""
+    return f'In your clone of pytest-pveha, run: uv tool install --with-executables-from pytest ".[{extra}]"'
 
 
 @dataclass(frozen=True, slots=True, order=True)

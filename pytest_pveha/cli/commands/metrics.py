@@ -17,7 +17,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         help="write the state of all sites for Prometheus",
         description="Writes verdict, last proof, recovery times, coverage and due date of each site into a file for "
         "the textfile collector of Prometheus' node exporter. Reads run folders and connects to nothing. Needs "
-        "prometheus-client: pip install 'pytest-pveha[metrics]'. Exit code 4: an inventory or the file can't be used.",
+        "the extra 'metrics' (prometheus-client). Exit code 4: an inventory or the file can't be used.",
     )
     add_sites(parser)
     parser.add_argument(
@@ -30,11 +30,12 @@ def run(options: argparse.Namespace) -> int:
     """Write the file; return the exit code."""
     from pytest_pveha.acceptance.overview import standing
     from pytest_pveha.clock import LiveClock
+    from pytest_pveha.terms.packages import extra_advice
 
     try:
         from pytest_pveha.results.overview.metrics import write_metrics
     except ModuleNotFoundError:
-        raise UsageError("prometheus-client is missing: pip install 'pytest-pveha[metrics]'") from None
+        raise UsageError(f"prometheus-client is missing. {extra_advice('metrics')}") from None
     if options.output.suffix != ".prom":
         raise UsageError(f"--output {options.output}: the collector only reads files that end in .prom")
     sites, whole = load_sites(options.sites)

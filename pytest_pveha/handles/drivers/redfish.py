@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from importlib.util import find_spec
 from typing import ClassVar, Literal, Self
 
 from pydantic import model_validator
@@ -46,13 +45,8 @@ class Redfish(BmcDriver):
         if self.ca_file is None and self.fingerprint is None:
             yield "", "has neither ca_file nor fingerprint; expected one of them"
 
-    def unusable(self) -> str:
-        if find_spec("sushy") is not None:
-            return ""
-        return "redfish needs the package sushy, which is not installed here; type: pip install 'pytest-pveha[redfish]'"
-
     def connect(self, place: Place) -> Bmc:
-        from pytest_pveha.handles.wire.redfish import RedfishBmc  # needs sushy, which is optional
+        from pytest_pveha.handles.wire.redfish import RedfishBmc  # importing sushy takes long
         from pytest_pveha.handles.wire.tls import Trust
 
         assert self.address is not None

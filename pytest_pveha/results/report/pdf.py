@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from pytest_pveha.errors import EvidenceError, UsageError
+from pytest_pveha.terms.packages import extra_advice
 
 _BASE = "file:///report/"
 """The address of the page's folder. Nothing is read from there."""
@@ -22,7 +23,7 @@ def require() -> Any:
     try:
         return import_module("weasyprint")
     except ImportError:
-        raise UsageError("--pdf needs WeasyPrint; type: pip install 'pytest-pveha[pdf]'") from None
+        raise UsageError(f"--pdf needs WeasyPrint. {extra_advice('pdf')}") from None
     except (OSError, DeprecationWarning) as error:  # it warns of a missing harfbuzz-subset, which -W error raises
         raise UsageError(
             f"--pdf: WeasyPrint lacks a library of the system ({error}); on Debian type: apt-get install "

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import json
-import sys
 from pathlib import Path
 
 import pytest
 
 from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import UsageError
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.wire.ipmi import IpmiBmc
 from pytest_pveha.handles.wire.redfish import RedfishBmc
@@ -89,13 +87,3 @@ def test_the_driver_chooses_the_client(tmp_path: Path) -> None:
     bmc = made(tmp_path, REDFISH)
     assert isinstance(bmc, RedfishBmc)
     assert (bmc.address.port, bmc.system, len(bmc.trust.fingerprints)) == (443, "7", 1)
-
-
-def test_redfish_without_its_package_says_what_to_type(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Where sushy is not installed one message names the file, the key and the command."""
-    monkeypatch.delitem(sys.modules, "pytest_pveha.handles.wire.redfish", raising=False)
-    monkeypatch.setitem(sys.modules, "sushy", None)
-    with pytest.raises(
-        UsageError, match=r"nodes.pve1.bmc.driver: redfish needs .*pip install 'pytest-pveha\[redfish\]'"
-    ):
-        made(tmp_path, REDFISH)

@@ -29,16 +29,6 @@ def test_the_example_is_accepted_without_connecting(shell: Shell) -> None:
     assert "it expired 2026-03-08" in done.out
 
 
-def test_redfish_without_its_package_is_a_warning(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
-    """An inventory that asks for Redfish where sushy is not installed says what to type; where it is, nothing."""
-    said = "nodes.pve3.bmc.driver: redfish needs the package sushy"
-    assert said not in shell.pveha("check", "--no-connect", EXAMPLE).out
-    monkeypatch.setattr("pytest_pveha.handles.drivers.redfish.find_spec", lambda name: None)
-    text = "\n".join(check.warnings(load(EXAMPLE)))
-    assert said in text
-    assert "pip install 'pytest-pveha[redfish]'" in text
-
-
 def test_a_node_without_power_switch_is_a_warning(shell: Shell) -> None:
     """Any power control runs every test, so only a node without one gets a warning."""
     text = EXAMPLE.read_text(encoding="utf-8")

@@ -82,7 +82,7 @@ def test_a_run_that_still_writes_is_left_alone(shell: Shell, tmp_path: Path) -> 
 @pytest.mark.parametrize(
     ("missing", "remedy"),
     [
-        ("ImportError", "pip install 'pytest-pveha[pdf]'"),
+        ("ImportError", '".[pdf]"'),
         ("OSError('libpango')", "apt-get install libpango-1.0-0"),
         ("DeprecationWarning('HarfBuzz-Subset')", "libharfbuzz-subset0"),
     ],
