@@ -243,7 +243,7 @@ HEADLINES = {
         Headline(  # "traps: NAME[PID] general protection fault" is of a program (Linux 6.17, arch/x86/kernel/traps.c).
             # Every oops has its count, "[#1]" (dumpstack.c). ZFS stops a thread for good after "PANIC" (spl-err.c)
             "crashed", "the kernel failed", ("kernel",),
-            r"Kernel panic|\bBUG: |^[Kk]ernel BUG at |Oops: |: [0-9a-f]{4} \[#\d+\]|"
+            r"Kernel panic|\bBUG: (?!soft lockup)|^[Kk]ernel BUG at |Oops: |: [0-9a-f]{4} \[#\d+\]|"
             r"^(?!traps: ).*general protection fault|^PANIC(?: at |: )|^VERIFY\w*\(.*\) failed",
             finding="the kernel of {subject} crashed",
             remedy="Read the call trace in the journal of {subject}; update its kernel, and test its memory",

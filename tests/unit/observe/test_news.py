@@ -376,3 +376,8 @@ def test_the_number_of_guests_is_not_limited() -> None:
 )
 def test_a_long_line_is_quoted_up_to_the_end_of_a_word(text: str, shown: str) -> None:
     assert quoted(JournalLine(0.0, "pve-ha-lrm", text)) == f"pve-ha-lrm: {shown}"
+
+
+def test_a_soft_lockup_only_warns() -> None:
+    lockup = line("kernel", "watchdog: BUG: soft lockup - CPU#3 stuck for 26s! [kvm:1234]")
+    assert [(finding.code, finding.level) for finding in unexpected("n1", [lockup], [])] == [("log-hung", "warning")]
