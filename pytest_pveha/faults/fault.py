@@ -284,9 +284,6 @@ class Fault(ABC):
     ends_feeding: ClassVar[bool] = False
     """Whether the victim no longer feeds its watchdog once the fault took effect."""
 
-    undone_at_once: ClassVar[bool] = False
-    """Whether one ``heal`` is enough on a healthy site. Then a further one counts as a repair."""
-
     alert_topic: ClassVar[str] = ""
     """If it breaks only a part of its nodes, what an alert must name besides a node: one of ``terms.alerts.TOPICS``."""
 
@@ -353,6 +350,10 @@ class Fault(ABC):
     @abstractmethod
     def took_effect(self, observer: Observer) -> Answer:
         """Whether the fault took effect, checked by another path than ``inject`` used."""
+
+    def awaits_confirmation(self, observer: Observer) -> bool:
+        """Whether the victim shows the effect, and only a device that may be late hasn't confirmed it yet."""
+        return False
 
     @abstractmethod
     def heal(self, observer: Observer) -> None:

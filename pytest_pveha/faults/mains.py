@@ -8,13 +8,15 @@ from dataclasses import dataclass
 from pytest_pveha.errors import PartlyUndone, SiteError
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, Reach, Undo
 from pytest_pveha.faults.news import POWER_LOST
-from pytest_pveha.faults.power import BMC, TRIES, lacks_power, rescuers
+from pytest_pveha.faults.power import BMC, rescuers
+from pytest_pveha.faults.power_commands import TRIES, on_until_back, tried
+from pytest_pveha.faults.power_state import lacks_power, running_again
 from pytest_pveha.faults.prerequisites import Prerequisites, at_its_pdu
 from pytest_pveha.faults.repairs import note_repair
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.pdu import Pdu
-from pytest_pveha.handles.shell import one_of, quote
+from pytest_pveha.handles.shell import quote
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.site_facts.reachable import answering
@@ -72,10 +74,10 @@ class MainsCut(Fault):
         if way is None:
             return DeadMan.on_every()
         on, status = way.at(f"{kept}.outlets")
-        script, secret = [one_of(*[quote(*on)] * TRIES)], ""
-        if node.bmc is not None:
+        script, secret = [tried(on)], ""
+        if node.bmc is not None and not site.without_dead_men:
             command = node.bmc.from_a_node(f"{kept}.secret", site.clock.deadline(BMC))
-            script += [quote("sleep", f"{BMC_BOOTS:.0f}"), one_of(*[quote(*words) for words in command.on] * TRIES)]
+            script += [quote("sleep", f"{BMC_BOOTS:.0f}"), *on_until_back({self.node: command.on})]
             secret = command.secret
         undos = tuple(
             Undo(
@@ -108,7 +110,7 @@ class MainsCut(Fault):
         switch_on(observer, observer.site.nodes[self.node])
 
     def healed(self, observer: Observer) -> Answer:
-        return has_mains(observer, observer.site.nodes[self.node])
+        return running_again(observer, [self.node])
 
     def _pdu(self, observer: Observer) -> Pdu:
         pdu = observer.site.nodes[self.node].pdu

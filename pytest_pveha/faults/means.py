@@ -55,6 +55,9 @@ def impossible(kind: str, inventory: Inventory, victims: Collection[str]) -> str
     outlets = [name for name, node in inventory.nodes.items() if node.bmc and node.bmc.switches_outlet]
     if kind == "clean-power-off" and (stuck := [name for name in outlets if name in victims]):
         return _OUTLET.format(nodes=", ".join(stuck))
+    consent = inventory.consent
+    if kind == "power-cut-by-peer" and consent is not None and consent.without_dead_men:
+        return "the nodes don't switch each other's power (consent.without_dead_men)"
     any_control: tuple[Means, ...] = ("bmc", "pdu", "operator")
     if kind in _ONLY_WITH:
         enough, why = _ONLY_WITH[kind]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 
 import pytest
@@ -10,6 +11,7 @@ from pytest_pveha.errors import NotMet, SiteError
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, Reach
 from pytest_pveha.faults.news import POWER_LOST
 from pytest_pveha.faults.power import BMC, PowerCut
+from pytest_pveha.faults.power_commands import switch_off
 from pytest_pveha.faults.prerequisites import Prerequisites, at_its_bmc
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
 from pytest_pveha.handles.fence_path import STDIN, FencePath, lacks_agent
@@ -78,14 +80,23 @@ class PowerCutByPeer(Fault):
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         return self._cut.dead_man(observer, kept)
 
+    def watching(self, observer: Observer) -> AbstractContextManager[None]:
+        return self._cut.watching(observer)
+
     def inject(self, observer: Observer) -> None:
-        path = self._path(observer)
-        path.power_state(round(BMC))  # finds out how this BMC wants to be asked
-        if refusal := path.off(round(BMC)):
-            raise NotMet(f"the BMC of {self.node} refused the power command of {self.peer}: {refusal}", refusal)
+        def send(name: str) -> None:
+            path = self._path(observer)
+            path.power_state(round(BMC))  # finds out how this BMC wants to be asked
+            if refusal := path.off(round(BMC)):
+                raise NotMet(f"the BMC of {name} refused the power command of {self.peer}: {refusal}", refusal)
+
+        switch_off(observer, [self.node], send)
 
     def took_effect(self, observer: Observer) -> Answer:
         return self._cut.took_effect(observer)
+
+    def awaits_confirmation(self, observer: Observer) -> bool:
+        return self._cut.awaits_confirmation(observer)
 
     def heal(self, observer: Observer) -> None:
         self._cut.heal(observer)

@@ -2,37 +2,41 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 
-from pytest_pveha.errors import SiteError, Unreachable, WrongMachine
+from pytest_pveha.errors import SiteError, WrongMachine
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, Reach, Undo
 from pytest_pveha.faults.means import POWER_CUT
 from pytest_pveha.faults.news import POWER_LOST
+from pytest_pveha.faults.power_commands import on_until_back, switch_off, switch_on_at_bmcs
+from pytest_pveha.faults.power_state import (
+    LOOK,
+    bmc_of,
+    is_silent,
+    moment_of_loss,
+    note_chassis,
+    read_chassis,
+    running_again,
+    timing_the_loss,
+)
 from pytest_pveha.faults.prerequisites import Prerequisites, at_its_bmc
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
-from pytest_pveha.handles.bmc import Bmc, PowerOnly, PowerReading
+from pytest_pveha.handles.bmc import PowerOnly
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.shell import one_of, quote
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory.power import means_of
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.identity import BMC as BMC
 from pytest_pveha.observe.site_facts.identity import own_bmc
 from pytest_pveha.observe.site_facts.reachable import answering
 from pytest_pveha.terms.refusals import POWER_CONTROL_UNCONFIRMED, POWER_CONTROL_UNUSABLE, refusal
 
-BMC = 20.0
-"""Seconds a BMC may take for one answer (typical 0.3–2 s; slow ones need more)."""
-
 TWICE = 2.0
 """Seconds between the two readings that prove that a chassis is off. A BMC may answer before it acts, as fence agents
 know."""
-
-LINGERING = 10.0
-"""Seconds after which no earlier power command is pending (a hard off takes 1 to 6 s)."""
-
-TRIES = 3
-"""How often a dead-man asks the BMC, because a packet may be lost."""
 
 _LOOKS = 4
 """How often, a second apart, the node must still respond. A power supply bridges far less."""
@@ -55,7 +59,6 @@ class PowerCut(Fault):
     takes = 360.0
     news = POWER_LOST
     bites_when_seen = True
-    undone_at_once = True
     ends_feeding = True
 
     node: str
@@ -84,11 +87,13 @@ class PowerCut(Fault):
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Let two other nodes switch the victim on, in other rooms if possible."""
         site = observer.site
+        if site.without_dead_men:
+            return DeadMan.on_every()
         command = bmc_of(site.nodes[self.node]).from_a_node(f"{kept}.secret", site.clock.deadline(BMC))
         undos = tuple(
             Undo(
                 name,
-                (one_of(*[quote(*words) for words in command.on] * TRIES),),
+                tuple(on_until_back({self.node: command.on})),
                 outlives_reboot=True,
                 secret=command.secret,
                 checks=(command.status,) if command.status else (),
@@ -97,17 +102,18 @@ class PowerCut(Fault):
         )
         return DeadMan(undos, min(2, len(undos)))
 
+    def watching(self, observer: Observer) -> AbstractContextManager[None]:
+        return timing_the_loss(observer, [self.node])
+
     def inject(self, observer: Observer) -> None:
-        bmc_of(observer.site.nodes[self.node]).set_power("off", observer.site.clock.deadline(BMC))
+        switch_off(observer, [self.node], lambda name: send_off(observer, name))
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether the BMC says off twice, 2 s apart, and the node is silent and left the membership."""
         site, node = observer.site, observer.site.nodes[self.node]
         for _ in range(2):
-            reading = bmc_of(node).fresh_power_state(site.clock.deadline(BMC))
-            note_chassis(observer, self.node, reading)
-            if reading.on:
-                return no(f"the BMC of {self.node} still says the chassis is on")
+            if (still_on := said_to_be_on(observer, [self.node])) is not None:
+                return still_on
             _refuse_wrong_machine(observer, node)
             observer.look()  # gives the membership's loss a lower bound
             site.clock.sleep(TWICE)
@@ -118,25 +124,18 @@ class PowerCut(Fault):
             return view.unseen()
         if view.membership.online.get(self.node):
             return no(f"{self.node} is off and silent, and still a member")
-        # the node died when its chassis went off
-        bounds = observer.change(f"chassis/{self.node}")
+        bounds = moment_of_loss(observer, self.node)
         return yes(f"{self.node}: BMC says off twice, silent on all addresses, left the membership", bounds)
 
+    def awaits_confirmation(self, observer: Observer) -> bool:
+        return is_silent(observer, self.node)
+
     def heal(self, observer: Observer) -> None:
-        # always sent: the chassis may say on while an off is pending; if it is on, this changes nothing
-        site = observer.site
-        bmc_of(site.nodes[self.node]).set_power("on", site.clock.deadline(BMC))
+        switch_on_at_bmcs(observer, [self.node])
 
     def healed(self, observer: Observer) -> Answer:
-        """Whether the BMC says on, and still does when no earlier command can be pending."""
-        clock = observer.site.clock
-        for pause in (0.0, LINGERING):
-            observer.pause(pause)
-            reading = bmc_of(observer.site.nodes[self.node]).fresh_power_state(clock.deadline(BMC))
-            note_chassis(observer, self.node, reading)
-            if not reading.wholly_on:
-                return lacks_power(self.node, reading)
-        return yes(f"the BMC of {self.node} says on, twice")
+        """Whether the node itself responds after a new boot, or has never gone down."""
+        return running_again(observer, [self.node])
 
 
 @verb
@@ -160,21 +159,19 @@ def rescuers(site: Site, victim: str) -> list[str]:
     return [name for _, _, name in sorted(others)]
 
 
-def note_chassis(observer: Observer, node: str, reading: PowerReading) -> None:
-    observer.note(f"chassis/{node}", "on" if reading.on else "off", reading.asked_at, reading.answered_at, "bmc")
+def send_off(observer: Observer, name: str) -> None:
+    bmc_of(observer.site.nodes[name]).set_power("off", observer.site.clock.deadline(BMC))
 
 
-def lacks_power(node: str, reading: PowerReading) -> Answer:
-    """Return the answer for a reading that isn't wholly on."""
-    if reading.on:
-        return no(f"{node} has power, but its outlet {', '.join(reading.dark_outlets)} isn't seen on")
-    return no(f"the BMC of {node} says off")
-
-
-def bmc_of(node: Node) -> Bmc:
-    if node.bmc is None:
-        raise Unreachable(f"node {node.name} has no BMC in the inventory; add nodes.{node.name}.bmc")
-    return node.bmc
+def said_to_be_on(observer: Observer, names: Sequence[str]) -> Answer | None:
+    """Return a "no" that names the nodes whose BMCs say on; None if all say off."""
+    on = [name for name, reading in read_chassis(observer, names).items() if reading.on]
+    if not on:
+        return None
+    if any(observer.last(f"answering/{name}") == "no" for name in on):
+        observer.look()  # the failover doesn't wait for a late BMC
+        observer.pause(LOOK)
+    return no(f"the BMC of {', '.join(on)} still says the chassis is on")
 
 
 def _refuse_wrong_machine(observer: Observer, node: Node) -> None:

@@ -14,27 +14,19 @@ from pytest_pveha.clock import SECOND, Instant
 from pytest_pveha.errors import ProtocolError, RuledOut, SiteError, Unreachable
 from pytest_pveha.faults.fault import DeadMan, Undo
 from pytest_pveha.faults.mains import outlets_on
+from pytest_pveha.faults.power_commands import MEMBERS, is_member, tried
 from pytest_pveha.faults.prerequisites import Switched, at_its_bmc
 from pytest_pveha.faults.repairs import note_repair
 from pytest_pveha.faults.safety.dead_man import ACT, acted, kept_of
 from pytest_pveha.handles.bmc import Bmc
 from pytest_pveha.handles.node import UPTIME, Node
-from pytest_pveha.handles.shell import ShellLine, all_of, each_of, into, one_of, quote
+from pytest_pveha.handles.shell import all_of, each_of, into, one_of, quote
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.life import answers
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.boots import boot_time
-from pytest_pveha.observe.site_facts.identity import own_bmc
+from pytest_pveha.observe.site_facts.identity import BMC, own_bmc
 from pytest_pveha.terms.refusals import POWER_CONTROL_UNCONFIRMED, POWER_CONTROL_UNUSABLE, refusal
-
-MEMBERS = "/etc/pve/.members"
-"""The membership as pmxcfs shows it."""
-
-BMC = 20.0
-"""Seconds a BMC may take for one answer."""
-
-TRIES = 3
-"""How often a dead-man asks the BMC or PDU."""
 
 OFF = 10.0
 """Seconds without power after which a power supply has drained, so that the machine boots when the power returns."""
@@ -66,22 +58,23 @@ def reset_by_others(observer: Observer, name: str, kept: str) -> DeadMan:
     victim = site.nodes[name]
     way = victim.pdu.from_nodes if victim.pdu is not None else None
     if victim.bmc is not None:
+        if site.without_dead_men:
+            return DeadMan.on_every()
         command = victim.bmc.from_a_node(f"{kept}.secret", site.clock.deadline(BMC))
         if not command.reset:
             raise refusal(POWER_CONTROL_UNUSABLE, f"the BMC of {name} knows no reset, so no other node could reset it")
-        reset, status, secret = _tried(*command.reset), command.status, command.secret
+        reset, status, secret = tried(*command.reset), command.status, command.secret
     elif way is not None and way.off:
         on, reads = way.at(f"{kept}.secret")
-        cycle = each_of(_tried(way.off_at(f"{kept}.secret")), quote("sleep", f"{OFF:.0f}"), _tried(on))
+        cycle = each_of(tried(way.off_at(f"{kept}.secret")), quote("sleep", f"{OFF:.0f}"), tried(on))
         reset, status, secret = quote("sh", "-c", cycle), (reads,), way.secret()
     else:
         return DeadMan.on_every()
-    # pmxcfs lists the members (seen on PVE 9.2: "n1": { "id": 1, "online": 1, "ip": …); without quorum do nothing
     boot = boot_time(observer, name).allowance
     script = (
         all_of(quote("test", "-e", _mark(kept)), quote("sleep", f"{boot:.0f}")),  # reset before: may be booting
-        one_of(quote("grep", "-q", '"quorate": 1', MEMBERS), quote("exit", "0")),
-        all_of(quote("grep", "-q", f'"{name}": {{ "id": [0-9]*, "online": 1', MEMBERS), quote("exit", "0")),
+        one_of(quote("grep", "-q", '"quorate": 1', MEMBERS), quote("exit", "0")),  # without quorum, do nothing
+        all_of(is_member(name), quote("exit", "0")),
         all_of(reset, into(quote(*UPTIME), _mark(kept))),
     )
     others = sorted(site.nodes - {victim}, key=lambda node: node.room == victim.room)
@@ -90,10 +83,6 @@ def reset_by_others(observer: Observer, name: str, kept: str) -> DeadMan:
         for node in others
     )
     return DeadMan(undos, min(2, len(undos)))
-
-
-def _tried(*ways: tuple[str, ...]) -> ShellLine:
-    return one_of(*[quote(*words) for words in ways] * TRIES)
 
 
 def check_reset(observer: Observer, node: Node) -> None:

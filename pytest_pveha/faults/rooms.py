@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from ipaddress import ip_address, ip_network
@@ -19,7 +19,6 @@ from pytest_pveha.faults.mains import (
     MainsCut,
     dark_bmc,
     has_left,
-    has_mains,
     note_bmc,
     outlets_on,
     switch_on,
@@ -34,26 +33,17 @@ from pytest_pveha.faults.network import (
     remove_rules,
 )
 from pytest_pveha.faults.news import BOOTS, FENCED, ISOLATED, LINK_LOST, POWER_LOST, News
-from pytest_pveha.faults.power import (
-    BMC,
-    LINGERING,
-    TRIES,
-    TWICE,
-    PowerCut,
-    bmc_of,
-    lacks_power,
-    note_chassis,
-    rescuers,
-)
+from pytest_pveha.faults.power import BMC, TWICE, PowerCut, rescuers, said_to_be_on, send_off
+from pytest_pveha.faults.power_commands import Spellings, on_until_back, switch_off, switch_on_at_bmcs, tried
+from pytest_pveha.faults.power_state import bmc_of, is_silent, moment_of_loss, running_again, timing_the_loss
 from pytest_pveha.faults.prerequisites import Device, Prerequisites, Switched, at_its_bmc, at_its_pdu
 from pytest_pveha.faults.rules import KNET
 from pytest_pveha.faults.verbs import TRIAL_GRACE, TRIAL_LIMIT, Broken, Faults, FaultScenario, in_force, verb
-from pytest_pveha.handles.bmc import PowerReading
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.shell import ShellLine, one_of, quote
+from pytest_pveha.handles.shell import ShellLine, quote
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.inventory.power import means_of
@@ -115,10 +105,6 @@ class RoomPowerCut(Fault):
     """The nodes that have no BMC."""
 
     @property
-    def undone_at_once(self) -> bool:  # type: ignore[override]
-        return not self.by_pdu  # a node without a BMC is seen to be on only when it has booted
-
-    @property
     def means(self) -> str:  # type: ignore[override]
         return "bmc" if not self.by_pdu else "pdu" if not self._by_bmc else "bmc+pdu"
 
@@ -144,7 +130,10 @@ class RoomPowerCut(Fault):
         If a PDU has no ``from_nodes`` in the inventory, no node can do that.
         """
         site = observer.site
+        if site.without_dead_men and self._by_bmc:
+            return DeadMan.on_every()
         script: list[ShellLine] = []
+        at_bmcs: dict[str, Spellings] = {}
         secrets: list[tuple[str, str]] = []
         checks: list[tuple[tuple[str, ...], ...]] = []
         for name in self.by_pdu:
@@ -152,27 +141,36 @@ class RoomPowerCut(Fault):
             if pdu is None or pdu.from_nodes is None:
                 return DeadMan.on_every()
             on, status = pdu.from_nodes.at(f"{kept}.{name}")
-            script.append(one_of(*[quote(*on)] * TRIES))
+            script.append(tried(on))
             secrets.append((name, pdu.from_nodes.secret()))
             checks.append((status,))
         for name in self._by_bmc:
             command = bmc_of(site.nodes[name]).from_a_node(f"{kept}.{name}", site.clock.deadline(BMC))
-            script.append(one_of(*[quote(*words) for words in command.on] * TRIES))
+            at_bmcs[name] = command.on
             secrets.append((name, command.secret))
             checks += [command.status] * bool(command.status)
-        return _by_others(observer, self.nodes, script, secrets, checks)
+        return _by_others(observer, self.nodes, [*script, *on_until_back(at_bmcs)], secrets, checks)
+
+    def watching(self, observer: Observer) -> AbstractContextManager[None]:
+        return timing_the_loss(observer, self.nodes)
 
     def inject(self, observer: Observer) -> None:
+        def send(name: str) -> None:
+            if name in self.by_pdu:
+                MainsCut(name).inject(observer)
+            else:
+                send_off(observer, name)
+
         self._note_outlets(observer)
-        _beside(observer, self.nodes, lambda node: self._cut(node.name).inject(observer))
+        switch_off(observer, self.nodes, send)
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether each BMC says off twice, 2 s apart, and each node is silent and no member."""
         site, clock = observer.site, observer.site.clock
         for _ in range(2):
             self._note_outlets(observer)
-            if on := self._on(observer):
-                return no(f"the BMC of {', '.join(on)} still says the chassis is on")
+            if (still_on := said_to_be_on(observer, self._by_bmc)) is not None:
+                return still_on
             observer.look()
             clock.sleep(TWICE)
         for name in self.nodes:
@@ -183,28 +181,20 @@ class RoomPowerCut(Fault):
             return view.unseen()
         if members := [name for name in self.nodes if view.membership.online.get(name)]:
             return no(f"{', '.join(members)} is off and silent, and still a member")
-        changes = [change for name in self.nodes if (change := observer.change(f"chassis/{name}")) is not None]
-        bounds = (min(low for low, _ in changes), max(high for _, high in changes)) if changes else None
+        losses = [moment_of_loss(observer, name) for name in self.nodes]
+        bounds = min(low for low, _ in losses), max(high for _, high in losses)
         return yes(f"{', '.join(self.nodes)}: seen off twice, silent on all addresses, left the membership", bounds)
 
+    def awaits_confirmation(self, observer: Observer) -> bool:
+        return all(is_silent(observer, name) for name in self.nodes)
+
     def heal(self, observer: Observer) -> None:
-        # always sent, because an off may be pending
-        _beside(observer, self.nodes, lambda node: self._cut(node.name).heal(observer))
+        at_pdus = partial(_beside, observer, self.by_pdu, lambda node: MainsCut(node.name).heal(observer))
+        _all([at_pdus, partial(switch_on_at_bmcs, observer, self._by_bmc)])
 
     def healed(self, observer: Observer) -> Answer:
-        """Whether all BMCs say on, and still do when no earlier command can be pending; other nodes must answer."""
-        for answer in (self._cut(name).healed(observer) for name in self.by_pdu):
-            if answer.verdict != "yes":
-                return answer
-        for pause in (0.0, LINGERING):
-            observer.pause(pause)
-            readings = self._readings(observer)
-            if off := [name for name in self._by_bmc if not readings[name].on]:
-                return no(f"the BMC of {', '.join(off)} says off")
-            for name in self._by_bmc:
-                if not readings[name].wholly_on:
-                    return lacks_power(name, readings[name])
-        return yes(f"{', '.join(self.nodes)} have power again")
+        """Whether each node itself responds after a new boot, or has never gone down."""
+        return running_again(observer, self.nodes)
 
     def _note_outlets(self, observer: Observer) -> None:
         """Record the chassis of each node without a BMC: it is on while the node answers."""
@@ -217,24 +207,6 @@ class RoomPowerCut(Fault):
 
         for name, seen in (ask_beside(observer, self.by_pdu, ask, every=TWICE) if self.by_pdu else {}).items():
             observer.note(f"chassis/{name}", *seen, "tcp")
-
-    def _on(self, observer: Observer) -> list[str]:
-        """Return the nodes whose BMC says on."""
-        readings = self._readings(observer)
-        return [name for name in self._by_bmc if readings[name].on]
-
-    def _readings(self, observer: Observer) -> dict[str, PowerReading]:
-        """Ask all BMCs at the same time, and record the answers."""
-        clock = observer.site.clock
-        readings = {}
-
-        def ask(node: Node) -> None:
-            readings[node.name] = bmc_of(node).fresh_power_state(clock.deadline(BMC))
-
-        _beside(observer, self._by_bmc, ask)
-        for name in self._by_bmc:
-            note_chassis(observer, name, readings[name])
-        return readings
 
 
 @verb
@@ -287,7 +259,7 @@ class FeedCut(Fault):
         """
         site = observer.site
         on: list[ShellLine] = []
-        later: list[ShellLine] = []
+        later: dict[str, Spellings] = {}
         secrets: list[tuple[str, str]] = []
         checks: list[tuple[tuple[str, ...], ...]] = []
         for name in self.nodes:
@@ -296,15 +268,15 @@ class FeedCut(Fault):
             if way is None:
                 return DeadMan.on_every()
             words, status = way.at(f"{kept}.{name}-outlets")
-            on.append(one_of(*[quote(*words)] * TRIES))
+            on.append(tried(words))
             secrets.append((f"{name}-outlets", way.secret()))
             checks.append((status,))
-            if node.bmc is not None:
+            if node.bmc is not None and not site.without_dead_men:
                 command = node.bmc.from_a_node(f"{kept}.{name}", site.clock.deadline(BMC))
-                later.append(one_of(*[quote(*words_of_bmc) for words_of_bmc in command.on] * TRIES))
+                later[name] = command.on
                 secrets.append((name, command.secret))
         pause = [quote("sleep", f"{BMC_BOOTS:.0f}")] if later else []
-        return _by_others(observer, self.nodes, [*on, *pause, *later], secrets, checks)
+        return _by_others(observer, self.nodes, [*on, *pause, *on_until_back(later)], secrets, checks)
 
     def inject(self, observer: Observer) -> None:
         for name in self.nodes:
@@ -328,8 +300,7 @@ class FeedCut(Fault):
         _all(partial(switch_on, observer, observer.site.nodes[name]) for name in self.nodes)
 
     def healed(self, observer: Observer) -> Answer:
-        answers = [has_mains(observer, observer.site.nodes[name]) for name in self.nodes]
-        return next((answer for answer in answers if answer.verdict != "yes"), answers[0])
+        return running_again(observer, self.nodes)
 
     def _bmcs(self, observer: Observer) -> dict[str, str]:
         """Return what each BMC says. Asks all at the same time, and watches the site while dead ones time out."""

@@ -15,10 +15,9 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Act, Danger, DeadMan, Effect, Fault, Reach
 from pytest_pveha.faults.ha_requests import request
 from pytest_pveha.faults.news import BOOTS, POWER_LOST, News
-from pytest_pveha.faults.power import LINGERING, PowerCut
+from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.faults.prerequisites import Prerequisites, at_its_bmc
 from pytest_pveha.faults.repairs import note_repair
-from pytest_pveha.faults.resets import BMC
 from pytest_pveha.faults.verbs import Broken, Faults, in_force, verb
 from pytest_pveha.handles.cluster.cluster import Manager
 from pytest_pveha.handles.node import Node
@@ -27,11 +26,15 @@ from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.progress import STALLED, migrations
 from pytest_pveha.observe.site_facts.boots import boot_time
+from pytest_pveha.observe.site_facts.identity import BMC
 from pytest_pveha.terms.refusals import ALREADY_DOWN, SITE_CHANGING, SITE_UNREADABLE, refusal
 from pytest_pveha.terms.tasks import MIGRATIONS
 
 IN_SERVICE = frozenset({"online", "maintenance"})
 """HA's states of a node that is up. One that was emptied first is in maintenance before and after."""
+
+LINGERING = 10.0
+"""Seconds after which a node has begun a shutdown that it was told."""
 
 _HOLDING = frozenset({"started", "migrate", "relocate"})
 

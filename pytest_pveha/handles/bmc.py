@@ -13,6 +13,7 @@ from pytest_pveha.handles.wire.bmc import (
     PowerCommand,
     PowerReading,
     SelEntry,
+    is_busy,
 )
 from pytest_pveha.handles.wire.bmc_login import ONCE, LoginRefused
 from pytest_pveha.handles.wire.name_lookup import ways
@@ -33,12 +34,16 @@ __all__ = [
     "PowerOnly",
     "PowerReading",
     "SelEntry",
+    "is_busy",
     "sockets",
 ]
 
 
 class Bmc(Protocol):
-    """The client of a BMC, whatever its protocol. Every method raises SiteError if the BMC can't be asked."""
+    """The client of a BMC, whatever its protocol. Every method raises SiteError if the BMC can't be asked.
+
+    IPMI and Redfish give each request of a call the time until its deadline. Only ``sel`` must end by then.
+    """
 
     def power_state(self, deadline: Deadline) -> PowerReading:
         """Return whether the machine has power."""

@@ -18,6 +18,7 @@ from pytest_pveha.handles.bmc import NOT_INSTALLED, NodeCommands, PowerOnly
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.shell import ShellLine, all_of, quote
 from pytest_pveha.handles.wire import redaction
+from pytest_pveha.handles.wire.bmc import BUSY_STATUSES, NODE_BUSY
 from pytest_pveha.handles.wire.ipmi_words import meaning
 from pytest_pveha.handles.wire.ssh import CommandResult
 
@@ -116,7 +117,7 @@ class FencePath:
         """Send the power-off command once; return why the BMC refused it, or nothing if it accepted.
 
         Raises:
-            ProtocolError: the BMC didn't answer, so the command may have been carried out.
+            ProtocolError: the BMC was busy or didn't answer, so the command may have been carried out.
         """
         words = self._commands.off[min(self._spelling, len(self._commands.off) - 1)]
         result = self._run(_bounded(words, seconds), seconds, acts=True)
@@ -130,6 +131,8 @@ class FencePath:
                 f"node {self.peer.name}: the BMC of {self.target} did not respond to the power command ({said}); "
                 "it may have been carried out"
             )
+        if (status := _status(err)) in BUSY_STATUSES:
+            raise ProtocolError(f"node {self.peer.name}: the BMC of {self.target} is busy ({said})", status=status)
         return said
 
     def _question(self, words: tuple[str, ...], seconds: int) -> BmcReply:
@@ -213,6 +216,13 @@ def _refused(tool: str, status: int, err: str) -> bool:
     if tool == "curl":
         return status == _CURL_REFUSED and re.search(r"\b401\b", err) is not None
     return status == 1 and meaning(err).kind == "refused"
+
+
+def _status(err: str) -> int | None:
+    """Return the HTTP status that curl names, or the completion code if ipmitool says that the BMC is busy."""
+    if http := re.search(r"returned error: (\d{3})", err):
+        return int(http[1])
+    return NODE_BUSY if "Node busy" in err else None
 
 
 def _said(err: str) -> str:

@@ -82,6 +82,8 @@ class Site:
     """The inventory's block of that name."""
     expected_version: str = ""
     """The inventory's ``site.version``."""
+    without_dead_men: bool = False
+    """Whether the consent allows faults that no other node would undo at a BMC."""
     kept_out: str = ""
     """The node that our own update has put into maintenance. That is no fault of the site."""
     found_free: dict[int, Deadline] = field(default_factory=dict)

@@ -171,6 +171,12 @@ class SimulatedBmc(Block):
     """Longest time from a power command to its effect. The answer comes earlier."""
     answer_seconds: Annotated[float, Field(ge=0, le=60)] = 0.0
     """Time until a request is answered."""
+    late_seconds: Annotated[float, Field(ge=0, le=600)] = 0.0
+    """How late it reports a change of power. It ignores "on" while it reports on."""
+    busy_seconds: Annotated[float, Field(ge=0, le=600)] = 0.0
+    """For how long it refuses each power command as busy, from the first try."""
+    reached_by_nodes: bool = True
+    """With `false`, only the test machine reaches it."""
     privilege: Literal["USER", "OPERATOR", "ADMINISTRATOR"] = "ADMINISTRATOR"
     """Highest privilege of the user."""
     sessions: Annotated[int, Field(ge=1, le=64)] = 4

@@ -243,7 +243,8 @@ class Objectives(Block):
     host_rebuild_time: PositiveDuration | None = None
     """Longest rebuild of a whole host. This is always an estimate, so exceeding it is a warning."""
     fence_path: PositiveDuration = 10.0
-    """Longest time in which a BMC answers another node."""
+    """Longest time in which a BMC answers another node. If you set it, the nodes must reach the BMCs. Otherwise a
+    slower answer, or a BMC network that is closed to all nodes, is a warning."""
     rtt: PositiveDuration = 0.005
     """Longest round trip between rooms, for 99 of 100 pings."""
     rtt_tiebreaker: PositiveDuration = 0.1

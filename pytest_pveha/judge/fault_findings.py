@@ -6,11 +6,11 @@ from typing import Final
 
 from pytest_pveha.judge.endings import HEAL
 from pytest_pveha.judge.records import SECOND, FaultRecord, TestFacts
-from pytest_pveha.record.kinds import FaultFired
+from pytest_pveha.record.kinds import SWITCHED_POWER, FaultFired
 from pytest_pveha.terms.finding import Finding, define
 
 _SELF_HEAL_TIME: Final = 300 * SECOND
-"""How long a node may take to undo a fault by itself (ns): it asks a BMC up to three times."""
+"""How long a node may take to undo a fault by itself (ns). It repeats no "on" once its victim is back."""
 
 _REPEAT: Final = "Find out why in the test's details, and repeat the test"
 
@@ -43,6 +43,25 @@ NO_PLAN: Final = define(
 )
 MOMENT_UNSEEN: Final = define("effect-not-timed", "nobody saw when {fault} took effect", _REPEAT, "unknown")
 EFFECT_UNSEEN: Final = define("effect-not-seen", "we can't tell whether {fault} took effect", _REPEAT, "unknown")
+MARKED_OUT: Final = define(
+    "osds-marked-out",
+    "Ceph marked OSDs out before {nodes} returned, so it may have moved data that it then had to move back",
+    "Set mon_osd_down_out_interval above the time that a failover and a boot take together",
+    "warning",
+)
+
+
+def of_long_absence(test: TestFacts) -> list[Finding]:
+    """Return a warning if a node was without power, or booting, for longer than Ceph waits for its OSDs."""
+    if not test.faults or not all(fault.means for fault in test.faults):  # another fault may mark OSDs out on purpose
+        return []
+    fault = test.faults[0]
+    for seen in test.told("ceph/in"):
+        if fault.before is None or seen.high < fault.before:
+            continue
+        if seen.old and seen.old.isdecimal() and seen.new.isdecimal() and int(seen.new) < int(seen.old):
+            return [MARKED_OUT("", f"{seen.new} of {seen.old} OSDs stayed in", nodes=list(fault.of))]
+    return []
 
 
 def of_heal(fault: FaultRecord) -> list[Finding]:
@@ -69,7 +88,12 @@ def _surely_after_heal(test: TestFacts, fault: FaultRecord, fired: FaultFired) -
     It may go on for a while, and could then undo a later fault too.
     """
     low, high = fired.low, fired.high
-    if low is None or high is None or low > high or fault.healed_at is None or low <= fault.healed_at:
+    if low is None or high is None or low > high or fault.healed_at is None:
+        return False
+    undone = fault.healed_at
+    if fault.means in SWITCHED_POWER and fault.heal_at is not None:
+        undone = fault.heal_at
+    if low <= undone:
         return False
     others = [other for other in test.faults if other is not fault and "fault.inject" in other.kinds]
     return all(

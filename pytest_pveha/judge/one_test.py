@@ -28,6 +28,7 @@ from pytest_pveha.judge.rules.harm_found_by_audits import harm_found_by_audits
 from pytest_pveha.record.kinds import AuditLine, ClaimLine, TakeoverTurn
 from pytest_pveha.terms.durations import VAGUE
 from pytest_pveha.terms.finding import Finding, define, in_words, some
+from pytest_pveha.terms.left_out import RULED_OUT
 from pytest_pveha.terms.levels import Levels
 from pytest_pveha.terms.verdicts import worst
 
@@ -118,7 +119,7 @@ class TestVerdict:
 def judged(test: TestFacts, version: int, levels: Levels, test_guests: Collection[str] = ()) -> TestVerdict:
     """Judge the test by its claims, and by the rules for every test that its journal's version has."""
     if (why := endings.out_of_scope(test)) is not None:
-        return TestVerdict.left_out(test.id, test.title, "not applicable", why)
+        return _not_applicable(test, why)
     if test.is_trial:
         return _of_trial(test, levels)
     audited = [levels.of(recorded.of_audit(row)) for row in test.audits]
@@ -127,6 +128,7 @@ def judged(test: TestFacts, version: int, levels: Levels, test_guests: Collectio
     always_claimed = tuple(_at_level(claim, version, levels) for claim in rules.judged(test, version))
     findings = _each_once(_findings(test, claims, always_claimed, [finding for found in audited for finding in found]))
     findings += ceph_writes.findings(test, test_guests)
+    findings += levels.of(fault_findings.of_long_absence(test))
     if all(claim.verdict == "not proven" for claim in claims) and not any(finding.counts for finding in findings):
         absent = [row.saw for row in test.expects if row.outcome == NOT_THERE and not test.faults]
         findings += [ABSENT(why=saw) for saw in dict.fromkeys(absent) if saw] or [NO_CLAIM()]
@@ -147,6 +149,16 @@ def judged(test: TestFacts, version: int, levels: Levels, test_guests: Collectio
         content_checks=content_checks(test),
         takeovers=tuple(test.turns),
     )
+
+
+def _not_applicable(test: TestFacts, why: Finding) -> TestVerdict:
+    """Return the verdict on a test that doesn't apply. One that the site's design rules out keeps its warnings."""
+    verdict = TestVerdict.left_out(test.id, test.title, "not applicable", why)
+    warnings: list[Finding] = []
+    if why.code == RULED_OUT.name:
+        for audit in test.audits:
+            warnings += [finding for finding in recorded.of_audit(audit) if not finding.counts]
+    return replace(verdict, findings=(*verdict.findings, *warnings))
 
 
 def _of_trial(test: TestFacts, levels: Levels) -> TestVerdict:

@@ -65,6 +65,8 @@ class Requirement:
     another requirement is rejected for that."""
     needs_recovery: bool = False
     """Whether at least one guest must have recovered in its tests."""
+    allows_limits: bool = True
+    """Whether a test that the site's design rules out is only a warning. Otherwise the statement isn't proven."""
     optional: bool = False
     """Whether only sites to which one of its tests applies are asked."""
 
@@ -100,6 +102,7 @@ REQUIREMENTS: Final = (
         _FENCING,
         each="nodes",
         of_each=_FENCING,
+        allows_limits=False,
         not_about=_GUESTS_OWN,
     ),
     Requirement(
@@ -368,6 +371,8 @@ def _answer(
         *((NOT_PROVEN, why) for why in _unmeasured(requirement, judged, facts)),
         *((NOT_PROVEN, why) for why in _unread(judged, facts)),
     ]
+    if limits and not requirement.allows_limits and not findings:
+        return Answered(requirement.id, requirement.question, NOT_PROVEN, in_words(limits), rows)
     if findings:
         worst = verdicts.worst(verdict for verdict, _ in findings)
         known = [limit.text for limit in limits if worst == NOT_PROVEN]

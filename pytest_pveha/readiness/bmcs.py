@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import AuthRefused, SiteError
 from pytest_pveha.handles.bmc import PowerOnly
 from pytest_pveha.handles.fence_path import lacks_agent
@@ -20,6 +21,14 @@ NOT_ON_NODES = define(
     "from a machine with the agent, the inventory and its secrets",
     "warning",
 )
+SLOW = define(
+    "bmc-slow",
+    "the BMC of {subject} is slow, so tests that switch its power take longer",
+    "Restart the BMC with `ipmitool mc reset cold` on its node, or update its firmware",
+    "warning",
+)
+USUAL = 4.0
+"""Seconds for one request above which a BMC is slow. Most need 0.3 to 2."""
 
 
 @check_of_nodes(
@@ -42,7 +51,14 @@ def bmcs_respond(observer: Observer, nodes: Nodes) -> Answer:
         for name, state in states.items()
         if isinstance(state, SiteError)
     ]
-    return unless([*silent, *without_dead_man(observer, nodes)], yes(f"the BMCs of {', '.join(bmcs)} respond"))
+    slow = []
+    for name, state in states.items():
+        if isinstance(state, SiteError) or isinstance(bmcs[name], PowerOnly):
+            continue
+        seconds = (state.answered_at.mono - state.asked_at.mono) / SECOND
+        if seconds > USUAL:
+            slow.append(SLOW(name, f"one request took more than {USUAL:.0f} s"))
+    return unless([*silent, *slow, *without_dead_man(observer, nodes)], yes(f"the BMCs of {', '.join(bmcs)} respond"))
 
 
 def without_dead_man(observer: Observer, nodes: Nodes) -> list[Finding]:

@@ -812,6 +812,9 @@ class Took(LineData):
         return bool(self.probe) and self.since <= self.until and len(counted) == len(self.took)
 
 
+SWITCHED_POWER: Final = frozenset({"bmc", "fence-agent", "pdu", "bmc+pdu"})
+"""The ``means`` of faults that stay open while their nodes boot. A dead-man that acts meanwhile only repeats us."""
+
 INACTIVE_GROUPS = "ceph/inactive"
 """The ``what`` of a ``Seen`` whose value has the ids of Ceph's inactive placement groups, or is ``NOT_LISTED``."""
 NOT_LISTED = "not listed"

@@ -91,7 +91,7 @@ class Objectives:
         self.rebuild_latency = block.rebuild_latency * 1000 if block.rebuild_latency else UNSET
         """Milliseconds."""
         self.fence_margin = block.fence_margin
-        self.fence_path = block.fence_path
+        self.fence_path = preferred(block, "fence_path")
         self.rtt, self.jitter = block.rtt * 1000, preferred(block, "jitter", 1000)
         """Milliseconds, between rooms."""
         self.rtt_tiebreaker = preferred(block, "rtt_tiebreaker", 1000)

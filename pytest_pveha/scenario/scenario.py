@@ -31,7 +31,8 @@ from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.copies import RestoredCopy, keep_apart
 from pytest_pveha.observe.logs.news import expected
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.site_facts.fence_paths import survey
+from pytest_pveha.observe.site_facts.fence_paths import CLOSED, is_network_closed, survey
+from pytest_pveha.observe.site_facts.identity import BMC
 from pytest_pveha.observe.site_facts.reachable import answering
 from pytest_pveha.observe.site_facts.room_latency import measure
 from pytest_pveha.observe.state.addresses import Addresses
@@ -49,8 +50,9 @@ from pytest_pveha.scenario.as_before import Baseline
 from pytest_pveha.scenario.audits import CANARIES_CLEARED, FinishedScene
 from pytest_pveha.scenario.claims import Claims
 from pytest_pveha.scenario.injection import FaultRequest, Guarding, Injection
-from pytest_pveha.scenario.objectives import Objective, Objectives
+from pytest_pveha.scenario.objectives import Default, Objective, Objectives
 from pytest_pveha.scenario.patience import TimeLimits
+from pytest_pveha.scenario.ruled_out import rule_out
 from pytest_pveha.scenario.site_ceph import need_data_without
 from pytest_pveha.scenario.watch import Watch
 from pytest_pveha.staging.healing.guests_without_ha import GuestsWithoutHa
@@ -114,6 +116,7 @@ class Scenario:
         self._not_the_same: list[Finding] = []
         self._unprovable: dict[str, str] = {}
         """Measure → why this site can't prove it."""
+        self._bmcs_closed_during_fault = False
         self._claims = Claims(observer, begin=self.before_claims)
         self._patience = TimeLimits(observer, objectives.rto)
         self._held = ExitStack()
@@ -322,15 +325,26 @@ class Scenario:
         """Ask every node's BMC from every other node, and write each answer. No power is switched.
 
         Claims that fence agents can't support are then listed as not proven. If nodes lack the agent and no fault is
-        active, the test doesn't apply.
+        active, the test doesn't apply. Nor does it if no node reaches any BMC, unless the inventory sets the limit.
 
         Args:
             within: seconds in which a BMC is to answer, such as ``objectives.fence_path``.
         """
-        gaps = survey(self._observer, within)
+        is_demanded = not isinstance(within, Default)
+        gaps = survey(self._observer, within if is_demanded else max(within, BMC))
+        if gaps.closed and not is_demanded:
+            if not self._session.standing:
+                rule_out(self._warn_of_closed_bmcs())
+            self._bmcs_closed_during_fault = True
         if gaps.time and not self._session.standing:
             pytest.skip(f"not applicable: {gaps.time}")
         self._unprovable = {"broken_paths": gaps.rights, "fence_path_time": gaps.time, "wrong_machines": gaps.identity}
+
+    def _warn_of_closed_bmcs(self) -> str:
+        """Write the warning, and return its text."""
+        warning = CLOSED()
+        AuditLine(CLOSED.name, "no", warning.text, (warning,)).write_to(self._observer.write)
+        return warning.text
 
     def measure(self, ways: RoomConnections) -> None:
         """Measure each of these ways from the node's own shell, and write the results."""
@@ -395,6 +409,10 @@ class Scenario:
         none: bool = False,
     ) -> None:
         """Claim that the measure meets the objective, for each of its guests. The judge decides when the test ends."""
+        if self._bmcs_closed_during_fault and measure.measure in self._unprovable and not self._session.standing:
+            self._bmcs_closed_during_fault = False
+            if is_network_closed(self._observer):  # so the fault isn't the cause
+                self._unprovable = dict.fromkeys(self._unprovable, self._warn_of_closed_bmcs())
         if why := self._unprovable.get(measure.measure):
             measure = replace(measure, params={**measure.params, UNWATCHED: why})
         self._claims.claim(measure, at_most=at_most, at_least=at_least, none=none)

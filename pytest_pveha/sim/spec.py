@@ -63,6 +63,11 @@ class BmcSpec:
     """The longest time from a power command to its effect; the answer comes before."""
     answer_seconds: float = 0.0
     """Seconds from a request until its answer."""
+    late_seconds: float = 0.0
+    """How late it reports a change of power."""
+    busy_seconds: float = 0.0
+    """For how long it refuses each power command, from the first try."""
+    reached_by_nodes: bool = True
     privilege: str = "ADMINISTRATOR"
     """The highest privilege level of the only user."""
     sessions: int = 4

@@ -99,7 +99,8 @@ OUT_OF_REACH: Final = _reason(
     "power-control-out-of-reach",
     "{nodes} can't use the {device} of {subject}",
     "Let the nodes reach that address with the inventory's login: check their routes, VLANs and firewalls. They switch "
-    "a node on again if this machine fails during a test",
+    "a node on again if this machine fails during a test. If you keep them from the BMCs on purpose, add "
+    "`without_dead_men: true` to the consent, or remove the nodes' `bmc` so that tests isolate a node instead",
 )
 READ_ONLY: Final = _reason(
     "power-control-read-only",

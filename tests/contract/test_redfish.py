@@ -161,7 +161,7 @@ def test_a_collection_may_have_pages(bench: Bench) -> None:
         reply("302 Found\r\nLocation: https://elsewhere.invalid/", b""),
         reply("404 Not Found", b"<html>no</html>", "text/html"),
         reply("500 Internal Server Error", {"error": "a string"}),
-        reply("503 Service Unavailable", [1]),
+        reply("502 Bad Gateway", [1]),
         reply("400 Bad Request", {"error": {"@Message.ExtendedInfo": ["words"]}}),
         b"SSH-2.0-OpenSSH_9.2\r\n",
         b"HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\n{",
@@ -186,6 +186,17 @@ def test_the_deadline_is_total(bench: Bench, silence: Answer) -> None:
     with pytest.raises(Unreachable, match="gave no answer before the deadline"):
         bench.bmc(server).power_state(bench.clock.deadline(0.4))
     assert 0.35 < time.monotonic() - begun < 5
+
+
+def test_a_read_is_repeated_if_the_bmc_is_busy(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+    pauses: list[float] = []
+    monkeypatch.setattr(bench.clock, "sleep", pauses.append)
+    busy = reply("503 Service Unavailable", b"busy")
+    bmc = bench.bmc(bench.server(ok(ROOT), busy, ok(SYSTEMS), ok(system()), busy, busy, busy, busy))
+    assert bmc.power_state(bench.clock.deadline(AMPLE)).on
+    with pytest.raises(ProtocolError) as caught:
+        bmc.power_state(bench.clock.deadline(AMPLE))
+    assert (caught.value.status, pauses) == (503, [1, 1, 2, 4])
 
 
 def test_a_closed_port(bench: Bench) -> None:

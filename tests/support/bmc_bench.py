@@ -76,6 +76,9 @@ class Machine:
         elif command == "soft":
             self.on = False
 
+    def refuses_as_busy(self) -> bool:
+        return False
+
     def under_way(self) -> str:
         return self.going
 

@@ -22,7 +22,6 @@ from pytest_pveha.errors import (
     WaitTimeout,
 )
 from pytest_pveha.faults.fault import Danger, Fault, Reach, planned
-from pytest_pveha.faults.repairs import note_repair
 from pytest_pveha.faults.safety.dead_man import GRACE, Armed, DeadMen, Fired
 from pytest_pveha.faults.safety.sentinel import Sentinel
 from pytest_pveha.observe.answer import Answer, cant_tell, no
@@ -33,6 +32,7 @@ from pytest_pveha.observe.site_facts.boots import boot_time, learn_boot_times
 from pytest_pveha.observe.site_facts.reachable import answering
 from pytest_pveha.record.journal import Write
 from pytest_pveha.record.kinds import (
+    SWITCHED_POWER,
     FaultArm,
     FaultClose,
     FaultEffect,
@@ -47,6 +47,9 @@ from pytest_pveha.terms.refusals import NO_UNDO, refusal
 
 EFFECT = 60.0
 """Seconds within which a fault must be seen to take effect: BMCs act within 6 s, and corosync drops a node within 8."""
+
+LATE_EFFECT = 240.0
+"""Further seconds for a BMC to confirm what its node already shows."""
 
 HEAL_WITHIN = 60.0
 """Seconds after which a fault that isn't seen healed is healed again."""
@@ -290,8 +293,14 @@ def _confirm(fault: Fault, name: str, observer: Observer, within: float, sentine
         FaultEffect(name, answer, seen).write_to(observer.write)
         return NoEffect(f"{name} had no effect, so the test proves nothing: {seen}")
 
+    effective = Condition(f"{name} took effect", ask)
     try:
-        met = wait_until(Condition(f"{name} took effect", ask), within, observer, every=0.5)
+        try:
+            met = wait_until(effective, within, observer, every=0.5)
+        except (NotMet, CantTell):
+            if not fault.awaits_confirmation(observer):
+                raise
+            met = wait_until(effective, LATE_EFFECT, observer, every=0.5)
     except (NotMet, CantTell) as error:
         raise without_effect("no" if isinstance(error, NotMet) else "cant_tell", error.last_seen) from error
     except StopAsked as error:
@@ -364,7 +373,8 @@ def heal(fault: Fault, name: str, observer: Observer, dead_men: DeadMen) -> list
     clock = observer.site.clock
     with clock.shielded(), observer.undeterred():
         FaultHeal(name).write_to(observer.write)
-        patience, repeated = _Patience(fault, observer), ""
+        began = clock.now().mono
+        patience = _Patience(fault, observer)
         while True:
             last, undone = "", Condition(f"{name} healed", fault.healed)
             try:
@@ -385,12 +395,9 @@ def heal(fault: Fault, name: str, observer: Observer, dead_men: DeadMen) -> list
                 patience.look()
                 if patience.is_over and observer.questions.over():
                     break
-                repeated = last
                 continue
-            if repeated and fault.undone_at_once:
-                note_repair(observer, f"the undo of {name} had no effect, so it was repeated ({repeated})")
             FaultHealed(name, "yes", met.saw).write_to(observer.write)
-            healed = clock.now().mono
+            healed = began if fault.means in SWITCHED_POWER else clock.now().mono
             fired = dead_men.disarm(name, _answering(observer))
             tell_fired(observer.write, name, fired)
             FaultClose(name, "healed").write_to(observer.write)

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from pytest_pveha.clock import Instant
+from pytest_pveha.errors import ProtocolError, SiteError
 
 PowerCommand = Literal["off", "on", "cycle", "reset", "soft"]
 
@@ -48,6 +49,16 @@ class NodeCommands:
     """The text of the file that the commands read, for root alone."""
     program: str = ""
     """A program that the commands need and that nodes may lack. There they end with the status NOT_INSTALLED."""
+
+
+NODE_BUSY = 0xC0
+BUSY_STATUSES = frozenset({408, 409, 429, 500, 502, 503, 504, NODE_BUSY, 0xC3, 0xD2})
+"""HTTP statuses, and IPMI's completion codes for busy, timeout and initialization (IPMI 2.0, table 5-2)."""
+
+
+def is_busy(error: SiteError) -> bool:
+    """Return whether the BMC refused a request that it may accept a little later."""
+    return isinstance(error, ProtocolError) and error.status in BUSY_STATUSES
 
 
 NOT_INSTALLED = 69

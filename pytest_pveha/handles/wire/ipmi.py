@@ -34,6 +34,7 @@ from pytest_pveha.handles.wire.bmc_login import Login, RefusedLogins
 from pytest_pveha.handles.wire.ipmi_cipher import cipher_zero_opens
 from pytest_pveha.handles.wire.ipmi_commands import CHASSIS, CHASSIS_CONTROL, CHASSIS_STATUS, PRIVILEGES, Ask
 from pytest_pveha.handles.wire.ipmi_words import COMPLETION, LACKS_PRIVILEGE, UNKNOWN, Refused, meaning
+from pytest_pveha.handles.wire.request_limit import RequestLimit
 from pytest_pveha.handles.wire.transport import DirectTransport, IpmiSession, transport_of
 
 _log = logging.getLogger(__name__)
@@ -213,7 +214,9 @@ atexit.register(_nursery.end)
 class _Call:
     """A guarded call. Its abort kills the process that the call waits for, also one that is started later."""
 
-    def __init__(self) -> None:
+    def __init__(self, clock: Clock, deadline: Deadline, port: int, *, in_all: bool) -> None:
+        self.limit = RequestLimit(clock, deadline, self.abort, port, in_all=in_all)
+        self._answered: set[str] = set()
         self._lock = threading.Lock()
         self._kill: Callable[[], None] | None = None
         self.aborted = False
@@ -221,6 +224,12 @@ class _Call:
         """What carries the commands, as PowerReading.via says it."""
         self.sent = False
         """Whether a power command may have been sent."""
+
+    def answered(self, request: str) -> None:
+        """Give the next request its time. A repeated one gains none, so that a call which starts over still ends."""
+        if request not in self._answered:
+            self._answered.add(request)
+            self.limit.answered()
 
     def abort(self) -> None:
         """Kill what the call waits for now, and anything that it would wait for later."""
@@ -241,7 +250,7 @@ class _Call:
 class IpmiBmc:
     """A BMC that speaks IPMI 2.0 (RMCP+).
 
-    Every method raises Unreachable (no answer by the deadline), AuthRefused (user, password or privilege) or
+    Every method raises Unreachable (a request took too long), AuthRefused (user, password or privilege) or
     ProtocolError (an unusable answer; ``status`` is the completion code if there is one).
     Calls from several threads don't wait for each other: each has its own session.
 
@@ -337,7 +346,8 @@ class IpmiBmc:
 
     def sel(self, deadline: Deadline) -> tuple[SelEntry, ...]:
         """Return the system event log, oldest entry first."""
-        return self._read(deadline, ipmi_commands.event_log)
+        with self._bounded(deadline, in_all=True) as call:
+            return self._use(call, ipmi_commands.event_log)
 
     def access(self, deadline: Deadline) -> BmcAccess:
         """Return what our user may do, and which other users may log in."""
@@ -391,16 +401,16 @@ class IpmiBmc:
     # sessions
 
     @contextmanager
-    def _bounded(self, deadline: Deadline) -> Iterator[_Call]:
-        """End the call at the deadline, and raise this package's errors.
+    def _bounded(self, deadline: Deadline, *, in_all: bool = False) -> Iterator[_Call]:
+        """End the call when a request takes too long, and raise this package's errors.
 
         ``from None`` everywhere: the frames of the original error hold the password.
         """
-        call = _Call()
+        call = _Call(self._clock, deadline, self._port, in_all=in_all)
         with self._lock:
             self._calls.add(call)
         try:
-            with self._clock.guard(deadline, call.abort, peers=[self._port]):
+            with call.limit.guarding():
                 yield call
         except TimedOut:
             raise self._unreachable(call) from None
@@ -427,6 +437,7 @@ class IpmiBmc:
                 call.waits_for(child.give_up)
                 if not opened:
                     self._open(child)
+                    call.answered("login")
                 result = use(child)
             except _Died:
                 _reap(child)
@@ -492,17 +503,19 @@ class IpmiBmc:
         if not self._by_tool:
             call.via = NEW_SESSION if fresh else SESSION
             try:
-                return self._on_session(call, lambda child: use(self._logged(partial(_command, child))), fresh=fresh)
+                return self._on_session(
+                    call, lambda child: use(self._logged(call, partial(_command, child))), fresh=fresh
+                )
             except Refused as refusal:
                 if refusal.kind not in ("start", "suite", "protocol") or call.sent or shutil.which("ipmitool") is None:
                     raise
                 _log.info("%r: pyghmi cannot be used (%s), ipmitool takes over", self, refusal.text)
                 self._by_tool = True
         call.via = IPMITOOL
-        return use(self._logged(partial(self._tool, call)))
+        return use(self._logged(call, partial(self._tool, call)))
 
-    def _logged(self, ask: Ask) -> Ask:
-        """Return a function like ``ask`` that also writes each command into the transcript."""
+    def _logged(self, call: _Call, ask: Ask) -> Ask:
+        """Return a function like ``ask`` that also writes each command into the transcript, and tells the call."""
 
         def ask_and_log(netfn: int, command: int, *data: int, once: bool = False) -> list[int]:
             request = ipmi_commands.described(netfn, command, data)
@@ -513,8 +526,10 @@ class IpmiBmc:
                 except Refused as refusal:
                     if refusal.kind == "completion":
                         logged.answered(f"completion code {refusal.code:#04x}: {refusal.text}", failed=True)
+                        call.answered(request)
                     raise
                 logged.answered("ok", bytes(answer).hex(" "))
+            call.answered(request)
             return answer
 
         return ask_and_log
@@ -577,6 +592,8 @@ class IpmiBmc:
         return "; the power command may have been carried out: read the power state before anything else"
 
     def _unreachable(self, call: _Call) -> Unreachable:
+        if slowness := call.limit.slowness():
+            return Unreachable(f"{self._who} is slow: {slowness}{self._after(call)}")
         return Unreachable(
             f"BMC {self._address}:{self._port} gave no answer before the deadline: it has no power or network, is very "
             f"slow, or has IPMI over LAN switched off; check its cable, address and IPMI setting{self._after(call)}"

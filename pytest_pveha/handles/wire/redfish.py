@@ -40,6 +40,7 @@ from pytest_pveha.handles.wire.bmc import (
 )
 from pytest_pveha.handles.wire.bmc_login import Login, LoginRefused, RefusedLogins
 from pytest_pveha.handles.wire.https import Adapter, KeptConnection, bracketed, protocol_error, root
+from pytest_pveha.handles.wire.request_limit import RequestLimit
 from pytest_pveha.handles.wire.tcp import BACKSTOP, Address, reason
 from pytest_pveha.handles.wire.tls import Trust, public_key_pin
 from pytest_pveha.handles.wire.transport import transport_of
@@ -88,6 +89,10 @@ _GOAL: dict[PowerCommand, str] = {"on": "on", "off": "off"}
 _MAY_LACK = (403, 404, 405, 501)
 """The statuses for a resource that the service lacks, or that this user may not see."""
 
+_ASK_AGAIN = (429, 503)
+_PAUSES = (1.0, 2.0, 4.0)
+"""Seconds before a read is repeated that got one of those statuses."""
+
 _SWITCHING = "ConfigureComponents"
 """The privilege that a power command needs (DMTF's privilege registry, ComputerSystem)."""
 _SWITCHING_TOO = {
@@ -108,7 +113,7 @@ _Document = dict[str, Any]
 class RedfishBmc:
     """One machine behind a Redfish service.
 
-    Every method raises Unreachable (no answer by the deadline), AuthRefused (certificate, user, password or privilege)
+    Every method raises Unreachable (a request took too long), AuthRefused (certificate, user, password or privilege)
     or ProtocolError (an unusable answer; ``status`` is the HTTP status if there is one).
     Calls from several threads don't wait for each other.
 
@@ -175,7 +180,7 @@ class RedfishBmc:
             data = ("--header", "Content-Type: application/json", "--data", body)
             return ((*typed, *data, f"{self.url}{target}"),)
 
-        status = ((*typed, f"{self.url}{path}"),)
+        status = ((*typed, "--retry", "3", "--retry-max-time", "8", f"{self.url}{path}"),)
         return NodeCommands(
             on=switch("on"),
             reset=switch("reset") if "reset" in words else (),
@@ -196,7 +201,7 @@ class RedfishBmc:
 
     def sel(self, deadline: Deadline) -> tuple[SelEntry, ...]:
         """Return the system event log, oldest entry first."""
-        return self._call(deadline, lambda service: service.sel())
+        return self._call(deadline, lambda service: service.sel(), in_all=True)
 
     def access(self, deadline: Deadline) -> BmcAccess:
         """Return what our user may do, and which other users may log in."""
@@ -214,17 +219,19 @@ class RedfishBmc:
         """Do nothing: no connection is open between two calls."""
 
     def _reading(self, deadline: Deadline, *, fresh: bool) -> PowerReading:
-        asked = self._clock.now()
-        on = self._call(deadline, lambda service: service.power(fresh=fresh)) != "off"
-        return PowerReading(on, asked, self._clock.now(), NEW_REDFISH if fresh else REDFISH)
+        def read(service: _Service) -> PowerReading:
+            on = service.power(fresh=fresh) != "off"
+            return PowerReading(on, service.last_asked, self._clock.now(), NEW_REDFISH if fresh else REDFISH)
 
-    def _call(self, deadline: Deadline, use: Callable[[_Service], _T]) -> _T:
+        return self._call(deadline, read)
+
+    def _call(self, deadline: Deadline, use: Callable[[_Service], _T], *, in_all: bool = False) -> _T:
         """Return what ``use`` makes of the service. Raises a SiteError that holds nothing of our requests."""
         self.login.resolve()
-        service = _Service(self)
+        service = _Service(self, self._clock, deadline, in_all=in_all)
         failure: SiteError
         try:
-            with self._clock.guard(deadline, service.line.begin(), peers=[self.address.port]):
+            with service.limit.guarding():
                 done = use(service)
             self.login.accepted()
             return done
@@ -335,9 +342,12 @@ def _is_error(body: bytes) -> bool:
 class _Service:
     """A Redfish service during one call."""
 
-    def __init__(self, bmc: RedfishBmc) -> None:
+    def __init__(self, bmc: RedfishBmc, clock: Clock, deadline: Deadline, *, in_all: bool) -> None:
         self._bmc = bmc
+        self._clock = clock
+        self.last_asked = clock.now()
         self.line = KeptConnection(bmc.address, bmc.trust, bmc.context)
+        self.limit = RequestLimit(clock, deadline, self.line.begin(), bmc.address.port, in_all=in_all)
         self._connector = _Once(bmc, self.line)
         self._sent = False
         """Whether a power command may have been sent."""
@@ -606,7 +616,18 @@ class _Service:
     # --- documents -------------------------------------------------------------------------------------------------
 
     def _get(self, path: str) -> _Document:
-        return self._document(self._connector.get(path), path)
+        pauses = list(_PAUSES)
+        while True:
+            self.last_asked = self._clock.now()
+            try:
+                answer = self._connector.get(path)
+            except exceptions.HTTPError as refusal:
+                if refusal.status_code in _ASK_AGAIN and pauses and self.limit.pause(pauses.pop(0)):
+                    continue
+                self.limit.answered()
+                raise
+            self.limit.answered()
+            return self._document(answer, path)
 
     def _optional(self, path: str) -> _Document | None:
         """Return the document; None if the service has none there for this user."""
@@ -703,9 +724,11 @@ class _Service:
         if isinstance(error, exceptions.HTTPError):
             return self._refusal(error)
         if isinstance(error, TimedOut):
+            if slowness := self.limit.slowness():
+                return Unreachable(f"{who} is slow: {slowness}{after}")
             return Unreachable(
-                f"{who} gave no answer before the deadline: it has no power or network, hangs, or HTTPS is switched "
-                f"off in it; check its cable, address and port{after}"
+                f"{who} gave no answer before the deadline: it has no power or network, is very slow, or HTTPS is "
+                f"switched off in it; check its cable, address and port{after}"
             )
         if isinstance(error, ProtocolError):
             return ProtocolError(f"{error}{after}", status=error.status)

@@ -33,7 +33,7 @@ from pytest_pveha.judge.outages import (
 )
 from pytest_pveha.judge.records import SECOND, TestFacts, known
 from pytest_pveha.judge.registry import Definition, HasSid, Measure
-from pytest_pveha.record.kinds import Samples
+from pytest_pveha.record.kinds import SWITCHED_POWER, Samples
 from pytest_pveha.terms.changes import OTHERS
 from pytest_pveha.terms.finding import Premise
 from pytest_pveha.terms.placement import Placement, seen_name
@@ -66,17 +66,22 @@ def judge_recovery_time(test: TestFacts, subject: str, params: Mapping[str, Any]
 
 
 def _earliest_effect(test: TestFacts, subject: str, low: int) -> int:
-    """Return the effect's lower bound (mono ns); an earlier one if the subject was surely down by then already.
+    """Return the effect's lower bound (mono ns); an earlier one if the subject or its node was surely down by then.
 
-    A BMC may say "on" for a while after its machine has stopped.
+    Older journals have that bound from the BMC, which may say "on" for a while after its machine has stopped.
     """
     begin = begin_of(test)
-    starts = [
-        max(begin, outage.start_low or begin)
-        for name, runs in _probes(test, subject).items()
-        for outage in outages(runs, test.limit(name))
-        if outage.start_high < low <= outage.end_low
-    ]
+    probes = dict(_probes(test, subject))
+    fault, _, _ = effect_of(test)
+    if fault.means in SWITCHED_POWER:
+        for node in fault.of:
+            if samples := test.sampled(f"node:{node}"):
+                probes[f"node:{node}"] = list(samples)
+    starts = []
+    for name, runs in probes.items():
+        for outage in outages(runs, test.limit(name)):
+            if outage.start_high < low <= outage.end_low:
+                starts.append(max(begin, outage.start_low or begin))
     return min([low, *starts])
 
 

@@ -244,7 +244,9 @@ def sides_reset(one: Iterable[HasName], other: Iterable[HasName]) -> Measure:
 
 
 def judge_power_spread(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Return the seconds from the first to the last of the nodes losing power, by what their BMCs say of the chassis.
+    """Return the seconds from the first to the last of the nodes losing power.
+
+    A node's silence times its loss if that was seen, because BMCs may be late, and each by another time.
 
     Raises:
         Inconclusive: the claim names no node, or the BMC of one was not seen to say off.
@@ -258,6 +260,10 @@ def judge_power_spread(test: TestFacts, subject: str, params: Mapping[str, Any])
         if not off:
             raise Inconclusive(f"the BMC of {node} was not seen to say off")
         first = min(off, key=lambda seen: seen.high)
+        confirmed = first.high
+        for seen in test.told(f"answering/{node}"):
+            if (seen.old, seen.new) == ("yes", "no") and begin <= seen.high and seen.low <= confirmed:
+                first = seen
         spans.append((max(begin, first.low), first.high))
     if not spans:
         raise Inconclusive("the claim names no node that was to lose power")

@@ -21,9 +21,10 @@ from pytest_pveha.handles.fence_path import STDIN, BmcReply, FencePath
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.site_facts.identity import compared, in_band
+from pytest_pveha.observe.site_facts.identity import BMC, compared, in_band
 from pytest_pveha.passes import awaiting_answers
 from pytest_pveha.record.kinds import PathLine
+from pytest_pveha.terms.finding import define
 from pytest_pveha.terms.packages import FENCE_PACKAGE
 
 AGAIN = 0.25
@@ -31,6 +32,13 @@ AGAIN = 0.25
 
 LOOK = 1.0
 """Seconds between two messages on the terminal."""
+
+CLOSED = define(
+    "bmc-network-closed",
+    "no node reaches a BMC, so it isn't proven that the nodes can switch each other off",
+    "Nothing, if that is intended: Proxmox VE fences by watchdog. To demand these paths, set objectives.fence_path",
+    "warning",
+)
 
 _MAY_SWITCH = frozenset({"OPERATOR", "ADMINISTRATOR", "OEM"})
 """Privilege levels that may switch power (IPMI 2.0, appendix G)."""
@@ -43,6 +51,8 @@ class Unprovable:
     rights: str = ""
     time: str = ""
     identity: str = ""
+    closed: bool = False
+    """Whether the BMCs respond to us, and to no node."""
 
 
 class BmcTurns:
@@ -136,6 +146,18 @@ class _Survey:
                 task.join()
         self.asked.sort(key=lambda path: (path.peer, path.target))
 
+    def shows_closed_network(self) -> bool:
+        """Return whether each BMC responded to us, and none to any node that has the program to ask it."""
+        tried = False
+        for asked in self.asked:
+            if self._site.nodes[asked.target].bmc is None:
+                continue
+            reply = asked.reply
+            if self.known[asked.target].trouble or reply is None or reply.power or reply.refused:
+                return False
+            tried = tried or not reply.missing
+        return tried
+
     def _side_by_side(self, name: str, work: Callable[[Node], None]) -> list[Task]:
         return [self._clock.spawn(f"{name}-{node.name}", partial(work, node)) for node in self._site.nodes]
 
@@ -146,8 +168,8 @@ class _Survey:
             return
         known.board = in_band(self._observer, node)
         try:
-            known.commands = node.bmc.from_a_node(STDIN, self._clock.deadline(self._seconds))
-            known.access = node.bmc.access(self._clock.deadline(self._seconds))
+            known.commands = node.bmc.from_a_node(STDIN, self._clock.deadline(BMC))
+            known.access = node.bmc.access(self._clock.deadline(BMC))
         except LoginRefused as error:
             known.commands, known.trouble, known.denied = None, str(error), True
         except SiteError as error:
@@ -192,7 +214,16 @@ def survey(observer: Observer, within: float) -> Unprovable:
     paths.run()
     for asked in paths.asked:
         _write(observer, paths.known[asked.target], asked, begin)
+    if paths.shows_closed_network():
+        return Unprovable(closed=True)
     return _unprovable(observer, paths, within)
+
+
+def is_network_closed(observer: Observer) -> bool:
+    """Try every fence path without recording it, and return whether the BMCs respond only to us."""
+    paths = _Survey(observer, BMC)
+    paths.run()
+    return paths.shows_closed_network()
 
 
 def _unprovable(observer: Observer, paths: _Survey, within: float) -> Unprovable:

@@ -25,7 +25,7 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.reachable import answering
 
 BMC = 20.0
-"""Seconds for a BMC to give its identity."""
+"""Seconds that a BMC may take for one request. Most need 0.3 to 2, and slow ones 8."""
 
 _MAC = re.compile(r"^MAC Address\s*:\s*([0-9A-Fa-f:]{17})\s*$", re.MULTILINE)
 _GUID = re.compile(r"^System GUID\s*:\s*([0-9A-Fa-f-]{32,36})\s*$", re.MULTILINE)

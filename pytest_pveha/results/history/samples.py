@@ -196,8 +196,8 @@ def _boot(test: TestFacts, node: str, begin: int) -> tuple[float, float] | None:
         on = _change(test.told(f"chassis/{node}"), "on", off.high)
         if on is None or on.high > back.high:
             return None
-        # nobody asks the BMC while the node is off, and only the heal switches it on
-        switched = min((at for at in heals if on.low <= at <= on.high), default=on.low)
+        # only the heal switches the node on, and a late BMC still says "off" after that
+        switched = max((at for at in heals if off.high <= at <= on.high), default=on.low)
         return _between((switched, on.high), (back.low, back.high))
     if any(back.low - _REJOINS * SECOND < at <= back.high for at in heals):
         return None

@@ -139,6 +139,8 @@ def consent_block(
         yield f"    nodes: {_list(given.never_touch.nodes)}"
     if "storage_cut" in given.model_fields_set:
         yield f"  storage_cut: {given.storage_cut:g} s"
+    if given.without_dead_men:
+        yield "  without_dead_men: true  # a node stays off if the test machine fails during a power cut"
     if given.after_first_loss is not None:
         yield f"  after_first_loss: {given.after_first_loss}"
     if given.approval is not None:

@@ -7,7 +7,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from pytest_pveha.errors import SiteError
-from pytest_pveha.faults.power import BMC, bmc_of, rescuers
+from pytest_pveha.faults.power import BMC, rescuers
+from pytest_pveha.faults.power_state import bmc_of
 from pytest_pveha.faults.prerequisites import RESCUERS, Device, Prerequisites, Switched
 from pytest_pveha.handles.bmc import NodeCommands
 from pytest_pveha.handles.fence_path import STDIN, FencePath
@@ -62,6 +63,8 @@ class Equipment:
             return found
         for name in (name for name, device in switched.items() if device == "bmc"):
             found += self._read_only(name)
+        if self._site.without_dead_men and "bmc" in switched.values():
+            return list(dict.fromkeys(found))
         if switched:
             found += self._rescue(switched)
         if switched and (peer := needs.peer(self._site, victim)) is not None:

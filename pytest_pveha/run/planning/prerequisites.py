@@ -61,7 +61,7 @@ def ask_faults(inventory: InventoryFile, observer: Observer, unusable: Collectio
     yield from _answers(PROGRAMS, of_programs, "all are installed")
     switched = sorted({name for needs in declared for node in victims for name in needs.switched(site, node)})
     switched = [name for name in switched if name not in unusable]
-    if of_ways or (switched and not of_programs):
+    if of_ways or (switched and not of_programs and not site.without_dead_men):
         yield from _answers(WAYS, _by_way(of_ways), f"enough nodes reach the BMC or PDU of {', '.join(switched)}")
     try:
         yield from refusing_some(RESTORES, filter(None, (needs.free_vmid(observer) for needs in declared)))

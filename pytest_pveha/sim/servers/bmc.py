@@ -63,6 +63,9 @@ class BmcBackend(Protocol):
     def under_way(self) -> str:
         """Return "on" or "off" while such a command was accepted but hasn't taken effect; else empty."""
 
+    def refuses_as_busy(self) -> bool:
+        """Return whether it refuses the power command that arrives now."""
+
     def control(self, command: str) -> None:
         """Accept a power command (off, on, cycle, reset, diag, soft); its effect comes later."""
 
@@ -111,7 +114,10 @@ class NodeBmc:
             yield
 
     def chassis_on(self) -> bool:
-        return self._machine.chassis_on
+        return self._gate.world.power.reported_on(self._machine)
+
+    def refuses_as_busy(self) -> bool:
+        return self._gate.world.power.refuses_as_busy(self._machine)
 
     def under_way(self) -> str:
         going = {"soft": "off"}.get(self._command, self._command)

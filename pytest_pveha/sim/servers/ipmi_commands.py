@@ -20,6 +20,7 @@ BOOT_FLAGS = 5
 
 OK = 0x00
 PARAMETER_NOT_SUPPORTED = 0x80
+NODE_BUSY = 0xC0
 INVALID_COMMAND = 0xC1
 INVALID_LENGTH = 0xC7
 NOT_PRESENT = 0xCB
@@ -143,6 +144,8 @@ class IpmiCommands:
             return INVALID_FIELD, b""
         if command in ("cycle", "reset", "diag", "soft") and not self._backend.chassis_on():
             return NOT_IN_PRESENT_STATE, b""
+        if self._backend.refuses_as_busy():
+            return NODE_BUSY, b""
         self._backend.control(command)
         return OK, b""
 

@@ -327,6 +327,8 @@ class RedfishServer:
             raise _Refused(409, "ResourceInUse", "The operation is not allowed in the present power state: it is off.")
         if self._vendor.refuses_what_is_so and command == ("on" if on else "off"):
             raise _Refused(409, "NoOperation", f"The server is already powered {command.upper()}.")
+        if self._backend.refuses_as_busy():
+            raise _Refused(503, "ServiceTemporarilyUnavailable", "The service is temporarily unavailable.")
         self._backend.control(command)
         if not self._vendor.accepted_body:
             return Reply(self._vendor.accepted)

@@ -13,6 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
+from pytest_pveha.sim.spec import BmcSpec
 from pytest_pveha.sim.world.crm import Crm
 from pytest_pveha.sim.world.lrm import Lrm
 from pytest_pveha.sim.world.model import Node
@@ -61,6 +62,9 @@ class Power:
         self._rng = world.rng("power")
         self._busy_until: dict[str, int] = {}
         self._was_on: dict[str, bool] = {}
+        self._switched: dict[str, list[int]] = {}
+        """When each node's chassis went off or on."""
+        self._refusing_since: dict[str, int] = {}
         self.units = (*UNITS, *([QDEVICE] if world.spec.qdevice else []))
         """The units of each node."""
         world.systemd.daemons.starters |= {
@@ -70,6 +74,23 @@ class Power:
             "pve-ha-lrm": self._start_lrm,
         }
 
+    def reported_on(self, node: Node) -> bool:
+        """Return the power state that the node's BMC reports. A late one has missed the last changes."""
+        known_until = self._world.timeline.now - round(self._bmc(node).late_seconds * SECOND)
+        missed = sum(moment > known_until for moment in self._switched.get(node.name, ()))
+        return node.chassis_on if missed % 2 == 0 else not node.chassis_on
+
+    def refuses_as_busy(self, node: Node) -> bool:
+        """Return whether the node's BMC refuses the power command that arrives now."""
+        now = self._world.timeline.now
+        if now - self._refusing_since.setdefault(node.name, now) < self._bmc(node).busy_seconds * SECOND:
+            return True
+        del self._refusing_since[node.name]
+        return False
+
+    def _bmc(self, node: Node) -> BmcSpec:
+        return self._world.points.ask("bmc", node.spec.bmc, node)
+
     def chassis(self, name: str, command: str) -> None:
         """Accept a BMC command, and carry it out after those before it."""
         if command not in _COMMANDS:
@@ -77,6 +98,8 @@ class Power:
         node = self._world.nodes[name]
         self._world.truth("bmc_command", {"node": name, "command": command})
         if not self._world.points.ask("bmc_obeys", True, node, command):
+            return
+        if command == "on" and self._bmc(node).late_seconds and self.reported_on(node):
             return
         timeline = self._world.timeline
         start = max(timeline.now, self._busy_until.get(name, 0))
@@ -109,6 +132,7 @@ class Power:
     def _on(self, node: Node) -> None:
         if not node.chassis_on and node.mains:
             node.chassis_on = True
+            self._switched.setdefault(node.name, []).append(self._world.timeline.now)
             self._world.truth("power_on", {"node": node.name})
             self._world.points.tell("power_on", node)
             self._boot(node, node.spec.boot_seconds)
@@ -116,6 +140,7 @@ class Power:
     def _off(self, node: Node) -> None:
         if node.chassis_on:
             node.chassis_on = False
+            self._switched.setdefault(node.name, []).append(self._world.timeline.now)
             self._world.truth("power_off", {"node": node.name})
             self.die(node, "power off")
             self._world.points.tell("power_lost", node)

@@ -116,6 +116,8 @@ class World(Hosting):
         """Return whether the node's BMC answers us, or another node (``peer``). It doesn't need the node to run."""
         if node not in self.nodes or not self.switches.carries("bmc"):
             return False
+        if peer and not self.bmc_spec(node).reached_by_nodes:
+            return False
         up = self.behind_bmc(node, peer).bmc_up
         return self.points.ask("bmc_answers", up, self.nodes[node], self.nodes.get(peer))
 

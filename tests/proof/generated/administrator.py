@@ -53,12 +53,17 @@ class Administrator:
     def play(self) -> str:
         """Play the case. Return why it was idle; empty if its tests ran, its mishap struck and its defect was tried."""
         inventory = described(self._case.site, self._case.production)
+        odd_bmcs = self._case.odd_bmcs
+        if odd_bmcs:
+            inventory = odd_bmcs.added_to(inventory)
         if self._case.site.lacks:
             inventory["simulator"] = self._equipped(inventory)
         self._write(inventory)
         if (consent := self._consent()) is None:
             return "no test applies to the site"
         inventory |= consent
+        if odd_bmcs and odd_bmcs.closed:
+            inventory["consent"]["without_dead_men"] = True
         inventory["simulator"] = {**inventory["simulator"], "defects": self._plant()}
         self._write(inventory)
         if self._case.command == "update":
@@ -89,6 +94,8 @@ class Administrator:
         code = self._type_first(*words)
         if self._case.defect:
             self._require_caught(watching.command(words, code, ""))
+        if code == DIRTY and self._case.is_interrupted:
+            raise Broken([Violation("not-healed", "Ctrl-C has left a healthy site dirty.")])
         if code == DIRTY:
             self._wait()
             self._type("heal", SITE)
@@ -147,6 +154,8 @@ class Administrator:
         if case.mishap:
             arguments = f"{case.mishap!r}, {folder}, updating={updating}"
             defects.append(self._defect_file("mishap", "mishaps", "Mishap, plant", arguments))
+        if case.is_interrupted:
+            defects.append(self._defect_file("ctrl_c", "bmcs", "plant", f"{case.odd_bmcs.interrupted_after}, {folder}"))
         return defects
 
     def _defect_file(self, name: str, module: str, names: str, arguments: str) -> str:
@@ -199,7 +208,7 @@ class Administrator:
 
     def _why_idle(self) -> str:
         case = self._case
-        if case.mishap and not (self._here.folder / STRUCK).exists():
+        if (case.mishap or case.is_interrupted) and not (self._here.folder / STRUCK).exists():
             return "the mishap never struck"
         if case.defect and case.command == "update" and not any(self._here.folder.glob(UPDATED.format(node="*"))):
             return "no node got the regression"

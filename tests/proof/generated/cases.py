@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from itertools import count
 from random import Random
 
+from tests.proof.generated import bmcs, kept_seeds
 from tests.proof.generated.healthy_site import Site, draw
 from tests.proof.generated.mishaps import MISHAPS, Mishap
 from tests.proof.generated.suitable import (
@@ -26,6 +27,7 @@ from tests.proof.generated.suitable import (
 
 COMMANDS = {"quick": 2.0, "night": 6.0, "update": 2.0}
 """A run with the quick preset, a run with a few tests of the night, and an update; each with its weight."""
+_POWER_CUTS = ("::test_power_loss_of_one_node", "::test_failback")
 
 
 @dataclass(frozen=True)
@@ -50,10 +52,20 @@ class Case:
     if_due: bool = False
     current: str = ""
     """The node that has had the new software for long, so that ``--if-due`` skips it."""
+    odd_bmcs: bmcs.Bmcs | None = None
+
+    @property
+    def is_interrupted(self) -> bool:
+        return self.odd_bmcs is not None and self.odd_bmcs.interrupted_after is not None
+
+    @property
+    def cuts_power(self) -> bool:
+        """Whether it has a test that cuts a node's power, if the nodes have BMCs."""
+        return self.command == "quick" or any(test.endswith(_POWER_CUTS) for test in self.tests)
 
     @property
     def is_healthy(self) -> bool:
-        return not self.defect and self.mishap is None
+        return not self.defect and self.mishap is None and not self.is_interrupted
 
     def __str__(self) -> str:
         """Describe the case in one line."""
@@ -67,6 +79,8 @@ class Case:
             parts.append(f"at first only {self.begins_with}")
         if self.if_due:
             parts.append(f"if due ({self.current or 'no node'} is current)")
+        if self.odd_bmcs:
+            parts.append(str(self.odd_bmcs))
         wrong = [f"defect {self.defect}"] * bool(self.defect) + [f"mishap {self.mishap}"] * bool(self.mishap)
         if wrong and self.continues:
             wrong.append("continued")
@@ -108,7 +122,7 @@ def draw_case(seed: int) -> Case:
     if_due = is_update and lots.happens("if due", 0.25)
     current = lots.one_of("current node", site.nodes) if if_due and not defect and not mishap else ""
     candidates = [name for name in site.nodes if name != current]
-    return Case(
+    case = Case(
         seed=seed,
         site=site,
         command=command,
@@ -123,6 +137,20 @@ def draw_case(seed: int) -> Case:
         if_due=if_due,
         current=current,
     )
+    return replace(case, odd_bmcs=_odd_bmcs(lots, case))
+
+
+def _odd_bmcs(lots: Lots, case: Case) -> bmcs.Bmcs | None:
+    """Draw how the BMCs behave. A seed that was kept with ordinary ones still has those."""
+    may_interrupt = case.cuts_power and case.is_healthy
+    if any(bmc.get("state") == "absent" for bmc in case.site.simulator["bmcs"]):
+        return None
+    if not lots.happens("has odd BMCs", 0.9 if may_interrupt else 0.4):
+        return None
+    kept_for = kept_seeds.read().get(case.seed)
+    if kept_for is not None and bmcs.MARK not in kept_for:
+        return None
+    return bmcs.draw(lots.chance("odd BMCs"), may_interrupt=may_interrupt)
 
 
 def _site(lots: Lots) -> Site:

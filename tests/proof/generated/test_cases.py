@@ -1,7 +1,7 @@
 """Whole cases from a seed. The oracle judges each of their commands; a case asserts nothing of its own.
 
 By default the kept seeds are played. SEEDS=N or SEEDS=FIRST-LAST plays those instead. SEEDS_OF=update, quick or
-night leaves out the seeds of the other commands.
+night leaves out the seeds of the other commands. SEEDS_OF=bmcs keeps those that cut power at odd BMCs.
 """
 
 from __future__ import annotations
@@ -25,6 +25,8 @@ def seeds() -> list[int]:
     first, _, last = os.environ.get("SEEDS", "").partition("-")
     asked = range(int(first), int(last or first) + 1) if first else kept_seeds.read()
     command = os.environ.get("SEEDS_OF")
+    if command == "bmcs":
+        return [case.seed for case in map(draw_case, asked) if case.odd_bmcs and case.cuts_power]
     return [seed for seed in asked if command is None or draw_case(seed).command == command]
 
 

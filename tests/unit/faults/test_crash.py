@@ -283,6 +283,7 @@ def test_a_dead_man_resets_who_is_no_member(
     members, word, done = tmp_path / "members", tmp_path / "crash-1.reset", tmp_path / "done"
     members.write_text(f'"cluster": {{ "quorate": 1 }},\n"n1": {{ "id": 1, "online": {online}, "ip": "10.0.0.1"}}\n')
     monkeypatch.setattr(crash_resets, "MEMBERS", str(members))
+    monkeypatch.setattr("pytest_pveha.faults.power_commands.MEMBERS", str(members))
     monkeypatch.setattr(BootTime, "allowance", 0)
     site = Field()
     site.others = [Victim(site, name="n2")]

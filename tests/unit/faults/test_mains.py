@@ -33,10 +33,11 @@ def test_two_nodes_switch_the_outlets_and_then_the_node() -> None:
     """The other room first; the outlets thrice, a pause for the BMC, then that; each secret in a file of its own."""
     found = dead_man(WAY)
     assert ([undo.node for undo in found.undos], found.needed) == (["n3", "n2"], 2)
-    outlets, pause, on = found.undos[0].script
-    assert outlets == " || ".join(["curl --config /kept/mains-cut-1.outlets on"] * 3)
+    outlets, pause, on, *repeats = found.undos[0].script
+    assert outlets == " || sh -c 'sleep 10; false' || ".join(["curl --config /kept/mains-cut-1.outlets on"] * 3)
     assert pause == "sleep 180"
-    assert on == " || ".join(["ipmitool -f /kept/mains-cut-1.secret chassis power on"] * 3)
+    assert on == "ipmitool -f /kept/mains-cut-1.secret chassis power on"
+    assert sum(line.endswith(on) for line in repeats) == 20
     assert found.undos[0].checks == ((("curl", "--config", "/kept/mains-cut-1.outlets"),),)
     assert (found.undos[0].secret, found.undos[0].more) == ("bmc-word", (("outlets", "pdu-word"),))
     assert found.undos[0].outlives_reboot

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
@@ -14,6 +13,7 @@ from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.faults.rooms import RoomPowerCut
 from pytest_pveha.handles.drivers.command import CommandPdu
 from pytest_pveha.handles.drivers.fence_agent import AgentPower
+from pytest_pveha.handles.node import Uptime
 from tests.support.fake_site import ManualClock, fake_node, fake_observer
 
 
@@ -23,11 +23,10 @@ def test_power_is_back_only_if_an_agent_sees_each_outlet_on(tmp_path: Path, stat
     agent.write_text(f"#!/bin/sh\ngrep -q plug=b && exit {status_of_b}\nexit 0\n")
     agent.chmod(0o700)
     clock = LiveClock()
-    reading = AgentPower("n1", str(agent), ("a", "b"), {}, {}, 30, clock).power_state(clock.deadline(30))
-    node = fake_node("n1")
-    node.bmc = SimpleNamespace(fresh_power_state=lambda deadline: reading)
-    observer = fake_observer(nodes=[node])
-    assert reading.on
+    node = fake_node("n1", uptime=lambda: (Uptime("a new boot", 0.0), clock.now(), clock.now()))
+    node.bmc = AgentPower("n1", str(agent), ("a", "b"), {}, {}, 30, clock)
+    observer = fake_observer(nodes=[node], clock=clock)
+    assert node.bmc.power_state(clock.deadline(30)).on
     assert PowerCut("n1").healed(observer).verdict == verdict
     assert RoomPowerCut(("n1",)).healed(observer).verdict == verdict
     assert has_mains(observer, node).verdict == verdict

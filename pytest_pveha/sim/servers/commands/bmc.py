@@ -119,20 +119,23 @@ def _asked(call: Invocation) -> _Asked:
 
 def _answer(facts: NodeFacts, machine: Node, words: tuple[str, ...]) -> Result:
     """Return the answer of that machine's BMC."""
+    is_on = facts.world.power.reported_on(machine)
     match words:
         case ("chassis", "power", "status") | ("power", "status") | ("chassis", "power"):
-            return Result(out=f"Chassis Power is {'on' if machine.chassis_on else 'off'}\n")
+            return Result(out=f"Chassis Power is {'on' if is_on else 'off'}\n")
         case ("chassis", "power", verb) | ("power", verb) if verb in _POWER:
             if verb == "off" and facts.world.bmc_refuses(machine.name):
                 why = "Insufficient privilege level"
                 return Result(1, err=f"Set Chassis Power Control to {_POWER[verb]} failed: {why}\n")
-            if verb in ("cycle", "reset", "soft") and not machine.chassis_on:
+            if verb in ("cycle", "reset", "soft") and not is_on:
                 why = "Command not supported in present state"
                 return Result(1, err=f"Set Chassis Power Control to {_POWER[verb]} failed: {why}\n")
+            if facts.world.power.refuses_as_busy(machine):
+                return Result(1, err=f"Set Chassis Power Control to {_POWER[verb]} failed: Node busy\n")
             facts.world.chassis(machine.name, verb)
             return Result(out=f"Chassis Power Control: {_POWER[verb]}\n")
         case ("chassis", "status"):
-            return Result(out=f"System Power         : {'on' if machine.chassis_on else 'off'}\n")
+            return Result(out=f"System Power         : {'on' if is_on else 'off'}\n")
         case ("chassis", "bootparam", "get", "5"):
             if not machine.spec.bmc.boot_options:
                 return Result(1, err="Chassis Get Boot Parameter 5 failed: Invalid command\n")

@@ -18,7 +18,7 @@ from pytest_pveha.sim.world.storages import PORTS
 _WITH_VALUE = frozenset(
     {
         *("--max-time", "--connect-timeout", "--write-out", "--pinnedpubkey", "--config", "--header", "--data"),
-        "--request",
+        *("--request", "--retry", "--retry-max-time"),
     }
 )
 _USER = re.compile(r'^\s*user\s*=\s*"((?:[^"\\]|\\.)*)"\s*$', re.MULTILINE)
@@ -56,10 +56,12 @@ def _curl(call: Invocation) -> Result:
             return Result(22, err="curl: (22) The requested URL returned error: 403\n", wait=wait)
         if wanted not in _RESETS:
             return Result(22, err="curl: (22) The requested URL returned error: 400\n", wait=_ASKING_SECONDS)
+        if world.power.refuses_as_busy(machine):
+            return Result(22, err="curl: (22) The requested URL returned error: 503\n", wait=wait)
         world.chassis(machine.name, _RESETS[wanted])
         return Result(wait=wait)
     if "/Systems/" in parts.path:
-        state = "On" if machine.chassis_on else "Off"
+        state = "On" if world.power.reported_on(machine) else "Off"
         return Result(out=json.dumps({"PowerState": state, "UUID": str(machine.spec.system_uuid)}), wait=wait)
     return Result(22, err="curl: (22) The requested URL returned error: 404\n", wait=_ASKING_SECONDS)
 
