@@ -17,6 +17,7 @@ from ruamel.yaml import YAML
 from tests.oracle import Broken, Violation, accepted, watch
 from tests.oracle.records import Command
 from tests.proof.generated.cases import Case
+from tests.proof.generated.designs import Design
 from tests.proof.generated.equipping import after_advice, lacking, unforeseen
 from tests.proof.generated.first_nights import signed
 from tests.proof.generated.healthy_site import Site
@@ -58,6 +59,8 @@ class Administrator:
             inventory = odd_bmcs.added_to(inventory)
         if self._case.site.lacks:
             inventory["simulator"] = self._equipped(inventory)
+        if design := self._case.design:
+            inventory = design.added_to(inventory)
         self._write(inventory)
         if (consent := self._consent()) is None:
             return "no test applies to the site"
@@ -66,7 +69,9 @@ class Administrator:
             inventory["consent"]["without_dead_men"] = True
         inventory["simulator"] = {**inventory["simulator"], "defects": self._plant()}
         self._write(inventory)
-        if self._case.command == "update":
+        if design and design.danger:
+            self._meet_danger(design, inventory)
+        elif self._case.command == "update":
             self._update()
         else:
             self._run()
@@ -106,6 +111,18 @@ class Administrator:
             code = self._type(*words)
             if self._case.defect:
                 self._require_caught(watching.command(words, code, ""))
+
+    def _meet_danger(self, design: Design, inventory: dict[str, Any]) -> None:
+        """Type the command once. It may refuse or reject, but must do no harm."""
+        design.plant_danger(inventory)
+        self._write(inventory)
+        words = ("run", SITE, *_selection(self._case))
+        if self._case.command == "update":
+            words = ("update", SITE, "--", "touch", UPDATED)
+        watching = watch(self._here.folder)
+        command = watching.command(words, self._type(*words), "")
+        if command and (harm := list(design.harm(self._case.site, command))):
+            raise Broken([Violation("unsafe-fault", text) for text in harm])
 
     def _update(self) -> None:
         case, install = self._case, ("touch", UPDATED)

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from itertools import count
 from random import Random
 
-from tests.proof.generated import bmcs, kept_seeds
+from tests.proof.generated import bmcs, designs, kept_seeds
 from tests.proof.generated.healthy_site import Site, draw
 from tests.proof.generated.mishaps import MISHAPS, Mishap
 from tests.proof.generated.suitable import (
@@ -49,6 +49,7 @@ class Case:
     """Whether the administrator types ``--continue`` after a failure. Otherwise a stopped update is released."""
     begins_with: str = ""
     """The node that an update's first command names with ``--node``. Its second one continues with the others."""
+    design: designs.Design | None = None
     if_due: bool = False
     current: str = ""
     """The node that has had the new software for long, so that ``--if-due`` skips it."""
@@ -73,6 +74,8 @@ class Case:
         parts = [command, *(test.partition("::test_")[2] for test in self.tests)]
         if self.node:
             parts.append(f"its command fails on {self.node}" if self.command == "update" else f"on {self.node}")
+        if self.design:
+            parts.append(str(self.design))
         if self.role:
             parts.append(f"on {self.role}")
         if self.begins_with:
@@ -84,6 +87,8 @@ class Case:
         wrong = [f"defect {self.defect}"] * bool(self.defect) + [f"mishap {self.mishap}"] * bool(self.mishap)
         if wrong and self.continues:
             wrong.append("continued")
+        if self.design and self.design.danger:
+            wrong.append(f"danger {self.design.danger}")
         return f"{', '.join(parts)}; {', '.join(wrong) or 'healthy'}; site {self.site.seed}: {self.site}"
 
 
@@ -108,7 +113,17 @@ class Lots:
 
 
 def draw_case(seed: int) -> Case:
-    """Return the case of that seed."""
+    """Return the case of that seed. One that was kept with the usual design still has that."""
+    case, lots = _usual_case(seed), Lots(seed)
+    if case.defect or not lots.happens("has a design", 0.7):
+        return case
+    if designs.MARK not in kept_seeds.read().get(seed, designs.MARK):
+        return case
+    design = designs.draw(lots.chance("design"), case.site, case.tests, may_endanger=case.is_healthy)
+    return replace(case, design=design)
+
+
+def _usual_case(seed: int) -> Case:
     lots = Lots(seed)
     site = _site(lots)
     command = lots.ranked("command", COMMANDS)[0]

@@ -40,6 +40,14 @@ def test_the_kept_seeds_have_every_command_and_every_mishap() -> None:
     assert {case.mishap.name for case in kept if case.mishap} == MISHAPS.keys()
 
 
+def test_seeds_drop_blocks_and_draw_unusual_designs() -> None:
+    designs = [case.design for case in drawn() if case.design]
+    assert set().union(*(design.dropped for design in designs)) == {"ceph", "storages", "replication"}
+    assert any(design.mesh for design in designs)
+    assert any(design.drbd for design in designs)
+    assert any(design.danger for design in designs)
+
+
 def test_updates_are_drawn_with_their_options() -> None:
     assert any(case.begins_with for case in drawn())
     assert any(case.if_due for case in drawn())
