@@ -70,6 +70,7 @@ class ChangeLog:
         self._failed_reads: dict[_Key, _Entry] = {}
         self._unlisted_reads = 0
         self._bmcs: dict[str, Mapping[str, str]] = {}
+        self._targets: set[str] = set()
         self._restore = ExitStack()
         self._log_foreign_drivers()
         transcript.listener = self
@@ -96,6 +97,9 @@ class ChangeLog:
             self._append(f"{call.heading} -> sending\n")
 
     def after_call(self, call: Call) -> None:
+        self._targets.add(call.target)
+        if not (call.changes or call.failed):
+            return
         key = (call.target, _TIME_LIMIT.sub("", call.request), _TIME_LIMIT.sub("", call.result))
         with self._lock:
             if call.changes:
@@ -110,7 +114,9 @@ class ChangeLog:
                 self._append(f"{target}: {_model(identity)}\n")
 
     def ask_other_bmcs(self) -> None:
-        """Read model and firmware of the BMCs that haven't told them yet."""
+        """Read model and firmware of the BMCs that haven't told them yet, unless this run has used no BMC at all."""
+        if self._targets.isdisjoint(map(_bmc_name, self._site.nodes)):
+            return
 
         def ask(node: Node) -> None:
             if node.bmc is not None and _bmc_name(node) not in self._bmcs:

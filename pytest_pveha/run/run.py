@@ -717,8 +717,8 @@ class Run:
             verdict = journal.judged()
             if self._listed:
                 self._list(verdict.verdict, digest(self.folder / "journal.jsonl"))
-                if exit_reason == "finished" and self._change_log is not None:
-                    self._change_log.ask_other_bmcs()
+            if exit_reason == "finished" and self._change_log is not None:
+                self._change_log.ask_other_bmcs()
             return verdict
         finally:  # also if nothing more can be written
             self._leave(stop_site=not self._runs.list())

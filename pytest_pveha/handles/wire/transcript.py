@@ -32,8 +32,7 @@ class Listener(Protocol):
 
     def before_change(self, call: Call) -> None: ...
 
-    def after_call(self, call: Call) -> None:
-        """Receive a change or a failed call that has ended."""
+    def after_call(self, call: Call) -> None: ...
 
     def note_bmc(self, target: str, identity: Mapping[str, str]) -> None: ...
 
@@ -107,10 +106,9 @@ class Call:
         if error is not None and not self.result:
             self.answered(self._cause(error), failed=True)
         self.seconds = (self._clock.now().mono - self.began.mono) / SECOND
-        is_notable = self.changes or self.failed
-        if is_notable and listener is not None:
+        if listener is not None:
             listener.after_call(self)
-        level = logging.INFO if is_notable else logging.DEBUG
+        level = logging.INFO if self.changes or self.failed else logging.DEBUG
         if _log.isEnabledFor(level):
             _log.log(level, "%s", self.summary)
         if transcript_file.path():

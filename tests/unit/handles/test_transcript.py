@@ -22,7 +22,7 @@ from pytest_pveha.handles.change_log import ChangeLog
 from pytest_pveha.handles.driver import Place
 from pytest_pveha.handles.guests.agent import Agent, Container
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.wire import transcript_file
+from pytest_pveha.handles.wire import transcript, transcript_file
 from pytest_pveha.handles.wire.bmc_login import RefusedLogins
 from pytest_pveha.handles.wire.pve_api import Endpoint, PveApi, Reply, Trust
 from pytest_pveha.handles.wire.ssh import CommandResult, Ssh, SshTarget
@@ -173,6 +173,10 @@ def test_a_heal_keeps_what_the_run_has_listed(bench: Bench) -> None:
 def test_the_list_names_model_and_firmware_of_a_bmc(bench: Bench) -> None:
     identities = [{"manufacturer": "674", "product": "256", "firmware": "2.65"}]
     bench.node.bmc = SimpleNamespace(identity=lambda deadline: identities.pop())
+    bench.log.ask_other_bmcs()
+    assert identities  # a run that needs no BMC logs in to none
+    with transcript.Call(bench.clock, "ipmi", "BMC bmc1:623", "Get Chassis Status") as call:
+        call.answered("ok")
     bench.log.ask_other_bmcs()
     bench.log.ask_other_bmcs()  # a BMC that is known isn't asked again
     bench.log.close()
