@@ -215,8 +215,6 @@ def test_a_closed_network_rejects_only_on_demand(demand: dict[str, str], verdict
         inventory = YAML().load(path)
         inventory["objectives"].update(demand)
         YAML().dump(inventory, path)
-        judged = whole_run.run(
-            path, place, "-k", "every_node_reaches", suites=whole_run.ROOT / "suites/fencing"
-        ).verdict
+        judged = whole_run.run(path, place, "-m", "readiness", suites=whole_run.ROOT / "suites/fencing").verdict
     assert [row["verdict"] for row in judged["requirements"] if row["id"] == "fence-paths"] == [verdict]
     assert code in {finding["code"] for test in judged["tests"] for finding in test["findings"]}
