@@ -12,11 +12,12 @@ INSTALL := install --no-compile --require-hashes -r
 TESTERS ?= $(shell expr $$(nproc) + 1)
 LABS ?= 6
 TESTS := tests
+DAEMONS := tests/daemons
 # seconds after which a test that hangs fails, and says where
 HANGS := --timeout=600
 unexport PYTHONDONTWRITEBYTECODE  # hundreds of processes would each compile everything again
 
-PYTEST := $(BIN)/pytest -q -W error -p no:pytest-ansible $(HANGS) -rfEs $(if $(SHARE),--share=$(SHARE))
+PYTEST := $(BIN)/pytest -q -W error -p no:pytest-ansible $(HANGS) -rfEs
 SIDE_BY_SIDE := -n $(TESTERS) --dist worksteal
 RETRIED := reports/retried.txt
 
@@ -24,17 +25,18 @@ RETRIED := reports/retried.txt
 need = @command -v $(1) >/dev/null || { echo "$(1) is missing. As root, run: apt-get install $(2)" >&2; exit 1; }
 
 .PHONY: help demo demo-night test test-slow test-reference test-daemons test-labs test-all demo-programs test-programs
-.PHONY: test-night test-safeguards test-corpus daemon-packages lint types unit coverage bench proof corpus corpus-results pages lock clean
+.PHONY: test-seeds test-night test-safeguards test-corpus daemon-packages lint types unit coverage bench proof corpus corpus-results pages lock clean
 
 help:
 	@echo "make demo      the six classic tests on a simulated site, and the acceptance record (a minute)"
 	@echo "make demo-night  all suites on a larger site (a few minutes)"
 	@echo "make test      lint, types, and the quick tests (TESTERS=$(TESTERS) at the same time)"
 	@echo "make proof     kept seeds, planted defects and killed runs, then new seeds, for MINUTES=$(MINUTES); SEED=N plays one"
-	@echo "               seed, TESTS=PATH one file or folder, and SHARE=K/N one of N parts without new seeds"
+	@echo "               seed, and TESTS=PATH one file or folder"
+	@echo "make test-seeds  only the kept seeds of the proof, each of which has found a bug"
 	@echo "make test-all  everything: before a release, as root (a night)"
 	@echo "make test-safeguards  remove each safeguard in turn, and show that make test notices it (a few minutes)"
-	@echo "make test-slow  whole runs and plans on simulated sites (half an hour); SHARE=K/N runs one of N parts"
+	@echo "make test-slow  whole runs and plans on simulated sites (half an hour)"
 	@echo "make test-corpus  judge all stored journals again, after a change of the judge (a minute)"
 	@echo "make test-reference  the simulator against Proxmox's REST schema in REFERENCE=DIR; see CONTRIBUTING.md"
 	@echo "make test-daemons  the tests against real daemons, as root (LABS=$(LABS) laboratories side by side; about ten minutes);"
@@ -85,6 +87,9 @@ unit: $(VENV)/dev.stamp
 test-slow: test-programs $(VENV)/dev.stamp
 	$(PYTEST) $(TESTS) $(SIDE_BY_SIDE) -m "slow and not (proof or night)"
 
+test-seeds: test-programs $(VENV)/dev.stamp
+	$(PYTEST) tests/proof/generated/test_cases.py::test_case $(SIDE_BY_SIDE) -m proof
+
 test-corpus: $(VENV)/dev.stamp
 	$(PYTEST) tests/corpus $(SIDE_BY_SIDE)
 
@@ -105,7 +110,7 @@ test-all:
 
 # what the tests write on this host: gone at the end, and a killed run's when the next one begins
 LAB_FILES := /tmp/pveha-lab-$(shell printf %s "$(CURDIR)" | cksum | cut -d' ' -f1)
-IN_LAB = TMPDIR=$(LAB_FILES) $(PYTEST) tests/daemons -m "$(WHICH) and not night" --basetemp=$(LAB_FILES)/t
+IN_LAB = TMPDIR=$(LAB_FILES) $(PYTEST) $(DAEMONS) -m "$(WHICH) and not night" --basetemp=$(LAB_FILES)/t
 
 daemon-packages:
 	@python3 tests/daemons/packages.py
@@ -140,7 +145,7 @@ ifdef SEED
 	SEEDS=$(SEED) $(PYTEST) tests/proof/generated/test_cases.py -m proof
 else
 	@rm -rf $(PROOF) && mkdir -p $(PROOF)
-	$(PROVE) $(TESTS) -m proof $(if $(SHARE),,--minutes=$(MINUTES)); $(THEN_TABLES)
+	$(PROVE) $(TESTS) -m proof --minutes=$(MINUTES); $(THEN_TABLES)
 endif
 
 test-night: test-programs $(VENV)/dev.stamp
