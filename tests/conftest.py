@@ -1,7 +1,10 @@
 """What all of the project's own tests share."""
 
 import gc
+import os
 import signal
+from collections.abc import Iterator
+from unittest.mock import patch
 
 import pytest
 from hypothesis import settings
@@ -28,6 +31,13 @@ def in_process(monkeypatch: pytest.MonkeyPatch) -> None:
     """Play each command and its simulated site in one process; see tests/support/in_process."""
     for name, value in warm_start.IN_PROCESS.items():
         monkeypatch.setenv(name, value)
+
+
+@pytest.fixture(scope="module")
+def file_in_process() -> Iterator[None]:
+    """The same for a whole file, including the runs that its tests share."""
+    with patch.dict(os.environ, warm_start.IN_PROCESS):
+        yield
 
 
 def pytest_collection_finish() -> None:

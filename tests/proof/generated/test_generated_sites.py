@@ -20,6 +20,8 @@ from tests.proof.generated.healthy_site import Site, draw
 from tests.proof.generated.properties import OF_A_NIGHT, plan_is_clear
 from tests.support import whole_run
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 FIRST, _, LAST = os.environ.get("SEEDS", "1-100").partition("-")
 
 

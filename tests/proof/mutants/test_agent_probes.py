@@ -10,6 +10,8 @@ import pytest
 from tests.support import whole_run
 from tests.support.whole_run import ROOT, Outcome
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 PROBES = [{"tcp": {"port": 80}}, {"agent": True}]
 GUESTS: list[dict[str, Any]] = [
     {"id": f"vm:{number}", "tier": "gold", "preferred_node": f"pve{node}", "probes": PROBES}

@@ -11,6 +11,8 @@ from tests.proof.mutants.test_planted_defects import assert_left_whole
 from tests.support import whole_run
 from tests.support.whole_run import ROOT
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 ROLES = ("crm-master", "other-1")
 
 

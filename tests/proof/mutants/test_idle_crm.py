@@ -10,6 +10,8 @@ from pytest_pveha.clock import SECOND, Instant
 from pytest_pveha.handles.cluster.cluster import NOBODY, Exchange, HaService, Lrm
 from tests.support import whole_run
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 
 @pytest.mark.slow
 def test_a_cluster_before_its_first_guest_is_ready_and_its_links_are_tested() -> None:

@@ -7,6 +7,8 @@ import pytest
 from tests.proof.mutants.sites import SITES
 from tests.support import whole_run
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 SUITE = whole_run.ROOT / "suites" / "nodes" / "test_power_loss.py"
 
 

@@ -11,6 +11,8 @@ from tests.support import whole_run
 from tests.support.found import subjects
 from tests.support.whole_run import Outcome
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 SUITE = whole_run.ROOT / "suites" / "nodes" / "test_power_loss.py"
 
 

@@ -9,6 +9,8 @@ import pytest
 from tests.support import whole_run
 from tests.support.whole_run import ROOT, Outcome
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 SUITES = ROOT / "suites"
 LINK = "test_loss_of_a_link_everywhere"
 

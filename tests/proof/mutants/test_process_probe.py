@@ -8,6 +8,8 @@ import pytest
 
 from tests.support import whole_run
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 APPLIANCE = "vm:104"
 
 

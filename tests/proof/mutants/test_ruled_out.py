@@ -10,6 +10,8 @@ from tests.proof.mutants.sites import SITES
 from tests.support import whole_run
 from tests.support.whole_run import Outcome, Place
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 WITHOUT_SYSRQ = """
 from pytest_pveha.sim.defects import defect
 

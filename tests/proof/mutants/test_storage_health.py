@@ -12,6 +12,8 @@ from tests.support import whole_run
 from tests.support.known_site import Wanted
 from tests.support.refusing import Refused, Unfit, cut, refuses
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 RESYNC = """
 import pathlib, sys
 journal = max(pathlib.Path(sys.argv[1]).rglob("journal.jsonl")).read_text()

@@ -19,6 +19,8 @@ from tests.support.known_site import Wanted
 from tests.support.refusing import Meanwhile, Refused, Unfit, Wish, by_hand, cut, refuses, typed, without_ssh
 from tests.support.storage_sites import ISCSI, STORAGES
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 DEVICE: dict[str, Any] = {"quorum_device": {"host": "10.99.9.9", "algorithm": "ffsplit"}}
 BACKED_UP: dict[str, Any] = {
     "backup": {"storage": "pbs1", "restore": {"ids": [9000, 9009], "storage": "local-lvm"}},

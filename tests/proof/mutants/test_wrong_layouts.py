@@ -15,6 +15,8 @@ from tests.support.proof import in_turn
 from tests.support.stretched_site import BLOCKS, PLAYED, rooms_of
 from tests.support.whole_run import ROOT, Outcome, Place
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 STRETCHED = ROOT / "suites" / "stretched"
 
 

@@ -18,6 +18,8 @@ from tests.support.true_plan import disagreements, recorded
 from tests.support.warm_start import run_pytest
 from tests.support.whole_run import ROOT, Outcome, Place
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 GUESTS = guests_on("pve1", "pve2", "pve3")
 MUST_MIGRATE = {"tiers": {"gold": {"rto": "5 min"}}, "migrate_before_reboot": True}
 ONLY_PVE1 = {"licence": {"affinity": "node", "guests": ["vm:101"], "nodes": {"pve1": 1}, "strict": True}}

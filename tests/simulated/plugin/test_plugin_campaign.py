@@ -14,6 +14,8 @@ from tests.simulated.plugin.plugin_kit import HEAD, Bench
 from tests.simulated.plugin.test_plugin_options import Inside, collected, inside, refusal  # noqa: F401
 from tests.simulated.plugin.test_plugin_runs import OUTAGE, stuck
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 SUITE = '''
 def test_victim(victim, run):
     """A victim each."""

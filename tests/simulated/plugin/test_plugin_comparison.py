@@ -12,6 +12,8 @@ import pytest
 
 from tests.simulated.plugin.plugin_kit import SITE, Bench, Result
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 KILLED = '''
 from pytest_pveha.observe.guests import answers, started_again
 

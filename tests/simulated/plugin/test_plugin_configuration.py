@@ -17,6 +17,8 @@ from tests.simulated.plugin.plugin_kit import CALM, ROOT, SITE, Bench, Result
 from tests.support import whole_run
 from tests.support.warm_start import run
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 FULL = SITE.replace("seed: 1,", "seed: 1, node_memory: 64 GiB, guest_memory: 48 GiB,")
 CAPACITY = "suites/readiness/test_readiness.py::test_site_is_ready[capacity]"
 WAIVED = f"{FULL}waivers: [{{test: '{CAPACITY}', reason: ordered, owner: Jo, expires: 2099-01-01}}]\n"

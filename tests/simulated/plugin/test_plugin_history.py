@@ -11,6 +11,8 @@ import pytest
 from tests.simulated.plugin.plugin_kit import SITE, Bench, Result
 from tests.simulated.plugin.test_plugin_runs import OUTAGE
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 ORGANISED = """
 organisation:
   runbook: runbook.md

@@ -14,6 +14,8 @@ from tests.support import whole_run
 from tests.support.spared_site import SPARE, WITHOUT_TRIALS, crashes, mixed
 from tests.support.whole_run import ROOT, Place
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 POWER_LOSS = ROOT / "suites" / "nodes" / "test_power_loss.py"
 CONSENT = {
     "destructive": True,

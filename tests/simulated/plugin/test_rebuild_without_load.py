@@ -9,6 +9,8 @@ import pytest
 
 from tests.support import whole_run
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 TEST = whole_run.ROOT / "suites/storage/test_osd_failure.py::test_lost_osd_is_rebuilt[other-1]"
 OLDER_CONSENT = {
     "destructive": True,

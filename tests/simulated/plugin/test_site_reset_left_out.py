@@ -7,6 +7,8 @@ import pytest
 from pytest_pveha.terms.left_out import RESET_NOT_GRANTED
 from tests.support import whole_run
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 CONSENT = {
     "destructive": True, "cluster": "pveha-sim", "granted_by": "A. Owner", "ticket": "CHG-1", "targets": "all",
     "not_before": "2020-01-01T00:00:00+00:00", "not_after": "2020-01-02T00:00:00+00:00",

@@ -8,6 +8,8 @@ from tests.support import whole_run
 from tests.support.found import subjects
 from tests.support.whole_run import ROOT
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 WARNED = {
     "card-hangs-at-night": "hung (3 lines, the last at ",
     "token-late-at-night": "corosync's token was late (3 lines, the last at ",

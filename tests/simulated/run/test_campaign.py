@@ -14,6 +14,8 @@ from tests.support import whole_run
 from tests.support.warm_start import Ended
 from tests.support.whole_run import Outcome
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 SUITES = whole_run.ROOT / "suites"
 
 

@@ -12,6 +12,8 @@ from tests.simulated.suites import colleagues
 from tests.support import whole_run
 from tests.support.found import subjects
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 SUITE = whole_run.ROOT / "suites" / "nodes" / "test_power_loss.py"
 GUESTS = [
     {"id": f"{kind}:{101 + number}", "tier": "silver", "preferred_node": f"pve{number // 2 + 1}"}

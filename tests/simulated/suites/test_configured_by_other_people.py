@@ -8,6 +8,8 @@ from tests.simulated.suites import colleagues
 from tests.support import whole_run
 from tests.support.found import subjects
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 SUITE = '''
 """A node loses its power, and meanwhile a colleague edits configuration."""
 

@@ -6,6 +6,8 @@ import pytest
 
 from tests.support import whole_run
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 SUITES = whole_run.ROOT / "suites" / "nodes"
 
 

@@ -8,6 +8,8 @@ from pytest_pveha.handles.node import JournalLine
 from pytest_pveha.observe.logs.news import HEADLINES
 from tests.support import whole_run
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 
 @pytest.mark.parametrize(
     ("text", "lost"),

@@ -9,6 +9,8 @@ import pytest
 from suites.backup import test_restore
 from tests.support import whole_run
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 RESTORE = {"ids": [9000, 9009], "storage": "local-lvm"}
 OBJECTIVES = {"tiers": {"gold": {"rto": "5 min"}, "silver": {"rto": "8 min"}}, "restore_rto": "15 min"}
 

@@ -6,6 +6,8 @@ import pytest
 
 from tests.support.whole_run import ROOT, place, run
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 
 @pytest.mark.slow
 def test_a_slow_guest_is_not_silent_around_a_fault() -> None:

@@ -8,6 +8,8 @@ from tests.simulated.sim.test_same_seed import SHORT, first_run
 from tests.support import whole_run
 from tests.support.truth_of import running
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 SEEDS = (1, 2, 3, 4, 5, 6)
 REFERENCE = {"other-1": (120.0, 155.0), "crm-master": (175.0, 205.0)}
 """Seconds from the cut to the guests' processes running: 127–147 from a slave and 177 from the master were measured on

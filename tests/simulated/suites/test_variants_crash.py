@@ -9,6 +9,8 @@ import pytest
 
 from tests.support import whole_run
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 MINE = "kernel_crash or hang or watchdog"
 HARDWARE, BMCS_OWN = {"watchdog": "iTCO_wdt"}, {"bmcs": [{"owns_watchdog": True}]}
 

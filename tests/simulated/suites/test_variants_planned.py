@@ -12,6 +12,8 @@ import pytest
 from tests.support import whole_run
 from tests.support.whole_run import ROOT, Outcome
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 NODES = ROOT / "suites" / "nodes"
 MOVES = "suites/nodes/test_clean_reboot.py::test_guests_move_before_a_reboot"
 CONTAINERS = [

@@ -9,6 +9,8 @@ import pytest
 
 from tests.support import whole_run
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 DEVICE = {"quorum_device": {"host": "10.99.9.9"}}
 RULED = {"quorum_device": {"host": "10.99.9.9", "algorithm": "lms"}}
 

@@ -12,6 +12,8 @@ from tests.support import whole_run
 from tests.support.stretched_site import BLOCKS, BY_HAND, PLAYED, PLAYED_BY_HAND, PLAYED_WITH_A_NODE, WITH_A_NODE
 from tests.support.whole_run import ROOT
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 
 @pytest.fixture
 def here() -> Iterator[whole_run.Place]:

@@ -11,6 +11,8 @@ import pytest
 from tests.simulated.cli.commands.cli_kit import Shell
 from tests.simulated.cli.commands.new_user import add_consent
 
+pytestmark = pytest.mark.usefixtures("file_in_process")
+
 SITES = Path(__file__).parent / "sites"
 POWER_LOSS = ("-k", "power_loss_of_one_node and other")
 RIVALS = ("vm:111", "vm:112", "vm:113")
