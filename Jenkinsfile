@@ -43,12 +43,13 @@ if (tested == 10) {
 def job() {
     def tested = null
     try {
-        tested = exitCode('exec pveha run "$INVENTORY" --preset quick --if-due $OPTIONS --pveha-fail-on=regression --pveha-fail-on=renewal --reports "$REPORTS" --signing-key "$KEY" --junitxml=junit.xml')
+        tested = exitCode('exec pveha run "$INVENTORY" --preset acceptance --if-due $OPTIONS --pveha-fail-on=regression --pveha-fail-on=renewal --reports "$REPORTS" --signing-key "$KEY" --junitxml=junit.xml')
     } finally {
         if (!(tested in 0..10)) { // aborted or killed
             heal()
         }
     }
+    // A run writes the record itself. This also covers a build in which none was due.
     def recorded = exitCode('pveha acceptance "$INVENTORY" --reports "$REPORTS" --signing-key "$KEY"')
     junit(testResults: 'junit.xml', allowEmptyResults: true, skipMarkingBuildUnstable: true)
     dir(env.REPORTS) { archiveArtifacts(artifacts: 'latest/**, */acceptance/**', allowEmptyArchive: true) }

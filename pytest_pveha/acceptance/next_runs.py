@@ -12,7 +12,7 @@ from typing import Final
 from pytest_pveha.acceptance.evidence import Evidence
 from pytest_pveha.acceptance.model import QUICK, READINESS, READY, ProvingRun, Requirement, Status
 from pytest_pveha.acceptance.requirements import ACCEPT
-from pytest_pveha.acceptance.stored import Outcome
+from pytest_pveha.acceptance.stored import Outcome, short_id
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.inventory.consent import consent_refusal, purpose_refusal
 from pytest_pveha.results.report import words
@@ -75,6 +75,7 @@ class _Run:
     targets: Sequence[str]
     families: Sequence[str]
     way: ProvingRun = QUICK
+    only_due: bool = False
 
 
 def steps(status: Status, commands: NextCommands) -> Iterator[NextStep]:
@@ -122,6 +123,10 @@ def _retries(status: Status, commands: NextCommands) -> Iterator[NextStep]:
 
 
 def _runs(site: Evidence, due: Sequence[Requirement]) -> Iterator[_Run]:
+    if together := [needed for needed in due if _is_for_one_run(site, needed.way or QUICK)]:
+        run = _run(site, QUICK, together, 1)
+        yield replace(run, options=["--preset", purposes.ACCEPTANCE], purpose=purposes.ACCEPTANCE, only_due=True)
+        due = [needed for needed in due if needed not in together]
     by_way: dict[ProvingRun, list[Requirement]] = {}
     has_preset = any(needed.way == QUICK for needed in due)
     for needed in sorted(due, key=lambda needed: needed.state is not State.FAILED):
@@ -140,6 +145,15 @@ def _runs(site: Evidence, due: Sequence[Requirement]) -> Iterator[_Run]:
         yield _run(site, way, requirements, times if way == QUICK else 1)
     if restores:
         yield _restores(restores)
+
+
+def _is_for_one_run(site: Evidence, way: ProvingRun) -> bool:
+    """Return whether the preset ``acceptance`` has that run's tests, and the site has no consent for another way."""
+    consent = site.inventory.model.consent
+    is_wanted = consent.purpose == purposes.ACCEPTANCE if consent else not site.inventory.simulated
+    if not is_wanted or way.production or way.scope:
+        return False
+    return not way.test or any(run.is_preset and way.test in map(short_id, run.selected) for run in site.runs)
 
 
 def _only_lacks_a_run(requirement: Requirement) -> bool:
@@ -188,7 +202,8 @@ def _restores(by_guest: Mapping[str, Sequence[Requirement]]) -> _Run:
 
 
 def _with_consent(site: Evidence, run: _Run, commands: NextCommands) -> NextStep:
-    typed, consent = commands.run(*run.options), site.inventory.model.consent
+    options = [*run.options, "--if-due"] if run.only_due else run.options
+    typed, consent = commands.run(*options), site.inventory.model.consent
     if lack := _lack_of_consent(site, run):
         text = f"{run.text}. {lack}, so first get the consent that the first command prints:"
         return NextStep(text, (commands.plan(*run.options, "--consent"), typed))

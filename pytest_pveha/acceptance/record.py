@@ -41,7 +41,7 @@ def combine(reports: Path, status: Status, signing_key: Path | None = None) -> R
     commands = NextCommands(inventory, reports, signing_key)
     if not runs:
         unusable = "".join(f"\n  {gap.name}: {gap.why}" for gap in site.gaps)
-        preset = ("--preset", "quick")
+        preset = ("--preset", "acceptance")
         raise EvidenceError(
             f"{reports / inventory.name} has no sealed and intact run of this site.{unusable}\n"
             "Name the folder of the runs with --reports. Or get the consent that the first command prints, and make "

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import cached_property
 from pathlib import Path
@@ -17,9 +17,10 @@ from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.acceptance.stored import Outcome, function, same_id
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.judge.classic import CLASSICS
-from pytest_pveha.results.report.words import joined, scenario
+from pytest_pveha.results.report.words import joined, role, scenario
 from pytest_pveha.run.present import PresentSite
 from pytest_pveha.terms.completeness import Kind, State
+from pytest_pveha.terms.refusals import TOO_LATE
 from pytest_pveha.terms.verdicts import is_test
 
 TRIES: Final = 2
@@ -32,13 +33,15 @@ class DueRun:
 
     reasons: list[str] = field(default_factory=list)
     only: list[str] = field(default_factory=list)
-    """The selected restores, if nothing else is due. No node need go down for them."""
+    """The selected tests that suffice, such as restores. If there are none and no ``nodes``, all are needed."""
     given_up: list[str] = field(default_factory=list)
     """A sentence for each thing that it has tried in vain."""
     is_finished: bool = True
     """False if the acceptance lacks something that only another command can add."""
     waiting: list[str] = field(default_factory=list)
     """Sentences about each requirement that a person must see to."""
+    nodes: list[str] = field(default_factory=list)
+    """The nodes that an acceptance must lose."""
 
 
 def why_due(
@@ -65,12 +68,51 @@ def due_run(status: Status, tests: Collection[str], emptied: Collection[str]) ->
     if not status.evidence.runs:
         return DueRun(["The site has no run yet."])
     job = _Job(status, status.evidence, {same_id(test): test for test in tests}, emptied)
+    return _due_run(job, _reasons(job))
+
+
+def due_steps(status: Status, tests: Sequence[str], losses: Sequence[str], nodes: Collection[str]) -> DueRun:
+    """Return the same for a whole acceptance, with only those of its tests and nodes that are due.
+
+    Args:
+        losses: those of the tests that judge a power loss. Each has its roles in the order of the run.
+        nodes: the nodes that these can take down.
+    """
+    if not status.evidence.runs:
+        return due_run(status, tests, nodes)
+    job = _Job(status, status.evidence, {same_id(test): test for test in tests}, nodes, loses_each=True)
+    found = _reasons(job)
+    reasons = [reason for reason in found if not reason.is_given_up]
+    due_tests = {reason.test for reason in reasons}
+    due_nodes = {reason.node for reason in reasons}.intersection(nodes)
+    only = {reason.restore for reason in reasons if reason.restore}
+
+    for result in status.evidence.fresh:
+        if not result.is_accepted and result.id in job.selected and function(result.id) in due_tests:
+            only.add(result.id)
+            if job.selected[result.id] in losses:
+                due_nodes |= result.targets.intersection(nodes)
+    for name, test in job.selected.items():
+        one_suffices = test in losses or function(name) == function(restore_test(""))
+        if function(name) in due_tests and not (one_suffices and function(name) in map(function, only)):
+            only.add(name)
+    if not due_nodes and any(not (reason.test or reason.restore) for reason in reasons):  # any node's turn will do
+        only.update(map(same_id, losses[:1]))
+    return replace(_due_run(job, found), only=sorted(job.selected[name] for name in only), nodes=sorted(due_nodes))
+
+
+def _reasons(job: _Job) -> list[_Reason]:
     found = [*job.tests(), *job.steps(), *job.nodes()]
     # a run for a new guest would repeat all that the job has given up, unless it only restores
     is_stuck = any(reason.is_given_up and not reason.restore for reason in found)
     found += [reason for reason in job.guests() if reason.restore or not is_stuck]
     if found and len(job.killed) >= TRIES:
         found = [_Reason(f"The last {len(job.killed)} runs were killed before their end.", is_given_up=True)]
+    return found
+
+
+def _due_run(job: _Job, found: Sequence[_Reason]) -> DueRun:
+    status = job.status
     reasons = [reason for reason in found if not reason.is_given_up]
     restores = {reason.restore for reason in reasons}
     waiting = [due for due in status.due if due.remedy or due.state is State.FAILED]
@@ -88,6 +130,10 @@ class _Reason(NamedTuple):
     is_given_up: bool = False
     restore: str = ""
     """The id of the restore that is all that it needs."""
+    test: str = ""
+    """The id of the test that is due, without a target."""
+    node: str = ""
+    """The node that must be lost."""
 
 
 @dataclass(frozen=True)
@@ -97,6 +143,8 @@ class _Job:
     selected: dict[str, str]
     """The selected tests: their ids in the record, and in this session."""
     emptied: Collection[str]
+    loses_each: bool = False
+    """Whether the run would take down exactly the nodes in ``emptied``, as an acceptance does."""
 
     @cached_property
     def _attempts(self) -> dict[str, list[SourceRun]]:
@@ -104,7 +152,7 @@ class _Job:
         attempts: dict[str, list[SourceRun]] = {name: [] for name in sorted(map(function, self.selected))}
         for run in self.site.runs:
             if run.has_disturbed:
-                for name in attempts.keys() & map(function, run.selected):
+                for name in attempts.keys() & map(function, _attempted(run)):
                     attempts[name].append(run)
         return attempts
 
@@ -135,7 +183,7 @@ class _Job:
                     text = f"The last {TRIES} runs didn't prove “{scenario(name)}”."
                     yield _Reason(text, is_given_up=True, restore=restore)
                 else:
-                    yield _Reason(why, restore=restore)
+                    yield _Reason(why, restore=restore, test=name)
 
     def _only_restore(self, name: str) -> str:
         """Return the id of that test if it restores a single guest; empty if it does anything else."""
@@ -204,7 +252,11 @@ class _Job:
                 failures = 0
                 for run in self._tries:
                     failures += any(other.id == step.id and not other.is_accepted for other in run.results)
-                yield _Reason(f"{step.id} was {step.outcome} in run {step.run.id}.", is_given_up=failures >= TRIES)
+                yield _Reason(
+                    f"{step.id} was {step.outcome} in run {step.run.id}.",
+                    is_given_up=failures >= TRIES,
+                    node=role(step.id),
+                )
 
     # --- nodes and guests
 
@@ -217,18 +269,18 @@ class _Job:
         return newest
 
     def nodes(self) -> Iterator[_Reason]:
-        if not self._last_losses:  # these tests take no node down, or they are due themselves
+        if not (self._last_losses or self.loses_each):  # these tests take no node down, or they are due themselves
             return
         for node in filter(self._reaches, self.status.of(Kind.NODE)):
             tries = self._tries_in_vain(node.id)
             if node.state is State.UNPROVABLE:  # this run has found a way to empty it after all
                 if not tries:
-                    yield _Reason(f"{node.id} is not proven yet.")
+                    yield _Reason(f"{node.id} is not proven yet.", node=node.id)
             elif node.is_due or node in self.status.expiring:
                 if tries >= TRIES:
                     yield _Reason(f"The last {tries} runs on {node.id} didn't prove it.", is_given_up=True)
                 else:
-                    yield _Reason(_text(node))
+                    yield _Reason(_text(node), node=node.id)
 
     def _tries_in_vain(self, node: str) -> int:
         tries = 0
@@ -241,7 +293,7 @@ class _Job:
 
     def _reaches(self, node: Requirement) -> bool:
         """Return whether this run would take that node down."""
-        if self.emptied:
+        if self.emptied or self.loses_each:
             return node.id in self.emptied
         in_turn = node.way == QUICK or node.state is State.PROVEN
         return in_turn and grants(self.site.inventory, target=node.id) and self._rotates
@@ -270,13 +322,13 @@ class _Job:
             elif way.restore:
                 yield from self._restore(guest)
             elif self._would_answer(guest.id, way.node):
-                yield _Reason(_text(guest))
+                yield _Reason(_text(guest), node=way.node)
 
     def _restore(self, guest: Requirement) -> Iterator[_Reason]:
         test = restore_test(guest.id)
         if test not in self.selected:
             return
-        if sum(test in run.selected and self._has_seen(run, guest.id) for run in self._tries) < TRIES:
+        if sum(test in _attempted(run) and self._has_seen(run, guest.id) for run in self._tries) < TRIES:
             yield _Reason(_text(guest), restore=test)
         else:
             yield _Reason(f"The last {TRIES} restores of {guest.name} didn't prove it.", is_given_up=True, restore=test)
@@ -296,6 +348,14 @@ class _Job:
         if forecast is None:
             return True
         return not self.site.untried(forecast) and self.site.rtos.get(sid) in (None, forecast.rto)
+
+
+def _attempted(run: SourceRun) -> Collection[str]:
+    """Return the run's tests, without those for which its window was too short."""
+    for result in run.results:
+        if any(finding.code == TOO_LATE.name for finding in result.findings):
+            return run.selected.intersection(map(same_id, run.entry.tried))
+    return run.selected
 
 
 def _text(requirement: Requirement) -> str:

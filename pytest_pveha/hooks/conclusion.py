@@ -51,11 +51,14 @@ SUMMARY = pytest.StashKey[Summary]()
 """Page one of the run, once it is judged."""
 
 
-def outlook(progress: Progress, run: Run, verdict: Verdict, arguments: Sequence[str]) -> dict[str, Any]:
+def outlook(
+    progress: Progress, run: Run, verdict: Verdict, arguments: Sequence[str], *, record_follows: bool = False
+) -> dict[str, Any]:
     """Return for environment.json how complete the site's acceptance is with this run, and what to do next.
 
     Args:
         arguments: pytest's.
+        record_follows: the session writes the acceptance record, which has the further steps.
     """
     completeness = None
     if run.asked.destructive and not run.declared.updating:
@@ -64,7 +67,7 @@ def outlook(progress: Progress, run: Run, verdict: Verdict, arguments: Sequence[
     steps = _how_to_continue(run, verdict, arguments, progress.path(run.folder))
     if _is_updating(run, verdict):  # its command isn't stored, because it may hold a secret
         steps.append(NextStep("Continue the update: repeat its command with --continue.", ()))
-    elif words.word(verdict.verdict) == "accepted" and run.asked.destructive:
+    elif words.word(verdict.verdict) == "accepted" and run.asked.destructive and not record_follows:
         steps += [*(completeness.steps[:1] if completeness else ()), _how_to_sign(run, arguments)]
     return {"completeness": completeness and completeness.to_json(), "next": [asdict(step) for step in steps]}
 

@@ -437,6 +437,14 @@ class SelectedTests:
             self._config.hook.pytest_deselected(items=[item for item in items if item.nodeid not in self._rest])
             items[:] = [item for item in items if item.nodeid in self._rest]
 
+    def nodes_to_lose(self, tests: list[SuiteTest]) -> set[str]:
+        """Return the nodes that the power losses among these tests can take down."""
+        assert self._inventory is not None
+        pinned = {test.pin.node for test in tests if covering.EVENT in test.fixtures and not test.pin.refused}
+        if "" not in pinned:
+            return pinned
+        return {node for node in self._busy_nodes if grants(self._inventory, target=node)}
+
     def keep_only(self, items: list[pytest.Item], ids: Collection[str]) -> None:
         """Leave out all other suite tests, because they aren't due, and plan the moves of production again."""
         others = [test for test in suite_tests(items) if test.id not in ids]

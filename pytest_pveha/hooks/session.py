@@ -13,10 +13,12 @@ from typing import Any, NoReturn
 import pytest
 
 from pytest_pveha.acceptance.overview import list_site
-from pytest_pveha.acceptance.repetition import DueRun, why_due
+from pytest_pveha.acceptance.repetition import DueRun, due_steps, why_due
+from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import Interrupted, PvehaError, SiteError, Unrecorded
 from pytest_pveha.hooks import conclusion
+from pytest_pveha.hooks.acceptance_record import FinalRecord, lasting_gaps
 from pytest_pveha.hooks.closed_output import NO_ROOM, ends_with_ssh
 from pytest_pveha.hooks.conclusion import FAILED
 from pytest_pveha.hooks.interruptions import Interruptions
@@ -47,6 +49,7 @@ from pytest_pveha.run.planning.preview import Preview, estimate, first_loss_noti
 from pytest_pveha.run.present import look
 from pytest_pveha.run.run import Run
 from pytest_pveha.run.selection import acceptance
+from pytest_pveha.run.selection.covering import EVENT
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.run.selection.targets import left_out
 from pytest_pveha.run.selection.waivers import expired
@@ -121,7 +124,7 @@ class RunSession:
         nothing_is_due = not tests and self._inventory is not None and self._inventory.updating
         if only_plans(session.config) and not not_collected and self._inventory is not None and not nothing_is_due:
             self._tell_expired(self._inventory)
-            self._tell_plan(session, tests, Preview(self._config, self._inventory))
+            self._tell_plan(session, tests, self._inventory)
             session.items.clear()  # another plugin may have a test loop of its own
             return (yield)
         to_judge = bool(tests) or self._selected.lacks_redundancy
@@ -131,12 +134,15 @@ class RunSession:
             self._selected.refuse_unasked(tests)
             self._refuse_unsigned(self._inventory)
             asked = self._selected.plan(session, tests)
-            due = self._due(asked, self._inventory, self._run_folder.root) if option.pveha_if_due else None
+            due = self._due(asked, tests, self._inventory, self._run_folder.root) if option.pveha_if_due else None
             if due is not None and not due.reasons:
                 session.items.clear()
             else:
-                if due is not None and due.only:
-                    self._selected.keep_only(session.items, due.only)
+                if due is not None and (due.only or due.nodes):
+                    kept = due.only
+                    if acceptance.is_whole(self._config):
+                        kept = [test.id for test in acceptance.only_due(tests, due.only, due.nodes)]
+                    self._selected.keep_only(session.items, kept)
                     tests = suite_tests(session.items)
                     asked = self._selected.plan(session, tests)
                 self._refuse_without_consent(asked, tests, self._inventory)
@@ -197,11 +203,18 @@ class RunSession:
         if notice := unnamed_purpose(inventory, asked.purpose):
             self._progress.prose(notice, "yellow")
 
-    def _due(self, asked: Plan, inventory: InventoryFile, reports: Path) -> DueRun:
+    def _due(self, asked: Plan, tests: list[SuiteTest], inventory: InventoryFile, reports: Path) -> DueRun:
         """Print why the selected tests are due, or that they aren't. End the session if that can't be told."""
-        present, tests = look(inventory), [row["id"] for row in asked.selected]
-        emptied = [evacuation.node for evacuation in asked.staging.emptied]
-        due = why_due(reports, inventory, present, LiveClock().utc(), tests, emptied)
+        with self._progress.busy("reading the site, to see what is due"):
+            present = look(inventory)
+        ids, now = [test.id for test in tests], LiveClock().utc()
+        if acceptance.is_whole(self._config):
+            losses = [test.id for test in tests if EVENT in test.fixtures]
+            nodes = self._selected.nodes_to_lose(tests)
+            due = due_steps(read_status(reports, inventory, present, now), ids, losses, nodes)
+        else:
+            emptied = [evacuation.node for evacuation in asked.staging.emptied]
+            due = why_due(reports, inventory, present, now, ids, emptied)
         for reason in due.reasons:
             self._progress.prose(f"due: {reason}")
         if due.reasons:
@@ -241,9 +254,10 @@ class RunSession:
         self._notify(inventory, "not proven", 6, [f"{inventory.name}: not proven: {clean(why)}"])
         pytest.exit(f"not proven: {clean(why)}", returncode=6)
 
-    def _tell_plan(self, session: pytest.Session, tests: list[SuiteTest], preview: Preview) -> None:
+    def _tell_plan(self, session: pytest.Session, tests: list[SuiteTest], inventory: InventoryFile) -> None:
+        preview, gaps = Preview(self._config, inventory), partial(lasting_gaps, self._config, inventory)
         with self._progress.busy("asking the readiness checks, and the interlock about each test"):
-            lines, granted = preview.tell(self._selected.plan(session, tests), tests, self._progress.width)
+            lines, granted = preview.tell(self._selected.plan(session, tests), tests, self._progress.width, gaps)
         self._progress.section("plan" if self._progress.verbose else "plan (-v has all details)")
         for line in lines:
             self._progress.line(clean(line))
@@ -254,7 +268,7 @@ class RunSession:
         preview = Preview(self._config, inventory)
         run = Run(inventory, run_folder.root, self._tell, self._prompt)
         self._interruptions.catch()
-        if acceptance.is_chosen(self._config):
+        if acceptance.is_whole(self._config):
             self._progress.prose(f"preset {ACCEPTANCE}: {PURPOSES[ACCEPTANCE]}; then the record", "bold")
         self._warn(inventory)
         try:
@@ -369,9 +383,16 @@ class RunSession:
             yield from self._write_other_reports(session, run, run_folder)
             sealed = run_folder.seal(run)
             sealed += list_site(run_folder.root, run.declared)
+            record = None
+            if self._ends_with_record(verdict):
+                record = FinalRecord.write(self._config, run.declared, self._progress)
+                if session.exitstatus in (0, conclusion.REGRESSION, conclusion.WARNED):
+                    session.exitstatus = record.exit_code or session.exitstatus
             summary = [*self._tell_renewals(), *summary_lines(verdict.to_json(), self._environment)]
             self._notify(run.declared, verdict.verdict, session.exitstatus, summary, run.folder)
             conclusion.conclude(self._progress, run, verdict, self._outcomes.estimate, sealed, self._environment)
+            if record is not None:
+                record.tell(self._progress)
         except Unrecorded as error:
             session.exitstatus = conclusion.conclude_incomplete(self._progress, run, self._verdict, str(error))
             word = "dirty" if session.exitstatus == conclusion.DIRTY else "not proven"
@@ -380,6 +401,11 @@ class RunSession:
         finally:
             self._interruptions.release()
         return None
+
+    def _ends_with_record(self, verdict: Verdict) -> bool:
+        """Return whether the record follows the run. It must not hide the commands that heal a dirty site."""
+        is_orderly = self._exit_reason == "finished" and verdict.exit_code != conclusion.DIRTY
+        return is_orderly and acceptance.is_whole(self._config)
 
     def _notify(
         self, inventory: InventoryFile, verdict: str, exit_code: int, summary: list[str], folder: Path | None = None
@@ -414,7 +440,9 @@ class RunSession:
         self._renewals += unknown_certificates(run.site)
         self._progress.clear()
         typed = [str(word) for word in self._config.invocation_params.args]
-        outlook = partial(conclusion.outlook, self._progress, run, verdict, typed)
+        outlook = partial(
+            conclusion.outlook, self._progress, run, verdict, typed, record_follows=self._ends_with_record(verdict)
+        )
         add_entries(self._config, verdict)
         self._environment = run_folder.write(run, verdict, LiveClock().now().iso(), outlook)
         summary = self._config.stash[conclusion.SUMMARY] = summarise(verdict.to_json(), self._environment)

@@ -29,7 +29,7 @@ class RunFolder(ResultFiles):
 
     def __init__(self, config: pytest.Config, inventory: InventoryFile) -> None:
         typed = " ".join(["pytest", *map(str, config.invocation_params.args)])
-        super().__init__(inventory, reports(config), _given_key(config), typed)
+        super().__init__(inventory, reports(config), given_key(config), typed)
         self._config = config
         self._withdrawn: list[tuple[str | None, object]] = []
         try:
@@ -149,9 +149,9 @@ def signing_key(config: pytest.Config, inventory: InventoryFile, place: Path) ->
     Raises:
         PvehaError, OSError: the key cannot be read.
     """
-    return _given_key(config) or declared_key(inventory, place)
+    return given_key(config) or declared_key(inventory, place)
 
 
-def _given_key(config: pytest.Config) -> Path | None:
+def given_key(config: pytest.Config) -> Path | None:
     given = config.getoption("--pveha-signing-key")
     return config.invocation_params.dir / Path(given).expanduser() if given else None

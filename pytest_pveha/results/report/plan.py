@@ -7,11 +7,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from itertools import groupby
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from pytest_pveha.results.report.one_screen import COLUMNS, Cut, fitted
 from pytest_pveha.results.report.price import production_lines, staging_lines
-from pytest_pveha.results.report.words import short
+from pytest_pveha.results.report.words import listed, short
 from pytest_pveha.results.report.wrapping import wrapped
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.durations import length
@@ -24,6 +24,29 @@ NAMED = 5
 
 Refusals = Mapping[str, Sequence[str]]
 Row = Mapping[str, Any]
+
+
+class Gap(NamedTuple):
+    """A classic test, node or guest that the acceptance record lacks."""
+
+    id: str
+    name: str
+    why: str
+    remedy: str
+
+
+def gap_lines(heading: str, gaps: Sequence[Gap], *, details: bool = False) -> Iterator[str]:
+    """Yield the names of the gaps by their reason, with the first remedy; with ``details``, all names and remedies."""
+    by_reason: dict[tuple[str, str], list[Gap]] = {}
+    for gap in gaps:
+        by_reason.setdefault((gap.why, gap.remedy if details else ""), []).append(gap)
+    for alike in by_reason.values():
+        first, names = alike[0], listed([gap.name for gap in alike], len(alike) if details else 2 * NAMED)
+        yield f"{heading}: {names}. {first.why}".rstrip()
+        if any(gap.remedy != first.remedy for gap in alike):
+            yield f"  what to do, such as for {first.name}: {first.remedy}"
+        elif first.remedy:
+            yield f"  what to do: {first.remedy}"
 
 
 class RunObstacle(Protocol):
@@ -146,6 +169,7 @@ class PlanPage:
         if cut is Cut.NOTHING or self.approval is not None:
             yield f"plan {self.digest}"
         yield from self._obstacles(cut, width)
+        yield from self._gaps(cut)
         if self.proposes:
             yield "NOT GRANTED YET; nothing was touched"
         elif self.refusals is not None:
@@ -153,6 +177,14 @@ class PlanPage:
             yield _conclusion(self.document, self.refusals, self.decisions, self.approval, running, self.trouble)
         if self.next_step:
             yield f"next: {self.next_step}"
+
+    def _gaps(self, cut: Cut) -> Iterator[str]:
+        """Yield what an acceptance will lack. No screen is too full for that."""
+        rows = self.document.get("stays_unproven")
+        if rows:
+            yield from gap_lines("will stay unproven", [Gap(**row) for row in rows], details=cut is Cut.NOTHING)
+        elif rows is not None:
+            yield "Nothing that we can foresee keeps the record from being complete."
 
     def _faults(self, cut: Cut) -> Iterator[str]:
         document, seconds = self.document, self._seconds

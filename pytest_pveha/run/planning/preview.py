@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import tempfile
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from datetime import datetime
@@ -38,7 +38,7 @@ from pytest_pveha.readiness.organisation import date_of
 from pytest_pveha.readiness.silent import each_node_asked
 from pytest_pveha.results.history import History, plain
 from pytest_pveha.results.history.turns import node_turns
-from pytest_pveha.results.report.plan import PlanPage
+from pytest_pveha.results.report.plan import Gap, PlanPage
 from pytest_pveha.run.approval import Approved, approved, needed
 from pytest_pveha.run.assignment import Plan, Staging
 from pytest_pveha.run.backup_jobs import due, moment
@@ -68,6 +68,7 @@ from pytest_pveha.run.planning.coming_guests import armed_watchdogs, lacked, rem
 from pytest_pveha.run.planning.consent_block import consent_block, families_asked, goes_on_unasked, lacks_stops
 from pytest_pveha.run.planning.decision import GUESTS_NOT_GRANTED, Decision, DecisionFacts
 from pytest_pveha.run.planning.documents import ask_papers
+from pytest_pveha.run.planning.gaps import foreseen_gaps
 from pytest_pveha.run.planning.losses import with_failovers
 from pytest_pveha.run.planning.next_steps import NextSteps
 from pytest_pveha.run.planning.onboot import BootChanges, changed_by_a_boot
@@ -323,6 +324,8 @@ class _Outlook:
     """Sentences about harm to production, which the plan prints first."""
     remarks: Sequence[str] = ()
     """Notices that a full screen can do without."""
+    gaps: Mapping[str, Finding] | None = None
+    """Of a whole acceptance: the requirements that its tests won't reach."""
 
 
 class Preview:
@@ -398,10 +401,19 @@ class Preview:
                 sealing_key=lambda: self._signing_key(Path(place)),
             )
 
-    def tell(self, asked: Plan, tests: Sequence[SuiteTest], width: int | None = None) -> tuple[list[str], bool]:
+    def tell(
+        self,
+        asked: Plan,
+        tests: Sequence[SuiteTest],
+        width: int | None,
+        lasting_gaps: Callable[[Mapping[str, Finding]], Sequence[Gap]],
+    ) -> tuple[list[str], bool]:
         """Return the plan as lines of text, and whether all of it is granted now.
 
         Writes the plan to the file that ``--pveha-plan-json`` names.
+
+        Args:
+            lasting_gaps: gets what the tests of an acceptance won't reach, and returns all that its record will lack.
 
         Raises:
             pytest.UsageError, pytest.exit.Exception: the plan cannot be made or written.
@@ -420,6 +432,8 @@ class Preview:
         sure = played if asking else watchdogs.counted_on(played, self._inventory)
         risks = [*watchdogs.untried(seen.document, sure, asked.history), *seen.risks]
         document = {**seen.document, "risks": [*risks, *also_approved(seen.document, tests, decisions, asked.history)]}
+        if seen.gaps is not None:
+            document["stays_unproven"] = [gap._asdict() for gap in lasting_gaps(seen.gaps)]
         raw = canonical(document)
         if given := self._config.getoption("--pveha-plan-json"):
             path = self._config.invocation_params.dir / Path(given).expanduser()
@@ -617,9 +631,22 @@ class Preview:
                     remarks += [f"a node gets no turn: {why.text}", f"  what to do: {why.remedy}"]
                 decisions, pace = _decide(known, document, tests), read_pace(site, own, asked.staging.trial_seconds)
                 document = self.priced(document, tests, known, pace, decisions, asked.staging)
+                gaps = None
+                if acceptance.is_whole(self._config):
+                    gaps = foreseen_gaps(observer, known, asked, tests, decisions)
             troubles += missing
             return _Outlook(
-                known.scene, document, decisions, troubles, gate.warnings, notices, pace, hands_over, risks, remarks
+                known.scene,
+                document,
+                decisions,
+                troubles,
+                gate.warnings,
+                notices,
+                pace,
+                hands_over,
+                risks,
+                remarks,
+                gaps,
             )
 
     def _jobs(self, observer: Observer) -> list[str]:

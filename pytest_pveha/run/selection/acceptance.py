@@ -5,7 +5,7 @@ The first node gets the classic tests. Each further node only loses its power, a
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Final
 
 import pytest
@@ -16,6 +16,7 @@ from pytest_pveha.run.selection.covering import EVENT
 from pytest_pveha.run.selection.suite_files import SUITES
 from pytest_pveha.run.selection.suite_test import Pin, SuiteTest
 from pytest_pveha.scenario.footprint import Risk
+from pytest_pveha.scenario.roles import place_of
 from pytest_pveha.terms.purposes import ACCEPTANCE
 
 _FENCE_PATHS: Final = "fencing/test_fence_paths.py::test_every_node_reaches_every_bmc"
@@ -26,12 +27,21 @@ def is_chosen(config: pytest.Config) -> bool:
     return bool(config.option.pveha_preset == ACCEPTANCE)
 
 
+def is_whole(config: pytest.Config) -> bool:
+    """Return whether the session has the preset without a further choice, and so ends with the record."""
+    return is_chosen(config) and not _chooses_tests(config)
+
+
 def is_bare(config: pytest.Config) -> bool:
     """Return whether the command line asks for the destructive tests, and doesn't choose among them."""
+    return not config.option.pveha_preset and not _chooses_tests(config)
+
+
+def _chooses_tests(config: pytest.Config) -> bool:
     option = config.option
     if option.markexpr != "destructive" or config.args_source is config.ArgsSource.ARGS:
-        return False
-    return not any((option.keyword, option.pveha_preset, option.pveha_scope, option.pveha_node, option.pveha_campaign))
+        return True
+    return any((option.keyword, option.pveha_scope, option.pveha_node, option.pveha_campaign))
 
 
 def has_consent(inventory: InventoryFile) -> bool:
@@ -72,6 +82,23 @@ def with_own_faults(tests: Sequence[SuiteTest]) -> list[SuiteTest]:
     """Return the site's own tests that add a fault to the run."""
     events = {test.event for test in tests if test.event and not is_own(test)}
     return [test for test in tests if test.declared is not None and is_own(test) and test.event not in events]
+
+
+def only_due(tests: Sequence[SuiteTest], due: Collection[str], nodes: Collection[str]) -> list[SuiteTest]:
+    """Return the tests with these ids, and a power loss for each of these nodes. One of those is the CRM master's.
+
+    Tests that cost nothing stay too: readiness tests, and those that judge the same events.
+    """
+    steps = {test.event or test.id for test in tests if test.id in due or test.only_looks}
+    losses = {test.event or test.id: place_of(test.role) for test in tests if EVENT in test.fixtures}
+    for loss in sorted(losses, key=losses.__getitem__):  # the master's place is 0
+        if len(steps & losses.keys()) < len(nodes):
+            steps.add(loss)
+    kept = [test for test in tests if (test.event or test.id) in steps]
+    for test in kept:
+        if test.role and test.footprint.hits_a_node:
+            test.due_nodes = frozenset(nodes)
+    return kept
 
 
 def restores_last(

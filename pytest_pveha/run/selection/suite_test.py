@@ -75,6 +75,8 @@ class SuiteTest:
         """The values that the test is parametrised with, by fixture."""
         self.fixtures = frozenset[str](getattr(item, "fixturenames", ()))
         self.pin = Pin()
+        self.due_nodes: Set[str] = frozenset()
+        """If there are any, only these nodes may play its role."""
 
     @property
     def id(self) -> str:
@@ -164,6 +166,8 @@ class SuiteTest:
         """Return why the node can't play the test's role, whatever the site's state; None if it can."""
         if (only := self.pin.node or self.item.config.getoption(NODE_OPTION)) and node != only:
             return left_out.OTHER_NODE(node=only)
+        if self.due_nodes and node not in self.due_nodes:
+            return left_out.NOT_DUE()
         why = self._without_means({node})
         return None if why is None else left_out.NOT_APPLICABLE(why=why)
 

@@ -1,0 +1,69 @@
+"""The record in a session of the preset ``acceptance``: the gaps that its plan announces, and its PDF at the end."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+import pytest
+
+from pytest_pveha.acceptance.folder import WrittenRecord, write_record
+from pytest_pveha.acceptance.status import read_status
+from pytest_pveha.clock import LiveClock
+from pytest_pveha.errors import PvehaError
+from pytest_pveha.hooks.conclusion import UNRECORDED
+from pytest_pveha.hooks.progress import Progress
+from pytest_pveha.inventory import InventoryFile, load
+from pytest_pveha.judge.verdict import exit_code
+from pytest_pveha.results.report import terminal
+from pytest_pveha.results.report.plan import Gap, gap_lines
+from pytest_pveha.run.folder import given_key, reports
+from pytest_pveha.run.present import look
+from pytest_pveha.terms.finding import Finding
+
+
+def lasting_gaps(config: pytest.Config, inventory: InventoryFile, foreseen: Mapping[str, Finding]) -> list[Gap]:
+    """Return what the record will still lack after the planned run, even if nothing changes or fails."""
+    status = read_status(reports(config), inventory, look(inventory), LiveClock().utc(), foreseen=foreseen)
+    lasting = [*status.unprovable, *(needed for needed in status.due if needed.way is None)]
+    return [Gap(needed.id, needed.label, needed.why, needed.remedy) for needed in lasting]
+
+
+@dataclass(frozen=True, slots=True)
+class FinalRecord:
+    written: WrittenRecord | None
+    trouble: str = ""
+    """Why it couldn't be written."""
+
+    @classmethod
+    def write(cls, config: pytest.Config, inventory: InventoryFile, progress: Progress) -> FinalRecord:
+        """Do what ``pveha acceptance`` does. The guests are read again, because the run has taken hours."""
+        try:
+            with progress.busy("reading the site, and writing the acceptance record"):
+                current = load(inventory.path)
+                return cls(write_record(reports(config), current, look(current), signing_key=given_key(config)))
+        except PvehaError as error:
+            return cls(None, str(error))
+
+    @property
+    def exit_code(self) -> int:
+        return UNRECORDED if self.written is None else exit_code(self.written.status.verdict)
+
+    def tell(self, progress: Progress) -> None:
+        """Print what is left, the record's verdict, and last the path of its PDF."""
+        progress.section("acceptance record")
+        if self.written is None:
+            progress.prose(f"The run is sealed, but it has no record: {self.trouble}", "red")
+            progress.prose("Correct that, and run `pveha acceptance`.", "bold")
+            return
+        left = [needed for needed in self.written.status.requirements if not needed.is_settled]
+        for line in gap_lines("left", [Gap(needed.id, needed.label, needed.why, needed.remedy) for needed in left]):
+            progress.prose(line)
+        for line in self.written.lines:
+            progress.prose(line)
+        for text, style, is_command in terminal.ending(self.written.page.summary):
+            if is_command:
+                progress.line(text, bold=True)
+            else:
+                progress.prose(text, style)
+        progress.line(f"print:  {progress.path(self.written.pdf)}", bold=True)

@@ -1,0 +1,114 @@
+"""The classic tests, nodes and guests that a planned acceptance won't reach. Only the plan knows these gaps."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from pytest_pveha.inventory import InventoryFile, grants
+from pytest_pveha.judge.classic import CLASSICS
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.passes import in_parallel
+from pytest_pveha.run.assignment import Plan, Staging
+from pytest_pveha.run.planning.decision import Decision, DecisionFacts
+from pytest_pveha.run.selection.covering import EVENT
+from pytest_pveha.run.selection.suite_test import SuiteTest
+from pytest_pveha.scenario.footprint import Risk
+from pytest_pveha.scenario.target_needs import ha_guests
+from pytest_pveha.staging.moves.liveness import learn
+from pytest_pveha.terms import left_out
+from pytest_pveha.terms.finding import Finding, define
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.production import never_crashes
+
+NOT_LOST = define(
+    "no-test-for-node",
+    "no test of this run can take it down",
+    "Add -v to the plan to see why its test is refused or left out",
+    "unknown",
+)
+NOT_RESTORED = define(
+    "no-restore-planned",
+    "this run doesn't restore it, so its boot isn't timed",
+    "Back it up, name it in consent.targets, and raise or remove backup.restore.budget",
+    "unknown",
+)
+BOOT_UNSEEN = define(
+    "boot-not-observable",
+    "nothing reaches this container over the network, so its boot can't be timed",
+    "Give it a probe that reaches it, under `guests` in the inventory",
+    "unknown",
+)
+
+
+def foreseen_gaps(
+    observer: Observer, known: DecisionFacts, asked: Plan, tests: Sequence[SuiteTest], decisions: Mapping[str, Decision]
+) -> dict[str, Finding]:
+    """Return the id of each such requirement with its reason. Raises SiteError."""
+    obstacles = {}
+    for name, decision in decisions.items():
+        if not decision.runs:
+            obstacles[name] = (decision.skipped or decision.refused)[0]
+    for row in (*asked.unprovable, *asked.not_granted):
+        obstacles[row["id"]] = Finding.from_json(row["finding"])
+
+    gaps = dict(_classic_tests(tests, obstacles))
+    gaps.update(_nodes(known, asked.staging, tests, obstacles))
+    gaps.update(_vms(known.inventory, tests, obstacles))
+    gaps.update(_containers(observer, asked.staging))
+    return gaps
+
+
+def _classic_tests(tests: Sequence[SuiteTest], obstacles: Mapping[str, Finding]) -> Iterator[tuple[str, Finding]]:
+    for classic in CLASSICS:
+        runs = any(classic.is_shown_by(test.id) and test.id not in obstacles for test in tests)
+        reasons = [why for name, why in obstacles.items() if classic.is_shown_by(name)]
+        reasons = [why for why in reasons if why.verdict != left_out.NOT_APPLICABLE.verdict]
+        if reasons and not runs:
+            yield classic.id, reasons[0]
+
+
+def _nodes(
+    known: DecisionFacts, staging: Staging, tests: Sequence[SuiteTest], obstacles: Mapping[str, Finding]
+) -> Iterator[tuple[str, Finding]]:
+    losses = [test for test in tests if EVENT in test.fixtures]
+    not_emptied = {why.subject: why for why in staging.without_turn}
+    for node in known.inventory.model.nodes:
+        possible = [test for test in losses if test.pin.node in ("", node)]
+        if not grants(known.inventory, target=node):
+            yield node, left_out.NODE_NOT_GRANTED(node=node)
+        elif node in not_emptied:
+            yield node, not_emptied[node]
+        elif lack := known.lacks(ha_guests, node):
+            yield node, lack
+        elif not possible:
+            yield node, NOT_LOST(node)
+        elif all(test.id in obstacles for test in possible):
+            yield node, obstacles[possible[0].id]
+        elif unsafe := known.unsafe(possible[0], node):
+            yield node, unsafe[0]
+
+
+def _vms(
+    inventory: InventoryFile, tests: Sequence[SuiteTest], obstacles: Mapping[str, Finding]
+) -> Iterator[tuple[str, Finding]]:
+    if not never_crashes(inventory.production):  # a crash times a boot too
+        return
+    restores = {test.footprint.guest: test.id for test in tests if test.footprint.risk is Risk.RESTORE}
+    for guest in inventory.model.ha_guests:
+        if not GuestId.of(guest.id).is_vm:
+            continue
+        if guest.id not in restores:
+            yield guest.id, NOT_RESTORED(guest.id)
+        elif restores[guest.id] in obstacles:
+            yield guest.id, obstacles[restores[guest.id]]
+
+
+def _containers(observer: Observer, staging: Staging) -> Iterator[tuple[str, Finding]]:
+    routes = {}
+    for evacuation in staging.emptied:
+        for sid in evacuation.stops:
+            if GuestId.of(sid).is_container and sid in observer.site.guests.sids:
+                routes[sid] = evacuation.node, evacuation.moves.get(sid, "")
+    for sid, probes in in_parallel(sorted(routes), lambda sid: learn(observer, sid, *routes[sid])).items():
+        if not probes.by_network:
+            yield sid, BOOT_UNSEEN(sid)

@@ -1,0 +1,115 @@
+"""One consent and the ordered command give the record, with exactly the gaps that the plan has named."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import pytest
+
+from tests.support.lasting_site import SITE, LastingSite, lasting_site
+from tests.support.one_run import gaps_of, grant, ordered_run
+from tests.support.spared_site import SPARE, crashes, moves
+
+pytestmark = pytest.mark.slow
+
+GUESTS = [{"id": "vm:101", "node": "pve1"}, {"id": "vm:102", "node": "pve2"}, {"id": "ct:103", "node": "pve3"}]
+OWN_TEST = """
+import pytest
+
+@pytest.mark.readiness
+def test_version(cluster):
+    assert cluster.get("/version")["version"]
+
+@pytest.mark.destructive(breaks=("power-cut",))
+@pytest.mark.roles("other")
+def test_shop(victim, faults, run):
+    pass
+"""
+SHORT_WINDOW = """
+import pytest
+from pytest_pveha.run import permission
+
+patch = pytest.MonkeyPatch()
+
+def pytest_runtest_logfinish(nodeid):
+    if "{after}" in nodeid:
+        patch.setattr(permission, "time_for_tests", lambda inventory: 30.0)
+
+def pytest_unconfigure():
+    patch.undo()
+"""
+
+
+def small_site(**simulator: object) -> dict[str, Any]:
+    return SPARE | {
+        "site": {"name": "small", "probes_per_second": 3},
+        "cluster": {"name": "small"},
+        "nodes": {"pve1": {}, "pve2": {}, "pve3": {}},
+        "find_guests": {"tier": "gold"},
+        "backup": {"storage": "pbs1", "restore": {"ids": [9000, 9009], "storage": "local-lvm"}},
+        "objectives": {"tiers": {"gold": {"rto": "6 min"}}, "restore_rto": "15 min"},
+        "simulator": {"links": 2, "boot_seconds": 40, "shutdown_policy": "migrate", "guests": GUESTS, **simulator},
+    }
+
+
+def window_ends(site: LastingSite, plugin: str, after: str) -> tuple[str, ...]:
+    """Return pytest's options for a window that ends after that test. A simulated site has none of its own."""
+    (site.folder / f"{plugin}.py").write_text(SHORT_WINDOW.format(after=after))
+    return "-p", plugin
+
+
+def lost_masters(truth: list[dict[str, Any]]) -> list[str]:
+    master, lost = "", []
+    for event in truth:
+        if event["kind"] == "master":
+            master = event["node"]
+        elif event["kind"] == "power_off" and event["node"] == master:
+            lost.append(master)
+    return lost
+
+
+def test_short_windows_add_up_to_a_complete_record_and_repeat_nothing() -> None:
+    with lasting_site(small_site()) as site:
+        assert grant(site, small_site()) == set()
+        ended = ordered_run(site, *window_ends(site, "first_window", after="test_minority_stops"))
+        assert (ended.returncode, site.open_runs()) == (6, []), ended.output
+        assert len(gaps_of(site, ended) & {"pve1", "pve2", "pve3"}) == 2
+
+        second = window_ends(site, "second_window", after="one_node[other-2]")
+        ended = ordered_run(site, f"--pveha-continue={site.latest}", *second)
+        assert len(gaps_of(site, ended) & {"pve1", "pve2", "pve3"}) == 1
+        assert f"pveha run {SITE} --preset acceptance --if-due" in ended.output
+
+        ended = ordered_run(site, "--pveha-if-due")
+        assert (ended.returncode, gaps_of(site, ended)) == (0, set()), ended.output
+        assert (moves(site.truth), crashes(site.truth)) == ({101: 2, 102: 2, 103: 2}, [])
+        assert len(lost_masters(site.truth)) == 1
+
+        last = site.latest
+        assert (ordered_run(site, "--pveha-if-due").returncode, site.latest) == (0, last)
+
+
+def test_the_record_lacks_what_the_plan_has_named() -> None:
+    stuck = {"id": "vm:104", "node": "pve3", "ha": False, "storage": "local-lvm"}
+    guests = [GUESTS[0], GUESTS[1] | {"agent": False}, GUESTS[2], stuck]
+    inventory = small_site(shutdown_policy="conditional", guests=guests)
+    with lasting_site(inventory) as site:
+        announced = grant(site, inventory)
+        ended = ordered_run(site)
+        assert announced == gaps_of(site, ended) == {"reboot", "vm:102", "pve3", "ct:103"}, ended.output
+        assert (ended.returncode, len(lost_masters(site.truth))) == (0, 1)
+        last = site.latest
+        assert (ordered_run(site, "--pveha-if-due").returncode, site.latest) == (0, last)
+
+
+def test_only_the_own_faults_that_the_plan_listed_are_granted() -> None:
+    with lasting_site(small_site()) as site:
+        (site.folder / "test_listed.py").write_text(OWN_TEST)
+        grant(site, small_site())
+        (site.folder / "test_later.py").write_text(OWN_TEST)
+        ordered_run(site, "--pveha-plan", "--pveha-plan-json=plan.json")
+        ids = [test["id"] for test in json.loads((site.folder / "plan.json").read_text())["tests"]]
+    own = {"test_listed.py::test_version", "test_later.py::test_version", "test_listed.py::test_shop[other-1]"}
+    assert {name for name in ids if not name.startswith("suites/")} == own
+    assert all("test_restored_beside_itself" in name for name in ids[-3:])

@@ -1,0 +1,41 @@
+"""The customer's path on a simulated site: plan an acceptance, paste its consent, and type the ordered command."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from typing import Any
+
+from ruamel.yaml import YAML
+
+from tests import oracle
+from tests.proof.generated.first_nights import LIMIT, signed
+from tests.support.lasting_site import SITE, LastingSite
+from tests.support.warm_start import Ended, run_pytest
+
+
+def grant(site: LastingSite, inventory: Mapping[str, Any]) -> set[str]:
+    """Add the proposed consent to the inventory, and return the ids of what will stay unproven by the plan."""
+    ended = site.type("plan", SITE, "--preset", "acceptance", "--consent", "--json", "plan.json", limit=LIMIT)
+    print(ended.output)
+    site.write_inventory({**inventory, **YAML(typ="safe").load(signed(ended.output))})
+    gaps = json.loads((site.folder / "plan.json").read_text())["stays_unproven"]
+    assert all(gap["remedy"] for gap in gaps), gaps
+    return {gap["id"] for gap in gaps}
+
+
+def ordered_run(site: LastingSite, *options: str) -> Ended:
+    words = ["-p", "no:pytest-ansible", "--inventory", SITE, "-m", "destructive", *options]
+    watch = oracle.watch(site.folder)
+    ended = run_pytest(words, env=site.environment, cwd=site.folder, limit=LIMIT)
+    print(ended.output)
+    watch.check(words, ended.returncode, ended.output)
+    return ended
+
+
+def gaps_of(site: LastingSite, ended: Ended) -> set[str]:
+    """Return the ids of what isn't proven in the record whose PDF the command's last line names."""
+    pdf = site.folder / ended.out.split()[-1]
+    assert pdf.read_bytes().startswith(b"%PDF")
+    requirements = json.loads(pdf.with_suffix(".json").read_text())["completeness"]["requirements"]
+    return {requirement["id"] for requirement in requirements if requirement["state"] != "proven"}
