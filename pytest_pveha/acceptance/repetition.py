@@ -82,6 +82,10 @@ def due_steps(status: Status, tests: Sequence[str], losses: Sequence[str], nodes
         return due_run(status, tests, nodes)
     job = _Job(status, status.evidence, {same_id(test): test for test in tests}, nodes, loses_each=True)
     found = _reasons(job)
+    has_failed = any(result.outcome.is_failure for result in status.evidence.fresh)
+    if has_failed and any(reason.is_given_up and not reason.restore for reason in found):
+        # the failed test won't run, so it couldn't cancel the riskier ones
+        found = [reason for reason in found if reason.is_given_up or reason.restore]
     reasons = [reason for reason in found if not reason.is_given_up]
     due_tests = {reason.test for reason in reasons}
     due_nodes = {reason.node for reason in reasons}.intersection(nodes)

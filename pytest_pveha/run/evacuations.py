@@ -34,7 +34,7 @@ STOPS_NOT_GRANTED = define(
     "clean-stops-not-granted",
     "{subject} can't be emptied, because {guests} can't migrate live",
     "If they may be restarted or shut down cleanly, write `clean_stops: [{clean_stops}]` into the block consent. "
-    "`pveha plan --consent --shutdowns` shows what that costs",
+    "Add `--consent --shutdowns` to the plan to see what that costs",
     "unsafe",
 )
 MOVES_NOT_GRANTED = define(

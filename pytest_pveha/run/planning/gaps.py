@@ -15,6 +15,7 @@ from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.footprint import Risk
 from pytest_pveha.scenario.target_needs import ha_guests
 from pytest_pveha.staging.moves.liveness import learn
+from pytest_pveha.staging.trials.frames import NetworkTrial
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.guest_id import GuestId
@@ -38,6 +39,12 @@ BOOT_UNSEEN = define(
     "Give it a probe that reaches it, under `guests` in the inventory",
     "unknown",
 )
+NOT_TRIED = define(
+    "no-trial-for-guest",
+    "no trial covers its network {network}",
+    "Let test guests join that network, or give the guest a probe under `guests` in the inventory",
+    "unknown",
+)
 
 
 def foreseen_gaps(
@@ -53,7 +60,9 @@ def foreseen_gaps(
 
     gaps = dict(_classic_tests(tests, obstacles))
     gaps.update(_nodes(known, asked.staging, tests, obstacles))
-    gaps.update(_vms(known.inventory, tests, obstacles))
+    if never_crashes(known.inventory.production):  # otherwise each guest boots on another node
+        gaps.update(_untried(known.inventory, asked.staging))
+        gaps.update(_vms(known.inventory, tests, obstacles))
     gaps.update(_containers(observer, asked.staging))
     return gaps
 
@@ -88,11 +97,19 @@ def _nodes(
             yield node, unsafe[0]
 
 
+def _untried(inventory: InventoryFile, staging: Staging) -> Iterator[tuple[str, Finding]]:
+    """Yield the guests in networks that the trial leaves out. One with a probe may show its network when it moves."""
+    probed = {guest.id for guest in inventory.written.guests if guest.probes}
+    for trial in staging.trials:
+        if isinstance(trial, NetworkTrial):
+            for network in trial.remains:
+                for sid in set(network.guests) - probed:
+                    yield sid, NOT_TRIED(sid, network.detail, network=network.subject)
+
+
 def _vms(
     inventory: InventoryFile, tests: Sequence[SuiteTest], obstacles: Mapping[str, Finding]
 ) -> Iterator[tuple[str, Finding]]:
-    if not never_crashes(inventory.production):  # a crash times a boot too
-        return
     restores = {test.footprint.guest: test.id for test in tests if test.footprint.risk is Risk.RESTORE}
     for guest in inventory.model.ha_guests:
         if not GuestId.of(guest.id).is_vm:

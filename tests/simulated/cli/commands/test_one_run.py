@@ -60,12 +60,13 @@ def window_ends(site: LastingSite, plugin: str, after: str) -> tuple[str, ...]:
 
 
 def lost_masters(truth: list[dict[str, Any]]) -> list[str]:
-    master, lost = "", []
+    """Return the nodes that were without power when another one became CRM master."""
+    off, lost = "", []
     for event in truth:
-        if event["kind"] == "master":
-            master = event["node"]
-        elif event["kind"] == "power_off" and event["node"] == master:
-            lost.append(master)
+        if event["kind"] in ("power_off", "power_on"):
+            off = event["node"] if event["kind"] == "power_off" else ""
+        elif event["kind"] == "master" and off:
+            lost.append(off)
     return lost
 
 
@@ -92,7 +93,8 @@ def test_short_windows_add_up_to_a_complete_record_and_repeat_nothing() -> None:
 
 def test_the_record_lacks_what_the_plan_has_named() -> None:
     stuck = {"id": "vm:104", "node": "pve3", "ha": False, "storage": "local-lvm"}
-    guests = [GUESTS[0], GUESTS[1] | {"agent": False}, GUESTS[2], stuck]
+    unusual = {"id": "vm:105", "node": "pve1", "settings": {"args": "-no-hpet"}}  # its copy shows what no trial can
+    guests = [unusual, GUESTS[0], GUESTS[1] | {"agent": False}, GUESTS[2], stuck]
     inventory = small_site(shutdown_policy="conditional", guests=guests)
     with lasting_site(inventory) as site:
         announced = grant(site, inventory)

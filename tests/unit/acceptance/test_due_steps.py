@@ -1,0 +1,47 @@
+"""A job with the preset ``acceptance`` does only what is open, and breaks nothing after a failure that it gave up."""
+
+from __future__ import annotations
+
+import pytest
+
+from pytest_pveha.acceptance.repetition import DueRun, due_steps
+from pytest_pveha.acceptance.requirements import restore_test
+from tests.unit.acceptance.conftest import NODES, POWER, Lab
+from tests.unit.acceptance.test_completeness import BACKUP, CONSENT, UNTIMED, answers, commands, spared, turn, turns
+
+__all__ = ["spared"]
+
+LOSSES = [POWER.replace("other-1", role) for role in ("other-1", "other-2", "crm-master")]
+RESTORES = [restore_test("vm:101"), restore_test("vm:102")]
+
+
+def due(lab: Lab, *more: str, nodes: tuple[str, ...] = NODES) -> DueRun:
+    return due_steps(lab.status(), [*LOSSES, *more], LOSSES, nodes)
+
+
+@pytest.mark.parametrize(("reached", "lost"), [(NODES, ["pve2", "pve3"]), (NODES[:2], ["pve2"]), (NODES[:1], [])])
+def test_only_open_nodes_within_reach_are_lost(lab: Lab, reached: tuple[str, ...], lost: list[str]) -> None:
+    turn(lab, "pve1")
+    found = due(lab, nodes=reached)
+    assert (found.nodes, found.only, bool(found.reasons)) == (lost, [], bool(lost))
+
+
+def test_an_untimed_vm_needs_only_its_restore(lab: Lab) -> None:
+    lab.blocks["backup"] = BACKUP
+    turns(lab, **answers(web=UNTIMED))
+    found = due(lab, *RESTORES)
+    assert (found.nodes, found.only) == ([], RESTORES[1:])
+
+
+def test_no_further_node_is_lost_after_a_failure_that_the_job_has_given_up(lab: Lab) -> None:
+    turn(lab, "pve1", "no")
+    assert (due(lab).nodes, due(lab).only) == (list(NODES), [POWER])
+    turn(lab, "pve1", "no")
+    found = due(lab)
+    assert (found.reasons, found.nodes, bool(found.given_up)) == ([], [], True)
+
+
+def test_one_command_proves_the_rest_under_a_consent_for_the_preset(lab: Lab) -> None:
+    lab.blocks |= {"consent": CONSENT | {"purpose": "acceptance"}, "backup": BACKUP}
+    turn(lab, "pve1", judged=answers(UNTIMED, UNTIMED))
+    assert commands(lab) == ["pveha run lab.yml --preset acceptance --if-due"]
