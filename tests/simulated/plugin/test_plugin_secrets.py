@@ -33,7 +33,7 @@ def touch_everything(site, nodes):
     site.cluster.guests(deadline)
     for node in nodes:
         node.command(deadline, "uname", "-a")
-        assert node.facts().file("/etc/hostname").exists
+        assert node.boot_id().file("/etc/hostname").exists
         try:
             node.bmc.identity(deadline)
             node.bmc.fresh_power_state(deadline)
@@ -327,17 +327,18 @@ def test_no_secret_is_shown_or_left(site: Embedded, tmp_path: Path, loud: bool) 
     witness.dismiss()
     output = done.stdout + done.stderr
     assert b"forced at the backup server" in output or not loud
+    (folder,) = (place / "reports" / "realish").glob("2*")
+    reported = output + (folder / "report.html").read_bytes()  # the terminal names only the first causes
     for said in (
         b"forced internal error",
         b"forced beside a dead-man",
         b"forced beside outlets",
         b"ended with status 3: ***",
     ):  # the latter comes once one was armed
-        assert said in output, output.decode()
+        assert said in reported, output.decode()
     assert "ipmi_child" in witness.kinds
     assert witness.looks > 20
     assert witness.shown == set()
-    (folder,) = (place / "reports" / "realish").glob("2*")
     papers = {"changes.log", "journal.jsonl", "verdict.json", "report.html", "junit.xml", "pytest.html", "MANIFEST.sig"}
     assert papers <= {path.name for path in folder.iterdir()}, output.decode()
     left = {str(path): path.read_bytes() for path in place.rglob("*") if path.is_file() and not path.is_symlink()}
