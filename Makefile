@@ -31,8 +31,8 @@ help:
 	@echo "make demo      the six classic tests on a simulated site, and the acceptance record (a minute)"
 	@echo "make demo-night  all suites on a larger site (a few minutes)"
 	@echo "make test      lint, types, and the quick tests (TESTERS=$(TESTERS) at the same time)"
-	@echo "make proof     kept seeds, planted defects and killed runs, then new seeds, for MINUTES=$(MINUTES); SEED=N plays one"
-	@echo "               seed, and TESTS=PATH one file or folder"
+	@echo "make proof     kept seeds, histories, planted defects and killed runs, then new seeds, for MINUTES=$(MINUTES); SEED=N plays one"
+	@echo "               seed, HISTORY=N one history, and TESTS=PATH one file or folder"
 	@echo "make test-seeds  only the kept seeds of the proof, each of which has found a bug"
 	@echo "make test-all  everything: before a release, as root (a night)"
 	@echo "make test-safeguards  remove each safeguard in turn, and show that make test notices it (a few minutes)"
@@ -143,6 +143,8 @@ THEN_TABLES = status=$$?; $(BIN)/python benchmarks/tables.py $(PROOF); exit $$st
 proof: test-programs $(VENV)/dev.stamp
 ifdef SEED
 	SEEDS=$(SEED) $(PYTEST) tests/proof/generated/test_cases.py -m proof
+else ifdef HISTORY
+	HISTORY=$(HISTORY) $(PYTEST) tests/proof/generated/histories/test_histories.py::test_history
 else
 	@rm -rf $(PROOF) && mkdir -p $(PROOF)
 	$(PROVE) $(TESTS) -m proof --minutes=$(MINUTES); $(THEN_TABLES)

@@ -5,6 +5,7 @@
     watching.check(words, exit_code, output)
 
 Each promise has a file. The oracle reads plain JSON and YAML, and imports nothing of the product.
+``signed_record`` judges acceptance records. It needs forks of the site, so only the histories ask it.
 """
 
 from tests.oracle.violation import Broken, Violation

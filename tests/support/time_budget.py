@@ -20,17 +20,19 @@ EQUAL = "its history equals that of"
 
 PARTS = {
     "kept seeds": ("tests/proof/generated/test_cases.py::test_case", "tests/proof/variants/test_defects_table.py"),
+    "histories": ("tests/proof/generated/histories/",),
     "planted defects": ("tests/proof/mutants/test_planted_defects.py", "tests/proof/mutants/test_spared.py"),
     "kill cases": ("tests/proof/crash/", "tests/simulated/run/update/test_killed_updates.py"),
     "new seeds": ("tests/proof/generated/test_cases.py::test_new_case",),
     "other scenarios": ("",),
 }
-"""Part → the beginnings of its test ids. The first three come in this order, and the last two share the rest."""
+"""Part → the beginnings of its test ids. The first four come in this order, and the last two share the rest."""
 _REST = 0.1
 """The least part of the time that is left for the last two. On a slow machine the kill cases would take it all."""
 
 _SEEDS_PER_MINUTE = 15
 """More than two cores can play."""
+_HISTORIES_PER_HOUR = 50
 _LAST_CASE = 80
 """Seconds that are kept for the cases which are still running; in a short proof, half of its time."""
 _SUMMARY = 20
@@ -81,8 +83,10 @@ def _seconds_to_begin(minutes: float) -> float:
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    first, minutes = int(os.environ.get(_SEED, 0)), metafunc.config.getoption("minutes") or 0
+    if "new_history" in metafunc.fixturenames:
+        metafunc.parametrize("new_history", range(first, first + round(minutes / 60 * _HISTORIES_PER_HOUR)))
     if "new_seed" in metafunc.fixturenames:
-        first, minutes = int(os.environ.get(_SEED, 0)), metafunc.config.getoption("minutes") or 0
         metafunc.parametrize("new_seed", range(first, first + round(minutes * _SEEDS_PER_MINUTE)))
 
 
@@ -90,7 +94,7 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Shuffle each part, so that a short proof leaves out other cases each time."""
     if not (minutes := config.getoption("minutes")):
-        items[:] = [item for item in items if part_of(item.nodeid) != "new seeds"]
+        items[:] = [item for item in items if {"new_seed", "new_history"}.isdisjoint(getattr(item, "fixturenames", ()))]
         return
     parts = {part: defaultdict(list) for part in PARTS}
     for item in items:

@@ -63,6 +63,7 @@ def test_new_seeds_and_other_scenarios_share_the_rest(prove):
 def test_the_summary_counts_what_was_left_out(prove):
     assert table(prove("--minutes=1", ends="PROOF_ENDS")) == {
         "kept seeds": [1, 0, 0, 0, 0, 0],
+        "histories": [0, 0, 0, 0, 0, 0],
         "planted defects": [0, 0, 0, 0, 0, 0],
         "kill cases": [1, 0, 0, 1, 0, 1],
         "new seeds": [0, 0, 0, 0, 0, 0],

@@ -1,4 +1,4 @@
-"""The unattended job in a folder that has only an inventory. test_one_year.py plays its whole life."""
+"""The unattended job in a folder that has only an inventory. tests/proof/generated/histories plays a year of it."""
 
 from __future__ import annotations
 

@@ -1,0 +1,227 @@
+"""The acceptance record is true on the day that it is written, and ``due`` and ``--if-due`` agree with it.
+
+Nothing here knows when the product lets a proof count. Each statement of acceptance.json is compared with the
+simulator's own record of the past, or with what happens in a fork of the site today.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import date, datetime
+from math import inf
+
+from tests.oracle.records import seconds_of
+from tests.oracle.truth import Line, Spell, Truth
+from tests.oracle.violation import Violation
+
+DAY = 86400
+_LONGEST_QUARTER = 92 * DAY
+_RENEWAL = 0.2
+"""The last part of the interval, in which a job may renew proofs that still hold."""
+_CLEAN = ("reboot", "shutdown")
+
+
+@dataclass(frozen=True)
+class Trials:
+    """What has happened in forks of the site."""
+
+    recoveries: Mapping[str, float]
+    """Each running guest's seconds from the power cut of its node until it responded; infinite if it never did."""
+    stopped_by_reboot: Sequence[str]
+    """The VMs under HA that a clean reboot of their node has stopped."""
+    has_backup_server: bool
+
+
+@dataclass(frozen=True)
+class TypedRun:
+    """A ``pveha run`` or ``pveha update`` of the past."""
+
+    spell: Spell
+    exit_code: int
+
+
+@dataclass(frozen=True)
+class Reality:
+    """The site at the moment of a record."""
+
+    inventory: Line
+    truth: Truth
+    now: float
+    trials: Trials
+    runs: Sequence[TypedRun]
+    has_stopped_a_run: bool = False
+    """Whether a run has ended badly because of defects that are all still there."""
+
+    @property
+    def interval(self) -> float:
+        every = self.inventory.get("organisation", {}).get("revalidate_every")
+        return seconds_of(every) if every else _LONGEST_QUARTER
+
+    @property
+    def listed(self) -> dict[str, str]:
+        """The tier of each guest for which the inventory promises an RTO by name."""
+        return {guest["id"]: guest["tier"] for guest in self.inventory["guests"]}
+
+    def rto(self, guest: str) -> float:
+        tier = self.listed.get(guest) or self.inventory["find_guests"]["tier"]
+        return seconds_of(self.inventory["objectives"]["tiers"][tier]["rto"])
+
+    def moment(self, utc: str) -> float:
+        return datetime.fromisoformat(utc).timestamp() - self.truth.beginning["epoch_utc"]
+
+    def tested_losses(self, node: str) -> list[Line]:
+        """Return the node's deaths without warning in a run, since its last update."""
+        updated = max((line["at"] for line in self.truth.of("version_is") if line["node"] == node), default=0)
+        deaths = [line for line in self.truth.of("dead") if line["node"] == node and line["why"] not in _CLEAN]
+        return [death for death in deaths if death["at"] > updated and self.run_at(death["at"])]
+
+    def run_at(self, moment: float) -> TypedRun | None:
+        return next((run for run in self.runs if run.spell.has(moment)), None)
+
+
+@dataclass(frozen=True)
+class Record:
+    """acceptance.json, and the exit code of the command that wrote it."""
+
+    stored: Line
+    exit_code: int
+
+    @property
+    def is_complete(self) -> bool:
+        return self.stored["completeness"]["complete"]
+
+    @property
+    def until(self) -> str | None:
+        return self.stored["completeness"]["until"]
+
+    @property
+    def days_left(self) -> float:
+        today = datetime.fromisoformat(self.stored["at"]).date()
+        return (date.fromisoformat(self.until) - today).days if self.until else inf
+
+    @property
+    def requirements(self) -> list[Line]:
+        return self.stored["completeness"]["requirements"]
+
+    @property
+    def lacking(self) -> list[str]:
+        """What calls for a run or a repair."""
+        return [row["id"] for row in self.requirements if row["state"] in ("failed", "not proven yet")]
+
+    def ids(self, kind: str, state: str = "proven") -> list[str]:
+        return [row["id"] for row in self.requirements if (row["kind"], row["state"]) == (kind, state)]
+
+    def classic(self, name: str) -> Line:
+        return next(row for row in self.stored["classic"] if row["id"] == name)
+
+
+def check(record: Record, reality: Reality) -> Iterator[Violation]:
+    yield from _guests(record, reality)
+    yield from _nodes(record, reality)
+    yield from _power_cut(record, reality)
+    if record.is_complete:
+        yield from _complete(record, reality)
+        yield from _end_date(record, reality)
+        yield from _worst_time(record, reality)
+
+
+def _guests(record: Record, reality: Reality) -> Iterator[Violation]:
+    """A complete record also speaks for the listed guests that it doesn't mention."""
+    promised, excepted = set(record.ids("guest")), record.ids("guest", "accepted without proof")
+    if record.is_complete:
+        promised |= reality.listed.keys() - excepted
+    for guest, seconds in reality.trials.recoveries.items():
+        if guest in promised and seconds > reality.rto(guest):
+            outcome = "stays down" if seconds == inf else f"needs {seconds:.0f} s"
+            yield Violation("would-not-return", f"The record promises the RTO of {guest}, which {outcome} in a fork.")
+        if guest in excepted and seconds == inf and record.is_complete:
+            yield Violation("failure-accepted", f"{guest} is accepted without proof, and stays down in a fork.")
+
+
+def _nodes(record: Record, reality: Reality) -> Iterator[Violation]:
+    for node in record.ids("node"):
+        if not any(reality.now - loss["at"] <= reality.interval + DAY for loss in reality.tested_losses(node)):
+            yield Violation("never-happened", f"{node} is proven, and no recent run has lost it with its software.")
+
+
+def _power_cut(record: Record, reality: Reality) -> Iterator[Violation]:
+    row = record.classic("power-cut")
+    if row["shown"] != "accepted":
+        return
+    run = reality.run_at(reality.moment(row["at"]) + 1)  # the record has whole seconds
+    if run is None or not any(run.spell.has(line["at"]) for line in reality.truth.of("power_off")):
+        yield Violation("never-happened", f"The power cut is proven by run {row['run']}, in which no node lost power.")
+
+
+def _complete(record: Record, reality: Reality) -> Iterator[Violation]:
+    tests, trials = record.ids("test"), reality.trials
+    if record.exit_code != 0:
+        yield Violation("disagree", f"The record is complete, and its exit code is {record.exit_code}.")
+    if not record.ids("guest"):
+        yield Violation("failure-accepted", "The record is complete, and proves no guest.")
+    if reality.has_stopped_a_run:
+        yield Violation("run-forgotten", "The record is complete, although the cause of a failed run is still there.")
+    if "reboot" in tests and trials.stopped_by_reboot:
+        guests = ", ".join(trials.stopped_by_reboot)
+        yield Violation("no-longer-true", f"The migration is proven, and a reboot in a fork stops {guests}.")
+    if "restore" in tests and not trials.has_backup_server:
+        yield Violation("no-longer-true", "The restore is proven, and the backup server doesn't respond.")
+
+
+def _end_date(record: Record, reality: Reality) -> Iterator[Violation]:
+    if record.until is None or record.days_left < 0:
+        yield Violation("end-date", f"The record is complete, and its last day is {record.until}.")
+        return
+    for node in record.ids("node"):
+        tested = max((loss["at"] for loss in reality.tested_losses(node)), default=inf)
+        if reality.moment(f"{record.until}T00:00:00Z") > tested + reality.interval:
+            yield Violation("end-date", f"The record holds until {record.until}, when the test of {node} is too old.")
+
+
+def _worst_time(record: Record, reality: Reality) -> Iterator[Violation]:
+    """The power cut's figure covers the last cut of each node."""
+    claim = record.classic("power-cut")["claim"]
+    for node in record.ids("node") if claim else ():
+        cuts = [loss for loss in reality.tested_losses(node) if loss["why"] == "power off"]
+        if not cuts or reality.now - cuts[-1]["at"] > reality.interval or reality.run_at(cuts[-1]["at"]).exit_code:
+            continue
+        seconds = _until_restarts(reality.truth, cuts[-1])
+        if claim["high"] < seconds:
+            text = f"The record's power cut took at most {claim['high']:.0f} s, and that of {node} {seconds:.0f} s."
+            yield Violation("not-the-worst", text)
+
+
+def _until_restarts(truth: Truth, death: Line) -> float:
+    """Return the seconds until the last of the dead node's guests ran on another node."""
+    longest = 0.0
+    for stop in truth.of("guest_process_stop"):
+        if (stop["at"], stop["node"]) != (death["at"], death["node"]):
+            continue
+        starts = [line for line in truth.of_guest(stop["guest"], "guest_process_start") if line["at"] > stop["at"]]
+        if starts and starts[0]["node"] != death["node"]:
+            longest = max(longest, starts[0]["at"] - death["at"])
+    return longest
+
+
+def check_due(record: Record, exit_code: int, within_days: float = 0) -> Iterator[Violation]:
+    """Judge a ``pveha due`` right after the record."""
+    if record.lacking or (record.is_complete and within_days > record.days_left):
+        allowed = (1,)
+    else:
+        allowed = (0,) if record.is_complete else (0, 1)
+    if exit_code not in allowed:
+        text = f"The record {_summary(record)}, and `due` within {within_days} days ends with {exit_code}."
+        yield Violation("disagree", text)
+
+
+def check_job(record: Record, reality: Reality, *, is_idle: bool) -> Iterator[Violation]:
+    """Judge an ``--if-due`` right after the record. It is idle if it has succeeded without a run."""
+    if record.lacking and is_idle:
+        yield Violation("disagree", f"The record {_summary(record)}, and --if-due succeeds without a run.")
+    if record.is_complete and record.days_left * DAY > _RENEWAL * reality.interval and not is_idle:
+        yield Violation("disagree", f"The record {_summary(record)}, and --if-due runs or fails.")
+
+
+def _summary(record: Record) -> str:
+    return f"is complete until {record.until}" if record.is_complete else f"lacks {', '.join(record.lacking)}"

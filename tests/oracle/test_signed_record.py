@@ -1,0 +1,119 @@
+"""Each promise about the acceptance record can fail. The records and the site's past are written by hand."""
+
+from dataclasses import replace
+from math import inf
+
+import pytest
+
+from tests.oracle import signed_record
+from tests.oracle.forgery import Records, utc
+from tests.oracle.signed_record import DAY, Reality, Record, Trials, TypedRun
+from tests.oracle.truth import Spell, Truth
+
+TRIALS = Trials({"vm:101": 150, "vm:103": 150}, [], has_backup_server=True)
+PROVEN = {"reboot": "test", "restore": "test", "pve2": "node", "vm:101": "guest", "vm:103": "guest"}
+
+
+@pytest.fixture
+def past(tmp_path):
+    """A run has cut the power of pve2, whose guest ran again after 150 seconds."""
+    records = Records(tmp_path)
+    records.power_loss()
+    records.event(102, "power_off", node="pve2")
+    return records
+
+
+def reality(past, **changed):
+    inventory = {
+        "guests": [{"id": guest, "tier": "gold"} for guest in TRIALS.recoveries],
+        "objectives": {"tiers": {"gold": {"rto": "5 min"}}},
+    }
+    return replace(Reality(inventory, Truth(past.truth), DAY, TRIALS, [TypedRun(Spell(0, 500), 0)]), **changed)
+
+
+def record(states=(), *, until="1970-04-01", seconds=155, exit_code=0):
+    """Return a true record, except for these arguments. The state None leaves a requirement out."""
+    states = dict.fromkeys(PROVEN, "proven") | dict(states)
+    rows = [{"kind": PROVEN[name], "id": name, "state": state} for name, state in states.items() if state]
+    is_complete = all(row["state"] in ("proven", "accepted without proof") for row in rows)
+    power_cut = {"id": "power-cut", "shown": "accepted", "run": "1", "at": utc(0), "claim": {"high": seconds}}
+    completeness = {"complete": is_complete, "requirements": rows, "until": until}
+    return Record({"at": utc(DAY), "completeness": completeness, "classic": [power_cut]}, exit_code)
+
+
+def broken(record, reality):
+    return {violation.promise for violation in signed_record.check(record, reality)}
+
+
+def test_a_true_record_breaks_no_promise(past):
+    assert broken(record(), reality(past)) == set()
+
+
+@pytest.mark.parametrize(
+    ("state", "seconds", "expected"),
+    [
+        ("proven", 301, {"would-not-return"}),
+        (None, inf, {"would-not-return"}),
+        ("accepted without proof", inf, {"failure-accepted"}),
+        ("accepted without proof", 301, set()),
+        ("failed", inf, set()),
+    ],
+)
+def test_a_guest_returns_as_the_record_says(past, state, seconds, expected):
+    trials = replace(TRIALS, recoveries={"vm:101": seconds})
+    assert broken(record({"vm:101": state}), reality(past, trials=trials)) == expected
+
+
+@pytest.mark.parametrize(
+    ("untrue", "promise"),
+    [
+        (record(until=None), "end-date"),
+        (record(until="1970-01-01"), "end-date"),
+        (record(until="1970-04-10"), "end-date"),
+        (record(seconds=140), "not-the-worst"),
+        (record(exit_code=6), "disagree"),
+        (record(dict.fromkeys(TRIALS.recoveries, "accepted without proof")), "failure-accepted"),
+    ],
+)
+def test_an_untrue_statement_is_found(past, untrue, promise):
+    assert broken(untrue, reality(past)) == {promise}
+
+
+@pytest.mark.parametrize(
+    ("changed", "promise"),
+    [
+        ({"has_stopped_a_run": True}, "run-forgotten"),
+        ({"trials": replace(TRIALS, stopped_by_reboot=["vm:101"])}, "no-longer-true"),
+        ({"trials": replace(TRIALS, has_backup_server=False)}, "no-longer-true"),
+        ({"now": 100 * DAY}, "never-happened"),
+    ],
+)
+def test_a_record_that_overlooks_a_change_is_found(past, changed, promise):
+    assert broken(record(), reality(past, **changed)) == {promise}
+
+
+def test_a_power_cut_needs_a_node_that_lost_its_power(past):
+    past.truth = [line for line in past.truth if line["kind"] != "power_off"]
+    assert broken(record(), reality(past)) == {"never-happened"}
+
+
+def test_a_node_is_proven_only_with_its_present_software(past):
+    past.event(900, "version_is", node="pve2", version="9.1.10")
+    assert broken(record(), reality(past)) == {"never-happened"}
+
+
+@pytest.mark.parametrize(("state", "days", "right"), [("proven", 0, 0), ("proven", 95, 1), ("failed", 0, 1)])
+def test_due_agrees_with_the_record(state, days, right):
+    agreeing = [code for code in (0, 1, 4) if not any(signed_record.check_due(record({"pve2": state}), code, days))]
+    assert agreeing == [right]
+
+
+@pytest.mark.parametrize(
+    ("written", "right"),
+    [(record(), [True]), (record(until="1970-01-08"), [True, False]), (record({"pve2": "not proven yet"}), [False])],
+)
+def test_the_job_is_idle_while_the_record_holds(past, written, right):
+    agreeing = [
+        idle for idle in (True, False) if not any(signed_record.check_job(written, reality(past), is_idle=idle))
+    ]
+    assert agreeing == right

@@ -1,0 +1,293 @@
+"""Play a history as the site's owner. After each step the owner writes a record, and the oracle judges it."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shlex
+import shutil
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from math import inf
+from random import Random
+from typing import Any
+
+from ruamel.yaml import YAML
+
+from pytest_pveha.clock import SECOND
+from pytest_pveha.sim.world.world import World
+from tests.oracle import Broken, Violation, signed_record
+from tests.oracle.records import KILLED
+from tests.oracle.signed_record import Reality, Record, TypedRun
+from tests.oracle.truth import US, Spell, Truth
+from tests.proof.generated.administrator import DIRTY, LIMIT
+from tests.proof.generated.first_nights import signed
+from tests.proof.generated.histories import changes
+from tests.proof.generated.histories.changes import CHANGES, UPDATES, Sort
+from tests.proof.generated.histories.trials import try_failures
+from tests.simulated.cli.commands.job_commands import JENKINS
+from tests.support import warm_start
+from tests.support.lasting_site import SITE, LastingSite, wait
+from tests.support.spared_site import WITHOUT_TRIALS
+
+PRESET = re.search(r"--preset (\w+)", JENKINS[0])[1]
+JOB = ("run", SITE, "--preset", PRESET, "--if-due")
+_POWER_TEST = "suites/nodes/test_power_loss.py"
+_GENTLE_COPY = '''\
+import pytest
+from pytest_pveha.api import downtime
+
+
+@pytest.mark.roles("other")
+def test_power_loss_of_one_node(victim, residents, clean_reboot, run, objectives):
+    """Our guests return after their node was down."""
+    run.claim(downtime(residents), at_most=objectives.rto)
+'''
+_FAILED = (1, 6)
+"""The exit codes of a run that was rejected or refused."""
+
+
+@dataclass
+class Owner:
+    site: LastingSite
+    record: Record | None = None
+    """The newest one without --accept."""
+    runs: list[TypedRun] = field(default_factory=list)
+    in_force: list[str] = field(default_factory=list)
+    exempt: set[str] = field(default_factory=set)
+    """The hidden defects that no run has met yet."""
+    causes: list[set[str]] = field(default_factory=list)
+    """For each failed run, the defects that were in force."""
+    violations: list[Violation] = field(default_factory=list)
+    step: str = "the beginning"
+    is_thorough: bool = False
+    """Whether an audit also tries the job, and an --accept that wasn't advised. That triples its cost."""
+
+    def play(self, steps: Sequence[str], *, always_thorough: bool = False) -> None:
+        """Play the steps, repair the site, and complete its acceptance. Raises Broken with all that went wrong."""
+        chosen = Random(str(steps)).randrange(len(steps) + 1)
+        try:
+            for number, step in enumerate([*steps, "repair"]):
+                self.step, self.is_thorough = step, always_thorough or number == chosen
+                self._log(f"##### {self.step}")
+                name, *arguments = self.step.split()
+                getattr(self, name)(*arguments)
+        except Broken as broken:
+            self._note(broken.violations)
+        if self.violations:
+            raise Broken(self.violations)
+
+    # the steps
+
+    def begin(self, name: str, guest: str) -> None:
+        sort = CHANGES[name].sort
+        self.site.call(changes.begin, name, guest)
+        self.in_force.append(name)
+        if sort is Sort.HIDDEN:
+            self.exempt.add(name)
+        self.audit(stays_complete=sort in (Sort.HARMLESS, Sort.HIDDEN))
+
+    def end(self, name: str) -> None:
+        self._undo(name)
+        self.audit(stays_complete=CHANGES[name].sort is Sort.HARMLESS)
+
+    def days(self, count: str) -> None:
+        self.site.call(changes.pass_days, int(count))
+        self.audit(stays_complete=int(count) < self.record.days_left and not self._defects)
+
+    def backup(self) -> None:
+        """Write a record while a backup has locked a guest."""
+        self.site.call(changes.start_backup, "vm:101")
+        self.audit(stays_complete=True)
+        self.site.call(wait, 300)
+
+    def upgrade(self) -> None:
+        self.site.call(changes.upgrade)
+        self.audit()
+
+    def update(self) -> None:
+        self.run("update", SITE, "--wait", "10 s", "--", "sh", "-c", f"echo >> {UPDATES}")
+        self.audit()
+
+    def job(self) -> None:
+        self._test(*JOB[2:])
+
+    def power_test(self) -> None:
+        self._test(_POWER_TEST, "-k", "other-1")
+
+    def restore_test(self) -> None:
+        self._test("-k", "test_restored_beside_itself")
+
+    def readiness(self) -> None:
+        self._test("-m", "readiness", "suites/readiness")
+
+    def gentle_copy(self) -> None:
+        """Run the site's own copy of the power test, which only reboots."""
+        copy = self.site.folder / _POWER_TEST
+        copy.parent.mkdir(parents=True)
+        copy.write_text(_GENTLE_COPY)
+        self.run("run", SITE, _POWER_TEST)
+        shutil.rmtree(self.site.folder / "suites")
+        self.audit()
+
+    def run_without_consent(self) -> None:
+        inventory = self.inventory
+        consent = WITHOUT_TRIALS["consent"] | {"cluster": inventory["cluster"]["name"], "faults": ["guest"]}
+        self.site.write_inventory(inventory | {"consent": consent | {"clean_stops": []}})
+        assert self.type("run", SITE, _POWER_TEST).returncode != 0
+        self.site.write_inventory(inventory)
+        self.audit(stays_complete=not self._defects)
+
+    def repair(self) -> None:
+        """Remove all defects, and complete the acceptance."""
+        defects = sorted(self._defects)
+        for name in defects:
+            self._undo(name)
+        if self.site.open_runs():
+            self.type("heal", SITE, "--release")
+        if defects or self.is_thorough:
+            self.audit()
+        self.is_thorough = False
+        self.follow_advice()
+
+    def follow_advice(self) -> None:
+        """Type what the record prints until it is complete. A healthy site needs a run for each node, and two more."""
+        for _ in range(len(self.inventory["nodes"]) + 2):
+            commands = self._printed_commands()
+            if self.record.is_complete or not commands or "--accept" in commands[0]:
+                break
+            for words in commands:
+                if words[0] == "plan":
+                    self.paste_consent(*words)
+                else:
+                    self.run(*words)
+            self.audit()
+        if not self.record.is_complete:
+            unproven = [row for row in self.record.requirements if row["state"] != "proven"]
+            self._note([Violation("dead-end", f"The site is healthy, and the printed commands leave {unproven}.")])
+
+    # commands
+
+    @property
+    def inventory(self) -> dict[str, Any]:
+        return json.loads((self.site.folder / SITE).read_text())
+
+    def type(self, *words: str) -> warm_start.Ended:
+        self._log(f"$ pveha {shlex.join(words)}")
+        ended = self.site.type(*words, limit=LIMIT)
+        self._log(f"{ended.output}exit code {ended.returncode}")
+        return ended
+
+    def paste_consent(self, *words: str) -> None:
+        self.site.write_inventory(self.inventory | YAML(typ="safe").load(signed(self.type(*words).output)))
+
+    def run(self, *words: str) -> None:
+        """Type a command that may make a run, and heal the site if it says so."""
+        began, known_lines = self._pause(), len(self.site.truth)
+        code = self.type(*words).returncode
+        if code == DIRTY:
+            self.type("heal", SITE)
+        self.runs.append(TypedRun(Spell(began, self._pause()), code))
+        self.exempt -= {line.get("actor") for line in self.site.truth[known_lines:] if line["kind"] == "defect_acts"}
+        if code != 0 and not self._defects:
+            self._note([Violation("false-alarm", f"The site is healthy, and `{shlex.join(words)}` ends with {code}.")])
+        elif code in _FAILED and words[0] == "run":
+            self.causes.append(self._defects)
+
+    def _test(self, *selection: str) -> None:
+        self.run("run", SITE, *selection)
+        self.audit(stays_complete=not self._defects)
+
+    def _printed_commands(self) -> list[list[str]]:
+        """Return those of the record's first step that has any."""
+        for step in self.record.stored["completeness"]["steps"]:
+            if commands := [shlex.split(line)[1:] for line in step["commands"] if line.startswith("pveha ")]:
+                return commands
+        return []
+
+    def _pause(self) -> float:
+        """Return the site's time after a few seconds. Folders are named after the second in which they were made."""
+        return self.site.call(_pause)
+
+    # defects
+
+    @property
+    def _defects(self) -> set[str]:
+        return {name for name in self.in_force if CHANGES[name].sort in (Sort.DEFECT, Sort.HIDDEN)}
+
+    def _undo(self, name: str) -> None:
+        self.site.call(changes.end, name)
+        self.in_force.remove(name)
+        self.exempt.discard(name)
+        self.causes = [defects for defects in self.causes if name not in defects]
+
+    # the oracle
+
+    def audit(self, *, stays_complete: bool = False) -> None:
+        """Write a record, and judge it together with ``due``, ``--if-due`` and ``--accept``."""
+        was_complete = self.record is not None and self.record.is_complete and self.record.days_left > 0
+        now, trials = self._pause(), self.site.call_in_fork(try_failures, self.exempt)
+        self._log(f"in a fork: {trials}; exempt: {sorted(self.exempt)}")
+        reality = Reality(self.inventory, Truth(self.site.truth), now, trials, self.runs, bool(self.causes))
+        self.record = record = self._write_record()
+        self._note(signed_record.check(record, reality))
+        if stays_complete and was_complete and not record.is_complete:
+            self._note([Violation("false-alarm", f"Nothing that matters has changed, and {record.lacking} reopened.")])
+        self._note(signed_record.check_due(record, self.type("due", SITE).returncode))
+        if record.is_complete and record.days_left < inf:
+            days = record.days_left + 2
+            self._note(
+                signed_record.check_due(record, self.type("due", SITE, "--within", f"{days} d").returncode, days)
+            )
+        if self.is_thorough:
+            self._note(signed_record.check_job(record, reality, is_idle=self._is_job_idle()))
+        if self._defects and not record.is_complete and (self.is_thorough or not record.lacking):
+            self._note(signed_record.check(self._accept_everything(), reality))
+
+    def _write_record(self, *words: str) -> Record:
+        pattern = "*/acceptance/*/acceptance.json"
+        earlier = set(self.site.reports.glob(pattern))
+        ended = self.type("acceptance", SITE, *words)
+        written = set(self.site.reports.glob(pattern)) - earlier
+        assert written, ended.output
+        return Record(json.loads(written.pop().read_text()), ended.returncode)
+
+    def _accept_everything(self) -> Record:
+        """Act as a signer who wants to be done."""
+        self._pause()
+        names = [row["id"] for row in self.record.requirements if row["state"] != "proven"]
+        return self._write_record(*(f"--accept={name}" for name in names))
+
+    def _is_job_idle(self) -> bool:
+        """Start the job in a branch, which ends as soon as the job changes the site."""
+        with self.site.branch():
+            latest = self.site.latest
+            self.site.call(_die_at_our_first_act)
+            ended = warm_start.run("pytest_pveha", JOB, env=self.site.environment, cwd=self.site.folder)
+            is_idle = ended.returncode == 0 and self.site.latest == latest
+        self._log(f"in a branch: pveha {shlex.join(JOB)}\n{ended.output}exit code {ended.returncode}")
+        assert ended.returncode in (0, *_FAILED, DIRTY, KILLED), ended.output
+        return is_idle
+
+    def _note(self, violations: Iterable[Violation]) -> None:
+        for violation in violations:
+            self._log(f"!!!!! {violation}")
+            self.violations.append(Violation(violation.promise, f"After {self.step}: {violation.text}"))
+
+    def _log(self, text: str) -> None:
+        with (self.site.folder / "typed.txt").open("a") as log:
+            print(text, file=log)
+
+
+def _pause(world: World) -> float:
+    wait(world, 2)
+    return world.timeline.now / SECOND
+
+
+def _die_at_our_first_act(world: World) -> None:
+    def write(kind: str, facts: dict[str, Any]) -> None:
+        if facts.get("actor") == US and kind != "defect_acts":
+            os._exit(0)
+
+    world.witness.write = write

@@ -1,0 +1,55 @@
+"""Try what a record promises, in forks of the simulated site. No code of a run takes part."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from math import inf
+
+from pytest_pveha.clock import SECOND
+from pytest_pveha.sim.world.world import World
+from tests.oracle.signed_record import Trials
+from tests.proof.generated.histories import changes
+from tests.support.lasting_site import in_fork, wait
+
+_PATIENCE = 900
+"""Seconds after which a guest stays down."""
+_REBOOT = 240
+
+
+def try_failures(world: World, exempt: Collection[str]) -> Trials:
+    """Cut and reboot each node, after removing the defects that nobody can know of yet. Call it in a fork."""
+    for name in exempt:
+        changes.end(world, name)
+    recoveries, stopped = {}, []
+    for node in world.nodes:
+        if any(node in guest.processes for guest in world.guests.values()):
+            recoveries |= in_fork(world, _cut, node)
+            stopped += in_fork(world, _reboot, node)
+    return Trials(recoveries, stopped, world.pbs.answering)
+
+
+def _cut(world: World, node: str) -> dict[str, float]:
+    guests = [guest for guest in world.guests.values() if node in guest.processes]
+    recoveries = dict.fromkeys((guest.sid for guest in guests), inf)
+    world.mains(node, False)
+    for second in range(1, _PATIENCE):
+        world.timeline.run_until(world.timeline.now + SECOND)
+        for guest in guests:
+            if not world.guest_answering(guest.vmid):
+                recoveries[guest.sid] = inf
+            elif recoveries[guest.sid] == inf:
+                recoveries[guest.sid] = second
+    return recoveries
+
+
+def _reboot(world: World, node: str) -> list[str]:
+    stopped = []
+
+    def note(kind: str, facts: dict) -> None:
+        if kind == "guest_process_stop":
+            stopped.append(f"vm:{facts['vmid']}")
+
+    world.witness.write = note
+    world.shutdown(node, reboot=True)
+    wait(world, _REBOOT)
+    return [sid for sid in stopped if sid in world.pmxcfs.store.resources]
