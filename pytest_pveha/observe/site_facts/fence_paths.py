@@ -20,6 +20,7 @@ from pytest_pveha.handles.bmc import ONCE, BmcAccess, LoginRefused, NodeCommands
 from pytest_pveha.handles.fence_path import STDIN, BmcReply, FencePath
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
+from pytest_pveha.observe.beside import ask_beside
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.identity import BMC, compared, in_band
 from pytest_pveha.passes import awaiting_answers
@@ -124,17 +125,24 @@ class _Survey:
         self._clock = observer.site.clock
         self._seconds = math.ceil(within) + 1
         self._turns = BmcTurns(self._site.nodes.names)
+        self._asking = set(self._site.nodes.names)
         self._stop = threading.Event()
         self.known = {name: _Known() for name in self._site.nodes.names}
         self.asked: list[_Asked] = []
 
     def run(self) -> None:
         """Ask every BMC, and then every path, in a task for each node."""
-        for task in self._side_by_side("learn", self._learn):
-            task.join()
+        nodes, during_fault = self._site.nodes, self._observer.incident.in_force
+        if during_fault:
+            ask_beside(self._observer, nodes.names, lambda name: self._learn(nodes[name]), every=LOOK)
+        else:
+            for task in self._side_by_side("learn", self._learn):
+                task.join()
         tasks = self._side_by_side("path", self._ask_all)
         try:
-            while any(self._turns.left(name) for name in self._site.nodes.names):
+            while self._asking:
+                if during_fault:  # silent BMCs take a minute, and the site must stay watched
+                    self._observer.look()
                 self._observer.tell("asking every BMC from every other node", f"{len(self.asked)} paths")
                 with awaiting_answers():
                     self._clock.sleep(LOOK)
@@ -176,6 +184,15 @@ class _Survey:
             known.trouble = str(error)
 
     def _ask_all(self, peer: Node) -> None:
+        try:
+            self._ask_in_turn(peer)
+        except BaseException:
+            self._stop.set()  # the others would wait for the BMC that this node has taken
+            raise
+        finally:
+            self._asking.discard(peer.name)
+
+    def _ask_in_turn(self, peer: Node) -> None:
         trouble = ""
         while self._turns.left(peer.name) and not self._stop.is_set():
             target = self._turns.take(peer.name)

@@ -30,6 +30,7 @@ from pytest_pveha.terms.finding import carried_by
 from tests.support import whole_run
 from tests.support.in_process.host import Host
 from tests.support.moves_kit import CONSENT
+from tests.support.stretched_site import BLOCKS, PLAYED
 
 VICTIM, NAME = "pve3", "power-cut-1"
 CUT = PowerCut(VICTIM)
@@ -218,3 +219,21 @@ def test_a_closed_network_rejects_only_on_demand(demand: dict[str, str], verdict
         judged = whole_run.run(path, place, "-m", "readiness", suites=whole_run.ROOT / "suites/fencing").verdict
     assert [row["verdict"] for row in judged["requirements"] if row["id"] == "fence-paths"] == [verdict]
     assert code in {finding["code"] for test in judged["tests"] for finding in test["findings"]}
+
+
+@pytest.mark.slow
+@pytest.mark.usefixtures("in_process")
+@pytest.mark.parametrize(
+    ("played", "verdict", "code"),
+    [
+        ({"bmcs": [{"reached_by_nodes": False}]}, "accepted", "bmc-network-closed"),
+        ({"defects": ["bmcs-on-production-switch"]}, "rejected", "broken_paths"),
+    ],
+)
+def test_a_lost_switch_is_blamed_only_for_paths_that_work_with_it(played: dict, verdict: str, code: str) -> None:
+    suite = whole_run.ROOT / "suites/stretched/test_switch_loss.py"
+    with whole_run.place() as place:
+        path = place.inventory(BLOCKS, **PLAYED | played)
+        test = whole_run.run(path, place, "-k", "test_switch_loss[sw-ring]", suites=suite).test("sw-ring")
+    assert test["verdict"] == verdict, test["reason"]
+    assert code in {finding["code"] for finding in test["findings"]}
