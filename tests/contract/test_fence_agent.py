@@ -242,7 +242,7 @@ def test_what_an_agent_leaves_open_hides_no_broken_path(
     site: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("pytest_pveha.observe.site_facts.fence_paths.in_band", lambda observer, node: {})
-    observer = Mock(site=site)
+    observer = Mock(site=site, incident=Mock(in_force=False))
     gaps = survey(observer, 30)
     paths = [call.args[1] for call in observer.write.call_args_list]
     assert {(path["peer"], path["answer"], path["own"]) for path in paths} == {

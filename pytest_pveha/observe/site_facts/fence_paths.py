@@ -178,6 +178,8 @@ class _Survey:
         try:
             known.commands = node.bmc.from_a_node(STDIN, self._clock.deadline(BMC))
             known.access = node.bmc.access(self._clock.deadline(BMC))
+            if isinstance(node.bmc, PowerOnly):  # its device wasn't asked yet
+                node.bmc.power_state(self._clock.deadline(BMC))
         except LoginRefused as error:
             known.commands, known.trouble, known.denied = None, str(error), True
         except SiteError as error:
