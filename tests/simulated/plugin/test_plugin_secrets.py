@@ -33,7 +33,7 @@ def touch_everything(site, nodes):
     site.cluster.guests(deadline)
     for node in nodes:
         node.command(deadline, "uname", "-a")
-        assert node.boot_id().file("/etc/hostname").exists
+        assert node.host.file("/etc/hostname").exists
         try:
             node.bmc.identity(deadline)
             node.bmc.fresh_power_state(deadline)
@@ -52,7 +52,7 @@ def test_forced_failure(run, site, nodes):
     """It fails with everything in its locals."""
     touch_everything(site, nodes)
     everything = [vars(node) for node in nodes] + [vars(site.cluster), vars(site.cluster._api), run]
-    assert not everything
+    assert not everything, "forced after " + "all clients"
 
 
 @pytest.mark.readiness
@@ -331,6 +331,7 @@ def test_no_secret_is_shown_or_left(site: Embedded, tmp_path: Path, loud: bool) 
     reported = output + (folder / "report.html").read_bytes()  # the terminal names only the first causes
     for said in (
         b"forced internal error",
+        b"forced after all clients",
         b"forced beside a dead-man",
         b"forced beside outlets",
         b"ended with status 3: ***",
