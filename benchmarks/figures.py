@@ -9,13 +9,16 @@ import argparse
 import json
 import os
 import random
+import resource
 import shutil
 import statistics
 import subprocess
 import sys
+import tarfile
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from datetime import UTC, datetime, timedelta
 from itertools import permutations
 from math import inf
 from pathlib import Path
@@ -51,6 +54,7 @@ PARTS = (
     "truth",
     "load",
     "history",
+    "record",
     "sites",
     "paths",
     "clock",
@@ -63,6 +67,7 @@ PARTS = (
     "largest",
 )
 EARLIER = 1000
+RECORDED = 200
 SITES = 50
 SHORT = ROOT / "tests" / "support" / "short_suite.py"
 REFERENCE = {"other-1": (120, 155, "127–147 s"), "crm-master": (175, 205, "177 s")}
@@ -187,6 +192,31 @@ def history() -> bool:
     say(f"history: with {known} earlier runs the first test starts {with_all - without:.2f} s later (goal: at most 2)")
     say(f"history: without the store, each of them takes {reading:.2f} s to read")
     return with_all - without <= 2 and known == EARLIER
+
+
+def record() -> bool:
+    """CPU time of ``pveha acceptance`` with 200 stored runs. They are copies of a released quick run, two a day."""
+    with whole_run.place() as here:
+        with tarfile.open(ROOT / "tests" / "released" / "cd5e6294" / "run.tar.xz") as archive:
+            archive.extraction_filter = getattr(tarfile, "data_filter", None)
+            archive.extractall(here.folder)
+        (run,) = here.folder.glob("reports/office/2*")
+        entry, site = read_folder(run), here.folder / "many" / "office"
+        for number in range(RECORDED):
+            began = datetime.now(UTC) - timedelta(hours=12 * number)
+            shutil.copytree(run, site / f"{began:%Y%m%dT%H%M%SZ}-{entry.past.run}", copy_function=os.link)
+        copies = list(site.iterdir())
+        HistoryStore(site).save({copy.name: (stamp(copy), replace(entry, folder=copy.name)) for copy in copies})
+        subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", here.folder / "key"], check=True)
+        words = [sys.executable, "-m", "pytest_pveha", "acceptance", "site.yml", "--reports=many", "--no-connect"]
+        before = resource.getrusage(resource.RUSAGE_CHILDREN)
+        subprocess.run(words, cwd=here.folder, env=cold(here), stdout=subprocess.DEVNULL, check=True)
+        after = resource.getrusage(resource.RUSAGE_CHILDREN)
+        (written,) = site.glob("acceptance/*/acceptance.json")
+        counted = len(json.loads(written.read_bytes())["runs"])
+    seconds = after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
+    say(f"record: {seconds:.1f} CPU seconds for {counted} stored runs (goal: at most 10)")
+    return seconds <= 10 and counted == RECORDED
 
 
 def sites() -> bool:
@@ -473,6 +503,7 @@ def main() -> int:
         "truth": lambda: truth(given.seeds),
         "load": load,
         "history": history,
+        "record": record,
         "sites": sites,
         "paths": paths,
         "world": world,

@@ -186,7 +186,7 @@ def _tested(record: Record, grouped: bool) -> Iterator[RecordTable]:
     longest_first = sorted(stalls.notable(record.stalls), key=lambda row: -row["low"])
     columns = {"Test": 42, "Lasted": 17, "Guests": 22, "Date and run": 19}
     yield RecordTable("Stalled writes on Ceph", columns, [_stall(row) for row in longest_first], True)
-    cells = [[_lines(words.sentence(words.capital(row.headline)), row.code), _when(row)] for row in record.warnings]
+    cells = [[_lines(words.sentence(words.capital(row.headline)), row.code), _since(row)] for row in record.warnings]
     yield RecordTable("Warnings", {"Warning": 81, "Date and run": 19}, cells, True)
     cells = [[row.change, _when(row)] for row in record.reconfigured]
     yield RecordTable("Changes since a test", {"Change": 81, "After": 19}, cells, True)

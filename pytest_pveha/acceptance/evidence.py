@@ -435,7 +435,7 @@ class Evidence:
     def obstacle(self, is_meant: Callable[[str], bool], runs: Sequence[SourceRun] | None = None) -> Finding | None:
         """Return why the site rules out a test, if the newest fresh run that got to it says so."""
         for run in reversed(self.fresh_runs if runs is None else runs):
-            causes = [test.finding for test in run.not_asked if _is_obstacle(test.finding) and is_meant(test.id)]
+            causes = [test.finding for test in run.not_asked if is_meant(test.id) and _is_obstacle(test.finding)]
             for result in run.results:
                 if not is_meant(result.id) or (result.outcome is Outcome.NOT_APPLICABLE and not result.had_its_turn):
                     continue
@@ -622,19 +622,19 @@ class _TestHistory:
     def add(self, run: SourceRun) -> None:
         outside = self._add_selection(run)
         for result in (*run.results, *self._implied(run)):
-            name, codes = result.id, {finding.code for finding in result.findings}
+            name = result.id
             self.selected.add(name)
             self._ruled_out.pop(name, None)
             has_run = result.outcome is not Outcome.NOT_PROVEN and not result.outcome.is_left_out
             if result.is_accepted and not result.is_pass:
                 self.absent[name] = classic.WITHOUT_ITS_FAULT
-            elif has_run or left_out.UNPROVABLE.name in codes:
+            elif has_run or result.has_found(left_out.UNPROVABLE):
                 self._add_result(result)
             elif result.outcome is not Outcome.NOT_APPLICABLE:
                 self.absent[name] = result.explanation
                 if any(map(_is_caused_by_cluster, result.findings)):
                     self.refused[name] = result
-            elif name not in self.results and (name not in outside or left_out.RULED_OUT.name in codes):
+            elif name not in self.results and (name not in outside or result.has_found(left_out.RULED_OUT)):
                 self._ruled_out[name] = result.explanation
 
     def finish(self, outdated: set[str]) -> None:
@@ -649,7 +649,7 @@ class _TestHistory:
     def _add_selection(self, run: SourceRun) -> dict[str, str]:
         """Note why the run left tests out, and return those that didn't apply."""
         for test in run.applicable:
-            only_adds = test.finding.code in (left_out.NOT_CONTINUED.name, left_out.NOT_DUE.name)
+            only_adds = test.code in (left_out.NOT_CONTINUED.name, left_out.NOT_DUE.name)
             if not (only_adds and test.id in self.absent):
                 self.absent[test.id] = test.reason
         outside = {test.id: test.reason for test in run.not_applicable}

@@ -67,7 +67,8 @@ def write_record(
     except (EvidenceError, OSError) as error:
         raise UsageError(f"no record was written, because it can't be signed: {error}") from None
     try:
-        status = read_status(reports, inventory, present, LiveClock().utc(), accepted=accepted, tell=tell)
+        now = LiveClock().utc()
+        status = read_status(reports, inventory, present, now, accepted=accepted, every_run=True, tell=tell)
         record = replace(combine(reports, status, signing_key), key=key, signer=signer)
         with _written(site, record) as folder:
             lines = files.seal_folder(folder)

@@ -225,15 +225,29 @@ def _of_verdicts(key: str, runs: list[SourceRun]) -> list[Json]:
 
 
 def _warnings(site: Evidence) -> list[rows.WarningRow]:
-    """Return the newest warning of each code. What tests observed comes before what the gate says about the design."""
-    newest, of_gate = {}, set()
+    """Return the newest warning of each code. What tests observed comes before what checks say about the design."""
+    of_tests: dict[str, rows.WarningRow] = {}
+    of_checks: dict[str, rows.WarningRow] = {}
     for result in sorted(site.fresh, key=lambda result: result.run.folder):
         for finding in result.findings:
             if not finding.counts:
-                newest[finding.code] = rows.WarningRow(finding.code, finding.headline, **stamp(result.run))
-            if result.id == GATE:
-                of_gate.add(finding.code)
-    return sorted(newest.values(), key=lambda warning: (warning.code in of_gate, warning.code))
+                warnings = of_checks if result.id == GATE else of_tests
+                warnings[finding.code] = rows.WarningRow(finding.code, finding.headline, **stamp(result.run))
+    if site.present.is_live and site.present.checks:
+        known = {warning.headline: warning for warning in of_checks.values()}
+        of_checks = {warning.code: known.get(warning.headline, warning) for warning in _todays_warnings(site)}
+    observed = [of_tests[code] for code in sorted(of_tests.keys() - of_checks.keys())]
+    # a warning that no run has had yet comes before the known ones
+    return [*observed, *sorted(of_checks.values(), key=lambda warning: (warning.run is not None, warning.code))]
+
+
+def _todays_warnings(site: Evidence) -> Iterator[rows.WarningRow]:
+    """Yield what the checks found or couldn't tell, unless the record has it elsewhere."""
+    asked, held = {question.id for question in questions(site)}, {objection.finding for objection in site.objections}
+    for check in site.checks:
+        for finding in site.inventory.levels.of(check.findings):
+            if check.id not in asked and finding not in held:
+                yield rows.WarningRow(finding.code, finding.headline)
 
 
 def _reconfigured(site: Evidence) -> list[rows.ChangeRow]:

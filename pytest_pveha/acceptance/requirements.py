@@ -282,7 +282,7 @@ def _doubt_about(site: Evidence, node: str, run: SourceRun) -> str:
 def _was_free_to_choose(run: SourceRun, node: str) -> bool:
     """Return whether the run took a node down, and could have chosen this one."""
     for test in run.not_selected:
-        if test.finding.code in (left_out.OTHER_NODE.name, left_out.NOT_DUE.name) or test.id == f"consent: node {node}":
+        if test.code in (left_out.OTHER_NODE.name, left_out.NOT_DUE.name) or test.id == f"consent: node {node}":
             return False
     return bool(run.tested_nodes)
 

@@ -41,10 +41,11 @@ from pytest_pveha.results.overview.site import DeclaredSite
 from pytest_pveha.results.report.words import role, word
 from pytest_pveha.run.present import CheckAnswer
 from pytest_pveha.run.run_list import ListedRun
-from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.finding import Code, Finding
 from pytest_pveha.terms.left_out import OUTSIDE_PRESET
 from pytest_pveha.terms.production import never_crashes
 from pytest_pveha.terms.updates import FINISHED, WATCH
+from pytest_pveha.terms.verdicts import GATE
 
 _STAMP: Final = re.compile(r"\d{8}T\d{6}Z(?=-)")
 
@@ -193,7 +194,7 @@ class SourceRun:
 
     @property
     def is_preset(self) -> bool:
-        return any(test.finding.code == OUTSIDE_PRESET.name for test in self.not_selected)
+        return any(test.code == OUTSIDE_PRESET.name for test in self.not_selected)
 
     # --- what it did
 
@@ -304,6 +305,9 @@ class Result:
     def findings(self) -> tuple[Finding, ...]:
         return tuple(map(Finding.from_json, self.stored["findings"]))
 
+    def has_found(self, code: Code) -> bool:
+        return any(finding["code"] == code.name for finding in self.stored["findings"])
+
     @cached_property
     def takeovers(self) -> tuple[TakeoverTurn, ...]:
         """The guests' turns, if it is a standby's drill that came to its end."""
@@ -397,12 +401,18 @@ class MissingRun:
 
 
 def read_sources(
-    reports: Path, site: DeclaredSite, listed: Sequence[ListedRun], tell: Tell = lambda done, of: None
+    reports: Path, site: DeclaredSite, listed: Sequence[ListedRun], tell: Tell = lambda done, of: None, *, every: bool
 ) -> tuple[list[SourceRun], list[MissingRun]]:
-    """Return the site's verified runs, oldest first, and the gaps between them. ``listed`` are the runs it has had."""
+    """Return the site's verified runs, oldest first, and the gaps between them.
+
+    Args:
+        listed: the runs that the site has had.
+        every: also return the readiness runs that a later one has repeated with the same results.
+    """
     folder = reports / site.site
     known = history(reports, site.site, site.cluster, simulated=site.simulated, tell=tell)
-    runs = [SourceRun.read(folder, entry) for entry in known.entries]
+    entries = known.entries if every else _without_repeated(known.entries)
+    runs = [SourceRun.read(folder, entry) for entry in entries]
     digests = {line.run: line.journal_sha256 for line in listed if line.journal_sha256}
     altered = [run for run in runs if run.id in digests and digests[run.id] != _sealed_digest(run)]
     runs = [run for run in runs if run not in altered]
@@ -412,8 +422,8 @@ def read_sources(
     foreign = {name for name, entry in stored.items() if (entry.site, entry.cluster, entry.simulated) != ours}
     # run id → its folder or else the next one, and its verdict
     remembered: dict[str, tuple[str, str]] = {}
-    for run in reversed(runs):
-        remembered |= {name: (run.folder, verdict) for name, verdict in _runs_before(run.path)}
+    for entry in reversed(known.entries):
+        remembered |= {name: (entry.folder, verdict) for name, verdict in _runs_before(folder / entry.folder)}
     remembered |= {entry.past.run: (name, entry.past.verdict) for name, entry in stored.items() if name not in foreign}
     remembered |= {
         line.run: (line.folder, line.verdict) for line in listed if line.verdict or line.run not in remembered
@@ -428,9 +438,21 @@ def read_sources(
             gaps.append(MissingRun(name, "not sealed, and it has no result"))
         else:
             gaps.append(_gap(name, why, name, verdict))
-    present = {run.id for run in runs} | {_run_id(gap.name) for gap in gaps}
+    present = {entry.past.run for entry in known.entries} | {_run_id(gap.name) for gap in gaps}
     gaps += [_gap(name, "its folder is missing", *about) for name, about in remembered.items() if name not in present]
     return runs, sorted(gaps, key=lambda gap: (gap.doubts, gap.name), reverse=True)
+
+
+def _without_repeated(entries: Sequence[HistoryEntry]) -> list[HistoryEntry]:
+    """Leave out the readiness runs that change no state. A nightly job makes hundreds of them."""
+    kept, results = [], set()
+    for entry in reversed(entries):
+        result = entry.past.verdict, entry.tried, entry.accepted
+        only_read = entry.is_accepted and GATE not in entry.accepted and not (entry.targets or entry.watched)
+        if not only_read or result not in results:
+            kept.append(entry)
+        results.add(result)
+    return kept[::-1]
 
 
 def _sealed_digest(run: SourceRun) -> str:

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import contextlib
+import gc
 import json
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
@@ -28,6 +29,19 @@ from pytest_pveha.whole_files import write_whole
 LAST_LOOK: Final = ".last-look.json"
 
 
+@contextlib.contextmanager
+def _without_garbage_collection() -> Iterator[None]:
+    """Parsed runs are millions of objects that all stay. Searching them for garbage took a third of the time."""
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        yield
+    finally:
+        if was_enabled:
+            gc.enable()
+
+
+@_without_garbage_collection()
 def read_status(
     reports: Path,
     inventory: InventoryFile,
@@ -36,15 +50,17 @@ def read_status(
     *,
     accepted: Collection[str] = (),
     foreseen: Mapping[str, Finding] | None = None,
+    every_run: bool = False,
     tell: Tell = lambda done, of: None,
 ) -> Status:
     """Return the state of the acceptance by the runs in ``reports/SITE``. Raises UsageError as ``evaluate`` does.
 
     Args:
         present: the site now. If it wasn't read, the last look or the newest run tells how it is.
+        every_run: also read the runs that change no state, for a record that lists them.
     """
     present = _or_last_look(reports, inventory, present)
-    runs, gaps = read_sources(reports, DeclaredSite.by(inventory), present.runs, tell)
+    runs, gaps = read_sources(reports, DeclaredSite.by(inventory), present.runs, tell, every=every_run)
     if present.is_live and present.checks and runs:
         present = _with_open_failures(present, _last_look(reports, inventory), runs)
         _keep(reports, inventory, replace(present, after=runs[-1].folder))
@@ -56,7 +72,7 @@ def status_after(folder: Path, inventory: InventoryFile, now: datetime) -> Statu
     reports, verdict = folder.parents[1], json.loads((folder / "verdict.json").read_bytes())
     own = SourceRun.read(folder.parent, entry(folder.name, read(folder / "journal.jsonl"), verdict))
     present = _or_last_look(reports, inventory, None)
-    runs, gaps = read_sources(reports, DeclaredSite.by(inventory), present.runs)
+    runs, gaps = read_sources(reports, DeclaredSite.by(inventory), present.runs, every=False)
     runs = [*(run for run in runs if run.folder != own.folder), own]
     gaps = [gap for gap in gaps if gap.name not in (own.folder, own.id)]
     return evaluate(_evidence(inventory, runs, gaps, present, now))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
+from functools import cache
 from typing import Any, Final, NamedTuple
 
 from pytest_pveha.judge import caveats, shown_on_nodes
@@ -20,6 +21,7 @@ from pytest_pveha.terms.requests import NODE, OPTION, POOL
 Json = Mapping[str, Any]
 
 
+@cache
 def same_id(test: str) -> str:
     """Return the id that a test has in a clone, in an installation and in a campaign alike."""
     return plain(test).removeprefix(PACKAGE)
@@ -103,19 +105,27 @@ class Claim:
         return self.at_worst > limit
 
 
-@dataclass(frozen=True, slots=True)
-class ListedTest:
+class ListedTest(NamedTuple):
     """A test in one of the lists with which a journal begins."""
 
     id: str
     title: str
     reason: str
-    finding: Finding
+    stored_finding: Json
 
     @classmethod
     def from_json(cls, row: Json) -> ListedTest:
-        finding = Finding.from_json(mapping(row.get("finding")))
-        return cls(same_id(text(row.get("id"))), text(row.get("title")), text(row.get("reason")), finding)
+        test = same_id(text(row.get("id")))
+        return cls(test, text(row.get("title")), text(row.get("reason")), mapping(row.get("finding")))
+
+    @property
+    def code(self) -> str:
+        """The code of the reason for which the run left it out."""
+        return text(self.stored_finding.get("code"))
+
+    @property
+    def finding(self) -> Finding:
+        return Finding.from_json(self.stored_finding)
 
 
 class InTime(StrEnum):

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from interface import lost
-from releases import SITES, killed, unpack
+from releases import SITES, keep_proofs, killed, unpack
 from test_released_suite import shape
 
 from pytest_pveha.handles.connect import connect
@@ -46,6 +46,7 @@ def test_run_and_record_are_verified(shell: Shell, site: Path, folder: str) -> N
 def test_the_run_counts_in_a_new_record(shell: Shell, site: Path) -> None:
     """The new record rests on it, gives the classic tests the same verdicts, and keeps the keys of the old one."""
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", site / "key"], check=True)
+    keep_proofs(site / "site.yml")
     done = shell.pveha("acceptance", "site.yml")
     assert done.code == 0, done.out + done.err
     old = site / RECORD

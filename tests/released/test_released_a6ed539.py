@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from interface import lost
-from releases import SITES, killed, unpack
+from releases import SITES, keep_proofs, killed, unpack
 from test_released_suite import shape
 
 from pytest_pveha.record.journal import read
@@ -39,6 +39,7 @@ def test_run_and_record_are_verified(shell: Shell, site: Path, folder: str) -> N
 @pytest.mark.slow
 def test_the_run_counts_in_a_new_record(shell: Shell, site: Path) -> None:
     """The new record rests on it, gives the classic tests the same verdicts, and keeps the keys of the old one."""
+    keep_proofs(site / "site.yml")
     done = shell.pveha("acceptance", "site.yml")
     assert done.code == 0, done.out + done.err
     old = site / RECORD

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from interface import lost
-from releases import unpack
+from releases import keep_proofs, unpack
 from test_released_suite import shape
 
 from pytest_pveha.results.history import history
@@ -42,6 +42,7 @@ def test_a_new_record_rests_on_the_run_and_keeps_its_keys(
     shell: Shell, site: Path, inventory: str, record: str, run: str
 ) -> None:
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", site / "key"], check=True)
+    keep_proofs(site / inventory)
     shell.pveha("acceptance", inventory)
     old = site / record
     (new,) = set(old.parent.glob("2*")) - {old}

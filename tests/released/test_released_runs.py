@@ -226,4 +226,5 @@ def test_a_sealed_run_is_shown_and_comes_due(shell: Shell, release: Path, sealed
     assert done.code == 0, done.err
     assert "Recovery after losing a node: " in done.lines[1]
     assert sealed_run.name in (sealed_run.parents[1] / "index.html").read_text(encoding="utf-8")
-    assert shell.pveha("due", inventory, "--reports", sealed_run.parents[1]).code == 0
+    due = shell.pveha("due", inventory, "--reports", sealed_run.parents[1])
+    assert (due.code, due.lines[0].endswith("(SIMULATED)")) == (1, True), "it has a proof, and lacks others"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import gc
 from collections.abc import Iterator
 from itertools import chain, repeat
 from pathlib import Path
@@ -59,6 +60,7 @@ def run(options: argparse.Namespace, *, brief: bool = False) -> int:
     written = write_record(
         options.reports, inventory, present, signing_key=options.signing_key, accepted=options.accept, tell=reading
     )
+    gc.freeze()  # the runs stay to the end, and searching them for garbage at the exit takes long
     for name in options.accept:
         if by_name(name, written.status.requirements).is_due:
             complain(f"--accept {name} has no effect: it has failed, or it can still be proven")

@@ -35,21 +35,19 @@ def proven(new_bench: Callable[[], Bench]) -> Bench:
 
 
 @pytest.mark.slow
-def test_nothing_is_due_after_a_proof_until_an_update(proven: Bench) -> None:
+def test_a_node_isnt_due_after_its_proof_until_an_update(proven: Bench) -> None:
     """A readiness run that finds a newer Proxmox VE is enough to say so."""
     code, out = pveha(proven, "due", "sim.yml")
-    assert code == 0, out
-    assert out.startswith("OK          bench (SIMULATED): next test due on ")
-    assert pveha(proven, "due", "sim.yml", "--within", "91 days")[0] == 1
+    assert (code, out.count(" expires.")) == (1, 1), out
     index = (proven.project / "reports" / "index.html").read_text()
     assert re.search(r'data-th="Last test"><span class="[^"]*\baccepted\b', index)
     proven.file("sim.yml", when("2026-01-03", "9.1.10"))
     proven.armed("-m", "readiness")
     code, out = pveha(proven, "due", "sim.yml")
     assert code == 1
-    assert "power-cut as other: changed since run" in out
+    assert " expires." not in out
     assert "Proxmox VE: 9.1.9 → 9.1.10" in out
-    assert "changed since run" in (proven.project / "reports" / "index.html").read_text()
+    assert "9.1.10" in (proven.project / "reports" / "index.html").read_text()
     code, out = pveha(proven, "status")
     assert code == 0
     assert out.splitlines()[1].startswith("bench  ")

@@ -236,3 +236,11 @@ def test_fencing_and_the_runbook_have_a_row_each(lab: Lab) -> None:
     answered = lab.combined(**look(shared, CheckAnswer("runbook"))).questions
     assert [question.word for question in answered] == ["proven", "not proven yet", "proven"]
     assert lab.combined(days=90).questions[0].word == "not proven yet"
+
+
+def test_a_readiness_run_that_was_repeated_isnt_read(lab: Lab) -> None:
+    test = "suites/readiness/test_readiness.py::test_site_is_ready[quorum]"
+    for _ in range(2):
+        lab.run(test=None, judged=passed(test, "moves"))
+    site = lab.status().evidence
+    assert ([run.id for run in site.runs], site.gaps) == (["r2"], [])
