@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from tests.simulated.cli.commands.site_changes import add_expected_votes, begin_maintenance, switch_backup_server
 from tests.support.lasting_site import SITE, lasting_site, wait
 
 INVENTORY = {
@@ -18,19 +19,6 @@ INVENTORY = {
     "simulator": {"backup": {"speed": "1 GiB"}},
 }
 RESTORE = ("run", SITE, "-k", "test_restored_beside")
-
-
-def add_expected_votes(world, votes):
-    world.corosync.expected_votes += votes
-
-
-def switch_backup_server(world, is_up):
-    world.pbs.up = is_up
-
-
-def begin_maintenance(world):
-    world.pmxcfs.store.manager["node_request"] = {"pve3": {"maintenance": 1}}
-    wait(world, 120)
 
 
 def new_record(site, *options):

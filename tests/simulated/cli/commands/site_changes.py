@@ -1,0 +1,16 @@
+"""Changes of a running simulated site, for ``LastingSite.call``."""
+
+from tests.support.lasting_site import wait
+
+
+def add_expected_votes(world, votes):
+    world.corosync.expected_votes += votes
+
+
+def switch_backup_server(world, is_up):
+    world.pbs.up = is_up
+
+
+def begin_maintenance(world):
+    world.pmxcfs.store.manager["node_request"] = {"pve3": {"maintenance": 1}}
+    wait(world, 120)
