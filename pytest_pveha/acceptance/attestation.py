@@ -36,6 +36,7 @@ def closing(status: Status) -> Iterator[str]:
 def _shown(status: Status) -> Iterator[str]:
     nodes, guests = status.of(Kind.NODE), status.of(Kind.GUEST)
     yield f"It has passed {_share(status.of(Kind.TEST), 'applicable classic test')}."
+    yield from status.evidence.undescribed.values()
     lost = sum(node.state is State.PROVEN for node in nodes)
     yield f"It has survived the loss of {_share(nodes, 'node')}{' in turn' if lost > 1 else ''}."
     if lost:

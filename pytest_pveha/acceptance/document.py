@@ -241,7 +241,8 @@ def _worst_time(worst_first: Sequence[ProofRow]) -> str:
     if proof.claim is None or proof.claim["measure"] == "both_quorate":
         return "not timed"
     remarks = ["as CRM master" if proof.as_master else "", "only isolated" if "isolation" in proof.faults else ""]
-    return _lines(figures.figure(figures.felt(proof.claim) or proof.claim), *remarks)
+    whole_reboot = figures.felt(proof.claim) if proof.claim["measure"] == "time_after_return" else None
+    return _lines(figures.figure(whole_reboot or proof.claim), *remarks)
 
 
 def _forecasts(record: Record) -> list[come_back.ComeBackRow]:

@@ -477,6 +477,22 @@ class Evidence:
         return values | settings_of(self.present.settings, self.present.configuration)
 
     @cached_property
+    def undescribed(self) -> dict[str, str]:
+        """Id of a classic test → why it wasn't made, if the cluster has its part and the inventory leaves that out."""
+        seen = [self.present.configuration, *(run.state.configuration for run in reversed(self.runs))]
+        files: Mapping[str, Mapping[str, str]] = next(filter(None, seen), {})
+        model, found = self.inventory.model, {}
+        if model.standby is not None:
+            return {}
+        if "ceph.conf" in files and model.ceph is None:
+            found["osd-failure"] = "Ceph wasn't tested, because the inventory has no block “ceph”."
+        sections = (*files.get("jobs.cfg", ()), *files.get("storage.cfg", ()))
+        has_backups = model.backup is not None or any(section.startswith(("vzdump:", "pbs:")) for section in sections)
+        if has_backups and (model.backup is None or model.backup.restore is None):
+            found["restore"] = "The backups weren't tested, because the inventory has no block “backup.restore”."
+        return found
+
+    @cached_property
     def _objectives(self) -> Json:
         return objectives.as_json(self.inventory)
 

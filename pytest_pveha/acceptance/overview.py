@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from datetime import datetime
+from datetime import UTC, datetime, time, timedelta
 from pathlib import Path
 from typing import Final
 
@@ -15,7 +15,7 @@ from pytest_pveha.errors import PvehaError
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.results.overview.index import INDEX, write_index
 from pytest_pveha.results.overview.site import DeclaredSite, DueFaults, RunSummary, SiteStatus
-from pytest_pveha.results.report import words
+from pytest_pveha.results.report import results, words
 from pytest_pveha.results.report.compared import since
 from pytest_pveha.results.report.files import environment_of
 from pytest_pveha.results.report.key_figures import figures
@@ -71,6 +71,10 @@ def _due(status: Status) -> tuple[DueFaults, ...]:
         else:
             continue
         names.setdefault(key, []).append(words.clean(requirement.name))
+    for waiver in site.inventory.model.waivers:
+        if site.today <= waiver.expires:
+            end = datetime.combine(waiver.expires + timedelta(days=1), time()).astimezone(UTC)
+            names.setdefault((end, "Its waiver expires."), []).append(words.clean(results.name(waiver.test)))
     by_date = sorted(names, key=lambda key: key[0])
     return tuple(DueFaults(tuple(names[at, why]), at.isoformat(), words.clean(why)) for at, why in by_date)
 

@@ -23,6 +23,7 @@ def page_one(record: Record) -> summary.Summary:
     progress, is_accepted = record.completeness, record.outcome is Outcome.ACCEPTED
     found = [] if is_accepted else causes(map(asdict, record.results), names)
     needed = [row for row in record.classic if row.verdict is not Outcome.NOT_APPLICABLE]
+    absent = [asdict(row) for row in record.classic if row not in needed and row.id not in record.undescribed]
     answers = [results.ResultRow(question.name, question.word, note=question.note) for question in record.questions]
     return summary.Summary(
         subject=f"Acceptance of {'a standby' if record.standby else 'high availability'}: {record.site}",
@@ -31,7 +32,7 @@ def page_one(record: Record) -> summary.Summary:
         sentence=_sentence(record, found),
         scope=tuple(_scope(record, len(needed), names)),
         results=(*(_classic(record, row) for row in needed), *answers),
-        left_out=summary.left_out([asdict(row) for row in record.classic if row not in needed]),
+        left_out=words.joined(*record.undescribed.values(), summary.left_out(absent)),
         timeline=summary.timeline([asdict(row) for row in record.classic]),
         causes=tuple(found),
         steps=(_sign(progress),) if progress.is_complete else progress.steps,
@@ -100,7 +101,7 @@ def _sentence(record: Record, found: Sequence[VerdictReason]) -> str:
     if record.outcome is Outcome.ACCEPTED:
         nodes = [node.name for node in progress.of(Kind.NODE) if node.state is State.PROVEN]
         passed = summary.classics_passed([asdict(row) for row in record.classic], nodes, test_guests=record.test_guests)
-        return words.joined(passed, _how_complete(progress))
+        return words.joined(passed, *record.undescribed.values(), _how_complete(progress))
     tests = progress.of(Kind.TEST)
     if missing := sum(test.state is State.MISSING for test in tests):
         return f"Nothing failed, but {missing} of {words.count(len(tests), 'classic test')} must still be proven."

@@ -75,6 +75,7 @@ def combine(reports: Path, status: Status, signing_key: Path | None = None) -> R
         completeness=completeness(status, commands),
         test_guests=any(result.on_test_guests for result in site.fresh),
         classic=[] if model.standby else [_classic(status, result) for result in site.classics],
+        undescribed=site.undescribed,
         proofs=list(_proofs(status)),
         questions=questions(site),
         objections=[objection.finding for objection in site.objections],

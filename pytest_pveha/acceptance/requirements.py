@@ -202,9 +202,10 @@ def _restorable(site: Evidence) -> list[str]:
     """Return the guests whose restore could prove the classic test."""
     unfit = {finding.subject for finding in site.findings(NO_BACKUP.name)} | site.inventory.never_touch
     unfit |= {sid for sid, guest in (site.present.guests or {}).items() if not guest.has_agent}
-    sids = []
+    backup, sids = site.inventory.model.backup, []
     for guest in site.inventory.model.ha_guests:
-        is_excused = restore_test(guest.id) in site.tests.left_out
+        needs_no_backup = backup is not None and bool(backup.tiers) and guest.tier not in backup.tiers
+        is_excused = needs_no_backup or restore_test(guest.id) in site.tests.left_out
         if not is_excused and guest.id not in unfit and not _obstacle_of_restore(site, guest.id):
             sids.append(guest.id)
     return sids
@@ -338,6 +339,10 @@ def _obstacle_of_restore(site: Evidence, sid: str) -> Finding | None:
     """Return what a run found against that guest's restore, unless the cause is seen to be gone."""
     obstacle = site.obstacle(restore_test(sid).__eq__)
     if obstacle is None:
+        return None
+    if obstacle.code == left_out.NOT_APPLICABLE.name and site.present.guests is not None:
+        return None  # it lacked an agent or a tier with backups, and we know both as they are now
+    if obstacle.code == "needs-restore-objective" and site.inventory.model.objectives.restore_rto is not None:
         return None
     if obstacle.code == refusals.NO_BACKUP.name and any(check.has_listed_backups for check in site.present.checks):
         return next((finding for finding in site.findings(NO_BACKUP.name) if finding.subject == sid), None)
@@ -546,8 +551,12 @@ class _Guest:
         for run in reversed(self.site.fresh_runs):
             is_tested = run.loss_of(run.node_of(self.sid)) is Outcome.ACCEPTED
             if is_tested and self.sid in run.forecasts and not self.site.was_different(self.sid, run):
-                return self.sid not in run.entry.times.boots
+                return self.sid not in run.entry.times.boots and not self._may_have_a_new_probe(run)
         return False
+
+    def _may_have_a_new_probe(self, run: SourceRun) -> bool:
+        listed = self.site.inventory.written.guest(self.sid)
+        return listed is not None and bool(listed.probes) and run.entry.inventory != self.site.inventory.sha256
 
     @property
     def _can_be_restored(self) -> bool:

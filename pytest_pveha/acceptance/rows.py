@@ -216,6 +216,8 @@ class Record:
     completeness: Completeness
     test_guests: bool
     classic: Sequence[ClassicRow]
+    undescribed: Mapping[str, str]
+    """The classic tests that only the inventory leaves out, each with a sentence."""
     proofs: Sequence[ProofRow]
     questions: Sequence[Question]
     objections: Sequence[Finding]

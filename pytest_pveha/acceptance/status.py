@@ -81,9 +81,11 @@ def status_after(folder: Path, inventory: InventoryFile, now: datetime) -> Statu
 def _evidence(
     inventory: InventoryFile, runs: Sequence[SourceRun], gaps: Sequence[MissingRun], present: PresentSite, now: datetime
 ) -> Evidence:
-    if runs and not present.is_newer_than(runs[-1].folder):  # that run knows better, but may have asked no checks
+    if later := [run for run in runs if not present.is_newer_than(run.folder)]:
+        # those runs know the site better, but they may have asked no checks, and made no forecast
+        guests = None if any(run.forecasts for run in later) else present.guests
         present = PresentSite(
-            runs=present.runs, unchecked=present.unchecked, checks=present.checks, after=present.after
+            runs=present.runs, unchecked=present.unchecked, guests=guests, checks=present.checks, after=present.after
         )
     if inventory.lacks_guests:
         found = present.found

@@ -64,7 +64,7 @@ def killed(release: Path, place: Path, state: Path, archive: str = "killed-run.t
 
 
 def keep_proofs(inventory: Path) -> None:
-    """Let the site's proofs hold for decades, so that a test of a released run doesn't depend on today's date."""
+    """Let the site's proofs hold for ten years, so that a test of a released run doesn't depend on today's date."""
     team = f"runbook: {inventory.name}, acknowledged_by: a, acknowledged_on: 2026-01-01, on_call: b"
     with inventory.open("a", encoding="utf-8") as file:
-        file.write(f"\norganisation: {{{team}, revalidate_every: 9000 days}}\n")
+        file.write(f"\norganisation: {{{team}, revalidate_every: 3650 days}}\n")

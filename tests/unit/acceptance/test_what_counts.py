@@ -27,6 +27,7 @@ from tests.unit.acceptance.conftest import NODES, NOW, OTHERS, POWER, Lab
 from tests.unit.acceptance.test_completeness import (
     BACKUP,
     UNTIMED,
+    add_container,
     answers,
     commands,
     due,
@@ -220,7 +221,9 @@ def test_a_record_that_proves_nothing_is_never_accepted(lab: Lab) -> None:
 
 def test_the_record_has_the_worst_time_and_each_nodes(lab: Lab) -> None:
     for node, seconds in (("pve2", 186), ("pve1", 163)):
-        turn(lab, node, judged=passed(POWER, "recovery_time", seconds), role="other-1")
+        judged = passed(POWER, "recovery_time", seconds)
+        judged["tests"][0]["claims"][0]["downtime"] = {"value": 80, "low": 80, "high": 80, "censored": False}
+        turn(lab, node, judged=judged, role="other-1")
     page = document(record := lab.combined(), grouped=True)
     (table,) = (table for table in page.tables if table.title == NODE_TIMES)
     assert (page.summary.results[0].measured, record.classic[1].run) == ("back after 3 min 6 s", "r1")
@@ -244,3 +247,29 @@ def test_a_readiness_run_that_was_repeated_isnt_read(lab: Lab) -> None:
         lab.run(test=None, judged=passed(test, "moves"))
     site = lab.status().evidence
     assert ([run.id for run in site.runs], site.gaps) == (["r2"], [])
+
+
+def test_the_signer_reads_that_ceph_and_backups_without_a_block_werent_tested(lab: Lab) -> None:
+    lab.run()
+    assert lab.combined().undescribed == {}
+    record = lab.combined(configuration={"ceph.conf": {"": "a"}, "jobs.cfg": {"vzdump: nightly": "a"}})
+    assert list(record.undescribed) == ["osd-failure", "restore"]
+    page = document(record, grouped=True)
+    for sentence in record.undescribed.values():
+        assert sentence in page.summary.sentence
+        assert sentence in page.attestation
+
+
+def test_a_container_that_gets_a_probe_gets_another_turn(lab: Lab) -> None:
+    add_container(lab, instead_of_web=True)
+    lab.guests["ct:200"] = "running@pve2"
+    turn(lab, "pve2", judged=answers(web={"guest": "ct:200", **UNTIMED}))
+    assert open_(lab)["ct:200"] == State.UNPROVABLE
+    lab.blocks["guests"][1]["probes"] = [{"tcp": {"host": "192.0.2.7", "port": 80}}]
+    assert lab.status().of(Kind.GUEST)[1].way == ProvingRun(node="pve2")
+
+
+def test_the_end_of_a_waiver_is_a_due_date(complete: Lab) -> None:
+    complete.blocks["waivers"] = [{"test": "a.py::test_a", "reason": "old", "owner": "me", "expires": "2026-02-10"}]
+    row = standing(complete.reports, complete.inventory(), NOW)
+    assert [row.overdue(NOW + timedelta(days)) for days in (8, 11)] == [False, True]
