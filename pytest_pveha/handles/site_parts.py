@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from functools import cached_property
 
-from pytest_pveha.errors import ProtocolError, SiteError
+from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.ceph.api import Ceph, has_none
 from pytest_pveha.handles.storage.storages import Defined, Storages
+
+_NO_CONFIGURATION = "rados_connect failed - No such file or directory"
+"""The error of a Ceph whose packages are left, but not its monitors or keys."""
 
 
 class SiteParts:
@@ -23,12 +26,11 @@ class SiteParts:
             return True
         try:
             return self._ceph.status().osds > 0
-        except SiteError as error:
-            if isinstance(error, ProtocolError) and has_none(error):
+        except ProtocolError as error:
+            is_removed = _NO_CONFIGURATION in str(error) and bool(self._enabled)  # our token may see no storage
+            if has_none(error) or is_removed:
                 return False
-            if not self._enabled:  # our token may not see them
-                raise
-            return False  # a Ceph that doesn't respond and that no storage uses is the rest of a removed one
+            raise
 
     @cached_property
     def san(self) -> bool:

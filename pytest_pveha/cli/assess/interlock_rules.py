@@ -41,6 +41,13 @@ def interlock_rules(inventory: InventoryFile, *, has_ceph: bool) -> Iterator[Che
         nodes.each(replication.snapshots)  # the rule takes a node that doesn't answer for one without replicas
         return objections(observer, [[name] for name in nodes.names], guests.replicas)
 
+    def node_storages(observer: Observer) -> Answer:
+        site = observer.site
+        answer = objections(observer, [site.nodes.names], storages.can_be_asked)
+        if not answer.findings and any(storage.shared_by_word for storage in site.storages.defined().values()):
+            site.nodes.each(wiring)  # only SSH shows what is below those, so the check must not pass without it
+        return answer
+
     def ceph_routes(observer: Observer) -> Answer:
         nodes = observer.site.nodes
         nodes.each(wiring)  # without SSH, the assessment lists this check among those that need it
@@ -51,9 +58,7 @@ def interlock_rules(inventory: InventoryFile, *, has_ceph: bool) -> Iterator[Che
     )
     yield of_cluster("Membership time", "A new membership forms before watchdogs fire", votes.membership_time)
     yield of_cluster("Guest locks", "No lock was left behind", manager.busy)
-    yield of_cluster(
-        "Storages on the nodes", "Storages on the nodes can be asked for their health", storages.can_be_asked
-    )
+    yield _check("Storages on the nodes", "Storages on the nodes can be asked for their health", node_storages)
     if has_ceph:
         yield _check("Ceph routes", "No node is the only way for Ceph's traffic", ceph_routes)
     if inventory.model.replication is not None:

@@ -99,11 +99,20 @@ def test_ceph_counts_although_no_storage_uses_it():
     assert with_parts(site).has_ceph
 
 
-@pytest.mark.parametrize("error", ["binary not installed", "rados_connect failed"])
+@pytest.mark.parametrize("error", ["binary not installed", "rados_connect failed - No such file or directory"])
 def test_an_external_or_a_removed_ceph_does_not_count(error):
     storages = {"far": Defined("far", "rbd", True, IMAGES, external=True)}
     site = fake_site(storages=dict(defined=storages), ceph=dict(status=ProtocolError(error, status=500)))
     assert not with_parts(site).runs_ceph()
+
+
+@pytest.mark.parametrize("error", [Unreachable("timeout"), ProtocolError("got timeout", status=500)])
+def test_a_ceph_that_does_not_respond_is_asked_again(error):
+    storages = {"local": Defined("local", "dir", False, IMAGES)}
+    site = with_parts(fake_site(storages=dict(defined=storages), ceph=dict(status=error)))
+    for _ in range(2):
+        with pytest.raises(SiteError):
+            site.runs_ceph()
 
 
 def test_a_lost_answer_is_not_taken_for_a_cluster_without_ceph():
