@@ -38,7 +38,9 @@ def played(preset: str, runs: int, nodes: int, guests: int) -> Cost:
 
 def planned(preset: str, nodes: int, guests: int) -> tuple[float, float]:
     """Return the bounds of the plan's estimate for one run, in seconds."""
-    with lasting_site(ordinary_site(nodes, guests)) as site:
+    inventory = ordinary_site(nodes, guests)
+    del inventory["backup"]  # with it, the simulator counts the guests' disks, and hundreds don't fit its storage
+    with lasting_site(inventory) as site:
         ended = site.type("plan", SITE, "--preset", preset, limit=LIMIT)
     found = re.search(r"^estimate: (.+?) to ([^;,\n]+)", ended.output, re.MULTILINE)
     assert found, ended.output

@@ -28,8 +28,6 @@ def ordinary_site(nodes: int, guests: int, storage: str = "rbd", links: int = 2)
     }
     if storage == "rbd":
         site["ceph"] = {}
-        if nodes > 3:  # the default Ceph has no room for so many guests
-            site["simulator"]["ceph"] = {"pgs": 1024, "osd_bytes": "4 TiB"}
     return site
 
 
