@@ -72,7 +72,7 @@ def test_an_ordering_cycle_fails_only_with_a_unit_of_the_cluster(
         ("system /dev/sda3 - nofail,initramfs", True),
         ("system /dev/sda3 group luks,keyscript=decrypt_keyctl", True),
         ("# system /dev/sda3 none luks", False),
-        ("system /dev/sda3 /root/key luks", False),
+        ("system /dev/sda3 /etc/keys/system luks", False),
         ("system /dev/sda3 none luks,noauto", False),
         ("system /dev/sda3 none tpm2-device=auto", False),
         ("system /dev/sda3 none luks,keyscript=/sbin/fetch-key", False),
