@@ -37,7 +37,7 @@ from pytest_pveha.observe.copies import (
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.standby import Takeover
 from pytest_pveha.passes import one_pass
-from pytest_pveha.readiness.booted_copies import await_boot
+from pytest_pveha.readiness.booted_copies import END_UNSEEN, await_boot
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.readiness.copies import NOT_ISOLATED, apart
 from pytest_pveha.readiness.inside_copies import COMMAND_FAILED, command_check
@@ -297,7 +297,7 @@ class Drill:
         run.expect(comes_up(copy))
         boot = await_boot(self._observer, copy)
         turn.line = replace(turn.line, checked=[boot.checked or "responds"])
-        if boot.finding is not None:
+        if boot.finding is not None and not (copy.command and boot.finding.code == END_UNSEEN.name):
             self._report(boot.finding)
             if boot.finding.counts:
                 return
