@@ -472,7 +472,14 @@ MOVES, UNDOS = (
     "tests/simulated/staging/moves/test_guarded_moves.py",
     "tests/simulated/staging/moves/test_undo_of_changes.py",
 )
+CLOSED = "tests/simulated/faults/test_closed_network.py"
 ELSEWHERE = {
+    "closed_network.py:closed_network": f"{CLOSED}::test_there_is_no_closed_network_without_a_guest_for_the_consent",
+    "closed_network.py:preflight": f"{CLOSED}::test_a_link_with_our_name_is_never_adopted",
+    "copies.py: has locked the backup": f"{CLOSED}::test_a_backup_that_a_sync_has_locked_isnt_called_broken",
+    "copies.py:_unless_full": f"{CLOSED}::test_a_restore_with_a_stated_size_ends_before_the_storage_is_full",
+    "drill.py:_end_if_open": "tests/simulated/cli/commands/test_standby_drill.py"
+    "::test_the_drill_ends_when_somebody_connects_its_bridge",
     "guest.py: could crash on its way": (
         "tests/simulated/staging/moves/test_move_decisions.py"
         "::test_a_sites_own_test_is_refused_a_move_that_would_kill_its_guest"

@@ -8,8 +8,9 @@ import pytest
 
 from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.faults.backup_restore import chosen, planned
-from pytest_pveha.faults.closed_network import ClosedNetwork
+from pytest_pveha.faults.closed_network import ClosedNetwork, closed_network
 from pytest_pveha.handles.backup import job_exclusions
+from pytest_pveha.handles.backup.backups import Backups
 from pytest_pveha.handles.backup.closed_network import ClosedBridges, joined
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.observe.copies import keep_apart, plugged_in, restored
@@ -148,3 +149,17 @@ def test_a_backup_that_a_sync_has_locked_isnt_called_broken():
     standby = Standby()
     standby.world.points.replace("restore_error", lambda usual, guest: "snapshot - locked by another operation")
     assert refused(restored(restore(standby)).ask, standby.observer) == "site-changing"
+
+
+def test_there_is_no_closed_network_without_a_guest_for_the_consent():
+    assert refused(closed_network, None, None, {}) == "test-incomplete"
+
+
+@pytest.mark.parametrize(("kind", "gibibytes"), [("lvmthin", 90), ("lvm", 2048), ("zfspool", 2048)])
+def test_the_interlock_gets_the_stated_size_only_on_a_thin_storage(monkeypatch, kind, gibibytes):
+    terms = BLOCKS["backup"]["restore"] | {"guests": {"vm:101": {"data_size": "90 GiB"}}}
+    standby = Standby({"backup": {"storage": "offsite", "restore": terms}})
+    standby.backups("vm:101")[0].size = 2048 * 2**30
+    choice = chosen(standby.observer, Guest("vm:101", "gold", None, ()))
+    monkeypatch.setattr(Backups, "storage", lambda backups: {"type": kind})
+    assert planned(standby.observer, choice, "pveha-test-1", live=False).reach.restoring.size == gibibytes * 2**30
