@@ -140,6 +140,15 @@ class CordPulled(Fault):
         switch_on(observer, node)
 
     def healed(self, observer: Observer) -> Answer:
+        """Whether all power cables are in, and the node itself responds. Its BMC's "on" may be stale."""
+        plugged = self._is_plugged_in(observer)
+        if plugged.verdict != "yes":
+            return plugged
+        if not answering(observer.site.clock, observer.site.nodes[self.node].addresses):
+            return no(f"{plugged.saw}, but {self.node} doesn't respond yet")
+        return plugged
+
+    def _is_plugged_in(self, observer: Observer) -> Answer:
         """Whether the node has power, and no other node lost its power.
 
         If an operator was asked to pull and the node wasn't seen to die, a cord may be out unseen, or be pulled later.
