@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import json
 from datetime import datetime
 from pathlib import Path
@@ -12,6 +11,7 @@ import jsonschema
 import pytest
 from releases import killed, unpack
 
+from pytest_pveha.cli import parsed
 from pytest_pveha.cli.describe.draft import Draft, by_id
 from pytest_pveha.cli.describe.files import data_of, recorded
 from pytest_pveha.cli.init_update import CHANGED, UNCHANGED, update
@@ -174,7 +174,7 @@ def test_an_update_compares_the_site_with_the_record(
     del written["evidence"]  # not read from the site
     now = SimpleNamespace(draft=Draft(written), simulator=found["simulator"])
     monkeypatch.setattr("pytest_pveha.cli.describe.describe.describe", lambda *given, **how: now)
-    options = argparse.Namespace(forwards=inventory.with_name("forwards"), fingerprint=None, write=False)
+    options = parsed(["init", "--update", str(inventory), f"--forwards={inventory.with_name('forwards')}"])
     assert update(inventory, options) == UNCHANGED, capsys.readouterr().out
     now.draft.put("guests", "vm:101", "name", value="shop")
     assert update(inventory, options) == CHANGED
