@@ -432,6 +432,14 @@ class Evidence:
                 return False
         return True
 
+    def why_backups_are_unseen(self, run: SourceRun) -> str:
+        """Return why the newest checks couldn't list the backups, although that run's could; empty if they could."""
+        listing = {check.id for check in run.checks if check.has_listed_backups}
+        for check in self.checks:
+            if check.id in listing and not check.is_answered:
+                return check.saw
+        return ""
+
     def obstacle(self, is_meant: Callable[[str], bool], runs: Sequence[SourceRun] | None = None) -> Finding | None:
         """Return why the site rules out a test, if the newest fresh run that got to it says so."""
         for run in reversed(self.fresh_runs if runs is None else runs):

@@ -157,6 +157,9 @@ def _passed_classic(
             newest[function(source.id)] = source.run
     since = _oldest(newest.values())
     again = _run_of_classic(site, classic)
+    if classic.id == "restore" and (error := site.why_backups_are_unseen(since)):
+        why = f"The backups can no longer be listed: {words.sentence(words.short(error, 240))}"
+        return test.missing(why, again, "Make the backup storage reachable again; `pvesm status` shows its state.")
     if result.taken.shown == Outcome.WARNING:
         why = "It missed its objective, and the inventory makes that only a warning."
         return test.unprovable(why, "Remove the cause, or agree on another limit in `objectives`.", retry=again)

@@ -79,10 +79,10 @@ def passed(test: str, measure: str, seconds: float = 50, **more: Any) -> dict[st
     return {"verdict": "accepted", "tests": [entry | more]}
 
 
-def restored(lab: Lab, sid: str, *, content_checked: bool = True) -> None:
+def restored(lab: Lab, sid: str, *, content_checked: bool = True, **more: Any) -> None:
     test = restore_test(sid)
     others = [row for row in OTHERS if row["id"] not in test]
-    judged = answers() | passed(test, "restore_time", content_checked=content_checked)
+    judged = answers() | passed(test, "restore_time", content_checked=content_checked) | more
     lab.run(test=test, guest=sid, judged=judged, not_applicable=others, pveha=__version__)
 
 

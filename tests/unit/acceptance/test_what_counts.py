@@ -164,6 +164,18 @@ def test_a_refused_restore_counts_until_the_backups_are_seen_again(complete: Lab
     assert open_(complete, **look(CheckAnswer("backups-recent"))) == {}
 
 
+@pytest.mark.parametrize(("in_its_run", "reopened"), [("yes", {"restore": State.MISSING}), ("cant_tell", {})])
+def test_a_restore_doesnt_count_while_its_backups_can_no_longer_be_listed(
+    complete: Lab, in_its_run: str, reopened: dict[str, State]
+) -> None:
+    complete.blocks["backup"] = BACKUP
+    check = {"id": "backups-recent", "title": "", "answer": in_its_run, "saw": "", "findings": []}
+    restored(complete, "vm:101", gate={"checks": [check]})
+    unlisted = CheckAnswer("backups-recent", is_answered=False, saw="500 Can't connect")
+    assert open_(complete, **look(unlisted)) == reopened
+    assert open_(complete, **look(CheckAnswer("backups-recent"))) == {}
+
+
 def test_a_guest_without_room_for_its_copy_can_be_accepted(complete: Lab) -> None:
     """The refused run takes nothing from the other guest, although it saw nothing on that one's next node."""
     complete.blocks["backup"] = BACKUP
