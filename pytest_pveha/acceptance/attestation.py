@@ -12,7 +12,7 @@ from pytest_pveha.terms.completeness import Kind, State
 
 
 def attestation(status: Status) -> str:
-    cluster, versions = cluster_of(status.evidence), _versions(status.evidence)
+    cluster, versions = cluster_of(status.evidence), _versions(status)
     if failed := [requirement.label for requirement in status.having(State.FAILED)]:
         return f"I attest that {cluster} is not accepted. {versions} What failed: {words.listed(failed, 8)}."
     if status.is_complete:
@@ -61,10 +61,13 @@ def _share(requirements: Sequence[Requirement], noun: str) -> str:
     return {1: f"the one {noun}", 2: f"both {noun}s"}.get(total, f"all {total} {noun}s")
 
 
-def _versions(site: Evidence) -> str:
+def _versions(status: Status) -> str:
+    site = status.evidence
     software = site.versions.by_part()
     named = [f"{part} {software[part]}" for part in (PROXMOX, "kernel") if part in software]
     versions = f"It runs {' and '.join(named)}." if named else "Its versions are unknown."
+    if site.present.unchecked and site.present.checks and not status.is_complete:  # the cause may be newer than any run
+        return f"Not all of it was checked today. {versions}"
     if site.present.unchecked and site.runs:
         return f"This describes it as it was on {site.runs[-1].began.astimezone().date()}. {versions}"
     return versions

@@ -18,6 +18,7 @@ from pytest_pveha.results.report.summary import Summary
 from pytest_pveha.terms import figures
 from pytest_pveha.terms.come_back import QUESTION
 from pytest_pveha.terms.completeness import Completeness, Kind, NextStep, State
+from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.verdicts import is_test
 
 RESULT: Final = "Result"
@@ -63,9 +64,10 @@ def document(record: Record, *, grouped: bool) -> AcceptanceDocument:
     """Return the record in words. With ``grouped``, the targets of a test share a row where they fared alike."""
     record = _printable(record)
     every = (*_exceptions(record, grouped), _without_proof(record.completeness), *_tested(record, grouped))
+    names = {**come_back.names(record.come_back), **record.guests}
     tables = []
     for table in (*every, *_untested(record, grouped), _about(record)):
-        named = [[words.named(cell, record.guests) for cell in row] for row in table.rows]
+        named = [[words.named(cell, names) for cell in row] for row in table.rows]
         if named:
             tables.append(replace(table, rows=named))
     return AcceptanceDocument(
@@ -249,7 +251,7 @@ def _forecasts(record: Record) -> list[come_back.ComeBackRow]:
     """Return the rows of "Would it come back?". Guests with the same answer share one, and so do all that are fine."""
     if record.come_back is None:
         return []
-    fine = come_back.ComeBackRow("", results.PROVEN, "", "all that they need", "within their RTO")
+    fine = come_back.ComeBackRow("", results.PROVEN, "", "all that they need", _slowest(record))
     alike: dict[come_back.ComeBackRow, list[str]] = {}
     for row in come_back.rows(record.come_back, come_back.words_of(record.completeness.requirements)):
         alike.setdefault(fine if row.is_fine else row._replace(guest=""), []).append(row.guest)
@@ -258,6 +260,14 @@ def _forecasts(record: Record) -> list[come_back.ComeBackRow]:
         for first in range(0, len(guests), _IN_A_ROW):
             rows.append(row._replace(guest=", ".join(guests[first : first + _IN_A_ROW])))
     return rows
+
+
+def _slowest(record: Record) -> str:
+    """Return the expected recovery of the guests that are proven."""
+    proven = {requirement.id for requirement in record.completeness.requirements if requirement.state == State.PROVEN}
+    forecasts = record.come_back["guests"] if record.come_back else ()
+    latest = [forecast["expected"][1] for forecast in forecasts if forecast["guest"] in proven]
+    return _lines("within their RTO", f"None takes more than {length(max(latest))}." if latest else "")
 
 
 def _incident(row: Incident) -> list[str]:

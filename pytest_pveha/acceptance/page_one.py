@@ -35,7 +35,7 @@ def page_one(record: Record) -> summary.Summary:
         left_out=words.joined(*record.undescribed.values(), summary.left_out(absent)),
         timeline=summary.timeline([asdict(row) for row in record.classic]),
         causes=tuple(found),
-        steps=(_sign(progress),) if progress.is_complete else progress.steps,
+        steps=(_sign(record),) if progress.is_complete else progress.steps,
         notes=tuple(words.named(note, names.guests, with_ids=False) for note in _notes(record, names)),
         facts={
             "Cluster": record.cluster,
@@ -108,8 +108,11 @@ def _sentence(record: Record, found: Sequence[VerdictReason]) -> str:
     return "Nothing failed, but the acceptance is not complete."
 
 
-def _sign(progress: Completeness) -> NextStep:
-    return NextStep(f"Sign this record. Repeat the tests after an update, and by {progress.until} at the latest.", ())
+def _sign(record: Record) -> NextStep:
+    repeat = f"Repeat the tests after an update, and by {record.completeness.until} at the latest."
+    if record.unchecked:
+        return NextStep(f"To sign for the present state, write a new record once all can be checked. {repeat}", ())
+    return NextStep(f"Sign this record. {repeat}", ())
 
 
 def _how_complete(progress: Completeness) -> str:

@@ -178,9 +178,12 @@ def _come_back(status: Status) -> Json | None:
     if run is None:
         return None
     unproven = {guest.id: guest for guest in status.of(Kind.GUEST) if guest.state is not State.PROVEN}
+    under_ha = {guest.id for guest in status.of(Kind.GUEST)}
     guests = []
     for sid, answer in site.answers.items():
         forecast = answer.forecast
+        if forecast.ha != (sid in under_ha):  # it has joined or left HA since that run
+            continue
         if sid in unproven and forecast.outcome in (Outcome.ACCEPTED, Outcome.IN_PART):
             withdrawn = replace(forecast, outcome=Outcome.NOT_SHOWN, in_time=InTime.UNKNOWN)
             guests.append(withdrawn.to_json() | {"stale": unproven[sid].why})

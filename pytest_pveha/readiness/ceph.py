@@ -13,6 +13,7 @@ from ipaddress import ip_address, ip_network
 
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ceph.maps import OsdMap, Pool
+from pytest_pveha.handles.ceph.status import CephStatus
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.answer import Answer, cant_tell, no, unless, wrong, yes
 from pytest_pveha.observe.ceph_facts import ceph_map
@@ -21,6 +22,8 @@ from pytest_pveha.observe.ceph_facts.ceph_prediction import CephMap, Prediction,
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Check, check
 from pytest_pveha.terms.finding import define
+
+WHOLE = "ceph-whole"
 
 STOPPING = frozenset(
     {"noout", "noin", "nodown", "noup", "norecover", "nobackfill", "norebalance", "pause", "pauserd", "pausewr"}
@@ -106,7 +109,7 @@ SHARED_SWITCH = define(
 
 
 @check(
-    "ceph-whole",
+    WHOLE,
     "Ceph is healthy",
     "Fix what `ceph health detail` shows, and wait until all placement groups are active+clean",
     short="Ceph health",
@@ -126,14 +129,27 @@ def _whole(observer: Observer) -> Answer:
         bad.append(whole.saw)
     if status.osds_up < status.osds or status.osds_in < status.osds:
         bad.append(f"{status.osds_up} up and {status.osds_in} in of {status.osds} OSDs")
+    bad += _serious_problems(status)
+    health = " ".join((status.health, *status.checks))
+    return no("; ".join(bad)) if bad else yes(f"{health}; {status.in_words}; {status.osds} OSDs, {status.mons} mons")
+
+
+def _serious_problems(status: CephStatus) -> list[str]:
+    bad = []
     if len(status.quorum) < status.mons:
         bad.append(f"{len(status.quorum)} of {status.mons} mons in quorum")
     serious = SERIOUS | {name for name in status.errors - NO_DANGER if not name.startswith(_OLD_KEYS)}
     bad += [f"{name}: {status.messages.get(name, '')}" for name in status.checks if name in serious]
     if status.health == "HEALTH_ERR" and not status.errors:
         bad.append("HEALTH_ERR without a reason")
-    health = " ".join((status.health, *status.checks))
-    return no("; ".join(bad)) if bad else yes(f"{health}; {status.in_words}; {status.osds} OSDs, {status.mons} mons")
+    return bad
+
+
+def only_rebalances(status: CephStatus) -> bool:
+    """Return whether Ceph moves data or has drained an OSD, and lacks nothing. That delays a test, but is no defect."""
+    if status.osds_up < status.osds or _serious_problems(status):
+        return False
+    return status.has_all_copies and (not status.clean or status.osds_in < status.osds)
 
 
 @check(

@@ -10,6 +10,7 @@ from pytest_pveha.errors import CantTell, NotMet, PvehaError, SiteError
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge import recorded
+from pytest_pveha.observe.ceph_facts import ceph_map
 from pytest_pveha.observe.condition import ask, wait_until
 from pytest_pveha.observe.ha import nobody_moves
 from pytest_pveha.observe.observer import Observer
@@ -19,7 +20,7 @@ from pytest_pveha.observe.site_facts.renewals import renewals
 from pytest_pveha.observe.state import configuration, settings, software
 from pytest_pveha.observe.watchers.agents import lacks_agent
 from pytest_pveha.passes import in_parallel, one_pass
-from pytest_pveha.readiness import organisation
+from pytest_pveha.readiness import ceph, organisation
 from pytest_pveha.readiness.check import REGISTERED, CheckResult
 from pytest_pveha.readiness.checks import blocking_checks
 from pytest_pveha.readiness.silent import each_node_asked
@@ -175,11 +176,11 @@ def read_site(inventory: InventoryFile, site: Site) -> PresentSite:
         if site.cluster.proxmox:
             work = _work_in_progress(observer)
             # without a node, a forecast would describe that, and not the guests
-            guests = _ha_guests(inventory, site, with_outlooks=not work and len(online) == len(members.online))
+            guests = _ha_guests(inventory, site, with_outlooks=len(online) == len(members.online))
     except SiteError as error:
         unchecked.append(f"New HA guests weren't checked, because the guests couldn't be read ({error}).")
     if work:
-        unchecked.append(f"Changes of HA guests and a part of the readiness weren't checked, because {work}.")
+        unchecked.append(f"A part of the readiness wasn't checked, because {work}.")
     with each_node_asked(observer):
         return PresentSite(
             nodes=frozenset(members.online),
@@ -211,7 +212,9 @@ def _work_in_progress(observer: Observer) -> str:
 def _checks(inventory: InventoryFile, observer: Observer, *, is_at_rest: bool) -> Iterator[CheckAnswer]:
     for result in (*blocking_checks(observer), *other_checks(inventory, observer, interlock=False)):
         answer = CheckAnswer.of(result.row)
-        if is_at_rest or (answer.is_answered and not result.check.needs_every_node):
+        if answer.id == ceph.WHOLE and answer.findings and _ceph_only_rebalances(observer):
+            yield CheckAnswer(answer.id, saw=answer.saw)
+        elif is_at_rest or (answer.is_answered and not result.check.needs_every_node):
             yield answer
         else:
             yield CheckAnswer(answer.id, is_answered=False)
@@ -224,18 +227,27 @@ def _checks(inventory: InventoryFile, observer: Observer, *, is_at_rest: bool) -
             yield CheckAnswer.of(CheckResult(check, ask(check.ask, observer)).row)
 
 
+def _ceph_only_rebalances(observer: Observer) -> bool:
+    try:
+        return ceph.only_rebalances(ceph_map.status(observer))
+    except SiteError:
+        return False  # the check's own finding stays
+
+
 def _ha_guests(inventory: InventoryFile, site: Site, *, with_outlooks: bool) -> dict[str, HaGuest]:
     with one_pass(site.clock):
         rows = site.cluster.guests()
         ours = {sid for sid, row in rows.items() if is_test_guest(inventory.written, row)}
         sids = [sid for sid, state in site.cluster.wanted().items() if keeps_running(state) and sid not in ours]
         known = identities(guest_systems(site, sids))
-        outlooks = outlook(ClusterState(site), {}, {}, RecoveryTimes()).guests if with_outlooks else {}
+        cluster = ClusterState(site, after_maintenance=True)
+        outlooks = outlook(cluster, {}, {}, RecoveryTimes()).guests if with_outlooks else {}
 
         def read(sid: str) -> HaGuest:
             if (row := rows.get(sid)) is None:  # HA also names the guests that our token may not see
                 return HaGuest("", "")
             has_agent = not lacks_agent(site, sid, row.node)
-            return HaGuest(row.name, row.node, has_agent, known.get(sid, ""), outlooks.get(sid))
+            expected = None if row.lock == "migrate" else outlooks.get(sid)
+            return HaGuest(row.name, row.node, has_agent, known.get(sid, ""), expected)
 
         return in_parallel(sids, read)

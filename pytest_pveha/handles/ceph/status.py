@@ -10,6 +10,8 @@ from pytest_pveha.handles.json_reply import JsonObject, once
 CLEAN = "active+clean"
 _BESIDE_CLEAN = frozenset({"scrubbing", "deep", "snaptrim", "snaptrim_wait"})
 """Maintenance that a healthy placement group may undergo (Ceph's documentation, Placement Group States)."""
+_REBALANCING = frozenset({"remapped", "backfill_wait", "backfilling", "forced_backfill"})
+"""States in which data moves to other OSDs. A placement group that lacks a copy is also degraded or undersized."""
 
 
 def serves(state: str) -> bool:
@@ -72,6 +74,14 @@ class CephStatus:
         The states may be older than the OSD map. ``observe.ceph_facts.ceph_map.whole`` checks that.
         """
         return self.told_all and all(whole(state) for state in self.pgs)
+
+    @property
+    def has_all_copies(self) -> bool:
+        """Return whether every placement group serves IO with all its copies, which may be moving to other OSDs."""
+        harmless = {"active", "clean", *_BESIDE_CLEAN, *_REBALANCING}
+        if not self.told_all or self.inactive or self.degraded:
+            return False
+        return all(harmless.issuperset(state.split("+")) for state in self.pgs)
 
     @property
     def in_words(self) -> str:

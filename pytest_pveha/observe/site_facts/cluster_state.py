@@ -51,6 +51,7 @@ class ClusterState:
         hardware: the guests' configurations that were read before. Those that are read now are added.
         gone: nodes that are lost already, although the cluster may not have noticed yet.
         needs: also ask the nodes for the guests' bridges, processors, mappings and paths. A run's gate has done that.
+        after_maintenance: let nodes in maintenance take guests, as they will once it is over.
     """
 
     def __init__(
@@ -60,10 +61,12 @@ class ClusterState:
         gone: Collection[str] = (),
         *,
         needs: bool = False,
+        after_maintenance: bool = False,
     ) -> None:
         self.site = site
         self._needs = Needs(site) if needs else None
         self._gone = gone
+        self._after_maintenance = after_maintenance
         self.unknown: dict[str, None] = {}
         """Sentences about what couldn't be read, in order."""
         self._hardware = {} if hardware is None else hardware
@@ -167,7 +170,7 @@ class ClusterState:
         # only a container's configuration has its CPU limit, which the static scheduler counts
         counted = [*others, *manager.services] if mode == STATIC else []
         limits = self.read_hardware(sid for sid in counted if GuestId.of(sid).is_container)
-        out_of_service = manager.maintenance - {self.site.kept_out}
+        out_of_service = () if self._after_maintenance else manager.maintenance - {self.site.kept_out}
         return HaState(
             nodes={name: _load(self.loads.get(name)) for name in self.online if name not in out_of_service},
             services=manager.services,

@@ -6,7 +6,12 @@ import json
 
 import pytest
 
-from tests.simulated.cli.commands.site_changes import add_expected_votes, begin_maintenance, switch_backup_server
+from tests.simulated.cli.commands.site_changes import (
+    add_expected_votes,
+    begin_maintenance,
+    pin_guest,
+    switch_backup_server,
+)
 from tests.support.lasting_site import SITE, lasting_site, wait
 
 INVENTORY = {
@@ -52,3 +57,6 @@ def test_a_cause_counts_until_it_is_seen_to_be_gone():
         site.call(begin_maintenance)
         record = new_record(site)
         assert (record["objections"], ["pve3" in sentence for sentence in record["unchecked"]]) == ([], [True])
+        assert state(record, "vm:101") == "not proven yet"
+        site.call(pin_guest, "vm:101")
+        assert state(new_record(site), "vm:101") == "failed"

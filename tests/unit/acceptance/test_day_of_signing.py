@@ -1,0 +1,83 @@
+"""The record describes the day on which it is written, also while Ceph rebalances or a node is in maintenance."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+from unittest.mock import MagicMock
+
+import pytest
+
+from pytest_pveha.acceptance.document import document
+from pytest_pveha.handles.ceph.status import CephStatus
+from pytest_pveha.observe.site_facts.cluster_state import ClusterState
+from pytest_pveha.readiness.ceph import only_rebalances
+from pytest_pveha.run.present import HaGuest
+from pytest_pveha.terms.come_back import QUESTION
+from tests.unit.acceptance.conftest import NODES, Lab
+from tests.unit.acceptance.test_completeness import answers, spared, turns
+from tests.unit.acceptance.test_what_counts import DISARMED, look
+
+__all__ = ["spared"]
+
+MOVING = {"active+clean+scrubbing": 12, "active+remapped+backfill_wait": 20, "active+remapped+backfilling": 1}
+
+
+@pytest.mark.parametrize(
+    ("changes", "is_harmless"),
+    [
+        ({}, True),
+        ({"osds_in": 5, "pgs": {"active+clean": 33}}, True),
+        ({"osds_up": 5}, False),
+        ({"degraded": 1}, False),
+        ({"expected": 34}, False),
+        ({"quorum": NODES[:2]}, False),
+        ({"checks": ("MGR_DOWN",)}, False),
+        ({"pgs": {"remapped": 33}}, False),
+        ({"pgs": {"active+undersized+remapped+backfilling": 33}}, False),
+        ({"pgs": {"active+remapped+backfill_toofull": 33}}, False),
+    ],
+)
+def test_rebalancing_is_harmless_only_if_ceph_lacks_nothing(changes: dict[str, Any], is_harmless: bool) -> None:
+    status = CephStatus("HEALTH_OK", (), tuple(NODES), mons=3, osds=6, osds_up=6, osds_in=6, pgs=MOVING)
+    assert only_rebalances(replace(status, **changes)) == is_harmless
+
+
+def test_a_node_takes_guests_again_after_its_maintenance() -> None:
+    site = MagicMock()
+    site.cluster.membership().online = dict.fromkeys(NODES, True)
+    site.cluster.manager().maintenance = {"pve3"}
+    site.cluster.loads.return_value = {}
+    assert list(ClusterState(site).ha.nodes) == ["pve1", "pve2"]
+    assert list(ClusterState(site, after_maintenance=True).ha.nodes) == list(NODES)
+
+
+def test_todays_failure_is_not_dated_to_the_last_run(lab: Lab) -> None:
+    turns(lab)
+    record = lab.combined(**look(DISARMED, unchecked=["pve3 is off."]))
+    assert record.verdict == "rejected"
+    assert "2026-01-03" not in record.completeness.attestation
+
+
+@pytest.mark.parametrize("unchecked", [[], ["pve3 is in maintenance."]])
+def test_only_a_fully_checked_record_asks_for_a_signature(lab: Lab, unchecked: list[str]) -> None:
+    turns(lab)
+    (step,) = document(lab.combined(**look(unchecked=unchecked)), grouped=True).summary.steps
+    assert ("Sign this" in str(step)) == (not unchecked)
+
+
+@pytest.mark.parametrize(
+    ("had_ha", "has_ha", "is_listed"), [(False, True, False), (True, False, False), (False, False, True)]
+)
+def test_a_forecast_ends_when_its_guest_joins_or_leaves_ha(
+    lab: Lab, had_ha: bool, has_ha: bool, is_listed: bool
+) -> None:
+    turns(lab, **answers(web={"guest": "vm:103", "ha": had_ha}))
+    record = lab.record(guests={"vm:103": HaGuest("web", "pve1")} if has_ha else {})
+    assert ("vm:103" in [row["guest"] for row in record["come_back"]["guests"]]) == is_listed
+
+
+def test_the_proven_guests_have_their_longest_recovery(lab: Lab) -> None:
+    turns(lab, **answers(web={"expected": [140, 250]}))
+    (table,) = (table for table in document(lab.combined(), grouped=True).tables if table.title == QUESTION)
+    assert "4 min 10 s" in table.rows[0][-1]
