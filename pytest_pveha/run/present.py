@@ -37,6 +37,7 @@ from pytest_pveha.terms.left_out import WAIVED
 
 _ARRIVES: Final = 60.0
 """Seconds to wait for guests that HA is moving."""
+_FAIL_WHILE_GUESTS_MOVE: Final = ("lrms", "services", "answering", "capacity", "services-respond", "services-apart")
 _LIST_BACKUPS: Final = ("backups-recent", "standby-backup-old")
 
 
@@ -214,10 +215,8 @@ def _checks(inventory: InventoryFile, observer: Observer, *, is_at_rest: bool) -
         answer = CheckAnswer.of(result.row)
         if answer.id == ceph.WHOLE and answer.findings and _ceph_only_rebalances(observer):
             yield CheckAnswer(answer.id, saw=answer.saw)
-        elif is_at_rest or (answer.is_answered and not result.check.needs_every_node):
-            yield answer
         else:
-            yield CheckAnswer(answer.id, is_answered=False)
+            yield answer if is_at_rest else answer_during_work(result)
     for result in standby_checks(inventory, observer):
         yield replace(CheckAnswer.of(result.row), blocks=True)
     objections = interlock_objections(inventory, observer) if is_at_rest else None
@@ -225,6 +224,19 @@ def _checks(inventory: InventoryFile, observer: Observer, *, is_at_rest: bool) -
     for check in (organisation.fence_network(inventory), organisation.runbook(inventory)):
         if not isinstance(check, str):
             yield CheckAnswer.of(CheckResult(check, ask(check.ask, observer)).row)
+
+
+def answer_during_work(result: CheckResult) -> CheckAnswer:
+    """Return a check's answer while a node is in maintenance or a guest migrates."""
+    check, answer = result.check, CheckAnswer.of(result.row)
+    if not check.needs_every_node or not any(finding.counts for finding in answer.findings):
+        return answer
+    if check.name in _FAIL_WHILE_GUESTS_MOVE:
+        return CheckAnswer(answer.id, is_answered=False)
+    if not answer.is_answered:
+        return answer
+    doubt = check.code.unknown(f"the check “{check.title}” doesn't pass during the present work", "", answer.saw)
+    return replace(answer, findings=(doubt,), is_answered=False, blocks=True)
 
 
 def _ceph_only_rebalances(observer: Observer) -> bool:

@@ -10,9 +10,12 @@ import pytest
 
 from pytest_pveha.acceptance.document import document
 from pytest_pveha.handles.ceph.status import CephStatus
+from pytest_pveha.observe.answer import no
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.readiness.ceph import only_rebalances
-from pytest_pveha.run.present import HaGuest
+from pytest_pveha.readiness.check import CheckResult
+from pytest_pveha.readiness.checks import CHECKS, checks_about
+from pytest_pveha.run.present import HaGuest, answer_during_work
 from pytest_pveha.terms.come_back import QUESTION
 from tests.unit.acceptance.conftest import NODES, Lab
 from tests.unit.acceptance.test_completeness import answers, spared, turns
@@ -81,3 +84,14 @@ def test_the_proven_guests_have_their_longest_recovery(lab: Lab) -> None:
     turns(lab, **answers(web={"expected": [140, 250]}))
     (table,) = (table for table in document(lab.combined(), grouped=True).tables if table.title == QUESTION)
     assert "4 min 10 s" in table.rows[0][-1]
+
+
+@pytest.mark.parametrize(
+    ("name", "verdict"),
+    [("lrms", "accepted"), ("links", "not proven"), ("ceph-mons", "not proven"), ("disks", "rejected")],
+)
+def test_maintenance_excuses_only_the_checks_that_it_explains(lab: Lab, name: str, verdict: str) -> None:
+    turns(lab)
+    check = next(check for check in (*CHECKS, *checks_about("ceph")) if check.name == name)
+    answer = answer_during_work(CheckResult(check, no("it failed")))
+    assert lab.combined(**look(answer)).verdict.startswith(verdict)
