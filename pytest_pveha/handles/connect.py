@@ -130,9 +130,8 @@ def _replica_age(inventory: InventoryFile) -> float | None:
 def _replica_rpo(inventory: InventoryFile) -> dict[str, float]:
     """Return each guest's RPO, as the test of its failover to a replica claims it."""
     model = inventory.model
-    if model.replication is None:
-        return {}
-    scenario = "dr_procedure" if model.replication.manual_failover else "failover_to_a_replica"
+    is_manual = model.replication is not None and model.replication.manual_failover
+    scenario = "dr_procedure" if is_manual else "failover_to_a_replica"
     return {guest.id: model.objectives.tier(guest.tier, scenario).rpo for guest in inventory.tested}
 
 

@@ -313,17 +313,29 @@ def _troubles(jobs: list[Status], now: float, oldest: float, failures: int) -> I
 )
 def replica_rpo(observer: Observer) -> Answer:
     """A node may fail just before a run ends, so the longest interval plus a run's duration must be within the RPO."""
-    if observer.site.replica_age is None:
-        return yes("the inventory has no replication block")
+    if observer.site.replica_age is None and not _replicated_with_rpo(observer.site):
+        return yes("no replicated guest has an RPO in the inventory")
     view = observer.look()
     if view.manager is None:
         return view.unseen()
     return wherever_allowed(observer, partial(_replica_rpo, observer, view.manager))
 
 
+def _replicated_with_rpo(site: Site) -> list[str]:
+    """Return the guests with a job and an RPO. Without the block ``replication``, the default of 0 is no promise."""
+    sids = [sid for sid in site.guests.sids if site.replica_rpo.get(sid)]
+    if not sids or not site.cluster.proxmox:
+        return []
+    numbers = {job.vmid for job in site.replication.jobs().values()}
+    return [sid for sid in sids if GuestId.of(sid).vmid in numbers]
+
+
 def _replica_rpo(observer: Observer, manager: Manager, may: Places) -> Answer:
     site = observer.site
-    homes = {sid: manager.services[sid].node for sid in site.guests.sids if sid in manager.services}
+    sids = _replicated_with_rpo(site) if site.replica_age is None else site.guests.sids
+    homes = {sid: manager.services[sid].node for sid in sids if sid in manager.services}
+    if not homes and site.replica_age is None:
+        return yes("no HA guest is replicated")
     reports = {node: site.replication.on(node).values() for node in sorted({*homes.values()})}
     late, untold, lags = [], [], []
     for sid, home in homes.items():

@@ -79,6 +79,16 @@ def _name(check: Check) -> str:
     return check.short or check.title
 
 
+def _has_replication(subject: AssessedSite) -> bool:
+    site = subject.site
+    if site.replica_age is not None:
+        return True
+    try:
+        return subject.declared and site.cluster.proxmox and bool(site.replication.jobs())
+    except SiteError:
+        return True  # the checks say that they can't tell
+
+
 def _askable(subject: AssessedSite, checked: Checked) -> Iterator[Check]:
     """Yield the checks that can be asked, and note what the others need."""
     site, inventory = subject.site, subject.inventory
@@ -90,7 +100,7 @@ def _askable(subject: AssessedSite, checked: Checked) -> Iterator[Check]:
     for check in (check for part in parts for check in checks_about(part)):
         if check is bmcs_respond or (check.name in OF_THE_MANAGER and not managed):
             continue
-        if check in (storage.replicas, storage.replica_rpo) and site.replica_age is None:
+        if check in (storage.replicas, storage.replica_rpo) and not _has_replication(subject):
             continue
         if check.name in OF_DECLARATIONS and not subject.declared:
             checked.lacks("inventory", check)

@@ -33,7 +33,8 @@ from tests.support.servers_kit import PlayingGate, small_site, told
         (("*/15", "daily"), "pve1", 600, "no"),
     ],
 )
-def test_readiness_compares_schedule_and_rpo(schedules: tuple[str, ...], allowed: str, rpo: int, verdict: str) -> None:
+@pytest.mark.parametrize("age", [3600.0, None], ids=["with the block", "without"])
+def test_readiness_compares_schedule_and_rpo(schedules, allowed, rpo, verdict, age) -> None:
     jobs = [{"guest": "vm:101", "target": f"pve{number}", "schedule": text} for number, text in enumerate(schedules, 2)]
     api: Any = PlayedApi(
         small_site(
@@ -48,7 +49,7 @@ def test_readiness_compares_schedule_and_rpo(schedules: tuple[str, ...], allowed
         guests=[FIRST],
         nodes=("pve1", "pve2", "pve3"),
         replication=Replication(api),
-        replica_age=3600.0,
+        replica_age=age,
         replica_rpo={"vm:101": rpo},
     )
     (check,) = (check for check in CHECKS if check.name == "replica-rpo")
