@@ -344,8 +344,8 @@ class RunFacts:
     """What a run of version 0.2 had set up last."""
     changes: Sequence[kinds.ChangeLine] = ()
     """The moves, stops, held settings and test guests that aren't undone."""
-    changed_guests: frozenset[str] = frozenset()
-    """The guests that the run has moved, stopped or created, whether or not that is undone."""
+    changed_guests: dict[str, list[int]] = field(default_factory=dict)
+    """Guest → when the run began to move, stop or create it, and when it had undone that (mono ns)."""
     left: SnapshotLine | None = None
     """The comparison of the site at the end with the site at the beginning; None if there was none."""
 
@@ -386,7 +386,9 @@ def gather(lines: Sequence[Line]) -> RunFacts:
     """Return the journal's lines as records. Never raises, whatever the lines contain."""
     facts = RunFacts(first=lines[0] if lines else None, last=lines[-1] if lines else None)
     facts.changes = open_changes(lines)
-    facts.changed_guests = frozenset(change.guest for _, change in of_kind(lines, kinds.ChangeLine) if change.guest)
+    for line, change in of_kind(lines, kinds.ChangeLine):
+        if change.guest:
+            facts.changed_guests.setdefault(change.guest, []).append(line.mono)
     by_name: dict[str, FaultRecord] = {}
     for line in lines:
         model = KINDS.get(line.kind)

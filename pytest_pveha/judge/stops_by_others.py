@@ -7,16 +7,19 @@ from pytest_pveha.judge.intervals import Span, touches
 from pytest_pveha.judge.records import RunFacts, TestFacts
 from pytest_pveha.record.kinds import NEVER
 from pytest_pveha.terms.changes import STAYS
-from pytest_pveha.terms.tasks import ChangeKind, task_type
+from pytest_pveha.terms.tasks import POWER_OFF, ChangeKind, task_type
 
 
 def stopped_by_others(facts: RunFacts, test: TestFacts, sid: str, moment: Span) -> bool:
     """Return whether a task of somebody else stopped the guest at that moment. In doubt, the stop counts as ours."""
-    if _may_have_touched(facts, test, sid):
+    changes = facts.changed_guests.get(sid)
+    if _may_have_touched(facts, test, sid) or (changes and not _was_left_alone(test, changes, moment)):
         return False
     for author, task in history.causes(test, sid, ChangeKind.STOPPED | ChangeKind.ASKED_OFF):
         is_backup_or_move = task_type(task.type).busy  # a crash may happen meanwhile
         if author.by not in STAYS or not task.id or is_backup_or_move:
+            continue
+        if changes and task.type == POWER_OFF:  # our move may have made it power off
             continue
         end = task.end + history.SOON if author.asked_ha else task.end
         if touches(moment, [(task.begin, end)]):
@@ -24,10 +27,17 @@ def stopped_by_others(facts: RunFacts, test: TestFacts, sid: str, moment: Span) 
     return False
 
 
+def _was_left_alone(test: TestFacts, changes: list[int], moment: Span) -> bool:
+    """Return whether the moment lies within a fault during which the run neither moved nor stopped the guest."""
+    for fault in test.faults:
+        begin, end = fault.before, fault.healed_at
+        if begin is not None and end is not None and begin <= moment[0] and moment[1] <= end:
+            return not any(begin <= change <= end for change in changes)
+    return False
+
+
 def _may_have_touched(facts: RunFacts, test: TestFacts, sid: str) -> bool:
-    """Return whether the run moved the guest, or aimed a fault at it or its node. Stored tasks name no user."""
-    if sid in facts.changed_guests:
-        return True
+    """Return whether the run aimed a fault at the guest or its node, or may have. Stored tasks name no user."""
     if test.moves and not facts.changed_guests:  # earlier versions didn't list each move
         return True
     concerned = {sid, *history.places(test, sid, NEVER)}

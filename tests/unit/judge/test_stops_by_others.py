@@ -11,10 +11,13 @@ WORKER = "vm:902"
 MOVED = Entry("change", {"change": "move-1", "state": "undone", "guest": WORKER}, None)
 
 
-def is_theirs(kind, node="pve2", at=100, more=()):
+def is_theirs(kind, node="pve2", at=100, more=(), moved_at=None):
     kept = [entry for entry in accepted_run() if entry.kind != "tasks"]
     tasks = Entry("tasks", {"tasks": [task(kind, "902", 95, 105, node)]}, TEST)
     facts = gather(chained([*kept, *runs(WORKER, node, -30, at), tasks, *more]))
+    if moved_at is not None:
+        facts.changed_guests[WORKER] = [ns(moved_at)]
+        facts.tests[TEST].faults[0].healed_at = ns(300)
     return stopped_by_others(facts, facts.tests[TEST], WORKER, (ns(at), ns(at)))
 
 
@@ -29,6 +32,11 @@ def test_only_a_task_that_stops_the_guest_explains_its_stop(kind, theirs):
 @pytest.mark.parametrize("doubt", [{"node": "pve1"}, {"at": 400}, {"more": [MOVED]}], ids=["victim", "later", "moved"])
 def test_a_stop_that_the_run_may_have_caused_is_ours(doubt):
     assert not is_theirs("poweroff", **doubt)
+
+
+@pytest.mark.parametrize(("moved_at", "theirs"), [(-60, True), (90, False)])
+def test_a_colleague_may_stop_a_guest_that_was_moved_before_the_fault(moved_at, theirs):
+    assert is_theirs("hastop", moved_at=moved_at) is theirs
 
 
 def test_people_read_only_what_the_run_cost():
