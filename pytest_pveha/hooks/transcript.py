@@ -37,7 +37,14 @@ class Transcript:
         transcript.note_error(excinfo.value)
         self._saw_unexpected_error = True
 
+    def pytest_terminal_summary(self, config: pytest.Config) -> None:
+        self._advise(config)
+
     def pytest_unconfigure(self, config: pytest.Config) -> None:
+        self._advise(config)  # pytest prints no summary after an internal error
+
+    def _advise(self, config: pytest.Config) -> None:
         reporter = config.pluginmanager.get_plugin("terminalreporter")
         if self._saw_unexpected_error and reporter is not None:
+            self._saw_unexpected_error = False
             reporter.write_line(transcript.advice("--pveha-transcript="))
