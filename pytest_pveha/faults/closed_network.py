@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from hashlib import sha256
 
 from pytest_pveha.faults.fault import Danger, DeadMan, Effect, Fault, Reach, Undo
+from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.safety.dead_man import ACT
 from pytest_pveha.faults.verbs import Faults, FaultScenario, verb
 from pytest_pveha.handles.backup import closed_network as bridges
@@ -18,6 +19,7 @@ from pytest_pveha.handles.shell import quote, whatever_comes
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.terms.packages import IP, SYSTEMD_RUN
 from pytest_pveha.terms.refusals import LEFT_OVER, TEST_INCOMPLETE, refusal
 
 MTU = 1500
@@ -35,6 +37,7 @@ class ClosedNetwork(Fault):
     family = "closed-network"
     danger = Danger.FILES  # after the copies
     undo = "on its node: ip link del dev NAME, for each bridge whose name begins with pveha"
+    prerequisites = Prerequisites(programs=(IP, SYSTEMD_RUN))
     hits = ""
     effect = Effect.NONE
     spares_guests = True

@@ -19,6 +19,7 @@ from pytest_pveha.faults.safety.objections.manager import SETTLED
 from pytest_pveha.faults.safety.objections.storages import HEALTH_UNKNOWN, NOT_HEALTHY
 from pytest_pveha.handles.cluster.cluster import RunningTask, Totem
 from pytest_pveha.handles.node import ClockOffset, Votes
+from pytest_pveha.observe.ceph_facts.ceph_routes import CephRoutes, RoutedNetwork
 from pytest_pveha.terms.finding import Code
 from tests.support.fuzzing import tries
 from tests.support.known_site import KnownSite, replace
@@ -309,13 +310,28 @@ def _in_sync(draw: Draw) -> Case:
     return replace(MINE, storage_health={"vsan": None, "drbd": said}), wish, said is not None and wish is not killed
 
 
+def _routes(draw: Draw) -> Case:
+    """In a mesh of three with a dead cable, the node that is not on that cable carries the others' traffic."""
+    dead = draw(st.sampled_from([set(), {"n1", "n2"}, {"n1", "n3"}, {"n2", "n3"}]))
+    neighbours = {node: [peer for peer in NAMES if {node, peer} != dead] for node in NAMES}
+    mesh = RoutedNetwork(frozenset(NAMES), frozenset(NAMES), neighbours)
+    unread = frozenset({"n3"} if draw(maybe) else ())
+    return replace(MINE, ceph_routes=CephRoutes((mesh,), unread)), ONE, bool(unread) or dead == {"n2", "n3"}
+
+
+def _can_be_asked(draw: Draw) -> Case:
+    unasked = draw(st.sampled_from([{}, {"mirror": "its type is drbd"}]))
+    wish = draw(st.sampled_from([ONE, NOTHING]))
+    return replace(MINE, unasked_storages=unasked), wish, bool(unasked) and wish is ONE
+
+
 RULES: dict[str, Callable[[Draw], Case]] = {
     each.__name__.removeprefix("_"): each
     for each in (
         _restorable, _copy_memory, _space, _hung, _never_touch, _bystanders, _unseen, _paused, _takeover, _replicas,
         _enough, _membership_time, _maintenance, _clean, _flags, _stoppable, _room, _mons, _sight, _way, _two_halves,
         _override, _config, _brief, _armed, _busy, _given_up, _clocks, _controller, _privileges, _watchdog, _unfit,
-        _in_sync,
+        _in_sync, _routes, _can_be_asked,
     )
 }  # fmt: skip
 
