@@ -26,14 +26,14 @@ _NOT_WAITED_FOR = frozenset({"noauto", "nofail", "_netdev", "x-systemd.automount
 _CHANGE, _SAME = succeeds("test", "-e", f"{NETWORK}.new"), succeeds("cmp", "-s", f"{NETWORK}.new", NETWORK)
 _FSTAB, _MOUNTS = printed("cat", "/etc/fstab"), printed("cat", "/proc/mounts")
 _CRYPTTAB = whatever_printed("cat", "/etc/crypttab")
-_NEXT_BOOT = _CHANGE, _SAME, _FSTAB, _MOUNTS, _CRYPTTAB
+_ZFS_IS_LOADED = succeeds("test", "-d", "/proc/spl/kstat/zfs")
+"""Asking ``zpool`` would load it."""
+_NEXT_BOOT = _CHANGE, _SAME, _FSTAB, _MOUNTS, _CRYPTTAB, _ZFS_IS_LOADED
 """They are always read together, so that a pass sends one command."""
 _UNATTENDED = frozenset({"keyscript", "tpm2-device", "headless", "try-empty-password"})
 """Options of crypttab(5), in Debian's and in systemd's version, with which nobody types a passphrase."""
 _CIRCLE = re.compile(r"Found ordering cycle.*(?:\n.*: Found dependency on .*)*")
 _UNIT = re.compile(r"([^\s/]+\.[a-z]+)/[a-z-]+")
-_POOLS = "/proc/spl/kstat/zfs"
-"""There once ZFS is loaded: ``zpool`` would load it."""
 _POOL = re.compile(r"^(\S[^\n]*):$", re.MULTILINE)
 """How ``zdb -C`` begins a pool."""
 _KERNEL = re.compile(r"^vmlinuz-(\S+)$", re.MULTILINE)
@@ -124,15 +124,13 @@ def lost_pools(node: Node, of_storages: Collection[str], deadline: Deadline) -> 
     Args:
         of_storages: the pools that Proxmox VE itself imports, when it first uses their storage.
     """
-    loaded = node.ssh.run(quote("test", "-d", _POOLS), deadline=deadline, reads=True).exit_status
-    if loaded not in (0, 1):
-        raise ProtocolError(f"node {node.name}: `test` ended with status {loaded}")
-    if loaded == 1:
+    answers = node.ask_all(deadline, *_NEXT_BOOT)
+    if not answers.of(_ZFS_IS_LOADED):
         return []
     there = node.command(deadline, "zpool", "list", "-H", "-o", "name").split("\n")
     roots = {
         mount.source.partition("/")[0]  # the initial RAM disk imports it
-        for mount in mounts(node.command(deadline, "cat", "/proc/mounts"))
+        for mount in mounts(answers.of(_MOUNTS))
         if mount.target == "/" and mount.type == "zfs"
     }
     rest = [name for name in there if name and name not in roots and name not in of_storages]

@@ -23,7 +23,7 @@ MOUNTS = "/dev/mapper/pve-root / ext4 rw,relatime 0 0\n/dev/sda2 /boot/efi vfat 
 def asked(fstab: str, *, waits: int = 2, crypttab: str = "") -> tuple[Finding, ...]:
     """The findings of a node with that /etc/fstab, on which cmp ends with that status."""
     good, bad = "pveha  answered\n", "pveha  failed\n"
-    said = f"{bad if waits == 2 else good}{bad if waits else good}{fstab}{good}{MOUNTS}{good}{crypttab}{good}"
+    said = f"{bad if waits == 2 else good}{bad if waits else good}{fstab}{good}{MOUNTS}{good}{crypttab}{good}{bad}"
     answer = comes_back.ask(fake_observer(nodes=[fake_node(ssh=printed(said))]))
     assert answer.verdict == ("no" if answer.findings else "yes")
     return answer.findings
@@ -88,6 +88,6 @@ def test_a_passphrase_at_boot_is_a_warning(line: str, waits: bool) -> None:
     [(["rpool/ROOT", "prompt"], ["rpool/ROOT"]), (["rpool/ROOT", "file:///key"], []), (["-"], [])],
 )
 def test_an_encrypted_root_on_zfs_may_need_a_passphrase(properties: list[str], volumes: list[str]) -> None:
-    files = "pveha  answered\n".join(["", "", "", "rpool/ROOT/pve-1 / zfs rw 0 0\n", "", ""])
+    files = "pveha  answered\n".join(["", "", "", "rpool/ROOT/pve-1 / zfs rw 0 0\n", "", "", ""])
     replies = iter([files, *properties])
     assert boot.locked_volumes(fake_node(ssh=lambda: printed(next(replies)))) == volumes
