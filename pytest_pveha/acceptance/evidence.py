@@ -527,6 +527,13 @@ class Evidence:
         """Return whether that run found this HA guest without HA, or another guest under its number."""
         return self.is_another_guest(sid, run) or (sid in run.forecasts and not run.forecasts[sid].ha)
 
+    def is_repaired_since(self, sid: str, run: SourceRun) -> bool:
+        """Return whether that run found that HA might not bring the guest back, and the cause is seen to be gone."""
+        then, guest = run.forecasts.get(sid), (self.present.guests or {}).get(sid)
+        if then is None or guest is None or guest.outlook is None or guest.outlook.why:
+            return False
+        return bool(then.why) or not then.ha
+
     def untried(self, forecast: Forecast) -> list[str]:
         """Return the networks and storages that a guest has got since that forecast."""
         guest = (self.present.guests or {}).get(forecast.sid)
@@ -601,6 +608,9 @@ class Evidence:
     def _answer(self, sid: str, runs: Sequence[SourceRun]) -> GuestAnswer:
         """Return the newest forecast, completed by earlier ones. The runs are given newest first."""
         run, *earlier = runs
+        is_outdated = not run.entry.targets and self.is_repaired_since(sid, run)
+        if is_outdated and earlier and sid in earlier[0].forecasts:  # it only saw a defect, and tested nothing
+            return self._answer(sid, earlier)
         answer = GuestAnswer(run.forecasts[sid], run, run)
         for other in earlier:
             now, then = answer.forecast, other.forecasts.get(sid)

@@ -342,6 +342,11 @@ class _Job:
         if not self._last_losses or (node and node not in self.emptied):
             return False
         alike = [run for run in self._tries if (run.has_tried(node) if node else run.tested_nodes)]
+        answer = self.site.answers.get(sid)
+        if answer is not None and self.site.is_repaired_since(sid, answer.run):
+            # earlier answers are void; but if runs go on finding what a look doesn't, stop trying
+            in_vain = [run for run in alike[-TRIES:] if self.site.is_repaired_since(sid, run) and run.forecasts[sid].ha]
+            return len(in_vain) < TRIES
         return not any(self._has_seen(run, sid) for run in alike)
 
     def _has_seen(self, run: SourceRun, sid: str) -> bool:

@@ -24,6 +24,7 @@ from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.found_guests import UNDER_HA, WITHOUT_HA, FoundGuest
 from tests.unit.acceptance.conftest import NODES, NOW, OTHERS, POWER, Lab
+from tests.unit.acceptance.test_changing_site import ISO, web_now
 from tests.unit.acceptance.test_completeness import (
     BACKUP,
     UNTIMED,
@@ -174,6 +175,25 @@ def test_a_restore_doesnt_count_while_its_backups_can_no_longer_be_listed(
     unlisted = CheckAnswer("backups-recent", is_answered=False, saw="500 Can't connect")
     assert open_(complete, **look(unlisted)) == reopened
     assert open_(complete, **look(CheckAnswer("backups-recent"))) == {}
+
+
+STAYS_DOWN = {"why": ISO, "expected": None, "in_time": "unknown", "result": "not proven"}
+
+
+@pytest.mark.parametrize("defect", [STAYS_DOWN, STAYS_DOWN | {"ha": False}])
+def test_a_repaired_guest_keeps_its_proof_if_only_a_refused_run_saw_the_defect(
+    complete: Lab, defect: dict[str, Any]
+) -> None:
+    refuse(complete, refusals.TOO_LATE.name, **answers(web=defect))
+    assert "vm:102" in open_(complete)
+    assert open_(complete, guests=web_now()) == {}
+
+
+def test_a_job_proves_a_repaired_guest_again_but_not_for_ever(complete: Lab) -> None:
+    for is_due in (True, False):
+        turn(complete, "pve1", judged=answers(web=STAYS_DOWN))
+        assert open_(complete, guests=web_now()) == {"vm:102": State.MISSING}
+        assert bool(due(complete, "pve2", guests=web_now()).reasons) is is_due
 
 
 def test_a_guest_without_room_for_its_copy_can_be_accepted(complete: Lab) -> None:
