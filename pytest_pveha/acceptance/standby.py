@@ -11,7 +11,7 @@ from pytest_pveha.acceptance.evidence import Evidence
 from pytest_pveha.acceptance.model import QUICK, Proof, Requirement, Status, as_sentence
 from pytest_pveha.acceptance.rows import Record, stamp
 from pytest_pveha.acceptance.sources import Result
-from pytest_pveha.acceptance.takeovers import GuestInDrill, guest_in_drill
+from pytest_pveha.acceptance.takeovers import GuestInDrill, guest_in_drill, present_limit, why_time_is_stale
 from pytest_pveha.inventory.standby import ALL_TIERS, SCENARIO
 from pytest_pveha.results.report import results, words
 from pytest_pveha.terms import figures
@@ -50,13 +50,26 @@ def _guest(site: Evidence, sid: str, name: str, tier: str) -> Requirement:
         return guest.ruled_out(obstacle, retry=QUICK)
     if result is None or shown.turn is None:
         return guest.missing("No complete drill of all tiers has taken it over.", QUICK)
-    if stale := site.why_stale(result):
+    if stale := site.why_stale(result) or _why_steps_differ(site, result, shown, tier):
         return guest.missing(f"Its last drill no longer counts. {stale}", QUICK)
     if shown.is_proven:
+        for check in site.checks:
+            if limit := present_limit(site.inventory.levels.of(check.findings), sid):
+                return guest.ruled_out(limit, retry=QUICK)
         return replace(guest.proven(result.run), proofs=(Proof.of(site, result, shown.rto),), retry=QUICK)
     if shown.limit and not shown.mishap:
         return guest.ruled_out(shown.limit, retry=QUICK)
     return guest.missing(as_sentence(shown.mishap.text) if shown.mishap else "The drill didn't measure it.", QUICK)
+
+
+def _why_steps_differ(site: Evidence, drill: Result, shown: GuestInDrill, tier: str) -> str:
+    """Return why a proven guest may be late by a runbook that is drafted now; empty if nothing says so."""
+    if not shown.is_proven or not site.present.is_newer_than(drill.run.folder):
+        return ""
+    assert shown.turn is not None
+    assert shown.rto is not None
+    margin = site.inventory.model.objectives.tier(tier, SCENARIO).rto - shown.rto.stored["high"]
+    return why_time_is_stale(shown.turn.guest, drill.takeovers, site.present.takeovers, margin)
 
 
 def attestation(status: Status) -> str:

@@ -85,7 +85,12 @@ def _evidence(
         # those runs know the site better, but they may have asked no checks, and made no forecast
         guests = None if any(run.forecasts for run in later) else present.guests
         present = PresentSite(
-            runs=present.runs, unchecked=present.unchecked, guests=guests, checks=present.checks, after=present.after
+            runs=present.runs,
+            unchecked=present.unchecked,
+            guests=guests,
+            checks=present.checks,
+            after=present.after,
+            takeovers=present.takeovers,
         )
     if inventory.lacks_guests:
         found = present.found

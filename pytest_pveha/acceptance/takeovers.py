@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
 from pytest_pveha.acceptance.sources import Result
 from pytest_pveha.acceptance.stored import Claim, Outcome
+from pytest_pveha.clock import SECOND
 from pytest_pveha.record.kinds import TakeoverTurn
 from pytest_pveha.terms.finding import Finding
 
@@ -93,6 +95,51 @@ def guest_in_drill(drill: Result, sid: str, tier: str) -> GuestInDrill:
         mishap or next((finding for finding in doubts if not _lasts(finding)), None),
         tuple(finding for finding in own if finding not in doubts),
     )
+
+
+def present_limit(findings: Iterable[Finding], sid: str) -> Finding | None:
+    """Return the warning of a standby's checks with which a drill wouldn't prove the guest now."""
+    for finding in findings:
+        # the other checks mean the standby's own guest with that number
+        is_about_guest = finding.subject == sid and finding.code.startswith("standby-")
+        if is_about_guest and not finding.counts and finding.code not in _HARMLESS:
+            return finding
+    return None
+
+
+def why_time_is_stale(sid: str, drilled: Sequence[TakeoverTurn], planned: Sequence[TakeoverTurn], margin: float) -> str:
+    """Return why the drill's time for the guest doesn't hold for the planned steps; empty if it does.
+
+    Args:
+        margin: the seconds by which it met its RTO in the drill.
+    """
+    if planned and all(turn.guest != sid for turn in planned):
+        return "No drill could restore it now."
+    timed, longer = _turns_until(drilled, sid), 0.0
+    for now in _turns_until(planned, sid).values():
+        then = timed.get(now.guest)
+        if then is None:
+            return f"The runbook now restores {now.guest} before it."
+        overtaken = _turns_until(drilled, now.guest).keys() - _turns_until(planned, now.guest).keys()
+        if overtaken and then.command_passed:
+            return f"The runbook no longer restores {min(overtaken)} before {now.guest}, whose command may need it."
+        if now.guest != sid:
+            longer += max(0.0, now.delay - then.delay)
+        if 0 < then.size < now.size and then.began is not None and then.started is not None:
+            longer += (then.started - then.began) / SECOND * (now.size / then.size - 1)
+    if longer > margin:
+        return "Backups or start delays have grown so much that it may miss its RTO."
+    return ""
+
+
+def _turns_until(turns: Sequence[TakeoverTurn], sid: str) -> dict[str, TakeoverTurn]:
+    """Return the guest's turn and those before it; none if it has no turn."""
+    until = {}
+    for turn in turns:
+        until[turn.guest] = turn
+        if turn.guest == sid:
+            return until
+    return {}
 
 
 def _lasts(doubt: Finding) -> bool:

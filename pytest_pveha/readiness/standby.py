@@ -108,10 +108,10 @@ NO_SPACE = define(
 _THIN = "Add space. If the guests' disks are mostly empty, give the large ones a `data_size` in `backup.restore.guests`"
 
 
-def checks_of(site: Site, objectives: Objectives, tier: str) -> list[Check]:
+def checks_of(site: Site, objectives: Objectives, tier: str, without: Collection[str] = ()) -> list[Check]:
     """Return the checks of that tier. They share one look at the site, which the first of them takes."""
     takeover = Takeover(site)
-    return [*checks_of_backups(takeover, objectives, tier), *checks_of_room(takeover, objectives, tier)]
+    return [*checks_of_backups(takeover, objectives, tier), *checks_of_room(takeover, objectives, tier, without)]
 
 
 def checks_of_backups(takeover: Takeover, objectives: Objectives, tier: str) -> list[Check]:

@@ -1388,3 +1388,5 @@ class TakeoverTurn(LineData):
     """When its checks had passed. That is after ``ended`` if it needed a later guest."""
     checked: Sequence[str] = ()
     command_passed: bool = False
+    size: Omitted[int] = 0
+    """Bytes of its backup; 0 if that is unknown."""

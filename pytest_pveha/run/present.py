@@ -17,6 +17,7 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.guest_systems import guest_systems, identities
 from pytest_pveha.observe.site_facts.renewals import renewals
+from pytest_pveha.observe.site_facts.standby import Takeover
 from pytest_pveha.observe.state import configuration, settings, software
 from pytest_pveha.observe.watchers.agents import lacks_agent
 from pytest_pveha.passes import in_parallel, one_pass
@@ -24,13 +25,14 @@ from pytest_pveha.readiness import ceph, organisation
 from pytest_pveha.readiness.check import REGISTERED, CheckResult
 from pytest_pveha.readiness.checks import blocking_checks
 from pytest_pveha.readiness.silent import each_node_asked
-from pytest_pveha.record.kinds import GateCheck, GuestOutlook, RecoveryTimes
+from pytest_pveha.record.kinds import GateCheck, GuestOutlook, RecoveryTimes, TakeoverTurn
 from pytest_pveha.run import run_list
 from pytest_pveha.run.forecast.outlook import outlook
 from pytest_pveha.run.found_guests import is_test_guest, keeps_running, with_found_guests
 from pytest_pveha.run.interlock_check import INTERLOCK
 from pytest_pveha.run.read_only import visited
 from pytest_pveha.run.ready_checks import interlock_objections, other_checks, standby_checks
+from pytest_pveha.scenario.takeover_steps import planned_turn, takeover_steps
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.found_guests import Found, found_from_json, found_to_json
 from pytest_pveha.terms.left_out import WAIVED
@@ -101,6 +103,8 @@ class PresentSite:
     """These two are as in a snapshot."""
     after: str | None = None
     """For a look that was kept: the folder of the site's newest run at that time."""
+    takeovers: Sequence[TakeoverTurn] = ()
+    """The steps of a standby's runbook that a drill could take now."""
 
     @property
     def is_live(self) -> bool:
@@ -117,6 +121,7 @@ class PresentSite:
             "guests": self.guests and {sid: asdict(guest) for sid, guest in self.guests.items()},
             "found": found_to_json(self.found),
             "checks": [asdict(check) for check in self.checks],
+            "takeovers": [turn.to_json() for turn in self.takeovers],
             **{key: getattr(self, key) for key in ("pve", "software", "settings", "configuration", "after")},
         }
 
@@ -139,6 +144,7 @@ class PresentSite:
             settings={**data["settings"]},
             configuration={**data["configuration"]},
             after=str(data["after"]),
+            takeovers=tuple(map(TakeoverTurn.from_json, data.get("takeovers", ()))),
         )
 
 
@@ -182,6 +188,11 @@ def read_site(inventory: InventoryFile, site: Site) -> PresentSite:
         unchecked.append(f"New HA guests weren't checked, because the guests couldn't be read ({error}).")
     if work:
         unchecked.append(f"A part of the readiness wasn't checked, because {work}.")
+    takeovers: Sequence[TakeoverTurn] = ()
+    try:
+        takeovers = planned_takeovers(inventory, site)
+    except SiteError as error:
+        unchecked.append(f"The runbook's steps weren't compared with the drill's, because they are unknown ({error}).")
     with each_node_asked(observer):
         return PresentSite(
             nodes=frozenset(members.online),
@@ -192,10 +203,21 @@ def read_site(inventory: InventoryFile, site: Site) -> PresentSite:
             renewals=renewals(inventory, site),
             guests=guests,
             found=inventory.found,
-            checks=list(_checks(inventory, observer, is_at_rest=not work)),
+            checks=list(_checks(inventory, observer, takeovers, is_at_rest=not work)),
             settings=settings.of_the_cluster(observer),
             configuration=configuration.read(observer, [node for node in online if node in site.nodes.names]),
+            takeovers=takeovers,
         )
+
+
+def planned_takeovers(inventory: InventoryFile, site: Site) -> Sequence[TakeoverTurn]:
+    """Return the steps of the runbook that a drill could take now; none unless the site is a standby."""
+    if inventory.model.standby is None:
+        return ()
+    takeover = Takeover(site)
+    with one_pass(site.clock):
+        steps = takeover_steps(takeover, inventory.model.objectives)
+    return tuple(planned_turn(takeover, step) for step in steps if step.hindrance is None)
 
 
 def _work_in_progress(observer: Observer) -> str:
@@ -210,14 +232,16 @@ def _work_in_progress(observer: Observer) -> str:
     return ""
 
 
-def _checks(inventory: InventoryFile, observer: Observer, *, is_at_rest: bool) -> Iterator[CheckAnswer]:
+def _checks(
+    inventory: InventoryFile, observer: Observer, takeovers: Sequence[TakeoverTurn], *, is_at_rest: bool
+) -> Iterator[CheckAnswer]:
     for result in (*blocking_checks(observer), *other_checks(inventory, observer, interlock=False)):
         answer = CheckAnswer.of(result.row)
         if answer.id == ceph.WHOLE and answer.findings and _ceph_only_rebalances(observer):
             yield CheckAnswer(answer.id, saw=answer.saw)
         else:
             yield answer if is_at_rest else answer_during_work(result)
-    for result in standby_checks(inventory, observer):
+    for result in standby_checks(inventory, observer, [turn.guest for turn in takeovers]):
         yield replace(CheckAnswer.of(result.row), blocks=True)
     objections = interlock_objections(inventory, observer) if is_at_rest else None
     yield CheckAnswer(INTERLOCK, objections or (), is_answered=objections is not None)

@@ -6,7 +6,7 @@ So do ``pveha check`` and ``pveha plan``.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PreflightRefused, UsageError
@@ -86,11 +86,20 @@ def interlock_objections(inventory: InventoryFile, observer: Observer) -> tuple[
         return None
 
 
-def standby_checks(inventory: InventoryFile, observer: Observer) -> Iterator[CheckResult]:
-    """Ask the checks of a standby; none on any other site."""
+def standby_checks(
+    inventory: InventoryFile, observer: Observer, restorable: Collection[str] = ()
+) -> Iterator[CheckResult]:
+    """Ask the checks of a standby; none on any other site.
+
+    Args:
+        restorable: if any are given, only these guests need room. The others come last, and are never proven.
+    """
     model = inventory.model
-    for tier in model.standby.tiers if model.standby else ():
-        for check in checks_of(observer.site, model.objectives, tier):
+    if model.standby is None:
+        return
+    without = model.standby.guests.keys() - restorable if restorable else set()
+    for tier in model.standby.tiers:
+        for check in checks_of(observer.site, model.objectives, tier, without):
             yield CheckResult(check, ask(check.ask, observer))
 
 

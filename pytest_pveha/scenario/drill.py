@@ -45,7 +45,7 @@ from pytest_pveha.readiness.standby import checks_of_backups, checks_of_room
 from pytest_pveha.record.kinds import Note, TakeoverTurn
 from pytest_pveha.scenario.scenario import Scenario
 from pytest_pveha.scenario.standby import first_steps
-from pytest_pveha.scenario.takeover_steps import TakeoverStep, takeover_steps
+from pytest_pveha.scenario.takeover_steps import TakeoverStep, planned_turn, takeover_steps
 from pytest_pveha.terms.finding import Finding, carried_by, define
 from pytest_pveha.terms.refusals import NETWORK_OPEN, NO_FREE_ID, SITE_CHANGING, refusal
 
@@ -160,7 +160,7 @@ class Drill:
                 alone = f"the consent doesn't grant {ClosedNetwork.family}"
             elif not step.is_together:
                 alone = "it doesn't fit on one node with the others"
-            line = TakeoverTurn(step.sid, step.node, alone, step.delay)
+            line = replace(planned_turn(self._takeover, step), alone=alone)
             turns.append(_Turn(step, Guest(step.sid, step.tier, None, ()), line))
         return turns
 

@@ -14,6 +14,7 @@ from pytest_pveha.handles.backup.isolation import configured_memory, kept_volume
 from pytest_pveha.inventory.workload import Objectives
 from pytest_pveha.observe.failover.memory import free_memory
 from pytest_pveha.observe.site_facts.standby import Takeover
+from pytest_pveha.record.kinds import TakeoverTurn
 from pytest_pveha.terms.finding import Finding, carried_by
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.refusals import COPY_NOT_ISOLATED, RESTORE_DENIED, refusal
@@ -70,6 +71,12 @@ def takeover_steps(takeover: Takeover, objectives: Objectives) -> list[TakeoverS
     hub = room.best_node(possible)
     steps = [room.place(step, hub) for step in possible]
     return steps + [room.place(step, "") if step.settings else step for step in hindered]
+
+
+def planned_turn(takeover: Takeover, step: TakeoverStep) -> TakeoverTurn:
+    """Return what is known of the step's turn before a drill takes it."""
+    backups = takeover.saved(step.sid).usable
+    return TakeoverTurn(step.sid, step.node, delay=step.delay, size=backups[0].size if backups else 0)
 
 
 def _not_allowed(takeover: Takeover, step: TakeoverStep) -> Finding | None:

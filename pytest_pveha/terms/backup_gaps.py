@@ -17,6 +17,7 @@ WEEK = 7 * DAY
 _PERIODS = (HOUR, DAY, WEEK, 30 * DAY)
 _JITTER = 1.25
 """A job reaches a guest sooner or later, so the backups of two periods in a row may be this many periods apart."""
+_LONG_WEEKEND = 4.5 * DAY
 
 RPO_UNPROVEN = define(
     "standby-rpo-unproven",
@@ -38,6 +39,20 @@ def interval(ages: Sequence[float]) -> float | None:
     if days and abs(gaps[0] - days * DAY) <= HOUR:
         return gaps[0]
     return max(gaps)
+
+
+def likely_pause(ages: Sequence[float], regular: float, protected: Sequence[float] = ()) -> float:
+    """Return the seconds of the last week's longest gap before which backups came at the regular interval.
+
+    That is how a weekend or a night without backups looks. Pruning seldom leaves such a pair, but it can.
+    """
+    longest = 0.0
+    for newer, older, oldest in zip(ages, ages[1:], ages[2:], strict=False):
+        if newer >= WEEK or older in protected or oldest in protected:
+            continue
+        if oldest - older <= _JITTER * regular < older - newer <= _LONG_WEEKEND:
+            longest = max(longest, older - newer)
+    return longest
 
 
 def certain_gap(ages: Sequence[float], protected: Sequence[float] = ()) -> float:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.terms.backup_gaps import HOUR, certain_gap, interval
+from pytest_pveha.terms.backup_gaps import HOUR, certain_gap, interval, likely_pause
 
 
 @pytest.mark.parametrize(
@@ -21,6 +21,19 @@ from pytest_pveha.terms.backup_gaps import HOUR, certain_gap, interval
 def test_interval_and_certain_gap(hours, regular, certain):
     ages = [hour * HOUR for hour in hours]
     assert (interval(ages), certain_gap(ages)) == (regular and regular * HOUR, certain * HOUR)
+
+
+@pytest.mark.parametrize(
+    ("hours", "protected", "pause"),
+    [
+        pytest.param([6, 30, 54, 78, 102, 174, 198], [], 72, id="seven of a job for weekdays, on Friday"),
+        pytest.param([6, 30, 54, 78, 102, 174, 198], [198], 0, id="a protected one beside a weekly one"),
+        pytest.param([6, 30, 126, 294, 318], [], 0, id="a monthly one beside a weekly one"),
+    ],
+)
+def test_a_gap_after_two_regular_backups_is_a_likely_pause(hours, protected, pause):
+    ages = [hour * HOUR for hour in hours]
+    assert likely_pause(ages, 24 * HOUR, [hour * HOUR for hour in protected]) == pause * HOUR
 
 
 def test_protected_backups_say_nothing_about_pruning():

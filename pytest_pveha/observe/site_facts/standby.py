@@ -121,7 +121,10 @@ class Takeover:
         now = round(self.site.clock.now().utc / SECOND)
         ages = [now - backup.taken for backup in backups]
         protected = [now - backup.taken for backup in backups if backup.protected]
-        return backup_gaps.interval(ages), backup_gaps.certain_gap(ages, protected)
+        interval = backup_gaps.interval(ages)
+        if interval is not None:
+            interval = max(interval, backup_gaps.likely_pause(ages, interval, protected))
+        return interval, backup_gaps.certain_gap(ages, protected)
 
     def _is_synced(self, backup: Backup) -> bool:
         try:
