@@ -38,16 +38,19 @@ def _shown(status: Status) -> Iterator[str]:
     yield f"It has passed {_share(status.of(Kind.TEST), 'applicable classic test')}."
     yield from status.evidence.undescribed.values()
     lost = sum(node.state is State.PROVEN for node in nodes)
-    yield f"It has survived the loss of {_share(nodes, 'node')}{' in turn' if lost > 1 else ''}."
     if lost:
+        yield f"It has survived the loss of {_share(nodes, 'node')}{' in turn' if lost > 1 else ''}."
         yield "That includes the CRM master." if status.master_loss else "No node was lost as the CRM master."
+    else:
+        yield "It isn't proven to survive the loss of a node."
     if any(result.on_test_guests for result in status.evidence.fresh):
         yield "The tests measured test guests."
-    if guests:
-        yield f"It would bring back {_share(guests, 'HA guest')} within the RTO."
     proven = [guest for guest in guests if guest.state is State.PROVEN]
     if proven:
+        yield f"It would bring back {_share(guests, 'HA guest')} within the RTO."
         yield "That is a forecast from each guest's measured boot."
+    elif guests:
+        yield "No HA guest is proven to return within the RTO."
     if limited := [guest.label for guest in proven if guest.why]:
         yield f"It holds for {words.listed(limited, 8)} only until the guest agent responds."
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 import pytest
 
 from pytest_pveha.acceptance.folder import WrittenRecord, write_record
+from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PvehaError
@@ -18,15 +19,28 @@ from pytest_pveha.judge.verdict import exit_code
 from pytest_pveha.results.report import terminal
 from pytest_pveha.results.report.plan import Gap, gap_lines
 from pytest_pveha.run.folder import given_key, reports
+from pytest_pveha.run.planning.gaps import RecordOutlook
 from pytest_pveha.run.present import look
+from pytest_pveha.terms.completeness import State
 from pytest_pveha.terms.finding import Finding
 
+REJECTS = "Until that is corrected, the record will reject the site."
 
-def lasting_gaps(config: pytest.Config, inventory: InventoryFile, foreseen: Mapping[str, Finding]) -> list[Gap]:
+
+def foresee_record(config: pytest.Config, inventory: InventoryFile, foreseen: Mapping[str, Finding]) -> RecordOutlook:
     """Return what the record will still lack after the planned run, even if nothing changes or fails."""
     status = read_status(reports(config), inventory, look(inventory), LiveClock().utc(), foreseen=foreseen)
+    return outlook_of(status)
+
+
+def outlook_of(status: Status) -> RecordOutlook:
     lasting = [*status.unprovable, *(needed for needed in status.due if needed.way is None)]
-    return [Gap(needed.id, needed.label, needed.why, needed.remedy) for needed in lasting]
+    gaps = []
+    for needed in lasting:
+        why = f"{needed.why} {REJECTS}" if needed.state is State.FAILED else needed.why
+        gaps.append(Gap(needed.id, needed.label, why, needed.remedy))
+    needs_a_run = any(needed.way is not None for needed in status.due)
+    return RecordOutlook(gaps, is_begun=needs_a_run and bool(status.having(State.PROVEN)))
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,7 +18,7 @@ from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import Interrupted, PvehaError, SiteError, Unrecorded
 from pytest_pveha.hooks import conclusion
-from pytest_pveha.hooks.acceptance_record import FinalRecord, lasting_gaps
+from pytest_pveha.hooks.acceptance_record import FinalRecord, foresee_record
 from pytest_pveha.hooks.closed_output import NO_ROOM, ends_with_ssh
 from pytest_pveha.hooks.conclusion import FAILED
 from pytest_pveha.hooks.interruptions import Interruptions
@@ -255,7 +255,7 @@ class RunSession:
         pytest.exit(f"not proven: {clean(why)}", returncode=6)
 
     def _tell_plan(self, session: pytest.Session, tests: list[SuiteTest], inventory: InventoryFile) -> None:
-        preview, gaps = Preview(self._config, inventory), partial(lasting_gaps, self._config, inventory)
+        preview, gaps = Preview(self._config, inventory), partial(foresee_record, self._config, inventory)
         with self._progress.busy("asking the readiness checks, and the interlock about each test"):
             lines, granted = preview.tell(self._selected.plan(session, tests), tests, self._progress.width, gaps)
         self._progress.section("plan" if self._progress.verbose else "plan (-v has all details)")

@@ -64,8 +64,7 @@ class Permission:
             raise refusal(
                 TOO_LATE,
                 f"the test takes about {takes / 60:.0f} min until all is healed, and the consent ends in "
-                f"{(left + WINDOW_END) / 60:.0f} min, of which the last {WINDOW_END / 60:.0f} are kept for healing; "
-                "run it in the next window",
+                f"{(left + WINDOW_END) / 60:.0f} min, of which the last {WINDOW_END / 60:.0f} are kept for healing",
             )
 
     def allow(self, fault: Fault, target: str) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import json
 import os
 import shlex
 import subprocess
@@ -80,9 +81,10 @@ def run(options: argparse.Namespace) -> int:
         return _plan(options, {})
     with NamedTemporaryFile("r", encoding="utf-8") as proposal:
         code = _plan(options, {CONSENT_FILE: proposal.name})
-        block = proposal.read()
-    if code in (0, 1) and block.startswith("consent:"):
-        _offer(options, block)
+        handed_over = proposal.read()
+    if code in (0, 1) and handed_over:
+        block, next_step = json.loads(handed_over)
+        _offer(options, block, next_step)
     return code
 
 
@@ -98,13 +100,13 @@ def _is_at_a_terminal() -> bool:
     return sys.stdin is not None and sys.stdin.isatty() and sys.stdout.isatty()
 
 
-def _offer(options: argparse.Namespace, block: str) -> None:
+def _offer(options: argparse.Namespace, block: str, next_step: str) -> None:
     from pytest_pveha.cli.grant_consent import offer
 
     say()
     if offer(options.inventory, block):
         say(f"written: {options.inventory}")
-        say(f"next:    {planned_run(options)}")
+        say(f"next:    {next_step}")
 
 
 def planned_run(options: argparse.Namespace) -> str:

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import in_parallel
+from pytest_pveha.results.report.plan import Gap
 from pytest_pveha.run.assignment import Plan, Staging
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.selection.covering import EVENT
@@ -45,6 +47,13 @@ NOT_TRIED = define(
     "Let test guests join that network, or give the guest a probe under `guests` in the inventory",
     "unknown",
 )
+
+
+class RecordOutlook(NamedTuple):
+    gaps: Sequence[Gap]
+    """All that the record will lack."""
+    is_begun: bool
+    """Whether earlier runs have proven a part, and another run can add to it."""
 
 
 def foreseen_gaps(

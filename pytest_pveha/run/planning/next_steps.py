@@ -29,10 +29,13 @@ _WITH_VALUES = ("--pveha-plan-json", "--pveha-plan-standing")
 class NextSteps:
     """Repeats the selection of a pytest session, whose tests are for that purpose, in the commands that follow it."""
 
-    def __init__(self, config: pytest.Config, inventory: InventoryFile, purpose: str) -> None:
+    def __init__(
+        self, config: pytest.Config, inventory: InventoryFile, purpose: str, *, only_due: bool = False
+    ) -> None:
         self._config = config
         self._inventory = inventory
         self._purpose = purpose
+        self._only_due = only_due
 
     def after_proposal(self, *, standing: bool, hindered: bool) -> str:
         """Say what to do with the consent that the plan proposes.
@@ -136,14 +139,19 @@ class NextSteps:
         if self._purpose == UPDATE:
             return shlex.join([*self._update(), "--", "COMMAND"])
         if typed := os.environ.get(TYPED):
-            return typed
+            return self._for_the_rest(shlex.split(typed), "--if-due")
         given = [str(word) for word in self._config.invocation_params.args]
         kept = [
             word
             for before, word in zip(["", *given], given, strict=False)
             if before not in _WITH_VALUES and not word.startswith(_PLAN_OPTIONS)
         ]
-        return shlex.join(["pytest", *kept])
+        return self._for_the_rest(["pytest", *kept], "--pveha-if-due")
+
+    def _for_the_rest(self, words: Sequence[str], if_due: str) -> str:
+        """Return the command, with that option if it would otherwise repeat a part of an unfinished acceptance."""
+        is_limited = if_due in words or self._config.getoption("--pveha-if-due") or self._config.getoption(CONTINUE)
+        return shlex.join([*words, if_due] if self._only_due and not is_limited else words)
 
     def _update(self) -> list[str]:
         words = shlex.split(os.environ.get(TYPED, "")) or ["pveha", "update", self._file]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import tempfile
 from collections import Counter
@@ -38,7 +39,7 @@ from pytest_pveha.readiness.organisation import date_of
 from pytest_pveha.readiness.silent import each_node_asked
 from pytest_pveha.results.history import History, plain
 from pytest_pveha.results.history.turns import node_turns
-from pytest_pveha.results.report.plan import Gap, PlanPage
+from pytest_pveha.results.report.plan import PlanPage
 from pytest_pveha.run.approval import Approved, approved, needed
 from pytest_pveha.run.assignment import Plan, Staging
 from pytest_pveha.run.backup_jobs import due, moment
@@ -68,7 +69,7 @@ from pytest_pveha.run.planning.coming_guests import armed_watchdogs, lacked, rem
 from pytest_pveha.run.planning.consent_block import consent_block, families_asked, goes_on_unasked, lacks_stops
 from pytest_pveha.run.planning.decision import GUESTS_NOT_GRANTED, Decision, DecisionFacts
 from pytest_pveha.run.planning.documents import ask_papers
-from pytest_pveha.run.planning.gaps import foreseen_gaps
+from pytest_pveha.run.planning.gaps import RecordOutlook, foreseen_gaps
 from pytest_pveha.run.planning.losses import with_failovers
 from pytest_pveha.run.planning.next_steps import NextSteps
 from pytest_pveha.run.planning.onboot import BootChanges, changed_by_a_boot
@@ -406,14 +407,14 @@ class Preview:
         asked: Plan,
         tests: Sequence[SuiteTest],
         width: int | None,
-        lasting_gaps: Callable[[Mapping[str, Finding]], Sequence[Gap]],
+        foresee_record: Callable[[Mapping[str, Finding]], RecordOutlook],
     ) -> tuple[list[str], bool]:
         """Return the plan as lines of text, and whether all of it is granted now.
 
         Writes the plan to the file that ``--pveha-plan-json`` names.
 
         Args:
-            lasting_gaps: gets what the tests of an acceptance won't reach, and returns all that its record will lack.
+            foresee_record: gets what the tests of an acceptance won't reach.
 
         Raises:
             pytest.UsageError, pytest.exit.Exception: the plan cannot be made or written.
@@ -432,8 +433,9 @@ class Preview:
         sure = played if asking else watchdogs.counted_on(played, self._inventory)
         risks = [*watchdogs.untried(seen.document, sure, asked.history), *seen.risks]
         document = {**seen.document, "risks": [*risks, *also_approved(seen.document, tests, decisions, asked.history)]}
-        if seen.gaps is not None:
-            document["stays_unproven"] = [gap._asdict() for gap in lasting_gaps(seen.gaps)]
+        record = None if seen.gaps is None else foresee_record(seen.gaps)
+        if record is not None:
+            document["stays_unproven"] = [gap._asdict() for gap in record.gaps]
         raw = canonical(document)
         if given := self._config.getoption("--pveha-plan-json"):
             path = self._config.invocation_params.dir / Path(given).expanduser()
@@ -461,8 +463,9 @@ class Preview:
         hindered = any(one.refused or one.doubts or one.predicted for one in decisions.values()) or any(
             one.blocks or one.rejects for one in seen.troubles
         )
-        steps = NextSteps(self._config, self._inventory, asked.purpose)
-        if asking and _protects_guests(self._inventory, decisions):
+        steps = NextSteps(self._config, self._inventory, asked.purpose, only_due=record is not None and record.is_begun)
+        shows_too_little = _protects_guests(self._inventory, decisions)
+        if asking and shows_too_little:
             next_step = steps.after_limited_proposal()
         elif asking and (ungranted or self._config.getoption("--pveha-plan-standing")):
             next_step = steps.after_proposal(standing=standing is not None, hindered=hindered)
@@ -495,8 +498,9 @@ class Preview:
             next_step=next_step if refused else "",
         )
         block = ["", *self._proposal(asked, tests, seen, standing)] if asking else []
-        if block and (handed_over := os.environ.get(CONSENT_FILE)):
-            Path(handed_over).write_text("\n".join(block).strip(), encoding="utf-8")
+        if "consent:" in block and not shows_too_little and (handed_over := os.environ.get(CONSENT_FILE)):
+            afterwards = steps.after_grant(unsigned=needed(self._inventory), hindered=hindered)
+            Path(handed_over).write_text(json.dumps(["\n".join(block).strip(), afterwards]), encoding="utf-8")
         lines = page.lines(details=self._config.get_verbosity() > 0, width=width, following=block)
         return [*lines, *block], not (missing or ungranted or hindered)
 

@@ -15,7 +15,7 @@ from pytest_pveha.terms.verdicts import UNCOUNTED
 
 OPTION: Final = "--pveha-continue"
 CONSENT_FILE: Final = "PVEHA_CONSENT_FILE"
-"""The variable that names a file for the proposed consent, so that ``pveha plan`` can offer to write it."""
+"""The variable that names a file for the consent that ``pveha plan`` may offer to write, and the step after that."""
 TYPED: Final = "PVEHA_TYPED"
 """The variable in which ``pveha`` tells pytest the command that starts the run."""
 

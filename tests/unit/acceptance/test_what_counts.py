@@ -7,12 +7,14 @@ from typing import Any
 
 import pytest
 
+from pytest_pveha.acceptance.attestation import attestation
 from pytest_pveha.acceptance.document import NODE_TIMES, document
 from pytest_pveha.acceptance.model import READY, ProvingRun
 from pytest_pveha.acceptance.overview import standing
 from pytest_pveha.acceptance.requirements import ANYTHING, evaluate, restore_test
 from pytest_pveha.acceptance.status import LAST_LOOK
 from pytest_pveha.faults.safety.objections import backups
+from pytest_pveha.hooks.acceptance_record import REJECTS, outlook_of
 from pytest_pveha.readiness.backups import NO_BACKUP
 from pytest_pveha.readiness.cluster import UNMANAGED
 from pytest_pveha.record.kinds import RecoveryTimes, Timed
@@ -242,6 +244,27 @@ def test_before_any_run_the_gaps_are_known_with_their_remedies(lab: Lab) -> None
     status = evaluate(site, foreseen={"pve3": NO_ROOM("pve3")})
     assert [gap.id for gap in status.unprovable if gap.remedy] == ["reboot", "power-cut", "restore", "pve3", *GUESTS]
     assert [needed.id for needed in status.due if needed.way] == ["network-loss", "failback", "pve1", "pve2"]
+
+
+def test_a_plan_tells_a_rejection_from_a_gap_that_the_signer_can_accept(lab: Lab) -> None:
+    status = evaluate(lab.status(**look(DISARMED)).evidence, foreseen={"pve3": NO_ROOM("pve3")})
+    rejects = {gap.id: REJECTS in gap.why for gap in outlook_of(status).gaps}
+    assert (rejects[READY], rejects["pve3"]) == (True, False)
+
+
+def test_a_plan_advises_only_the_rest_between_the_first_proof_and_the_last(lab: Lab) -> None:
+    begun = [outlook_of(lab.status()).is_begun]
+    for node in NODES:
+        turn(lab, node)
+        begun.append(outlook_of(lab.status()).is_begun)
+    assert begun == [False, True, True, False]
+
+
+def test_the_signer_attests_no_outcome_of_what_was_never_tried(lab: Lab) -> None:
+    claims = ("would bring back", "has survived")
+    assert [claim for claim in claims if claim in attestation(lab.status())] == []
+    turns(lab)
+    assert all(claim in attestation(lab.status()) for claim in claims)
 
 
 def test_a_record_that_proves_nothing_is_never_accepted(lab: Lab) -> None:

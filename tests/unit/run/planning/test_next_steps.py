@@ -23,7 +23,7 @@ class Options(SimpleNamespace):
         return None
 
 
-def steps(place: Path, purpose: str = "night", **given: object) -> tuple[NextSteps, Any]:
+def steps(place: Path, purpose: str = "night", *, only_due: bool = False, **given: object) -> tuple[NextSteps, Any]:
     """Return the steps for a session with these options, and its consent, which needs a second signature."""
     text = (ROOT / "inventories" / "example-prod.yml").read_text()
     text = text.replace("  # approval:", "  approval: {file: plan.json.approval, allowed_signers: approvers} #")
@@ -36,7 +36,7 @@ def steps(place: Path, purpose: str = "night", **given: object) -> tuple[NextSte
         ArgsSource=pytest.Config.ArgsSource,
         args_source=pytest.Config.ArgsSource.TESTPATHS,
     )
-    return NextSteps(config, inventory, purpose), inventory.model.consent
+    return NextSteps(config, inventory, purpose, only_due=only_due), inventory.model.consent
 
 
 @pytest.mark.parametrize(
@@ -66,3 +66,20 @@ def test_obstacles_and_the_second_signature_come_before_the_window(tmp_path: Pat
     assert signing in advice.after_refusal(closed, now, unsigned=True, hindered=False)
     assert signing in advice.after_proposal(standing=False, hindered=False)
     assert advice.after_refusal(closed, now, unsigned=False, hindered=False).startswith("When the window is open")
+
+
+@pytest.mark.parametrize(
+    ("typed", "given", "command"),
+    [
+        ("pveha run site.yml", {}, "pveha run site.yml --if-due"),
+        ("pveha run site.yml --if-due", {}, "pveha run site.yml --if-due"),
+        ("pveha run site.yml --pveha-continue=a", {"pveha_continue": "a"}, "pveha run site.yml --pveha-continue=a"),
+        ("", {}, "pytest --pveha-if-due"),
+    ],
+)
+def test_an_unfinished_acceptance_goes_on_with_the_rest(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, typed: str, given: dict[str, object], command: str
+) -> None:
+    monkeypatch.setenv(TYPED, typed)
+    advice, _ = steps(tmp_path, "acceptance", only_due=True, **given)
+    assert advice.after_grant(unsigned=False, hindered=False) == command
