@@ -91,11 +91,13 @@ def _surely_after_heal(test: TestFacts, fault: FaultRecord, fired: FaultFired) -
     if low is None or high is None or low > high or fault.healed_at is None:
         return False
     undone = fault.healed_at
+    others = [other for other in test.faults if other is not fault and "fault.inject" in other.kinds]
     if fault.means in SWITCHED_POWER and fault.heal_at is not None:
         undone = fault.heal_at
+        # to an outer fault, a further "on" does no more than ours has done
+        others = [other for other in others if other.before is None or other.before > undone]
     if low <= undone:
         return False
-    others = [other for other in test.faults if other is not fault and "fault.inject" in other.kinds]
     return all(
         (other.healed_at is not None and other.healed_at < low)
         or (other.before is not None and other.before > high + _SELF_HEAL_TIME)

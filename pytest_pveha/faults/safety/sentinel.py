@@ -161,6 +161,11 @@ class Sentinel:
             if fault.name == name:
                 fault.until = until
 
+    def another_ends_within(self, name: str, seconds: float) -> bool:
+        """Return whether an active fault other than this one must be healed that soon."""
+        limit = self.site.clock.now().mono + seconds * SECOND
+        return any(fault.name != name and fault.undone is None and fault.until < limit for fault in self._standing)
+
     def is_overdue(self, name: str) -> bool:
         """Return whether that fault has lasted as long as it may."""
         return any(fault.name == name and self.site.clock.now().mono >= fault.until for fault in self._standing)

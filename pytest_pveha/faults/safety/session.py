@@ -98,6 +98,8 @@ class FaultSession:
         self._sentinel = Sentinel(observer.site, register.stop_asked, observer.tolerate)
         self._next: Deadline | None = None
         self._terms: dict[str, _Term] = {}
+        self._ending: list[tuple[Fault, str, int | None]] = []
+        """Faults whose ``with`` has ended, but that aren't seen healed yet, each with its name and its heal's start."""
         self.unhealed: list[str] = []
         """Faults that weren't seen healed. They make the site dirty, however it looks."""
         self.touched = False
@@ -143,6 +145,7 @@ class FaultSession:
         observer, dead_men = self._observer, self._dead_men
         if (why := self._register.stop_asked()) is not None:
             raise StopAsked(why)
+        fired = self._finish_heals()  # their dead-men might undo this fault
         plan = {"fault": name, **planned(fault, observer.site), "trial": trial, "unattended": unattended}
         if boots := learn_boot_times(observer, fault.reach.nodes):
             plan["boots"] = boots
@@ -158,7 +161,6 @@ class FaultSession:
         observer.write(FaultPlan.KIND, plan)
         body: BaseException | None = None
         armed: Armed | None = None
-        fired: list[Fired] = []
         try:
             self._chase(observer.site.nodes.names)  # a dead-man of an earlier fault might undo this one
             armed = _arm(fault, name, plan, observer, dead_men, at_most + grace)
@@ -182,9 +184,8 @@ class FaultSession:
             self._terms.pop(name, None)
             try:
                 if armed is not None:
-                    fired = heal(fault, name, observer, dead_men)
+                    fired += self._end(fault, name, goes_on=body is None)
             except (HealFailed, EvidenceError) as dirty:
-                self.unhealed += [name] * isinstance(dirty, HealFailed)
                 if body is None:
                     raise
                 body.add_note(str(dirty))
@@ -201,6 +202,34 @@ class FaultSession:
                 f"{nodes} undid {name} without being asked, while it was still wanted: what was measured proves "
                 f"nothing. Was the run held up, or a node's clock changed?"
             )
+
+    def _end(self, fault: Fault, name: str, *, goes_on: bool) -> list[Fired]:
+        """Heal the fault. Wait for its node's boot later if that wait could outlast an outer fault."""
+        observer = self._observer
+        if goes_on and fault.means in SWITCHED_POWER and self._sentinel.another_ends_within(name, HEAL_PATIENCE):
+            with observer.site.clock.shielded(), observer.undeterred(), suppress(SiteError, PartlyUndone):
+                FaultHeal(name).write_to(observer.write)
+                self._ending.append((fault, name, observer.site.clock.now().mono))
+                fault.heal(observer)
+                fault.healed(observer)  # a boot counts from the first question on
+                return []
+        else:
+            self._ending.append((fault, name, None))
+        return self._finish_heals()
+
+    def _finish_heals(self) -> list[Fired]:
+        """Heal each fault that has ended until that is seen, the last one first, and also if another heal fails."""
+        if not self._ending:
+            return []
+        fault, name, began = self._ending.pop()
+        try:
+            fired = heal(fault, name, self._observer, self._dead_men, began)
+        except HealFailed:
+            self.unhealed.append(name)
+            raise
+        finally:
+            of_others = self._finish_heals()
+        return fired + of_others
 
     def _watch(self) -> None:
         """Check every view while a fault is active or a dead-man is left. Tell the site which nodes not to ask."""
@@ -361,10 +390,13 @@ def _never(name: str, why: str) -> Condition:
     return Condition(name, lambda observer: no(why))
 
 
-def heal(fault: Fault, name: str, observer: Observer, dead_men: DeadMen) -> list[Fired]:
+def heal(fault: Fault, name: str, observer: Observer, dead_men: DeadMen, began: int | None = None) -> list[Fired]:
     """Heal the fault until that is seen, and disarm its dead-men. Return those that may have acted before.
 
     Signals are held back meanwhile.
+
+    Args:
+        began: when the heal began (mono ns), if the journal already says so.
 
     Raises:
         HealFailed: the fault wasn't seen healed after several tries; the message says what to type.
@@ -372,8 +404,9 @@ def heal(fault: Fault, name: str, observer: Observer, dead_men: DeadMen) -> list
     """
     clock = observer.site.clock
     with clock.shielded(), observer.undeterred():
-        FaultHeal(name).write_to(observer.write)
-        began = clock.now().mono
+        if began is None:
+            FaultHeal(name).write_to(observer.write)
+            began = clock.now().mono
         patience = _Patience(fault, observer)
         while True:
             last, undone = "", Condition(f"{name} healed", fault.healed)
