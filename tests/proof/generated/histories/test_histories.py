@@ -12,7 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.proof.generated.histories import changes
+from tests.oracle import Broken
+from tests.proof.generated.histories import changes, old_bugs
 from tests.proof.generated.histories.beginnings import Beginnings
 from tests.proof.generated.histories.drawing import History, draw_history
 from tests.proof.generated.histories.owner import JOB, PRESET, Owner
@@ -64,6 +65,22 @@ def test_new_history(beginnings: Beginnings, new_history: int) -> None:
             raise
 
 
+@pytest.mark.parametrize(
+    ("bug", "steps", "promise"),
+    [
+        (old_bugs.refusals_are_forgotten, ["begin votes_are_lowered vm:101", "power_test"], "run-forgotten"),
+        (old_bugs.settings_are_ignored, ["begin policy_becomes_freeze vm:101"], "no-longer-true"),
+        (old_bugs.proofs_never_expire, ["days 1"], "end-date"),
+    ],
+)
+def test_the_oracle_finds_an_old_bug(beginnings, bug, steps, promise):
+    with beginnings.accepted("unspared") as owner:
+        owner.site.call(bug)
+        with pytest.raises(Broken) as broken:
+            owner.play(steps)
+        assert promise in {violation.promise for violation in broken.value.violations}
+
+
 def test_a_weekly_job_keeps_the_record_complete_for_a_year(beginnings: Beginnings) -> None:
     """With one standing consent, it renews the proofs in time, and warns before the token and the consent expire."""
     with beginnings.accepted("unspared") as owner:
@@ -82,8 +99,9 @@ def test_a_weekly_job_keeps_the_record_complete_for_a_year(beginnings: Beginning
         assert (owner.runs[-1].exit_code, owner.record.exit_code) == (1, 1)
         owner.end("recovered_guests_boot_slowly")
         owner.upgrade()
+        owner.days(str(WEEK))  # the rejected run has used this window's crashes
         owner.job()
-        end_dates |= _weekly_jobs(owner, weeks=26)
+        end_dates |= _weekly_jobs(owner, weeks=25)
 
         assert _warns(owner)
         assert owner.record.stored["earlier_rejections"]

@@ -1,0 +1,18 @@
+"""Bugs of released records. Each function puts one back into the process from which a site's commands are forked."""
+
+from pytest_pveha.acceptance import requirements
+from pytest_pveha.acceptance.evidence import Evidence
+
+
+def refusals_are_forgotten(world):
+    Evidence.objections = ()
+
+
+def settings_are_ignored(world):
+    Evidence.why_reconfigured = lambda *_: ""
+    Evidence.settings = property(lambda site: site.runs[0].settings)
+    Evidence.objections = ()
+
+
+def proofs_never_expire(world):
+    requirements._last_day = lambda *_: None
