@@ -193,7 +193,7 @@ class Evidence:
                 why = f"no longer applies: {reason}"
             elif not results:
                 found.never[name] = history.absent[name]
-            elif name == GATE and not results[-1].is_accepted and self._was_looked_at_after(results[-1].run):
+            elif _is_in_a_look(name) and not results[-1].is_accepted and self._was_looked_at_after(results[-1].run):
                 why = "the readiness checks were repeated for this record"
             elif everywhere := history.later_trial(results[-1]):
                 why = f"accepted for all nodes in run {everywhere.run.id}"
@@ -754,6 +754,11 @@ def _is_caused_by_cluster(finding: Finding) -> bool:
     if finding.level != "unsafe" or finding.code in _PRECAUTIONS:
         return False
     return finding.code in _BROKEN_PARTS or CAUSES.get(finding.code) is ObjectionKind.SITE
+
+
+def _is_in_a_look(test: str) -> bool:
+    """Return whether each look at the site repeats the checks of that test."""
+    return test == GATE or function(test) == "suites/readiness/test_readiness.py::test_standby_is_ready"
 
 
 def _is_obstacle(finding: Finding) -> bool:

@@ -116,10 +116,15 @@ def why_time_is_stale(sid: str, drilled: Sequence[TakeoverTurn], planned: Sequen
     if planned and all(turn.guest != sid for turn in planned):
         return "No drill could restore it now."
     timed, longer = _turns_until(drilled, sid), 0.0
+    tried = {turn.node for turn in drilled if turn.began is not None}
     for now in _turns_until(planned, sid).values():
         then = timed.get(now.guest)
         if then is None:
             return f"The runbook now restores {now.guest} before it."
+        if now.node != then.node and now.node not in tried:
+            return f"The runbook now restores {now.guest} on {now.node}, where the drill restored nothing."
+        if now.guest == sid and now.crowded:
+            return f"Node {now.node} now has too little memory for it beside the guests before it."
         overtaken = _turns_until(drilled, now.guest).keys() - _turns_until(planned, now.guest).keys()
         if overtaken and then.command_passed:
             return f"The runbook no longer restores {min(overtaken)} before {now.guest}, whose command may need it."

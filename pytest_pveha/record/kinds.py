@@ -1390,3 +1390,5 @@ class TakeoverTurn(LineData):
     command_passed: bool = False
     size: Omitted[int] = 0
     """Bytes of its backup; 0 if that is unknown."""
+    crowded: Omitted[bool] = False
+    """Whether its node has too little memory for it beside the guests before it."""

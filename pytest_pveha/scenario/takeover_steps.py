@@ -76,7 +76,8 @@ def takeover_steps(takeover: Takeover, objectives: Objectives) -> list[TakeoverS
 def planned_turn(takeover: Takeover, step: TakeoverStep) -> TakeoverTurn:
     """Return what is known of the step's turn before a drill takes it."""
     backups = takeover.saved(step.sid).usable
-    return TakeoverTurn(step.sid, step.node, delay=step.delay, size=backups[0].size if backups else 0)
+    size = backups[0].size if backups else 0
+    return TakeoverTurn(step.sid, step.node, delay=step.delay, size=size, crowded=not step.has_memory)
 
 
 def _not_allowed(takeover: Takeover, step: TakeoverStep) -> Finding | None:
@@ -116,11 +117,16 @@ class _Room:
         return NO_MEMORY(step.sid, f"it needs {gib(step.memory)}, and {gib(self._free[node])} are left", node=node)
 
     def best_node(self, steps: Sequence[TakeoverStep]) -> str:
-        """Return the node that can start the most guests. Among equals, that is the one with the most free memory."""
+        """Return the node that can start the most guests, and has the most memory for them.
+
+        Memory that they don't need doesn't count, or the day's load would move the runbook away from the drill's node.
+        """
         startable = Counter[str]()
         for step in steps:
             startable.update(self._fitting_alone(step))
-        return max(sorted(startable), key=lambda node: (startable[node], self._free[node]), default="")
+        needed = sum(step.memory for step in steps)
+        useful = {node: min(needed, self._free[node] - self._promised[node]) for node in startable}
+        return max(sorted(startable), key=lambda node: (startable[node], useful[node]), default="")
 
     def place(self, step: TakeoverStep, hub: str) -> TakeoverStep:
         """Return the step with its node: ``hub`` as long as that has room, and otherwise the emptiest one."""

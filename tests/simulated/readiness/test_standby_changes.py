@@ -57,3 +57,21 @@ def test_a_guest_that_fits_nowhere_takes_no_room_from_the_others():
     restorable = [turn.guest for turn in planned_takeovers(standby.inventory, standby.site)]
     results = standby_checks(standby.inventory, standby.observer, restorable)
     assert {result.row.answer for result in results} == {"yes"}
+
+
+def stale_with_memory(standby, gibibytes):
+    """Return the guests that lose their proof when pve1 has only that much memory."""
+    drilled = [replace(turn, began=0) for turn in planned_takeovers(standby.inventory, standby.site)]
+    standby.world.points.replace("node_memory", lambda size, node: gibibytes * 2**30 if node.name == "pve1" else size)
+    planned = planned_takeovers(standby.inventory, standby.site)
+    return tuple(sid for sid in ORDER if why_time_is_stale(sid, drilled, planned, margin=100))
+
+
+@pytest.mark.parametrize(("gibibytes", "stale"), [(50, ()), (10, ORDER)])
+def test_the_runbook_leaves_the_drills_node_only_if_it_must_and_that_ends_the_proof(gibibytes, stale):
+    assert stale_with_memory(Standby({"nodes": {"pve1": {}, "pve2": {}}}, guests=[]), gibibytes) == stale
+
+
+@pytest.mark.parametrize(("gibibytes", "stale"), [(20, ()), (12, ("vm:103",))])
+def test_a_guest_loses_its_proof_if_it_no_longer_fits_beside_the_others(gibibytes, stale):
+    assert stale_with_memory(Standby(guests=[]), gibibytes) == stale

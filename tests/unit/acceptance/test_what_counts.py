@@ -328,3 +328,12 @@ def test_the_end_of_a_waiver_is_a_due_date(complete: Lab) -> None:
     complete.blocks["waivers"] = [{"test": "a.py::test_a", "reason": "old", "owner": "me", "expires": "2026-02-10"}]
     row = standing(complete.reports, complete.inventory(), NOW)
     assert [row.overdue(NOW + timedelta(days)) for days in (8, 11)] == [False, True]
+
+
+def test_a_later_look_replaces_a_standbys_daily_checks(lab: Lab) -> None:
+    test = "suites/readiness/test_readiness.py::test_standby_is_ready[gold]"
+    judged = passed(test, "moves")
+    judged["tests"][0]["verdict"] = "inconclusive"
+    lab.run(test=None, judged=judged)
+    assert "test_standby_is_ready[gold]" in open_(lab)
+    assert "test_standby_is_ready[gold]" not in open_(lab, **look())
