@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, fields, is_dataclass, replace
+from dataclasses import dataclass, fields, is_dataclass, replace
 from enum import Enum
 from typing import Any, Final
 
 from pytest_pveha.acceptance import standby
-from pytest_pveha.acceptance.page_one import limit, page_one, word
+from pytest_pveha.acceptance.page_one import limit, page_one, word, word_of_classic
 from pytest_pveha.acceptance.rows import ClassicRow, Incident, OfRun, ProofRow, Record, ResultRow, RunRow
 from pytest_pveha.acceptance.stored import Json, Outcome, function, same_id
 from pytest_pveha.results.history.software import PACKAGE, PROXMOX
@@ -175,7 +175,7 @@ def _exceptions(record: Record, grouped: bool) -> Iterator[RecordTable]:
 def _tested(record: Record, grouped: bool) -> Iterator[RecordTable]:
     """Yield the tables of what was tested."""
     columns = {"Test": 19, RESULT: 25, "Objective": 13, "Worst figure": 24, "Date and run": 19}
-    yield RecordTable("The six classic tests", columns, [_classic(row) for row in record.classic], True)
+    yield RecordTable("The six classic tests", columns, [_classic(record, row) for row in record.classic], True)
     yield _node_times(record)
     yield RecordTable(QUESTION, come_back.COLUMNS, _forecasts(record), True)
     yield RecordTable(standby.TITLE, standby.COLUMNS, list(standby.rows(record)))
@@ -212,7 +212,7 @@ def _untested(record: Record, grouped: bool) -> Iterator[RecordTable]:
         yield RecordTable("Never proven for these targets", {"Faults": 60, "Nodes and guests": 40}, cells, True)
 
 
-def _classic(row: ClassicRow) -> list[str]:
+def _classic(record: Record, row: ClassicRow) -> list[str]:
     claim, objective, measured = row.claim, "", ""
     if claim:
         objective = figures.objective(claim)
@@ -221,7 +221,7 @@ def _classic(row: ClassicRow) -> list[str]:
     if claim and claim["measure"] == "time_after_return" and row.felt:
         measured = _lines(f"down for {figures.figure(row.felt)}", f"back {figures.figure(claim)} after its node")
     measured = _lines(measured, "with test guests" if row.test_guests else "")
-    result = _lines(results.word_of_classic(asdict(row)), words.short(row.note or row.checked))
+    result = _lines(word_of_classic(record, row), words.short(row.note or row.checked))
     return [row.name, result, objective, measured, _when(row)]
 
 

@@ -51,6 +51,13 @@ def word(row: ResultRow) -> str:
     return results.word_of(row.verdict, row.stale or row.caveat)
 
 
+def word_of_classic(record: Record, row: ClassicRow) -> str:
+    for test in record.completeness.of(Kind.TEST):
+        if test.id == row.id and test.state is State.EXCEPTED:
+            return results.EXCEPTED
+    return results.word_of_classic(asdict(row))
+
+
 def limit(value: float | None, unit: str) -> str:
     """Return the old or new value of a relaxed objective."""
     if value is None or isinstance(value, bool):
@@ -61,7 +68,7 @@ def limit(value: float | None, unit: str) -> str:
 
 
 def _classic(record: Record, row: ClassicRow) -> results.ResultRow:
-    result = results.of_classic(asdict(row))
+    result = replace(results.of_classic(asdict(row)), word=word_of_classic(record, row))
     proofs = [proof for proof in record.proofs if (proof.kind, proof.requirement) == (Kind.TEST, row.id)]
     if len(proofs) < 2 or proofs[0].claim != row.claim or not result.measured:
         return result

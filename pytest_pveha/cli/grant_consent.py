@@ -10,6 +10,7 @@ from pytest_pveha.cli.questions import ask, confirm
 from pytest_pveha.errors import InventoryError, UsageError
 from pytest_pveha.inventory import load
 from pytest_pveha.inventory.document import encoding_of
+from pytest_pveha.inventory.people import Consent
 from pytest_pveha.run.planning.consent_block import approved
 from pytest_pveha.whole_files import rewrite
 
@@ -19,9 +20,10 @@ _END_OF_DOCUMENT = re.compile(r"\.\.\.(\s|$)")
 
 def offer(inventory: Path, block: str) -> bool:
     """Ask who grants the block, and write it into the inventory. Return whether it was written."""
-    cluster = load(inventory).model.cluster.name
+    model = load(inventory).model
+    cluster = model.cluster.name
     try:
-        if not confirm(f"Write this consent into {inventory}?"):
+        if not confirm(_question(inventory, model.consent)):
             return False
         approver = _required("Who allows these tests")
         ticket = _required("The change ticket")
@@ -34,6 +36,17 @@ def offer(inventory: Path, block: str) -> bool:
         return False
     write(inventory, approved(block, approver, ticket))
     return True
+
+
+def _question(inventory: Path, present: Consent | None) -> str:
+    if present is None:
+        return f"Write this consent into {inventory}?"
+    if present.window is None:
+        return f"Replace the consent in {inventory} (ticket {present.ticket}) by this one?"
+    return (
+        f"{inventory} has a standing consent for {present.window} (ticket {present.ticket}), "
+        "which a scheduled job may need. Replace it by this one?"
+    )
 
 
 def _required(question: str) -> str:

@@ -219,7 +219,7 @@ def consent(site: InventoryFile) -> str:
     if site.simulated and given is None:
         return "not needed, the site is simulated"
     if given is None or not (given.destructive or site.simulated):
-        return "none, so only readiness tests can run; `pveha plan INVENTORY --consent` prints the block to add"
+        return "none, so only readiness tests can run; `pveha plan INVENTORY --preset acceptance --consent` prints one"
     when = given.next_use(LiveClock().utc())
     refusal = consent_refusal(site, now=when, cluster_name=None, node_names=None, fault=None, target=None)
     if refusal is not None:

@@ -363,7 +363,7 @@ def _write(path: Path, description: Description, site: _Site, packages: MissingP
     site.offer_signing_key(draft, path)
     if tested and not site.options.list_guests:
         draft.note("guests", line=f"to probe an application, list its guest; {record_of(path).name} has proposals")
-    ask_for_it = f"pveha plan {shell_word(path)} --consent"
+    ask_for_it = f"pveha plan {shell_word(path)} --preset acceptance --consent"
     draft.note("consent", line=f"nothing is broken without a consent; `{ask_for_it}` prints it")
     for where, why in draft.unread.items():
         draft.note(*(where[:-1] or where), line=f"not read: {where[-1]}: {why}")

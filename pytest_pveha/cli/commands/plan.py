@@ -25,7 +25,8 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
             "production, what breaks, for how long, whether it is granted now, and what to do next. No test is run; "
             "the site is only read, and a simulated one that is not running is started for the plan and ended again. "
             "Exit code 0: every test is granted; 1: some will or may be refused, or are known to fail; 4: the "
-            "inventory or a test cannot be used; 5: no test is selected; 6: the site does not respond."
+            "inventory or a test cannot be used; 5: no test is selected; 6: the site does not respond. "
+            "Once it has written a consent, the exit code is 0 unless an obstacle or a second signature comes first."
         ),
     )
     parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the site's inventory")
@@ -74,7 +75,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    """Print the plan; return pytest's exit code."""
+    """Print the plan, and return its exit code."""
     from pytest_pveha.run.selection.rest import CONSENT_FILE
 
     if not (options.consent or options.standing) or not _is_at_a_terminal():
@@ -83,8 +84,9 @@ def run(options: argparse.Namespace) -> int:
         code = _plan(options, {CONSENT_FILE: proposal.name})
         handed_over = proposal.read()
     if code in (0, 1) and handed_over:
-        block, next_step = json.loads(handed_over)
-        _offer(options, block, next_step)
+        block, next_step, is_enough = json.loads(handed_over)
+        if _offer(options, block, next_step):
+            return 0 if is_enough else 1
     return code
 
 
@@ -100,13 +102,15 @@ def _is_at_a_terminal() -> bool:
     return sys.stdin is not None and sys.stdin.isatty() and sys.stdout.isatty()
 
 
-def _offer(options: argparse.Namespace, block: str, next_step: str) -> None:
+def _offer(options: argparse.Namespace, block: str, next_step: str) -> bool:
     from pytest_pveha.cli.grant_consent import offer
 
     say()
-    if offer(options.inventory, block):
-        say(f"written: {options.inventory}")
-        say(f"next:    {next_step}")
+    if not offer(options.inventory, block):
+        return False
+    say(f"written: {options.inventory}")
+    say(f"next:    {next_step}")
+    return True
 
 
 def planned_run(options: argparse.Namespace) -> str:

@@ -46,6 +46,8 @@ _ANSWERS: Final = {
 
 def badge(result: str) -> Badge:
     """Return the badge of a stored verdict, or of one of the five words."""
+    if result == results.EXCEPTED:
+        return replace(badge(results.OPEN), text=results.EXCEPTED)
     return next(one for one in _RESULTS if one.text == results.word(result))
 
 

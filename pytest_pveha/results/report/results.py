@@ -16,6 +16,7 @@ from pytest_pveha.judge.registry import MEASURES
 from pytest_pveha.judge.requirements import is_named
 from pytest_pveha.results.report import words
 from pytest_pveha.terms import figures
+from pytest_pveha.terms.completeness import State
 from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, GATE, is_test
 
 Json = Mapping[str, Any]
@@ -26,9 +27,12 @@ UNCLEAR: Final = "can't tell"
 FAILED: Final = "failed"
 NO_RESULT: Final = "not applicable"
 WORST_FIRST: Final = (FAILED, UNCLEAR, OPEN, PROVEN, NO_RESULT)
+EXCEPTED: Final = State.EXCEPTED.value
+"""No test has this result. A record says it of a requirement that needs no proof any more."""
 
 _WORDS: Final = {
     **{word: word for word in WORST_FIRST},
+    EXCEPTED: EXCEPTED,
     "accepted": PROVEN,
     "inconclusive": UNCLEAR,
     "invalid": UNCLEAR,

@@ -79,11 +79,12 @@ def before(verdict: Mapping[str, Any], environment: Mapping[str, Any], *, brief:
 def page_one(summary: Summary) -> list[Styled]:
     """Return what was measured, what that covers, and the causes with their remedies."""
     lines = [Styled("")] if summary.results else []
+    width = max([_COLUMN, *(len(result.word) for result in summary.results)])
     for one in summary.results:
         lines.append(
-            Styled(f"{one.word:<{_COLUMN}}  {one.name}{': ' if one.figure else ''}{one.figure}", colour(one.word))
+            Styled(f"{one.word:<{width}}  {one.name}{': ' if one.figure else ''}{one.figure}", colour(one.word))
         )
-        lines += [Styled(f"{'':<{_COLUMN}}  {one.note}")] if one.note else []
+        lines += [Styled(f"{'':<{width}}  {one.note}")] if one.note else []
     lines += [Styled("")] if summary.scope else []
     for fact in summary.scope:
         lines.append(Styled(f"{fact.label:<23}  {fact.value}", "bold"))

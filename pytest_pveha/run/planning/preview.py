@@ -499,8 +499,11 @@ class Preview:
         )
         block = ["", *self._proposal(asked, tests, seen, standing)] if asking else []
         if "consent:" in block and not shows_too_little and (handed_over := os.environ.get(CONSENT_FILE)):
-            afterwards = steps.after_grant(unsigned=needed(self._inventory), hindered=hindered)
-            Path(handed_over).write_text(json.dumps(["\n".join(block).strip(), afterwards]), encoding="utf-8")
+            unsigned = needed(self._inventory)
+            afterwards = steps.after_grant(unsigned=unsigned, hindered=hindered)
+            is_enough = not (unsigned or hindered)
+            proposal = ["\n".join(block).strip(), afterwards, is_enough]
+            Path(handed_over).write_text(json.dumps(proposal), encoding="utf-8")
         lines = page.lines(details=self._config.get_verbosity() > 0, width=width, following=block)
         return [*lines, *block], not (missing or ungranted or hindered)
 

@@ -18,6 +18,7 @@ from pytest_pveha.hooks.acceptance_record import REJECTS, outlook_of
 from pytest_pveha.readiness.backups import NO_BACKUP
 from pytest_pveha.readiness.cluster import UNMANAGED
 from pytest_pveha.record.kinds import RecoveryTimes, Timed
+from pytest_pveha.results.report.badges import badge
 from pytest_pveha.run.evacuations import NO_ROOM
 from pytest_pveha.run.interlock_check import INTERLOCK
 from pytest_pveha.run.present import CheckAnswer, HaGuest
@@ -117,6 +118,16 @@ def test_the_name_of_a_test_proves_nothing_and_answers_no_rejection(lab: Lab) ->
 def test_a_classic_test_needs_its_figure(lab: Lab) -> None:
     lab.run(judged=passed(POWER, "moves"))
     assert (open_(lab)["power-cut"], lab.record()["classic"][1]["shown"]) == (State.UNPROVABLE, "shown in part")
+
+
+def test_every_table_says_that_a_test_is_accepted_without_proof(lab: Lab) -> None:
+    lab.run(judged=passed(POWER, "moves"))
+    for accepted, state in (([], State.MISSING), (["power-cut"], State.EXCEPTED)):
+        page = document(lab.combined(*accepted), grouped=True)
+        (classics,) = (table for table in page.tables if table.title == "The six classic tests")
+        word = page.summary.results[0].word
+        assert {word, badge(word).text, classics.rows[1][1].splitlines()[0]} == {state}
+        assert badge(word).css == "not-proven"
 
 
 def test_a_failed_check_rejects_until_it_is_seen_to_pass(complete: Lab) -> None:

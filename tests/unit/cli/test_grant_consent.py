@@ -68,6 +68,12 @@ def test_nothing_is_written_without_the_name_of_the_cluster(answered, answers):
     assert (written, inventory.read_text()) == (False, HEAD + TAIL)
 
 
+def test_the_question_names_the_standing_consent_that_would_be_replaced(answered, capsys):
+    window = '  window: {days: [fri], opens: "22:00", closes: "04:00", zone: UTC}\n  max_downtime: 10 min\n'
+    answered((HEAD + OLD + window + "  purpose: acceptance\n" + TAIL).encode(), "n\n")
+    assert "fri 22:00-04:00 UTC (ticket T-1)" in "".join(capsys.readouterr())
+
+
 def test_an_answer_that_the_inventory_refuses_leaves_the_file_alone(answered, tmp_path):
     with pytest.raises(UsageError):
         answered((HEAD + TAIL).encode(), f"y\n{'A' * 5000}\nT-2\nprod\n")

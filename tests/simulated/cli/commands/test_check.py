@@ -168,6 +168,7 @@ def test_no_consent_is_no_obstacle_to_looking(realish: Realish, tmp_path: Path) 
     assert done.code == 0, done.out
     (said,) = [line for line in done.out.splitlines() if re.match(r"consent|[A-Z ]+Consent", line)]
     assert "none, so only readiness tests can run" in said
+    assert "--preset acceptance --consent" in " ".join(done.out.split())
 
 
 @pytest.mark.slow

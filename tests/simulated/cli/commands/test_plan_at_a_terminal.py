@@ -33,22 +33,22 @@ REAL_SITE = {
 """A simulated site needs no second signature. This one is only planned with --no-connect."""
 
 
-def agree_to_plan(here: whole_run.Place, *options: str) -> str:
-    """Answer yes on a terminal, and return all that it has shown."""
+def agree_to_plan(here: whole_run.Place, *options: str) -> tuple[int, str]:
+    """Answer yes on a terminal, and return the exit code and all that it has shown."""
     warm_start.install()
     keyboard, terminal = pty.openpty()
     words = [sys.executable, "-m", "pytest_pveha", "plan", SITE, POWER_LOSS, "--consent", *options]
     shown = b""
     with subprocess.Popen(
         words, stdin=terminal, stdout=terminal, stderr=terminal, env=here.environment, cwd=here.folder
-    ):
+    ) as plan:
         os.close(terminal)
         os.write(keyboard, b"y\nAnn\nCHG-8\npveha-sim\n")
         with suppress(OSError):  # Linux reports a closed terminal as EIO
             while output := os.read(keyboard, 4096):
                 shown += output
     os.close(keyboard)
-    return " ".join(shown.decode().split())
+    return plan.returncode, " ".join(shown.decode().split())
 
 
 def test_the_second_signature_comes_before_the_run() -> None:
@@ -56,15 +56,23 @@ def test_the_second_signature_comes_before_the_run() -> None:
     with whole_run.place() as here:
         consent = CONSENT | {"approval": approval, "node_digest": node_digest(NODES)}
         YAML().dump(REAL_SITE | {"consent": consent}, here.folder / SITE)
-        shown = agree_to_plan(here, "--no-connect")
+        code, shown = agree_to_plan(here, "--no-connect")
         assert load(here.folder / SITE).model.consent.ticket == "CHG-8", shown
     assert "pveha approve plan.json" in shown.partition("written:")[2]
+    assert code == 1
+
+
+def test_the_plan_succeeds_once_it_has_written_the_first_consent() -> None:
+    with whole_run.place() as here:
+        YAML().dump(REAL_SITE, here.folder / SITE)
+        code, shown = agree_to_plan(here, "--no-connect")
+        assert (code, load(here.folder / SITE).model.consent.ticket) == (0, "CHG-8"), shown
 
 
 @pytest.mark.slow
 def test_a_consent_that_grants_more_than_the_plan_shows_is_not_offered() -> None:
     with whole_run.place() as here:
         here.inventory(SPARE | {"consent": CONSENT | {"bystanders": []}}, guests=[{"id": "vm:150", "node": "pve1"}])
-        shown = agree_to_plan(here, "--node", "pve1")
+        _, shown = agree_to_plan(here, "--node", "pve1")
         assert load(here.folder / SITE).model.consent.ticket == CONSENT["ticket"], shown
     assert "`bystanders: all`" in shown
