@@ -99,9 +99,11 @@ def test_a_weekly_job_keeps_the_record_complete_for_a_year(beginnings: Beginning
         assert (owner.runs[-1].exit_code, owner.record.exit_code) == (1, 1)
         owner.end("recovered_guests_boot_slowly")
         owner.upgrade()
-        owner.days(str(WEEK))  # the rejected run has used this window's crashes
+        inventory = owner.inventory
+        inventory["consent"]["max_downtime"] = "1 h"  # the next plan expects the slow boot that was measured
+        owner.site.write_inventory(inventory)
         owner.job()
-        end_dates |= _weekly_jobs(owner, weeks=25)
+        end_dates |= _weekly_jobs(owner, weeks=26)
 
         assert _warns(owner)
         assert owner.record.stored["earlier_rejections"]
