@@ -34,7 +34,9 @@ def test_a_restore_without_a_file_to_compare_is_accepted() -> None:
     assert [test["verdict"] for test in restores] == ["accepted"] * 2, outcome.output
     assert outcome.exit_code == 0
     listed = {row["id"] for row in outcome.verdict["not_proven"]}
-    assert {"The copy has the original's content", "The newest backup was verified"} <= listed
+    assert "The newest backup was verified" in listed
+    assert "The copy has the original's content" not in listed
+    assert all(test["content_checks"] for test in restores)
 
 
 def test_the_approver_reads_that_a_restore_may_slow_guests() -> None:
