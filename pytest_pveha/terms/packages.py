@@ -12,7 +12,10 @@ FENCE_PACKAGE = "fence-agents-NAME (such as fence-agents-pve; before Debian 13: 
 
 def extra_advice(extra: str) -> str:
     """Return how to install one of this package's extras. The package is installed from a clone."""
-    return f'In your clone of pytest-pveha, run: uv tool install --with-executables-from pytest ".[{extra}]"'
+    return (
+        f'In your clone of pytest-pveha, run: uv tool install --with-executables-from pytest ".[{extra}]" '
+        f'(in a virtual environment: pip install ".[{extra}]")'
+    )
 
 
 @dataclass(frozen=True, slots=True, order=True)
