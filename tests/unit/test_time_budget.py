@@ -119,4 +119,4 @@ def test_a_wait_that_never_ends_fails_and_does_not_outlast_the_proof(monkeypatch
 
 def table(result):
     head = next(number for number, line in enumerate(result.outlines) if "equal to another" in line)
-    return {line[:16].strip(): list(map(int, line[16:].split())) for line in result.outlines[head + 1 : head + 6]}
+    return {line[:16].strip(): list(map(int, line[16:].split())) for line in result.outlines[head + 1 : head + 7]}

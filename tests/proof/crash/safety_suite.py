@@ -104,9 +104,9 @@ def test_dark_for_long(victim, guests, faults, run):
 @pytest.mark.destructive(blast="one node", expected="20 min", breaks=["power-cut"])
 @pytest.mark.roles("other")
 def test_dead_men_out_of_reach_act_too_late(victim, nodes, guests, faults, run):
-    """The nodes that would undo a power cut cannot be asked when it is healed, and act two minutes later."""
+    """The nodes that would undo a power cut cannot be asked when it is healed, and act after the victim's boot."""
     run.watch(guests)
-    with faults.power_cut(victim, at_most="1 min"):
+    with faults.power_cut(victim, at_most="4 min"):
         for other in nodes - {victim}:
             _deaf(run, other, 400)
     run.hold("10 min")
