@@ -11,7 +11,7 @@ from pytest_pveha.hooks import released_fixtures
 from tests.simulated.plugin.plugin_kit import ROOT, Bench
 
 STRETCHED = '''
-pytestmark = [pytest.mark.readiness, pytest.mark.usefixtures("file_in_process")]
+pytestmark = pytest.mark.readiness
 
 @pytest.mark.roles("other")
 def test_of_a_victim(victim, spared, unhurt, at_home, second, resting, bond_members, guests, nodes, run):
@@ -52,7 +52,7 @@ def test_of_checks(fence_network, after_outage, watchdogs_quiet, checks, run):
 '''
 
 HYPERCONVERGED = '''
-pytestmark = [pytest.mark.readiness, pytest.mark.usefixtures("file_in_process")]
+pytestmark = pytest.mark.readiness
 
 def test_of_a_guest(guest, elsewhere, untried, guest_networks, protected_vm, protected, guests, run):
     """Where a guest may go."""
