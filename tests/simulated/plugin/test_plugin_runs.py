@@ -469,7 +469,12 @@ def test_what_to_type_by_hand_is_printed_in_red(dirty: tuple[Bench, Result]) -> 
         printed.append((text, red))
 
     progress = SimpleNamespace(
-        section=lambda heading: None, line=line, prose=lambda *said: None, path=lambda path: path, verbose=False
+        section=lambda heading: None,
+        line=line,
+        prose=lambda *said: None,
+        path=lambda path: path,
+        verbose=False,
+        quiet=False,
     )
     declared = SimpleNamespace(path="sim.yml", updating=False, model=SimpleNamespace(guests=()))
     asked = SimpleNamespace(selected=(), draw=None)
