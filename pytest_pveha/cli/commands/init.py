@@ -361,7 +361,7 @@ def _write(path: Path, description: Description, site: _Site, packages: MissingP
         guests = counted(tested, "HA guest")
         as_rules(draft, keep_list=site.options.list_guests)
     site.offer_signing_key(draft, path)
-    if tested and not site.options.list_guests:
+    if tested and not draft.get("guests"):
         draft.note("guests", line=f"to probe an application, list its guest; {record_of(path).name} has proposals")
     ask_for_it = f"pveha plan {shell_word(path)} --preset acceptance --consent"
     draft.note("consent", line=f"nothing is broken without a consent; `{ask_for_it}` prints it")

@@ -124,10 +124,6 @@ def restores_onto(source: Source, draft: Draft, onto: Defined) -> None:
     """Describe restores to that storage."""
     draft.put("backup", "restore", "ids", value=free_range(source, 9000, COPIES), guess="free numbers")
     draft.put("backup", "restore", "storage", value=onto.name, guess="it takes disks like those of HA guests")
-    line = "a restore compares a few system files with the original's; `checksum_file` names a file of your own instead"
-    draft.note("backup", "restore", line=line)
-    line = "`check_inside: true` compares units and ports with the original's; `budget: 2 h` restores more guests"
-    draft.note("backup", "restore", line=line)
     draft.put("objectives", "restore_rto", value="1 h", guess="what you promise")
 
 

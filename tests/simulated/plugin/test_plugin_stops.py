@@ -2,6 +2,7 @@
 
 import subprocess
 import sys
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -286,7 +287,13 @@ objectives: {tiers: {gold: {rto: 5 min}}}
 def test_unreachable_site(bench: Bench) -> None:
     """A real site of which nobody answers: one line, exit code 6, no folder, no traceback."""
     bench.suite(CALM.format("one"))
-    bench.file("real.yml", REAL)
+    now = datetime.now(UTC).replace(microsecond=0)
+    consent = (
+        "consent: {destructive: true, cluster: prod1, granted_by: Anna, ticket: CHG-1, faults: [power], targets: all,\n"
+        f"  node_digest: 'sha256:{'0' * 64}',\n"
+        f"  not_before: '{now.isoformat()}', not_after: '{(now + timedelta(hours=4)).isoformat()}'}}\n"
+    )
+    bench.file("real.yml", REAL + consent)
     here = {"SSH_CONNECTION": "192.0.2.1 50022 192.0.2.2 22", "TMUX": "", "STY": ""}
     result = bench.pytest("--inventory", "real.yml", "-m", "destructive", TOKEN="x" * 36, BMC="y", **here)
     assert result.code == 6, result.text

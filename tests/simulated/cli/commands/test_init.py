@@ -200,7 +200,7 @@ def test_a_short_inventory_and_one_standing_consent_outlast_changed_guests(tmp_p
     with undescribed(tmp_path, OFFICE) as site:
         _, path = described(site, "office.yml")
         assert len(path.read_text().splitlines()) <= 60
-        assert not load(path).written.guests
+        assert [guest.id for guest in load(path).written.guests] == ["ct:110", "ct:111", "ct:112"]
         selection = ("-k", "test_power_loss_of_one_node")
         first = site.shell.pveha("plan", path, "--consent", *selection)
         assert (first.code, "REFUSED" in first.out) == (1, False), first.out
