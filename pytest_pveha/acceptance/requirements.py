@@ -418,8 +418,8 @@ class _Guest:
             return self._rejected(forecast)
         if stale := self._why_stale(answer):
             return self._needs_a_run(f"Its last answer no longer counts. {stale}")
-        if forecast.doubt:
-            return guest.missing(f"A test failed: {words.sentence(forecast.doubt)}", QUICK)
+        if doubt := forecast.doubt or self._earlier_doubt():
+            return guest.missing(f"A test failed: {words.sentence(doubt)}", QUICK)
         if forecast.why and outlook is not None:
             return self._needs_a_run("What could have kept it down in the last run is gone.")
         if forecast.why or forecast.latest is None:
@@ -430,6 +430,14 @@ class _Guest:
             why = f"Its recovery may take {length(forecast.latest)}, and its RTO is {limit(forecast.rto)}."
             return guest.unprovable(why, _SPEED_UP, retry=self._timing)
         return self._by_measurements(answer)
+
+    def _earlier_doubt(self) -> str:
+        """Return the doubt that a failed test has cast on its forecast, for as long as that failure counts."""
+        for result in self.site.fresh:
+            forecast = result.run.forecasts.get(self.sid)
+            if result.outcome.is_failure and forecast is not None and forecast.doubt:
+                return forecast.doubt
+        return ""
 
     def _by_measurements(self, answer: GuestAnswer) -> Requirement:
         forecast = answer.forecast
