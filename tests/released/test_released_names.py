@@ -16,6 +16,8 @@ GIVEN_UP: dict[str, str] = {
     "verdict/tests[].repaired/required was True and is False": "every verdict still has it, but those of 24db915 don't",
     "destroy-unreferenced-disks": "a parameter of Proxmox VE that we sent, and no user gave",
     "CARD": "a placeholder in the description of a command",
+    "Age": "a word in the heading of a standby's column, which now shows the worst loss",
+    "Further": "a word in the heading of the record's list of unselected tests, which is now one line",
     "along": "a word in an example's docstring",
     "test_loss_of_one_path": "still a test in suites/, but the package itself names it no more",
     "purge": "a parameter of Proxmox VE that we sent, and no user gave",
