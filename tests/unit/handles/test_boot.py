@@ -60,6 +60,7 @@ def test_units_whose_order_is_a_circle() -> None:
 
 
 MOUNTS = "rpool/ROOT/pve-1 / zfs rw 0 0\n"
+NEXT_BOOT = {"cmp": (0, ""), "cat__etc": (0, ""), "cat__proc": (0, MOUNTS)}
 TWO = "rpool:\n    version: 5000\n    name: 'rpool'\ntank:\n    version: 5000\n"
 
 
@@ -76,15 +77,13 @@ TWO = "rpool:\n    version: 5000\n    name: 'rpool'\ntank:\n    version: 5000\n"
 )
 def test_a_pool_that_nothing_imports_is_named(there: str, zdb: tuple[int, str], enabled: str, lost: list[str]) -> None:
     """A boot imports the root's pool, what is in the cache or has a unit of its own, and Proxmox VE its storages'."""
-    shell = node(
-        test=(0, ""), zpool=(0, there), cat__proc=(0, MOUNTS), zdb=zdb, systemctl_is_enabled=(0, f"{enabled}\n")
-    )
+    shell = node(**NEXT_BOOT, test=(0, ""), zpool=(0, there), zdb=zdb, systemctl_is_enabled=(0, f"{enabled}\n"))
     assert boot.lost_pools(shell, {"vms"}, SOON) == lost
 
 
 def test_a_node_without_zfs_is_not_asked_for_pools() -> None:
     """``zpool`` would load the kernel's module."""
-    assert boot.lost_pools(node(test=(1, "")), (), SOON) == []
+    assert boot.lost_pools(node(**NEXT_BOOT, test=(1, "")), (), SOON) == []
 
 
 @pytest.mark.parametrize(
