@@ -8,7 +8,7 @@ from collections.abc import Callable, Sized
 from pytest_pveha import __version__
 from pytest_pveha.errors import Unrecorded
 from pytest_pveha.faults.safety.dead_man import DeadMen
-from pytest_pveha.faults.safety.session import tell_fired
+from pytest_pveha.faults.safety.heal_fault import tell_fired
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.record.open_runs import OpenRuns, open_faults

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import replace
 from typing import TypeVar
-
-import pytest
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import CantTell, EvidenceError, HealFailed, NotMet, NotThere, SiteError
@@ -31,8 +29,6 @@ from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.copies import RestoredCopy, keep_apart
 from pytest_pveha.observe.logs.news import expected
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.site_facts.fence_paths import CLOSED, is_network_closed, survey
-from pytest_pveha.observe.site_facts.identity import BMC
 from pytest_pveha.observe.site_facts.reachable import answering
 from pytest_pveha.observe.site_facts.room_latency import measure
 from pytest_pveha.observe.state.addresses import Addresses
@@ -49,24 +45,27 @@ from pytest_pveha.record.kinds import AuditLine, ExpectLine, Note, Played
 from pytest_pveha.scenario.as_before import Baseline
 from pytest_pveha.scenario.audits import CANARIES_CLEARED, FinishedScene
 from pytest_pveha.scenario.claims import Claims
+from pytest_pveha.scenario.fence_paths import FencePaths
 from pytest_pveha.scenario.injection import FaultRequest, Guarding, Injection
-from pytest_pveha.scenario.objectives import Default, Objective, Objectives
+from pytest_pveha.scenario.objectives import Objective, Objectives
 from pytest_pveha.scenario.patience import TimeLimits
-from pytest_pveha.scenario.ruled_out import rule_out
 from pytest_pveha.scenario.site_ceph import need_data_without
 from pytest_pveha.scenario.watch import Watch
 from pytest_pveha.staging.healing.guests_without_ha import GuestsWithoutHa
 from pytest_pveha.staging.healing.site_as_found import heal_site
 from pytest_pveha.terms.finding import Finding, carried_by
 
-CALMLY, CLOSELY = 5.0, 2.0
-"""Seconds between two looks while a test lets time pass; the second in a cut whose first seconds count."""
+HOLD_INTERVAL = 5.0
+"""Seconds between two polls of the cluster while a test lets time pass."""
+
+FAULT_HOLD_INTERVAL = 2.0
+"""Seconds between two polls while a test holds a fault, whose first seconds count."""
 
 Thing = TypeVar("Thing")
 
 
 class Scenario:
-    """One test on the site. Everything that it sees, does and claims goes into the journal."""
+    """One test on the site. The test's observations, actions and claims all go into the journal."""
 
     def __init__(
         self,
@@ -84,18 +83,18 @@ class Scenario:
         keep_going: bool = False,
         shared: Pass | None = None,
     ) -> None:
-        """Begin to watch.
+        """Set up the test's probes, faults and claims.
 
         Args:
-            found: the site as it must be again after the test.
-            before: the site now.
-            objectives: what the inventory promises in this test.
-            as_before: what must hold again after the test, if it broke something.
-            addresses: those of the guests before the run's first fault.
-            keep_going: go on after an expectation that is not met, or can't be told.
-            shared: the pass of the readiness tests before this one. The test's first check goes on with it.
+            found: the state to which the site must return after the test.
+            before: the site's present state.
+            objectives: the inventory's objectives for this test.
+            as_before: the baseline that must hold again if the test injects a fault.
+            addresses: the guests' addresses before the run's first fault.
+            keep_going: continue after an expectation that fails or is inconclusive.
+            shared: the cached reads of the preceding readiness tests, which this test's first check reuses.
         """
-        self._shared = shared
+        self._shared_pass = shared
         self.seed = seed
         self.before = before
         self._observer = observer
@@ -104,22 +103,26 @@ class Scenario:
         self._found = found
         self._register = register
         self._objectives = objectives
-        self._as_before = as_before
+        self._baseline = as_before
         self._keep_going = keep_going
         self._left_changed = False
         self._subject = ""
         self._session = FaultSession(observer, register, dead_men)
         self._watch = Watch(observer, dead_men.run, before, objectives, addresses)
         self._injection = Injection(
-            observer, self._watch, self._session, dead_men, guard, self._examine_guests, self._follow_people
+            observer,
+            self._watch,
+            self._session,
+            dead_men,
+            guard,
+            self._examine_moved_guests,
+            self._note_changes_by_others,
         )
-        self._not_the_same: list[Finding] = []
-        self._unprovable: dict[str, str] = {}
-        """Measure → why this site can't prove it."""
-        self._bmcs_closed_during_fault = False
+        self._moved_guest_findings: list[Finding] = []
+        self._fence_paths = FencePaths(observer, self._session)
         self._claims = Claims(observer, begin=self.before_claims)
-        self._patience = TimeLimits(observer, objectives.rto)
-        self._held = ExitStack()
+        self._time_limits = TimeLimits(observer, objectives.rto)
+        self._open_faults = ExitStack()
         self._without_ha = GuestsWithoutHa(observer, found)
 
     @property
@@ -129,39 +132,46 @@ class Scenario:
 
     @property
     def reached(self) -> Nodes:
-        """The nodes without those that a fault in force has taken down and that do not answer."""
-        taken = frozenset[str]().union(*(reach.nodes for reach in self._session.standing))
-        nodes = self._site.nodes
-        return Nodes(node for node in nodes if node.name not in taken or answering(self._clock, node.addresses))
+        """All nodes, except those that an active fault has taken down and that don't respond."""
+        taken_down: set[str] = set()
+        for reach in self._session.standing:
+            taken_down.update(reach.nodes)
+
+        reachable = []
+        for node in self._site.nodes:
+            if node.name not in taken_down or answering(self._clock, node.addresses):
+                reachable.append(node)
+        return Nodes(reachable)
 
     @property
     def ledger(self) -> CanaryWrites:
-        """What the canaries write."""
+        """The record of the canaries' writes."""
         return self._watch.ledger
 
     @property
     def observer(self) -> Observer:
-        """Looks at the site for this test."""
+        """The observer that polls the site for this test."""
         return self._observer
 
     @property
     def left_changed(self) -> bool:
-        """Whether the site wasn't seen to be as ready, or as configured, as before."""
+        """Whether the audits couldn't confirm that the site's readiness and configuration are unchanged."""
         return self._left_changed
 
     @property
     def is_dirty(self) -> bool:
-        """Whether a fault of this test wasn't seen to be undone."""
+        """Whether this test has a fault whose heal couldn't be confirmed."""
         return bool(self._session.unhealed)
 
     @contextmanager
     def about(self, subject: str) -> Iterator[None]:
-        """While open, an expectation that isn't met is a finding about that guest, unless it names another subject."""
-        outer, self._subject = self._subject, subject
+        """Attribute failed expectations in this block to the guest ``subject``, unless they name their own subject."""
+        outer_subject = self._subject
+        self._subject = subject
         try:
             yield
         finally:
-            self._subject = outer
+            self._subject = outer_subject
 
     def need_data_without(self, *nodes: Node) -> None:
         """Skip the test as not applicable if Ceph's pools don't have the copies to lose all these nodes at once."""
@@ -170,7 +180,7 @@ class Scenario:
     # --- watch -------------------------------------------------------------------------------------------------------
 
     def watch(self, *subjects: Guests | Guest | Nodes | Node) -> None:
-        """Probe these until the test is over, and write into the canaries among them.
+        """Probe these guests and nodes until the test ends, and start writing in the guests that are canaries.
 
         Raises:
             UsageError: a guest has no probe in the inventory.
@@ -178,92 +188,103 @@ class Scenario:
         self._watch.add(*subjects)
 
     def witness(self, nodes: Nodes) -> None:
-        """Ask each of these nodes itself until the test is over: its quorum, its guests' processes, its boot id."""
+        """Poll each of these nodes directly for quorum, guest processes and boot id, until the test ends."""
         self._watch.add_witness(Witness(self._observer, nodes))
 
     def watch_ceph(self) -> None:
-        """Ask Ceph until the test is over what its placement groups, mons and OSDs do."""
+        """Poll the state of Ceph's placement groups, mons and OSDs until the test ends."""
         self._watch.add_witness(CephWitness(self._observer))
 
     def witness_mons(self, nodes: Nodes) -> None:
-        """Ask the mon on each of these nodes itself until the test is over, if there are any."""
+        """Poll the Ceph mon on each of these nodes directly until the test ends. ``nodes`` may be empty."""
         if nodes:
             self._watch.add_witness(MonWitness(self._observer, nodes))
 
     def timed_reads(self, storage: Served, nodes: Iterable[Node]) -> AbstractContextManager[None]:
-        """While open, these nodes time direct reads of the storage. Put one fault inside."""
+        """Time direct reads of the storage from these nodes during the block. Put one fault inside."""
         return timed(self._observer, storage, nodes)
 
     def hold(self, duration: str) -> None:
-        """Let that much time pass, and watch: some failures come late."""
-        self._hold(self._clock.now().mono + round(parse_duration(duration) * SECOND), duration)
+        """Keep watching the site for ``duration``, because some failures come late."""
+        self._hold(duration, since=self._clock.now().mono, interval=HOLD_INTERVAL)
 
     def hold_broken(self, duration: str) -> None:
-        """Watch until that much time has passed since the present fault was injected."""
-        broken_at = self._observer.incident.broken_at
-        self._hold(broken_at + round(parse_duration(duration) * SECOND), duration, CLOSELY)
+        """Keep watching the site until the active fault has lasted for ``duration``."""
+        self._hold(duration, since=self._observer.incident.broken_at, interval=FAULT_HOLD_INTERVAL)
 
-    def _hold(self, end: int, duration: str, every: float = CALMLY) -> None:
+    def _hold(self, duration: str, *, since: int, interval: float) -> None:
+        """Poll the cluster until ``duration`` after ``since`` (mono ns), unless a failed test has left guests down."""
+        end = since + round(parse_duration(duration) * SECOND)
         with self._observer.watching():
-            while self._clock.now().mono < end and not self._patience.stranded:
+            while self._clock.now().mono < end and not self._time_limits.stranded:
                 self._observer.tell(f"watching for {duration}", "")
                 self._observer.look()
-                self._clock.sleep_until(min(end, self._clock.now().mono + round(every * SECOND)))
+                next_poll = self._clock.now().mono + round(interval * SECOND)
+                self._clock.sleep_until(min(end, next_poll))
 
     # --- expect ------------------------------------------------------------------------------------------------------
 
     def expect(self, condition: Condition, *, within: str | None = None, topic: str = "") -> None:
-        """Wait until the condition holds. What is about Proxmox VE is not waited for on a site without it.
+        """Wait until the condition holds. A condition about Proxmox VE is skipped on a site without Proxmox VE.
 
         While a fault holds guests down, any wait ends soon after their RTO is missed.
 
         Args:
-            within: a fixed limit. By default the condition's own: Proxmox's timers, the guests' RTO, or for as long
-                as its work progresses.
-            topic: in an event, what the condition is about, such as ``ceph``. Only tests that claim ``unmet(topic)``
-                judge it.
+            within: a fixed limit. The default is the condition's own: Proxmox's timers, the guests' RTO, or for as long
+                as the awaited work progresses.
+            topic: in an event, the condition's topic, such as ``ceph``. Only tests that claim ``unmet(topic)`` judge
+                the condition.
 
         Raises:
-            NotMet: it was seen not to hold within that time. An event goes on instead.
-            CantTell: nothing usable was seen. An event goes on instead.
+            NotMet: the condition didn't hold within the limit. An event continues instead.
+            CantTell: nothing usable was observed. An event continues instead.
         """
         if within is None:
-            seconds = self._patience.limit_of(condition)
+            seconds = self._time_limits.limit_of(condition)
         else:
             seconds = parse_duration(within)
             condition = replace(condition, limit=seconds, progress=None)
+
         line = ExpectLine(condition.name, seconds, topic=topic or "", code=condition.code.name)
         try:
-            met = wait_until(condition, seconds, self._observer, give_up=self._patience.give_up)
+            met = wait_until(condition, seconds, self._observer, give_up=self._time_limits.give_up)
         except NotThere as error:
             replace(line, outcome="not_there", saw=error.last_seen).write_to(self._observer.write)
         except (NotMet, CantTell) as error:
-            outcome = "not_met" if isinstance(error, NotMet) else "cant_tell"
-            findings = [replace(found, subject=found.subject or self._subject) for found in carried_by(error)]
-            replace(line, outcome=outcome, saw=error.last_seen, findings=findings).write_to(self._observer.write)
+            self._write_failed_expectation(line, error)
             if not self._keep_going:
                 raise
-            if outcome == "not_met" and not topic:
-                self._patience.failed(condition)
+            if isinstance(error, NotMet) and not topic:
+                self._time_limits.failed(condition)
         else:
             replace(line, outcome="met", saw=met.saw, low=met.low, high=met.high).write_to(self._observer.write)
 
+    def _write_failed_expectation(self, line: ExpectLine, error: NotMet | CantTell) -> None:
+        """Record the expectation with the error's findings. Findings without a subject get the one from ``about``."""
+        findings = []
+        for finding in carried_by(error):
+            findings.append(replace(finding, subject=finding.subject or self._subject))
+        outcome = "not_met" if isinstance(error, NotMet) else "cant_tell"
+        replace(line, outcome=outcome, saw=error.last_seen, findings=findings).write_to(self._observer.write)
+
     def expect_news(self, *headlines: str, on: Iterable[Node] = (), about: Iterable[Node] = ()) -> None:
-        """Lines of these kinds in the journals are no harm. What a fault causes is known without this.
+        """Declare these kinds of lines in the nodes' logs harmless. Each fault already declares its own lines.
 
         Args:
-            on: the nodes whose journals may have them; none: any.
-            about: the nodes that such a line may name; none: any.
+            on: the nodes that may log such lines; by default all.
+            about: the nodes that such a line may name; by default all.
         """
-        self._injection.explained.add(expected(headlines, [node.name for node in on], [node.name for node in about]))
+        logging_nodes = [node.name for node in on]
+        named_nodes = [node.name for node in about]
+        self._injection.explained.add(expected(headlines, logging_nodes, named_nodes))
 
     # --- act ---------------------------------------------------------------------------------------------------------
 
     def in_turn(self, nodes: Nodes, step: Callable[[Node], None]) -> None:
-        """Take the step for one node after the other, the CRM master last, so that the master changes only once.
+        """Call ``step`` for each node, the CRM master last, so that the master changes only once.
 
         Raises:
-            SiteError: who the master is cannot be told.
+            SiteError: the CRM master is unknown.
         """
         view = self._observer.look()
         if view.manager is None:
@@ -274,24 +295,24 @@ class Scenario:
         self.one_by_one(order, step)
 
     def one_by_one(self, things: Iterable[Thing], step: Callable[[Thing], None]) -> None:
-        """Take the step for one thing after the other, and probe fast until the last one is done."""
+        """Call ``step`` for each item, and keep the probes at their fast rate until the last call returns."""
         with self._watch.fast():
             self._watch.take_baseline()
             for thing in things:
                 step(thing)
 
     def hand_over(self, to: Nodes) -> None:
-        """Make one of these nodes CRM master: stop each CRM that leads before, and start it again.
+        """Make one of these nodes CRM master, by stopping and restarting the CRM of each other node that is master.
 
         Raises:
-            UnsafeTarget: the test does not say that it may, or the consent does not grant it.
-            PreflightRefused: it cannot be done now.
+            UnsafeTarget: the test doesn't declare a handover, or the consent doesn't grant one.
+            PreflightRefused: a handover isn't possible now.
             NotMet, CantTell: no other node became master.
         """
         self._injection.hand_over(to)
 
     def start(self, copy: RestoredCopy) -> str:
-        """Make sure that the restored copy is kept apart, and start it. Return the id of the task."""
+        """Make sure that the restored copy is isolated, and start the copy. Return the id of the start task."""
         keep_apart(self._observer, copy)
         return self._site.copies.start(copy.sid, copy.node, self._clock.deadline(READ))
 
@@ -307,16 +328,17 @@ class Scenario:
         grace: float = GRACE,
         trial: Callable[[str], Fault] | None = None,
     ) -> Iterator[None]:
-        """While open, the fault is in force; ``FaultRequest`` explains the arguments.
+        """Keep a fault active during the block; ``FaultRequest`` explains the arguments.
 
-        It ends with the test at the latest: pytest closes a fixture's ``with`` only after ``finish``.
+        ``finish`` ends a fault that is still active, because pytest closes a fixture's ``with`` only after ``finish``.
         """
-        with ExitStack() as fault:
-            self._held.callback(fault.close)
-            fault.enter_context(self._injection.broken(FaultRequest(make, kind, victims, at_most, dies, grace, trial)))
+        request = FaultRequest(make, kind, victims, at_most, dies, grace, trial)
+        with ExitStack() as active_fault:
+            self._open_faults.callback(active_fault.close)
+            active_fault.enter_context(self._injection.broken(request))
             if self._without_ha.nodes:
                 self._observer.add_listener(self._without_ha.after_return)
-            fault.enter_context(self._patience.broken(at_most))
+            active_fault.enter_context(self._time_limits.broken(at_most))
             yield
 
     # --- ask and claim -----------------------------------------------------------------------------------------------
@@ -330,37 +352,24 @@ class Scenario:
         Args:
             within: seconds in which a BMC is to answer, such as ``objectives.fence_path``.
         """
-        is_demanded = not isinstance(within, Default)
-        gaps = survey(self._observer, within if is_demanded else max(within, BMC))
-        if gaps.closed and not is_demanded:
-            if not self._session.standing:
-                rule_out(self._warn_of_closed_bmcs())
-            self._bmcs_closed_during_fault = True
-        if gaps.time and not self._session.standing:
-            pytest.skip(f"not applicable: {gaps.time}")
-        self._unprovable = {"broken_paths": gaps.rights, "fence_path_time": gaps.time, "wrong_machines": gaps.identity}
-
-    def _warn_of_closed_bmcs(self) -> str:
-        """Write the warning, and return its text."""
-        warning = CLOSED()
-        AuditLine(CLOSED.name, "no", warning.text, (warning,)).write_to(self._observer.write)
-        return warning.text
+        self._fence_paths.try_all(within)
 
     def measure(self, ways: RoomConnections) -> None:
-        """Measure each of these ways from the node's own shell, and write the results."""
+        """Measure each connection between rooms from its node's own shell, and record the results."""
         measure(self._observer, ways)
 
     def audit(self, one: Audit) -> None:
-        """Ask that audit about the time since the test began, and write its answer."""
+        """Run an audit over the time since the test began, and record the answer."""
         self._write_audit(one, asked(one, self._scene()))
 
     def check(self, check: Check) -> None:
-        """Ask the readiness check, write its answer, and claim that it is yes.
+        """Run a readiness check, record the answer, and claim that the check passes.
 
-        If the site gives it nothing to look at, it is listed as not proven and decides nothing.
+        A check of something that the site doesn't have is listed as not proven, and doesn't affect the verdict.
         """
-        looking, self._shared = self._shared or Pass(self._clock), None
-        with looking.open():
+        cached_reads = self._shared_pass or Pass(self._clock)
+        self._shared_pass = None  # only the test's first check may reuse earlier reads
+        with cached_reads.open():
             answer = ask(check.ask, self._observer)
         if answer.verdict == "not_there":
             ExpectLine.not_there(check.title, answer.saw).write_to(self._observer.write)
@@ -369,36 +378,50 @@ class Scenario:
         self.claim(violations([check]), none=True)
 
     def check_each(self, checks: Iterable[Check]) -> None:
-        """Ask these checks one after the other, like ``check``. There may be none."""
+        """Call ``check`` for each of these checks. There may be none."""
         for check in checks:
             self.check(check)
 
     def confirm(self, what: str, found: object, wanted: object = True) -> None:
-        """Write what a test has found out by itself, and claim that it is what is wanted.
+        """Record a value that the test has determined itself, and claim that ``found`` equals ``wanted``.
 
         Args:
-            what: names it in the report, such as ``"chrony runs"``.
+            what: the claim's name in the report, such as ``"chrony runs"``.
         """
         answer = yes(f"it is {found!r}") if found == wanted else no(f"it is {found!r}, not {wanted!r}")
         self.check(Check(what, what, "", lambda observer: answer))
 
     def outage_limit(self, rto: Objective, *, without_quorum: bool = False) -> Objective:
-        """Return how long guests may be away after a fault that reset some nodes, or all. Needs ``witness``.
+        """Return how long guests may be down after a fault that reset some nodes, or all. Needs ``witness``.
 
-        That is their RTO if the other nodes are a quorum, counting one vote for each node. Otherwise HA can't act until
-        nodes have booted, so that time is added.
+        The limit is the RTO if the other nodes are a quorum, counting one vote for each node. Otherwise HA can't act
+        until nodes have booted, so the boot time is added.
 
         Args:
-            without_quorum: the fault itself kept quorum away until the nodes had booted.
+            without_quorum: the fault itself prevented a quorum until the nodes had booted.
         """
-        nodes, broken_at = self._site.nodes, self._observer.incident.broken_at
-        changes = (self._observer.change(f"boot_id/{node.name}") for node in nodes)
-        boots = [change for change in changes if change is not None and change[1] >= broken_at]
-        votes = corosync.quorum(next(iter(nodes)))
-        if not boots or (votes.expected - len(boots) >= votes.quorum and not without_quorum):
+        broken_at = self._observer.incident.broken_at
+        went_down = []
+        came_back = []
+        for node in self._site.nodes:
+            reboot = self._observer.change(f"boot_id/{node.name}")
+            if reboot is None:
+                continue
+            old_boot_last_seen, new_boot_first_seen = reboot
+            if new_boot_first_seen >= broken_at:
+                went_down.append(old_boot_last_seen)
+                came_back.append(new_boot_first_seen)
+
+        any_node = next(iter(self._site.nodes))
+        votes = corosync.quorum(any_node)
+        if not went_down:
             return rto
-        booting = (max(back for _, back in boots) - max(broken_at, min(gone for gone, _ in boots))) // SECOND
-        return rto.plus(booting)
+        surviving_votes = votes.expected - len(went_down)
+        if surviving_votes >= votes.quorum and not without_quorum:
+            return rto
+        first_reset = max(broken_at, min(went_down))
+        boot_seconds = (max(came_back) - first_reset) // SECOND
+        return rto.plus(boot_seconds)
 
     def claim(
         self,
@@ -409,24 +432,21 @@ class Scenario:
         none: bool = False,
     ) -> None:
         """Claim that the measure meets the objective, for each of its guests. The judge decides when the test ends."""
-        if self._bmcs_closed_during_fault and measure.measure in self._unprovable and not self._session.standing:
-            self._bmcs_closed_during_fault = False
-            if is_network_closed(self._observer):  # so the fault isn't the cause
-                self._unprovable = dict.fromkeys(self._unprovable, self._warn_of_closed_bmcs())
-        if why := self._unprovable.get(measure.measure):
-            measure = replace(measure, params={**measure.params, UNWATCHED: why})
+        why_unprovable = self._fence_paths.why_unprovable(measure.measure)
+        if why_unprovable:
+            measure = replace(measure, params={**measure.params, UNWATCHED: why_unprovable})
         self._claims.claim(measure, at_most=at_most, at_least=at_least, none=none)
 
     def before_claims(self) -> None:
-        """End the time of which claims compare the guests' answers, once there are enough of them."""
+        """Collect enough of the guests' response times for the claims, and end the measuring period."""
         self._watch.time_enough_answers(judged=True)
 
-    def _write_audit(self, asked: Audit | Check, answer: Answer) -> None:
-        AuditLine(asked.name, answer.verdict, answer.saw, answer.found(asked.code, asked.title)).write_to(
-            self._observer.write
-        )
+    def _write_audit(self, check: Audit | Check, answer: Answer) -> None:
+        findings = answer.found(check.code, check.title)
+        AuditLine(check.name, answer.verdict, answer.saw, findings).write_to(self._observer.write)
 
     def _scene(self) -> FinishedScene:
+        """Return the facts about this test that the audits need."""
         injection = self._injection
         return FinishedScene(
             self._observer,
@@ -437,84 +457,113 @@ class Scenario:
             lambda: injection.explained.news,
             watch=self._watch,
             objectives=self._objectives,
-            remembered=self._as_before,
-            meanwhile=self._not_the_same,
+            remembered=self._baseline,
+            meanwhile=self._moved_guest_findings,
         )
 
     # --- finish ------------------------------------------------------------------------------------------------------
 
     def finish(self) -> None:
-        """End all faults, heal the site, ask the audits, and stop watching.
+        """End all faults, heal the site, run the audits, and stop watching.
 
         Raises:
-            HealFailed: a fault was not seen undone, or the site is not as it was found within its settling time.
+            HealFailed: a fault's heal wasn't confirmed, or the site isn't as found after the settling time.
         """
-        if self._keep_going:  # what the site does later belongs to its restoration
+        if self._keep_going:  # an event ends here, and later observations belong to the site's restoration
             self._watch.mark()
             Played().write_to(self._observer.write)
         try:
-            self._held.close()
+            self._open_faults.close()
         finally:
             try:
-                self._heal()
+                self._heal_and_stop_watching()
             finally:
-                with self._clock.shielded():
-                    if (answer := asked(CANARIES_CLEARED, self._scene())).verdict != "yes":
-                        self._write_audit(CANARIES_CLEARED, answer)
+                self._audit_canary_cleanup()
 
-    def _examine_guests(self) -> None:
-        """Remember what is wrong with guests that HA has moved. It may not show once they are home again.
+    def _audit_canary_cleanup(self) -> None:
+        """Run the audit ``CANARIES_CLEARED``, and record the answer unless the audit passes."""
+        with self._clock.shielded():
+            answer = asked(CANARIES_CLEARED, self._scene())
+            if answer.verdict != "yes":
+                self._write_audit(CANARIES_CLEARED, answer)
 
-        Asks nothing if none has moved, so that a cut of seconds doesn't last longer.
+    def _examine_moved_guests(self) -> None:
+        """Collect findings about the guests that HA has moved. A defect may no longer show once a guest is home.
+
+        Sends no request if no guest has moved, so that a cut of a few seconds isn't prolonged.
         """
-        if self._as_before is not None and (moved := self._as_before.moved(self.before)):
-            self._watch.failed_requests()
-            reported = {finding.subject for finding in self._not_the_same if finding.counts}
-            unasked = {sid: node for sid, node in moved.items() if sid not in reported}
-            self._not_the_same += self._as_before.elsewhere(unasked)
+        if self._baseline is None:
+            return
+        moved = self._baseline.moved(self.before)
+        if not moved:
+            return
 
-    def _follow_people(self, survey: SiteSurvey) -> None:
+        self._watch.failed_requests()  # reads the VMs' error counters while the VMs are still on their new nodes
+        to_examine = dict(moved)
+        for finding in self._moved_guest_findings:
+            if finding.counts:  # the guest has already been reported
+                to_examine.pop(finding.subject, None)
+        self._moved_guest_findings += self._baseline.elsewhere(to_examine)
+
+    def _note_changes_by_others(self, survey: SiteSurvey) -> None:
+        """Record other people's changes to guests just before a fault, so that healing doesn't revert them."""
         if not self._site.cluster.proxmox:
             return
         with self._observer.tolerating("healing may not know what other people have just done to guests", SiteError):
             remember_peoples_changes(self._observer, self._found, survey.guests)
         self._without_ha.follow_people()
 
-    def _audit(self) -> None:
+    def _run_audits(self) -> None:
+        """Run and record all audits, and note whether the test has left the site changed."""
         scene = self._scene()
         answers = audit(scene)
         note_guest_ends(scene)
-        for one, answer in answers:
-            self._write_audit(one, answer)
-        found = {one.name: answer.found(one.code, one.title) for one, answer in answers}
-        # a change that only warns must be recorded too, or every later test would report it
-        self._left_changed = bool(found["configuration"]) or any(one.counts for one in found.get("ready", ()))
+        findings = {}
+        for check, answer in answers:
+            self._write_audit(check, answer)
+            findings[check.name] = answer.found(check.code, check.title)
 
-    def _heal(self) -> None:
+        # a change that only warns counts too, or every later test would report the same change
+        is_reconfigured = bool(findings["configuration"])
+        is_less_ready = any(finding.counts for finding in findings.get("ready", ()))
+        self._left_changed = is_reconfigured or is_less_ready
+
+    def _heal_and_stop_watching(self) -> None:
+        """Restore and audit the site if the test injected a fault. Signals and journal errors wait until the end."""
         try:
             with self._clock.shielded(), self._observer.undeterred():
                 self._observer.remove_listener(self._without_ha.after_return)
                 self._watch.ledger.stop()
-                if self._session.touched:  # else every difference is the work of others
-                    self._examine_guests()
-                    away = self._as_before is not None and self._as_before.moved(self.before)
-                    with self._watch.fast() if away else nullcontext():  # a migration home pauses for under a second
-                        # a live migration whose undo failed must not end in a restart that nobody announced
-                        settle, undone = self._objectives.settle, not self._session.unhealed
-                        heal_site(self._observer, self._found, settle, self._without_ha, may_relocate=undone)
-                    if unhealed := self._session.unhealed:
-                        raise HealFailed(
-                            f"the site is DIRTY: it looks as it was found, but {', '.join(unhealed)} was not seen "
-                            f"undone; see the messages about it, then type `pveha heal`"
-                        )
+                if self._session.touched:  # without a fault, every difference is the work of others
+                    self._examine_moved_guests()
+                    self._restore_site()
                     self._observer.questions.clear()
                     self._register.closed()
-                    self._audit()
+                    self._run_audits()
         finally:
-            with self._clock.shielded():
-                if self._session.touched:
-                    with suppress(EvidenceError):  # the run ends for that anyway
-                        self._watch.note_tasks(self._injection.victims)
-                self._watch.stop()
-            self._injection.explained.stop()
-            self._session.close()
+            self._stop_watching()
+
+    def _restore_site(self) -> None:
+        """Return the site to its original state. Raises HealFailed if that fails, or if a fault is unhealed."""
+        with ExitStack() as probing:
+            if self._baseline is not None and self._baseline.moved(self.before):
+                probing.enter_context(self._watch.fast())  # a migration home pauses a guest for under a second
+            # a live migration whose undo failed must not end in a restart that nobody announced
+            may_relocate = not self._session.unhealed
+            heal_site(self._observer, self._found, self._objectives.settle, self._without_ha, may_relocate=may_relocate)
+
+        if self._session.unhealed:
+            raise HealFailed(
+                f"the site is DIRTY: it looks as it was found, but {', '.join(self._session.unhealed)} was not seen "
+                f"undone; see the messages about it, then type `pveha heal`"
+            )
+
+    def _stop_watching(self) -> None:
+        """Record the cluster's tasks if the test injected a fault, and stop all probes and listeners."""
+        with self._clock.shielded():
+            if self._session.touched:
+                with suppress(EvidenceError):  # an unwritable journal ends the run anyway
+                    self._watch.note_tasks(self._injection.victims)
+            self._watch.stop()
+        self._injection.explained.stop()
+        self._session.close()

@@ -16,7 +16,7 @@ from pytest_pveha.faults.ha_requests import request
 from pytest_pveha.faults.mains import MainsCut
 from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.faults.process import STOP
-from pytest_pveha.faults.safety.session import HEAL_PATIENCE
+from pytest_pveha.faults.safety.heal_fault import HEAL_PATIENCE
 from pytest_pveha.faults.shutdown import CleanPowerOff
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until

@@ -11,8 +11,8 @@ from pytest_pveha.errors import EvidenceError, HealFailed, Interrupted, PvehaErr
 from pytest_pveha.faults.catalogue import FAULTS, from_plan
 from pytest_pveha.faults.fault import Danger
 from pytest_pveha.faults.safety.dead_man import DeadMen
-from pytest_pveha.faults.safety.session import heal as heal_fault
-from pytest_pveha.faults.safety.session import tell_fired
+from pytest_pveha.faults.safety.heal_fault import heal as heal_fault
+from pytest_pveha.faults.safety.heal_fault import tell_fired
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.questions import Contact

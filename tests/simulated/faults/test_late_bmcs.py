@@ -18,7 +18,8 @@ from pytest_pveha.faults.peer_power_cut import PowerCutByPeer
 from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.faults.rooms import RoomPowerCut
 from pytest_pveha.faults.safety.dead_man import DeadMen
-from pytest_pveha.faults.safety.session import FaultSession, heal
+from pytest_pveha.faults.safety.heal_fault import heal
+from pytest_pveha.faults.safety.session import FaultSession
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.sim_client import process
 from pytest_pveha.inventory import load

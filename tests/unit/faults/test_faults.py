@@ -30,7 +30,7 @@ from pytest_pveha.faults.process import ServiceRestarted, ServiceStopped
 from pytest_pveha.faults.pulled_cords import CordPulled
 from pytest_pveha.faults.rooms import FeedCut, RoomCut, RoomPowerCut, SwitchLoss
 from pytest_pveha.faults.safety.dead_man import Armed, DeadMen
-from pytest_pveha.faults.safety.session import _arm, _tell_how_few
+from pytest_pveha.faults.safety.session import _arm, _warn_of_few_dead_men
 from pytest_pveha.faults.saturation import Saturation
 from pytest_pveha.faults.shutdown import CleanPowerOff, CleanReboot
 from pytest_pveha.faults.slow_network import SlowNetwork
@@ -281,7 +281,7 @@ def test_a_fault_of_a_package_that_is_missing_says_which() -> None:
 def test_how_few_could_bring_a_node_back_is_told(fault: Fault, armed: Armed, told: str) -> None:
     """Two that could are what is promised; fewer are on record, and told to the person, with what to type."""
     observer = fake_observer()
-    _tell_how_few(fault, "it", observer, armed)
+    _warn_of_few_dead_men(fault, "it", observer, armed)
     written = [note["text"] for note in observer.written("note")]
     assert [("", text) for text in written] == observer.told
     assert [text.startswith(f"it: {told}") and fault.undo in text for text in written] == [True] * bool(told)

@@ -10,7 +10,8 @@ import pytest
 from pytest_pveha.errors import Interrupted, PreflightRefused, StopAsked
 from pytest_pveha.faults.ceph import OsdNooutSet
 from pytest_pveha.faults.safety.dead_man import DeadMen
-from pytest_pveha.faults.safety.session import HEAL_PATIENCE, FaultSession
+from pytest_pveha.faults.safety.heal_fault import HEAL_PATIENCE
+from pytest_pveha.faults.safety.session import FaultSession
 from pytest_pveha.faults.update import NodeUpdated
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.sim.defects.site import Site
