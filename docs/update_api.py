@@ -13,6 +13,7 @@ from typing import Any
 
 from pytest_pveha import api
 from pytest_pveha.judge.registry import MODULES
+from pytest_pveha.readiness.check import Check
 
 PAGE = Path(__file__).parent / "reference" / "api.md"
 
@@ -55,6 +56,25 @@ def table(heading: str, head: tuple[str, ...], rows: Iterable[tuple[str, ...]]) 
     return ["", f"## {heading}", "", *("| " + " | ".join(c.replace("|", r"\|") for c in row) + " |" for row in cells)]
 
 
+def check_rows(names: dict[str, Any]) -> dict[str, tuple[str, str]]:
+    """Return the row of each check, and of each function that returns checks."""
+    rows = {}
+    for name, thing in names.items():
+        if isinstance(thing, Check):
+            rows[name] = (f"`{name}`", f"{thing.title}.")
+        elif inspect.isfunction(thing) and re.match(r"(list\[|tuple\[)?Check\b", thing.__annotations__["return"]):
+            rows[name] = (call(name, thing), summary(thing))
+    return rows
+
+
+def step_rows() -> list[tuple[str, str]]:
+    rows = []
+    for name, step in vars(api.PowerLoss).items():
+        if inspect.isfunction(step) and not name.startswith("_"):
+            rows.append((call(f"loss.{name}", step, ("self",)), summary(step)))
+    return rows
+
+
 def page() -> str:
     """Return the page's text."""
     names = {name: thing for name, thing in sorted(vars(api).items()) if name[0].isalpha()}
@@ -82,7 +102,10 @@ def page() -> str:
         if MODULES.get(name, "").startswith("pytest_pveha.")
     )
     lines += table("Measures", ("for `run.claim`", "meaning"), measures)
-    rest = {name: thing for name, thing in names.items() if name not in MODULES}
+    checks = check_rows(names)
+    lines += table("Checks", ("for `run.check`; several for `run.check_each`", "meaning"), checks.values())
+    lines += table("Steps of a power loss", ("with `loss = PowerLoss(run, victim, lost)`", "meaning"), step_rows())
+    rest = {name: thing for name, thing in names.items() if name not in MODULES and name not in checks}
     described = {
         name: summary(thing)
         for name, thing in rest.items()

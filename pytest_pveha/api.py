@@ -1,6 +1,6 @@
 """Everything that tests and extensions import: ``from pytest_pveha.api import ha, recovery_time``.
 
-The plugin never imports this module. ``make pages`` writes docs/reference/api.md from it.
+The built-in suites import nothing else. ``make pages`` writes docs/reference/api.md from it.
 """
 
 from pytest_pveha.clock import READ as READ
@@ -61,16 +61,34 @@ from pytest_pveha.observe.answer import no as no
 from pytest_pveha.observe.answer import yes as yes
 from pytest_pveha.observe.condition import Condition as Condition
 from pytest_pveha.observe.observer import Observer as Observer
+from pytest_pveha.readiness import backups as _backups
+from pytest_pveha.readiness import cluster as _cluster
+from pytest_pveha.readiness import copies as _copies
+from pytest_pveha.readiness import inside_copies as _inside_copies
+from pytest_pveha.readiness import storage as _storage
 from pytest_pveha.readiness.check import check as check
 from pytest_pveha.readiness.check import check_of_nodes as check_of_nodes
+from pytest_pveha.readiness.checks import checks_about as checks_about
 from pytest_pveha.scenario.node_bmc import NodeBmc as NodeBmc
 from pytest_pveha.scenario.objectives import Objectives as Objectives
+from pytest_pveha.scenario.power_loss import PowerLoss as PowerLoss
 from pytest_pveha.scenario.scenario import Scenario as Scenario
 from pytest_pveha.scenario.site_ceph import SiteCeph as SiteCeph
 from pytest_pveha.scenario.site_guests import SiteGuests as SiteGuests
 from pytest_pveha.scenario.site_nodes import SiteNodes as SiteNodes
+from pytest_pveha.terms import ha_timers as ha_timers
 
 # fixtures have the names of these modules
 ceph_state = _ceph
 guest_state = _guests
 node_state = _nodes
+
+# checks for run.check, under names that are clear without their modules
+application_checks = _inside_copies.application
+backup_server_agrees = _backups.server_agrees
+backup_verified = _backups.verified
+copy_has_same_content = _copies.same_content
+copy_isolated = _copies.apart
+guests_brought_home = _cluster.brought_home
+original_untouched = _copies.untouched
+storages_redundant = _storage.redundant

@@ -1,9 +1,9 @@
-"""``@event`` makes a fixture of a function that breaks something. Several tests then judge what happened."""
+"""``@event`` makes a fixture of a function that breaks something. Several tests then judge the same fault."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from inspect import Parameter, signature
+from inspect import Parameter, Signature, signature
 from typing import Any
 
 import pytest
@@ -11,75 +11,106 @@ import pytest
 from pytest_pveha.faults.catalogue import Faults
 from pytest_pveha.run.current import open_run
 from pytest_pveha.run.ending import Ending, finish
+from pytest_pveha.run.run import Run
 from pytest_pveha.run.selection.suite_test import suite_test
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.objectives import Objectives
-from pytest_pveha.scenario.played_events import EVENTS, Event, Happening
-
-GIVEN = ("run", "faults", "repeated")
-"""Arguments of an event's function that are no fixtures. ``run`` and ``faults`` end with the event, and its tests go
-on. ``repeated`` says whether the run has played this event to its end before, on another target."""
+from pytest_pveha.scenario.played_events import EVENT_ATTRIBUTE, Event, Happening, register_event
 
 
 def event(**marker: Any) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
     """Make a fixture of the function. The first test that uses it plays the event, and the others share its record.
 
-    An expectation that is not met doesn't end the event, so that one failure hides no other. Tests judge the event with
-    ``run.claim`` alone.
+    The function takes fixtures, and may take ``repeated``: whether the run has already completed this event on another
+    target. An expectation that is not met doesn't end the event, so that one failure hides no other. Tests judge the
+    event with ``run.claim`` alone.
 
     Args:
-        marker: what the marker ``destructive`` takes: ``blast``, ``expected``, ``breaks``, …
+        marker: the arguments of the marker ``destructive``: ``blast``, ``expected``, ``breaks``, …
     """
 
-    def register(play: Callable[..., Any]) -> Callable[..., Any]:
-        names = tuple(name for name in signature(play).parameters if name not in GIVEN)
-        title = (play.__doc__ or play.__name__).strip().splitlines()[0]
-        kind = EVENTS[play.__name__] = Event(play.__name__, title, Declared.of(marker), names)
+    def decorate(steps: Callable[..., Any]) -> Callable[..., Any]:
+        definition = register_event(steps, Declared.of(marker))
+        return _as_fixture(definition)
 
-        def fixture(request: pytest.FixtureRequest, **values: Any) -> Any:
-            return _happen(kind, play, request, values)
-
-        arguments = [Parameter(name, Parameter.POSITIONAL_OR_KEYWORD) for name in ("request", *names)]
-        fixture.__signature__ = signature(fixture).replace(parameters=arguments)  # type: ignore[attr-defined]
-        fixture.__name__, fixture.__doc__, fixture.__module__ = play.__name__, play.__doc__, play.__module__
-        fixture.__annotations__ = {"return": play.__annotations__.get("return", Any)}
-        return pytest.fixture(fixture)
-
-    return register
+    return decorate
 
 
 def happening(request: pytest.FixtureRequest) -> Happening | None:
-    """Return the event that the present test judges, begun or not; None if it judges none."""
+    """Return the state of the event that the current test judges, or None if the test uses no event."""
     test = suite_test(request.node)
     if test is None or test.event is None:
         return None
-    return open_run(request.config).events.setdefault(test.event, Happening(test.event))
+    run = open_run(request.config)
+    if test.event not in run.events:
+        run.events[test.event] = Happening(test.event)
+    return run.events[test.event]
 
 
-def _happen(kind: Event, play: Callable[..., Any], request: pytest.FixtureRequest, values: dict[str, Any]) -> Any:
-    """Play the event unless it has happened, and return what its function returned.
+def _as_fixture(definition: Event) -> Callable[..., Any]:
+    """Return a pytest fixture with the name, the docstring and the dependencies of the event's function."""
 
-    If it couldn't be played to its end, its tests fail when they are called, like any other test.
+    def fixture(request: pytest.FixtureRequest, **fixture_values: Any) -> Any:
+        return _play_once(definition, request, fixture_values)
+
+    # pytest reads a fixture's dependencies from its signature
+    parameters = [Parameter(name, Parameter.POSITIONAL_OR_KEYWORD) for name in ("request", *definition.fixtures)]
+    fixture.__signature__ = Signature(parameters)  # type: ignore[attr-defined]
+    steps = definition.steps
+    fixture.__name__ = steps.__name__
+    fixture.__doc__ = steps.__doc__
+    fixture.__module__ = steps.__module__
+    fixture.__annotations__ = {"return": steps.__annotations__.get("return", Any)}
+    setattr(fixture, EVENT_ATTRIBUTE, definition)
+    return pytest.fixture(fixture)
+
+
+def _play_once(definition: Event, request: pytest.FixtureRequest, fixture_values: dict[str, Any]) -> Any:
+    """Play the event unless an earlier test has played it on this target, and return its function's result.
+
+    Only Ctrl-C is raised here. ``hooks/outcomes.py`` raises any other error when each test is called, so that pytest
+    reports a failed test instead of a broken fixture.
     """
-    run, now = open_run(request.config), happening(request)
-    assert now is not None
-    run.journal.name_event(now.id)
-    if not now.begun:
-        played = [one for one in run.events.values() if one.begun and one.error is None]
-        repeated = any(one.id.startswith(f"{kind.name}[") for one in played)
-        now.begun = True
-        with run.happening(now, kind):
-            try:
-                scenario = run.run(Objectives(run.declared, kind.name), keep_going=True)
-                given = {"run": scenario, "faults": Faults(scenario), "repeated": repeated}
-                arguments = {name: given[name] for name in GIVEN if name in signature(play).parameters}
-                now.result = play(**values, **arguments)
-                scenario.before_claims()
-            except BaseException as error:
-                now.error = error
-            now.error = finish(run, now.error)
-            ending = Ending.of(now.error)
-            run.end(now.id, ending.outcome, ending.error, ending.reason, ending.findings)
-    if isinstance(now.error, KeyboardInterrupt):
-        raise now.error
-    return now.result
+    run = open_run(request.config)
+    state = happening(request)
+    assert state is not None
+    run.journal.name_event(state.id)
+    if not state.begun:
+        _play(run, definition, state, fixture_values)
+    if isinstance(state.error, KeyboardInterrupt):
+        raise state.error
+    return state.result
+
+
+def _play(run: Run, definition: Event, state: Happening, fixture_values: dict[str, Any]) -> None:
+    """Call the event's function, heal the site, and keep the result or the error in ``state``."""
+    repeated = _was_completed_before(run, definition)
+    state.begun = True
+    with run.happening(state, definition):
+        try:
+            state.result = _call_steps(run, definition, fixture_values, repeated=repeated)
+        except BaseException as error:  # the site must also be healed after a skip or Ctrl-C
+            state.error = error
+        state.error = finish(run, state.error)
+        ending = Ending.of(state.error)
+        run.end(state.id, ending.outcome, ending.error, ending.reason, ending.findings)
+
+
+def _call_steps(run: Run, definition: Event, fixture_values: dict[str, Any], *, repeated: bool) -> Any:
+    """Call the event's function with a new scenario and the arguments that it asks for, and return its result."""
+    steps = definition.steps
+    scenario = run.run(Objectives(run.declared, steps.__name__), keep_going=True)
+    available = {**fixture_values, "run": scenario, "faults": Faults(scenario), "repeated": repeated}
+    arguments = {name: available[name] for name in signature(steps).parameters}
+    result = steps(**arguments)
+    scenario.before_claims()
+    return result
+
+
+def _was_completed_before(run: Run, definition: Event) -> bool:
+    """Return whether the run has played this event without an error, on any target."""
+    for earlier in run.events.values():
+        is_same_event = earlier.id.startswith(f"{definition.name}[")
+        if is_same_event and earlier.begun and earlier.error is None:
+            return True
+    return False

@@ -24,7 +24,7 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.identity import BMC, own_bmc
 from pytest_pveha.observe.site_facts.renewals import expiring
 from pytest_pveha.passes import one_pass
-from pytest_pveha.readiness.checks import CHECKS, blocking_checks
+from pytest_pveha.readiness.checks import blocking_checks, checks_about
 from pytest_pveha.readiness.organisation import date_of
 from pytest_pveha.readiness.silent import each_node_asked
 from pytest_pveha.record.healer import waited_for
@@ -83,7 +83,7 @@ def ask_site(inventory: InventoryFile) -> Generator[PreflightAnswer, None, None]
                 yield from map(causes.folded, _ask_cluster(inventory, observer, views[0], ready, unusable))
             else:
                 why = "the API refuses our token" if refusals else "no API endpoint can be used"
-                title = f"The {len(CHECKS)} readiness checks"
+                title = f"The {len(checks_about('site'))} readiness checks"
                 yield PreflightAnswer("cant_tell", title, f"not run, because {why}", follows=bool(refusals or silence))
         if not refusals:
             with one_pass(site.clock):

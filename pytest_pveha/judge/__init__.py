@@ -1,4 +1,4 @@
-"""Judges runs by their journals alone. Suites import the measures that they claim from here.
+"""Judges runs by their journals alone.
 
 Whatever decides a verdict belongs here. It may import only ``record``, so anybody can repeat a verdict.
 """

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from importlib import import_module
 from pkgutil import iter_modules
+from typing import TYPE_CHECKING
 
 from pytest_pveha import readiness
 from pytest_pveha.observe.condition import ask
@@ -31,8 +32,14 @@ def checks_about(part: str) -> tuple[Check, ...]:
     return tuple(sorted(checks.values(), key=place))
 
 
-CHECKS = checks_about("site")
-"""Checks that apply to every site."""
+if not TYPE_CHECKING:
+
+    def __getattr__(name: str) -> tuple[Check, ...]:
+        """Give copies of released suites ``CHECKS``, with those that the site has registered since this import."""
+        if name == "CHECKS":
+            return checks_about("site")
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+
 
 # Copies of the first release's suites import this name.
 HOMES = REGISTERED["homes"]["homes"]

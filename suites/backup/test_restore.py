@@ -8,11 +8,17 @@ from functools import partial
 
 import pytest
 
-from pytest_pveha.judge import backup_age, restore_time, tier_restore_time
-from pytest_pveha.observe.copies import answers_inside, restored, runs, unlocked
-from pytest_pveha.readiness.backups import verified
-from pytest_pveha.readiness.copies import apart, same_content, untouched
-from pytest_pveha.readiness.inside_copies import application
+from pytest_pveha.api import (
+    application_checks,
+    backup_age,
+    backup_verified,
+    copies,
+    copy_has_same_content,
+    copy_isolated,
+    original_untouched,
+    restore_time,
+    tier_restore_time,
+)
 
 BLAST = (
     "no guest goes down; writing a copy at full speed may slow the guests on its storage; "
@@ -22,19 +28,19 @@ BLAST = (
 
 def restore_beside_itself(guest, faults, run, objectives):
     """Restore the guest, check its copy, and remove that."""
-    run.check(verified(guest))
+    run.check(backup_verified(guest))
     with faults.guest_restored(guest) as copy:
-        run.expect(restored(copy))
-        run.expect(unlocked(copy))
+        run.expect(copies.restored(copy))
+        run.expect(copies.unlocked(copy))
         run.start(copy)
-        run.expect(runs(copy))
-        run.expect(answers_inside(copy))
-        run.check(apart(copy))
-        run.check(same_content(copy))
-        run.check_each(application(copy))
-        run.check(untouched(copy))
+        run.expect(copies.runs(copy))
+        run.expect(copies.answers_inside(copy))
+        run.check(copy_isolated(copy))
+        run.check(copy_has_same_content(copy))
+        run.check_each(application_checks(copy))
+        run.check(original_untouched(copy))
 
-    marks = [restored(copy), runs(copy), answers_inside(copy)]
+    marks = [copies.restored(copy), copies.runs(copy), copies.answers_inside(copy)]
     run.claim(restore_time(guest, until=marks), at_most=objectives.restore_rto)
     run.claim(backup_age([guest]), at_most=objectives.restore_rpo)
 
@@ -52,16 +58,16 @@ def test_live_restored_beside_itself(protected, guests, faults, run, objectives)
     """A live restore yields the same VM, running before its disk is complete, and then completes the disk."""
     vm = guests.restorable_live(protected)
     with faults.guest_restored(vm, live=True) as copy:
-        run.expect(runs(copy))
-        run.expect(answers_inside(copy))
-        run.check(apart(copy))
-        run.expect(restored(copy))
-        run.expect(unlocked(copy))
-        run.check(same_content(copy))
-        run.check_each(application(copy))
-        run.check(untouched(copy))
+        run.expect(copies.runs(copy))
+        run.expect(copies.answers_inside(copy))
+        run.check(copy_isolated(copy))
+        run.expect(copies.restored(copy))
+        run.expect(copies.unlocked(copy))
+        run.check(copy_has_same_content(copy))
+        run.check_each(application_checks(copy))
+        run.check(original_untouched(copy))
 
-    run.claim(restore_time(vm, until=[runs(copy), answers_inside(copy)]), at_most=objectives.restore_rto)
+    run.claim(restore_time(vm, until=[copies.runs(copy), copies.answers_inside(copy)]), at_most=objectives.restore_rto)
     run.claim(backup_age([vm]), at_most=objectives.restore_rpo)
 
 

@@ -6,7 +6,7 @@ run together in a closed network if the consent grants that, and otherwise one a
 
 import pytest
 
-from pytest_pveha.judge import takeover_time, worst_loss
+from pytest_pveha.api import takeover_time, worst_loss
 
 BLAST = (
     "no guest goes down at either site; writing copies at full speed may slow the standby's own guests; a sync that "

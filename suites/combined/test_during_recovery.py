@@ -2,9 +2,7 @@
 
 import pytest
 
-from pytest_pveha.judge import answer_slowdown, downtime
-from pytest_pveha.observe import ha
-from pytest_pveha.observe.guests import started_again
+from pytest_pveha.api import answer_slowdown, downtime, guest_state, ha
 
 
 @pytest.mark.destructive(
@@ -24,7 +22,7 @@ def test_a_guest_dies_meanwhile(victim, residents, nodes, guests, faults, run, o
     with faults.power_cut(victim):
         run.expect(ha.membership_lost(victim))
         with faults.guest_killed(other):
-            run.expect(started_again(other, on=home))
+            run.expect(guest_state.started_again(other, on=home))
         run.expect(ha.started(residents, on=nodes - {victim}))
         run.expect(ha.answering(guests))
     run.expect(ha.online(victim))

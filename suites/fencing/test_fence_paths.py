@@ -2,8 +2,7 @@
 
 import pytest
 
-from pytest_pveha.judge import broken_paths, collateral_resets, fence_path_time, wrong_machines
-from pytest_pveha.observe import ha
+from pytest_pveha.api import broken_paths, collateral_resets, fence_path_time, ha, wrong_machines
 
 
 @pytest.mark.readiness

@@ -2,15 +2,7 @@
 
 import pytest
 
-from pytest_pveha.judge import (
-    downtime,
-    lost_writes,
-    recovery_in_turn,
-    recovery_time,
-    write_stall,
-)
-from pytest_pveha.observe import ha
-from pytest_pveha.observe.guests import answers, runs_on, started_again, untouched
+from pytest_pveha.api import downtime, guest_state, ha, lost_writes, recovery_in_turn, recovery_time, write_stall
 
 
 @pytest.mark.destructive(blast="one guest", expected="45 s", breaks=("guest-killed",))
@@ -18,9 +10,9 @@ def test_killed(guest, home, faults, run, objectives):
     """When a guest's process is killed, HA restarts it on the same node, and it responds again within its RTO."""
     run.watch(guest)
     with faults.guest_killed(guest):
-        run.expect(started_again(guest, on=home))
+        run.expect(guest_state.started_again(guest, on=home))
         run.hold("10 s")  # its last good answer may still be from before the kill
-        run.expect(answers(guest))
+        run.expect(guest_state.answers(guest))
 
     run.claim(recovery_time([guest]), at_most=objectives.rto)
     run.claim(lost_writes([guest]), none=True)
@@ -34,10 +26,10 @@ def test_migrated_there_and_back(guest, home, guests, faults, run, objectives):
     run.watch(guest)
     for node in untried:
         with faults.guest_moved(guest, to=node):
-            run.expect(runs_on(guest, node))
-            run.expect(answers(guest))
-        run.expect(runs_on(guest, home))
-        run.expect(answers(guest))
+            run.expect(guest_state.runs_on(guest, node))
+            run.expect(guest_state.answers(guest))
+        run.expect(guest_state.runs_on(guest, home))
+        run.expect(guest_state.answers(guest))
 
     run.claim(downtime([guest]), at_most=objectives.rto)
     run.claim(lost_writes([guest]), none=True)
@@ -51,10 +43,10 @@ def test_relocated(guest, home, guests, faults, run, objectives):
     other_node = guests.other_node_for(guest)
     run.watch(guest)
     with faults.guest_moved(guest, to=other_node, alive=False):
-        run.expect(runs_on(guest, other_node))
-        run.expect(answers(guest))
-    run.expect(runs_on(guest, home))
-    run.expect(answers(guest))
+        run.expect(guest_state.runs_on(guest, other_node))
+        run.expect(guest_state.answers(guest))
+    run.expect(guest_state.runs_on(guest, home))
+    run.expect(guest_state.answers(guest))
 
     run.claim(downtime([guest]), at_most=objectives.rto)
     run.claim(lost_writes([guest]), none=True)
@@ -66,8 +58,8 @@ def test_without_its_network(guest, home, faults, run):
     run.watch(guest)
     with faults.bridge_down(guest):
         run.hold(f"{40 + guest.blur:g} s")
-        run.expect(untouched(guest, on=home))
-    run.expect(answers(guest))
+        run.expect(guest_state.untouched(guest, on=home))
+    run.expect(guest_state.answers(guest))
 
     run.claim(downtime([guest]), at_least=35)
 

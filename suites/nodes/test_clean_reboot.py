@@ -1,10 +1,28 @@
-"""A node reboots or powers off cleanly, as for an update. The site's shutdown policy decides about its guests."""
+"""A node reboots or powers off cleanly, as for an update. The site's shutdown policy decides about its guests.
+
+The event ``clean_reboot`` reboots the node once for all tests that use it, in any folder.
+"""
 
 import pytest
 
-from pytest_pveha.judge import unmet, write_stall
-from pytest_pveha.observe import ha
-from pytest_pveha.observe import nodes as node
+from pytest_pveha.api import event, ha, node_state, unmet, write_stall
+
+
+@event(blast="one node and its guests", expected="4 min", breaks=("clean-reboot",))
+def clean_reboot(victim, policy, nodes, guests, faults, run):
+    """A node reboots cleanly, and HA treats its guests by the site's shutdown policy."""
+    run.watch(guests, nodes)
+    run.expect_news(*policy.on_reboot.news, about=[victim])
+    with faults.clean_reboot(victim):
+        run.expect(policy.on_reboot.going)
+        run.expect(ha.shut_down(victim))
+        run.expect(policy.on_reboot.away, topic="policy")
+        run.expect(ha.online(victim))
+    run.expect(policy.on_reboot.back)
+    run.expect(policy.on_reboot.fence, topic="policy")
+    run.expect(node_state.closed_its_watchdog(victim), topic="policy")
+    run.expect(ha.quorum_whole())
+    run.expect(ha.answering(guests))
 
 
 @pytest.mark.roles("other", "crm-master")
@@ -30,7 +48,7 @@ def test_clean_power_off(victim, residents, policy, nodes, guests, faults, run, 
         run.expect(policy.on_power_off.fence)
     run.expect(ha.online(victim))
     run.expect(policy.on_power_off.back)
-    run.expect(node.closed_its_watchdog(victim))
+    run.expect(node_state.closed_its_watchdog(victim))
     run.expect(ha.quorum_whole())
     run.expect(ha.answering(guests))
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.judge import misplaced, moves, parted, recovery_time, unmet
+from pytest_pveha.api import misplaced, moves, parted, recovery_time, unmet
 
 
 @pytest.mark.roles("other")

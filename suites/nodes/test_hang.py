@@ -2,15 +2,16 @@
 
 import pytest
 
-from pytest_pveha.judge import (
+from pytest_pveha.api import (
     answer_slowdown,
+    ha,
     half_alive,
+    life,
     lost_writes,
     recovery_time,
     write_slowdown,
     write_stall,
 )
-from pytest_pveha.observe import ha, life
 
 
 @pytest.mark.destructive(blast="one node and its guests", expected="6 min", breaks=("daemons-frozen",))

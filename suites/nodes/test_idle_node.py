@@ -2,8 +2,7 @@
 
 import pytest
 
-from pytest_pveha.judge import collateral_resets, fences, write_stall
-from pytest_pveha.observe import ha
+from pytest_pveha.api import collateral_resets, fences, ha, write_stall
 
 
 @pytest.mark.destructive(blast="one node without HA guests", expected="6 min", breaks=("power-cut",))

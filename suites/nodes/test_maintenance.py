@@ -2,20 +2,21 @@
 
 import pytest
 
-from pytest_pveha.judge import (
+from pytest_pveha.api import (
     downtime,
+    ha,
+    ha_timers,
     moves,
+    node_state,
     parted,
     time_away,
     time_home,
     time_to_leave,
+    upkeep,
     write_stall,
 )
-from pytest_pveha.observe import ha, upkeep
-from pytest_pveha.observe import nodes as node
-from pytest_pveha.terms.ha_timers import ROUND
 
-LEFT = 6 * ROUND
+LEFT = 6 * ha_timers.ROUND
 """Seconds in which HA must call the node online again (measured: 14)."""
 
 LASTS = {True: "1 min", False: "2 min"}
@@ -32,12 +33,12 @@ def test_maintenance_on_and_off(victim, residents, homes, cluster, nodes, guests
     run.watch(guests, nodes)
     with faults.maintenance(victim):
         run.expect(ha.started(residents, on=nodes - {victim}))
-        run.expect(node.empty(victim))
-        run.expect(node.votes(victim))
+        run.expect(node_state.empty(victim))
+        run.expect(node_state.votes(victim))
         run.hold(duration)
     run.expect(ha.online(victim))
     run.expect(homes.returned(residents, victim))
-    run.expect(node.not_fenced(victim))
+    run.expect(node_state.not_fenced(victim))
     run.expect(ha.answering(guests))
     run.hold("20 s")
 

@@ -2,16 +2,17 @@
 
 import pytest
 
-from pytest_pveha.judge import (
+from pytest_pveha.api import (
     answer_slowdown,
     downtime,
+    ha,
     lost_writes,
     not_before_death,
+    placement,
     recovery_time,
     write_slowdown,
     write_stall,
 )
-from pytest_pveha.observe import ha, placement
 
 
 @pytest.mark.destructive(blast="one node and its guests", expected="7 min 30 s", breaks=("mains-cut", "cord-pulled"))

@@ -2,12 +2,10 @@
 
 import pytest
 
-from pytest_pveha.judge import half_alive, reset_after, reset_after_last_feed
-from pytest_pveha.observe import ha, life
-from pytest_pveha.terms.ha_timers import WATCHDOG_CLIENT, WATCHDOG_GIVEN_UP, WATCHDOG_RESETS
+from pytest_pveha.api import ha, ha_timers, half_alive, life, reset_after, reset_after_last_feed
 
 AS_THE_MULTIPLEXER = pytest.mark.repeats("test_killed_daemon_resets_its_node[{victim}-watchdog-mux]")
-RESET_WITHIN = {"watchdog-mux": WATCHDOG_RESETS, "pve-ha-lrm": WATCHDOG_GIVEN_UP}
+RESET_WITHIN = {"watchdog-mux": ha_timers.WATCHDOG_RESETS, "pve-ha-lrm": ha_timers.WATCHDOG_GIVEN_UP}
 
 
 @pytest.mark.destructive(blast="one node and its guests", expected="6 min", breaks=("daemon-killed",))
@@ -46,5 +44,5 @@ def test_starved_lrm_resets_its_node(victim, residents, nodes, guests, faults, r
     run.expect(ha.quorum_whole())
     run.expect(ha.answering(guests))
 
-    run.claim(reset_after_last_feed(victim), at_most=WATCHDOG_CLIENT + WATCHDOG_GIVEN_UP)
+    run.claim(reset_after_last_feed(victim), at_most=ha_timers.WATCHDOG_CLIENT + ha_timers.WATCHDOG_GIVEN_UP)
     run.claim(half_alive(residents, victim), none=True)

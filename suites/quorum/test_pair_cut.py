@@ -2,16 +2,18 @@
 
 import pytest
 
-from pytest_pveha.judge import (
+from pytest_pveha.api import (
     collateral_resets,
     downtime,
     fences,
+    ha,
     lost_writes,
     membership_changes,
     overlaps,
+    quorum,
     quorum_losses,
+    upkeep,
 )
-from pytest_pveha.observe import ha, quorum, upkeep
 
 
 @pytest.mark.destructive(blast="quorum, for some seconds", expected="1 min 40 s", breaks=("partition",))

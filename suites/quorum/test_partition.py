@@ -2,23 +2,26 @@
 
 import pytest
 
-from pytest_pveha.judge import (
+from pytest_pveha.api import (
     answer_slowdown,
     both_quorate,
     collateral_resets,
     downtime,
     fence_margin,
     fences,
+    ha,
     lost_writes,
     overlaps,
+    placement,
+    quorum,
     recovery_time,
     rejoins,
     sides_reset,
     start_after_death,
+    upkeep,
     write_slowdown,
     write_stall,
 )
-from pytest_pveha.observe import ha, placement, quorum, upkeep
 
 
 @pytest.mark.destructive(blast="the nodes cut off and their guests", expected="6 min", breaks=("partition",))

@@ -2,23 +2,25 @@
 
 import pytest
 
-from pytest_pveha.judge import (
+from pytest_pveha.api import (
     answer_slowdown,
     both_quorate,
     collateral_resets,
     downtime,
     fences,
+    ha,
+    ha_timers,
     last_reset,
     lost_writes,
     overlaps,
+    quorum,
     quorum_losses,
     recovery_time,
     starved_for,
     time_to_quorum,
+    upkeep,
     write_slowdown,
 )
-from pytest_pveha.observe import ha, quorum, upkeep
-from pytest_pveha.terms.ha_timers import WATCHDOG_CLIENT, WATCHDOG_GIVEN_UP
 
 
 @pytest.mark.destructive(blast="quorum, for some seconds", expected="1 min 30 s", breaks=("partition",))
@@ -59,8 +61,8 @@ def test_long_loss_of_quorum_resets_the_site(nodes, guests, ring, faults, run, o
     run.expect(ha.quorum_whole())
     run.hold("30 s")
 
-    run.claim(starved_for(guarding), at_least=WATCHDOG_CLIENT)
-    run.claim(last_reset(guarding), at_most=ring.gives_up + WATCHDOG_CLIENT + WATCHDOG_GIVEN_UP)
+    run.claim(starved_for(guarding), at_least=ha_timers.WATCHDOG_CLIENT)
+    run.claim(last_reset(guarding), at_most=ring.gives_up + ha_timers.WATCHDOG_CLIENT + ha_timers.WATCHDOG_GIVEN_UP)
     run.claim(time_to_quorum(nodes), at_most=objectives.unset)
     run.claim(recovery_time(guests), at_most=objectives.unset)
     run.claim(downtime(guests), at_most=run.outage_limit(objectives.rto, without_quorum=True))

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.judge import fences, membership_changes, nic_load, resent_messages, token_wait, worst_latency
+from pytest_pveha.api import fences, membership_changes, nic_load, resent_messages, token_wait, worst_latency
 
 
 @pytest.mark.destructive(blast="the network's bandwidth", expected="35 s", breaks=("saturation",))

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.judge import downtime, fences, membership_changes, token_wait, worst_latency
+from pytest_pveha.api import downtime, fences, membership_changes, token_wait, worst_latency
 
 
 @pytest.mark.destructive(blast="nothing", expected="35 s", breaks=("slow-network",))

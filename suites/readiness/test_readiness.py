@@ -2,9 +2,7 @@
 
 import pytest
 
-from pytest_pveha.readiness.backups import server_agrees
-from pytest_pveha.readiness.checks import CHECKS, checks_about
-from pytest_pveha.readiness.cluster import brought_home
+from pytest_pveha.api import backup_server_agrees, checks_about, guests_brought_home
 
 OF_NODES = [
     pytest.param(check, marks=pytest.mark.needs(any_bmc=check.name == "bmcs")) for check in checks_about("nodes")
@@ -12,7 +10,7 @@ OF_NODES = [
 
 
 @pytest.mark.readiness
-@pytest.mark.parametrize("check", CHECKS, ids=lambda check: check.name)
+@pytest.mark.parametrize("check", checks_about("site"), ids=lambda check: check.name)
 def test_site_is_ready(check, run):
     """The site is fit for destructive tests."""
     run.check(check)
@@ -21,7 +19,7 @@ def test_site_is_ready(check, run):
 @pytest.mark.readiness
 def test_guests_are_brought_home(run):
     """Guests that HA recovered on another node return to the node that the inventory prefers."""
-    run.check(brought_home)
+    run.check(guests_brought_home)
 
 
 @pytest.mark.readiness
@@ -63,7 +61,7 @@ def test_backups_are_ready(check, run):
 @pytest.mark.needs(pbs=True)
 def test_backup_server_agrees(run):
     """The backup server itself has the backups that the cluster shows."""
-    run.check(server_agrees)
+    run.check(backup_server_agrees)
 
 
 @pytest.mark.readiness

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.judge import (
+from pytest_pveha.api import (
     answer_slowdown,
     flaps,
     full_ratios,

@@ -2,18 +2,18 @@
 
 import pytest
 
-from pytest_pveha.judge import (
+from pytest_pveha.api import (
+    ceph_state,
     fences,
     flaps,
     full_ratios,
+    ha,
     lost_writes,
     silent_health,
     unreadable_data,
     unserved,
     write_stall,
 )
-from pytest_pveha.observe import ceph as ceph_state
-from pytest_pveha.observe import ha
 
 
 @pytest.mark.destructive(

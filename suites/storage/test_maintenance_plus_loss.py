@@ -2,9 +2,7 @@
 
 import pytest
 
-from pytest_pveha.judge import full_ratios, unreadable_data, unserved, write_stall
-from pytest_pveha.observe import ceph as ceph_state
-from pytest_pveha.observe import ha
+from pytest_pveha.api import ceph_state, full_ratios, ha, unreadable_data, unserved, write_stall
 
 
 @pytest.mark.destructive(

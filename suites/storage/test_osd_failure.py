@@ -2,10 +2,12 @@
 
 import pytest
 
-from pytest_pveha.judge import (
+from pytest_pveha.api import (
     answer_slowdown,
+    ceph_state,
     flaps,
     full_ratios,
+    ha,
     host_rebuild_time,
     load_latency,
     load_slowdown,
@@ -18,8 +20,6 @@ from pytest_pveha.judge import (
     write_slowdown,
     write_stall,
 )
-from pytest_pveha.observe import ceph as ceph_state
-from pytest_pveha.observe import ha
 
 
 @pytest.mark.destructive(blast="one OSD", expected="1 min 30 s", breaks=("osd-killed",))

@@ -2,8 +2,7 @@
 
 import pytest
 
-from pytest_pveha.judge import data_loss, lost_span, overlaps, recovery_time, unconfirmed_steps
-from pytest_pveha.observe import ha, replication
+from pytest_pveha.api import data_loss, ha, lost_span, overlaps, recovery_time, replication, unconfirmed_steps
 
 
 @pytest.mark.destructive(blast="one emptied node and its test guests", expected="12 min", breaks=("power-cut",))

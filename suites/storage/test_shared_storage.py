@@ -2,20 +2,21 @@
 
 import pytest
 
-from pytest_pveha.judge import (
+from pytest_pveha.api import (
+    checks_about,
     downtime,
     failed_reads,
     failed_requests,
     fences,
+    ha,
     ha_acts,
     lost_writes,
     restarts,
     storage_stall,
+    storages,
+    storages_redundant,
     write_stall,
 )
-from pytest_pveha.observe import ha, storages
-from pytest_pveha.readiness.checks import checks_about
-from pytest_pveha.readiness.storage import redundant
 
 
 @pytest.mark.destructive(
@@ -149,4 +150,4 @@ def test_paths_are_redundant(check, run):
 @pytest.mark.needs(storages=True)
 def test_the_server_is_no_single_point_of_failure(run):
     """The inventory declares that shared storages survive the failure of any single machine, switch or cable."""
-    run.check(redundant)
+    run.check(storages_redundant)

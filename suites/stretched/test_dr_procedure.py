@@ -2,17 +2,19 @@
 
 import pytest
 
-from pytest_pveha.judge import (
+from pytest_pveha.api import (
     answer_slowdown,
     data_loss,
     downtime,
+    ha,
     lost_span,
     overlaps,
+    quorum,
     recovery_time,
+    replication,
     unconfirmed_steps,
     worst_lost_span,
 )
-from pytest_pveha.observe import ha, quorum, replication
 
 
 @pytest.mark.destructive(

@@ -2,15 +2,17 @@
 
 import pytest
 
-from pytest_pveha.judge import (
+from pytest_pveha.api import (
     answer_slowdown,
+    arbiters,
     arbiters_apart,
     both_quorate,
     downtime,
+    ha,
     overlaps,
+    quorum,
     sides_reset,
 )
-from pytest_pveha.observe import arbiters, ha, quorum
 
 
 @pytest.mark.destructive(blast="one room and its guests", expected="7 min", breaks=("room-cut",), site_reset=True)

@@ -2,8 +2,7 @@
 
 import pytest
 
-from pytest_pveha.judge import jitter, packet_loss, ring_latency, round_trip, violations
-from pytest_pveha.observe import audits
+from pytest_pveha.api import audits, jitter, packet_loss, ring_latency, round_trip, violations
 
 
 @pytest.mark.readiness

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.readiness.checks import checks_about
+from pytest_pveha.api import checks_about
 
 
 @pytest.mark.readiness

@@ -2,15 +2,17 @@
 
 import pytest
 
-from pytest_pveha.judge import (
+from pytest_pveha.api import (
     answer_slowdown,
     downtime,
+    ha,
     overlaps,
+    placement,
     power_spread,
+    quorum,
     recovery_in_turn,
     start_after_death,
 )
-from pytest_pveha.observe import ha, placement, quorum
 
 
 @pytest.mark.destructive(

@@ -2,19 +2,22 @@
 
 import pytest
 
-from pytest_pveha.judge import (
+from pytest_pveha.api import (
     answer_slowdown,
+    arbiters,
     broken_paths,
     downtime,
     fence_path_time,
     fences,
+    ha,
     membership_changes,
     overlaps,
+    placement,
+    quorum,
     quorum_losses,
     recovery_in_turn,
     start_after_death,
 )
-from pytest_pveha.observe import arbiters, ha, placement, quorum
 
 
 def others_carry(loss, nodes, guests, run, objectives):

@@ -2,8 +2,7 @@
 
 import pytest
 
-from pytest_pveha.judge import downtime, fences, membership_changes, quorum_losses
-from pytest_pveha.observe import ha, quorum
+from pytest_pveha.api import downtime, fences, ha, membership_changes, quorum, quorum_losses
 
 
 @pytest.mark.destructive(blast="the quorum device's vote", expected="3.5 min", breaks=("qdevice-loss",))

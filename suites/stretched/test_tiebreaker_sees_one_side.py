@@ -2,16 +2,17 @@
 
 import pytest
 
-from pytest_pveha.judge import (
+from pytest_pveha.api import (
     answer_slowdown,
     both_quorate,
     collateral_resets,
     downtime,
     fence_margin,
+    ha,
     overlaps,
+    quorum,
     start_after_death,
 )
-from pytest_pveha.observe import ha, quorum
 
 
 @pytest.mark.destructive(

@@ -2,8 +2,7 @@
 
 import pytest
 
-from pytest_pveha.judge import downtime, fences, write_stall
-from pytest_pveha.observe import ha, upkeep
+from pytest_pveha.api import downtime, fences, ha, upkeep, write_stall
 
 
 @pytest.mark.destructive(

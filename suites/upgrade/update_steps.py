@@ -2,8 +2,7 @@
 
 import pytest
 
-from pytest_pveha.judge import fences, write_stall
-from pytest_pveha.observe import ha
+from pytest_pveha.api import fences, ha, write_stall
 
 
 @pytest.mark.destructive(blast="one emptied node", expected="6 min", breaks=("osd-noout", "update", "clean-reboot"))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import sys
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
 from pathlib import Path
@@ -21,7 +22,6 @@ INSIDE = {
     "staging": {"provision", "moves", "trials", "healing"},
     "results": {"report", "history", "comparison", "overview"},
     "run": {"selection", "planning", "forecast", "update"},
-    "hooks": {"events"},
     "cli": {"assess", "incident", "runbook", "describe"},
 }
 """Package → its subpackages that are parts with rules of their own. Any other subpackage belongs to its package."""
@@ -93,10 +93,9 @@ ALLOWED: dict[str, set[str]] = {
     },
     "update": {*FIELD, "faults", "moves", "healing", "scenario", "selection", "run", "planning", "readiness", "trials"},
     "event": {"faults", "scenario", "selection", "run"},
-    "events": {"event", "handles", "observe", "faults", "scenario"},
     "hooks": {
         *FIELD, "readiness", "faults", "judge", "report", "history", "overview", "scenario", "selection", "run",
-        "planning", "event", "events", "acceptance", "update", "moves",
+        "planning", "event", "acceptance", "update", "moves",
     },
     "plugin": {"hooks"},
     "sim": set(),
@@ -206,6 +205,18 @@ def broken(package: Path) -> list[str]:
 def test_imports_go_one_way() -> None:
     """No part imports one that stands above it."""
     assert broken(PACKAGE) == []
+
+
+def test_suites_import_only_the_api() -> None:
+    """Users copy the suites, so these use nothing but the documented interface."""
+    imported = set()
+    for path in (PACKAGE.parent / "suites").rglob("*.py"):
+        for node in imports_in(path.read_text(encoding="utf-8")):
+            if isinstance(node, ast.ImportFrom):
+                imported.add("." * node.level + (node.module or ""))
+            elif isinstance(node, ast.Import):
+                imported.update(alias.name for alias in node.names)
+    assert imported - sys.stdlib_module_names == {"pytest", "pytest_pveha.api"}
 
 
 def test_every_part_has_a_rule() -> None:

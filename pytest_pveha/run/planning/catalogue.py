@@ -6,7 +6,6 @@ import inspect
 import runpy
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
-from importlib import import_module
 from typing import Any
 
 from pytest_pveha.readiness.check import PARTS, Check
@@ -52,7 +51,6 @@ class CatalogueTest:
 
 def tests() -> list[CatalogueTest]:
     """Return the tests, those that risk least first."""
-    import_module("pytest_pveha.hooks.events")
     return sorted(_tests(), key=lambda test: test.risk)
 
 
@@ -62,8 +60,9 @@ def checks() -> list[Check]:
 
 
 def _tests() -> Iterator[CatalogueTest]:
-    for file in sorted(SUITES.glob("*/test_*.py")):
-        module = runpy.run_path(str(file))
+    # load all files first, because a test may use the event of a later file
+    modules = {file: runpy.run_path(str(file)) for file in sorted(SUITES.glob("*/test_*.py"))}
+    for file, module in modules.items():
         for name, function in module.items():
             if name.startswith("test_") and inspect.isfunction(function):
                 yield _listed(f"suites/{file.relative_to(SUITES).as_posix()}::{name}", function, module)

@@ -25,7 +25,7 @@ from pytest_pveha.run.selection.targets import ROLE
 from pytest_pveha.run.selection.waivers import waives
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.footprint import Footprint, footprint_of
-from pytest_pveha.scenario.played_events import EVENTS, Event
+from pytest_pveha.scenario.played_events import EVENT_ATTRIBUTE, Event
 from pytest_pveha.scenario.roles import LED, is_single, place_of
 from pytest_pveha.scenario.target_needs import Need
 from pytest_pveha.terms import left_out
@@ -208,10 +208,11 @@ class SuiteTest:
         Raises:
             pytest.UsageError: the test judges several events.
         """
-        names = sorted(self.fixtures & EVENTS.keys())
+        events = _events_of(self.item)
+        names = sorted(events)
         if len(names) > 1:
             raise pytest.UsageError(f"{self.id}: a test judges one event, not {' and '.join(names)}; make two tests")
-        return EVENTS[names[0]] if names else None
+        return events[names[0]] if names else None
 
     @cached_property
     def not_applicable(self) -> str | None:
@@ -272,6 +273,19 @@ def _our_fixtures(test: pytest.Item) -> set[str]:
     info = getattr(test, "_fixtureinfo", None)
     definitions = info.name2fixturedefs if info is not None else {}
     return {name for name, same_name in definitions.items() if same_name and same_name[-1].func.__module__ in FIXTURES}
+
+
+def _events_of(test: pytest.Item) -> dict[str, Event]:
+    """Return the events that the test uses, by fixture name. The definition closest to the test wins, as in pytest."""
+    info = getattr(test, "_fixtureinfo", None)
+    if info is None:
+        return {}
+    events = {}
+    for name, definitions in info.name2fixturedefs.items():
+        for definition in definitions:
+            if hasattr(definition.func, EVENT_ATTRIBUTE):
+                events[name] = getattr(definition.func, EVENT_ATTRIBUTE)
+    return events
 
 
 def _own_parameters(test: pytest.Item) -> set[str]:

@@ -34,6 +34,7 @@ def extended(bench: Bench) -> Bench:
     """A bench with a copy of the product that has one file more."""
     copy = bench.root / "product"
     shutil.copytree(ROOT / "pytest_pveha", copy / "pytest_pveha")
+    shutil.copytree(ROOT / "suites", copy / "suites")
     (copy / "pytest_pveha" / "readiness" / "room.py").write_text(OWN)
     bench.env["PYTHONPATH"] = bench.env["PYTHONPATH"].replace(str(ROOT), str(copy))
     bench.env.update(COLD)

@@ -25,3 +25,21 @@ def test_two_tests_judge_one_power_loss() -> None:
     assert [line.data["type"] for line in outcome.journal if line.kind == "fault.plan"] == ["PowerCut"]
     measures = {name: {claim["measure"] for claim in test["claims"]} for name, test in tests.items()}
     assert "misplaced" in measures["test_failback[other-1]"] - measures["test_power_loss_of_one_node[other-1]"]
+
+
+@pytest.mark.slow
+def test_only_an_unchanged_copy_shares_the_cut() -> None:
+    """A site's own test and a plain copy share one cut. An edited copy gets another, so that its steps do run."""
+    original = (SUITES / "test_power_loss.py").read_text()
+    added_step = '    run.expect(ha.online(victim), topic="added")\n    return loss'
+    with whole_run.place() as here:
+        folder = here.folder / "mine"
+        folder.mkdir()
+        (folder / "test_a_user.py").write_text((SUITES / "test_failback.py").read_text())
+        (folder / "test_copy.py").write_text(original)
+        (folder / "test_edited.py").write_text(original.replace("    return loss", added_step))
+        outcome = whole_run.run(here.inventory(boot_seconds=40), here, "-k", "other", suites=folder)
+    assert outcome.exit_code == 0, outcome.output
+    cuts = [line.test for line in outcome.journal if line.kind == "fault.plan"]
+    assert cuts == ["power_loss[other-1]", "power_loss_2[other-1]"]
+    assert [line.test for line in outcome.journal if line.data.get("topic") == "added"] == ["power_loss_2[other-1]"]
