@@ -196,7 +196,7 @@ def _how_to_finish_update(run: Run, verdict: Verdict) -> list[str]:
         again = shlex.join([*typed, "--continue", "--", *update_command.typed()])
         when = "with the other nodes" if verdict.exit_code == 0 else "after the repair"
         lines += [f"to continue the update {when}:", f"  {printable(again)}"]
-    if run.stage.distrusted:
+    if run.stage.servicing.distrusted:
         lines += [
             "to bring production back without a proof:",
             f"  pveha heal {shell_word(run.declared.path)} --release",

@@ -339,7 +339,7 @@ class RunSession:
 
     def _tell(self, waiting_for: str, saw: str) -> None:
         if (run := self._run) is not None:
-            self._progress.step = run.stage.doing
+            self._progress.step = run.stage.steps.doing
             self._progress.tell(run.clock.now().mono / 1e9, waiting_for, saw, self._broken.now(run.journal.lines))
 
     # --- after the last test -----------------------------------------------------------------------------------

@@ -107,7 +107,7 @@ class UpdateSession(Steering):
     def pytest_runtest_setup(self, item: pytest.Item) -> None:
         test = suite_test(item)
         if test is not None and is_update(test) and OPEN_RUN in self._config.stash:
-            self._rollout.run.stage.take_out(test.pin.node)
+            self._rollout.run.stage.servicing.take_out(test.pin.node)
 
     @pytest.hookimpl(wrapper=True, trylast=True)  # inside the wrapper that lets a signal end only a wait
     def pytest_runtest_protocol(self, item: pytest.Item) -> Generator[None, object, object]:

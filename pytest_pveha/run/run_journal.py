@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import shutil
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -112,6 +112,17 @@ class RunJournal:
     @property
     def _path(self) -> Path:
         return self.folder / "journal.jsonl"
+
+
+@contextlib.contextmanager
+def writing_for(journal: RunJournal, test: str | None) -> Iterator[None]:
+    """Write the block's journal lines for this test; with None, for the run as a whole."""
+    previous = journal.test
+    journal.test = test
+    try:
+        yield
+    finally:
+        journal.test = previous
 
 
 def _remove(folder: Path) -> None:

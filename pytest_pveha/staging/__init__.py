@@ -1,4 +1,4 @@
 """Prepares a site for faults, and puts it back: test guests, their trials, moves of production, and healing.
 
-``run/stage.py`` decides when. Each subpackage says what it may import.
+``run/stage/`` decides when. Each subpackage says what it may import.
 """

@@ -125,7 +125,7 @@ class NodeSteps:
             if self._fault.command.started:
                 rollout.note_versions(name)
                 with self._scenario.observer.tolerating(f"{name} may have left maintenance", PvehaError):
-                    rollout.run.stage.keep_out(name)
+                    rollout.run.stage.servicing.keep_out(name)
                 self._explain_changes()
             else:
                 rollout.command_never_began(name)

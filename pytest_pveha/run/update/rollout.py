@@ -89,9 +89,9 @@ class Rollout:
             before = node_facts.read_before(run.observer, run.found_by_test, node)
             self.record = replace(self.record, before={**self.record.before, node: before})
             self._write(before)
-        if node not in run.stage.distrusted:
+        if node not in run.stage.servicing.distrusted:
             self._untouched[node] = row
-        self.run.stage.distrust(node)
+        self.run.stage.servicing.distrust(node)
         main = {part: installed.get(part, "") for part in MAIN_PARTS}
         self._set(NodeUpdate(node, UNPROVEN, {**main, **original}))
 
@@ -100,7 +100,7 @@ class Rollout:
         if (row := self._untouched.get(node)) is None:
             self.note_versions(node)
             return
-        self.run.stage.trust(node)
+        self.run.stage.servicing.trust(node)
         self._set(row)
 
     def note_versions(self, node: str) -> None:
@@ -123,7 +123,7 @@ class Rollout:
         for other in self.record.in_state(DONE):
             if why := routes.against(observer, other, node):
                 return why
-        return self.run.stage.way_home_barred(node)
+        return self.run.stage.servicing.way_home_barred(node)
 
     def lost_since_baseline(self, node: str) -> list[str]:
         """Return what an earlier run's command has cost the node, in words. Raises SiteError."""
@@ -146,7 +146,7 @@ class Rollout:
             raise refusal(RUN_ENDED, why)
         if kernel := self.waiting_kernel(node):
             self.add_result(node, f"the kernel {kernel} of its next boot", has_passed=False)
-        self.add_result(node, "the start of an HA guest", has_passed=stage.put_back(node))
+        self.add_result(node, "the start of an HA guest", has_passed=stage.servicing.put_back(node))
 
     def add_result(self, node: str, what: str, *, has_passed: bool) -> None:
         """Add something to the node's proof, or to what remains untried on it."""
@@ -158,7 +158,7 @@ class Rollout:
         stage = self.run.stage
         stage.prove_again(node)  # a fence has booted it once more
         stage.require_unharmed()
-        stage.trust(node)
+        stage.servicing.trust(node)
         self._set(replace(self.record.nodes[node], state=PROVEN))
         stage.empty(None)
         self._set(replace(self.record.nodes[node], state=DONE))

@@ -487,12 +487,12 @@ ELSEWHERE = {
     "guard.py:spare": f"{SPARED}::test_a_fault_is_refused_if_production_is_in_its_reach_after_all",
     "stage.py:require_unharmed": "tests/simulated/staging/moves/test_later_watch.py"
     "::test_a_guest_that_cannot_be_asked_is_not_harmed_but_nothing_more_moves",
-    "stage.py:take_out": "tests/simulated/staging/moves/test_failed_calls.py"
+    "servicing.py:take_out": "tests/simulated/staging/moves/test_failed_calls.py"
     "::test_a_node_that_may_still_be_in_service_is_not_updated",
     "stage.py:_refuse_after_harm": f"{MOVES}"
     "::test_a_vm_that_dies_after_its_migration_is_counted_and_runs_at_home_again",
-    "stage.py:_may_go": f"{MOVES}::test_the_loss_of_another_node_ends_the_moves_and_is_a_finding",
-    "stage.py:_decide": f"{MOVES}::test_nothing_moves_without_consent",
+    "stage.py:_checkpoint": f"{MOVES}::test_the_loss_of_another_node_ends_the_moves_and_is_a_finding",
+    "stage.py:_plan_evacuation": f"{MOVES}::test_nothing_moves_without_consent",
     "open_changes.py:_tell_nodes": f"{UNDOS}::test_nothing_is_changed_if_the_nodes_cannot_keep_its_undo",
     "departure.py: couldn't be emptied": f"{SPARED}::test_a_failed_migration_refuses_the_fault",
     **dict.fromkeys(

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-
 import pytest
 
 from pytest_pveha.errors import PreflightRefused, Unreachable
@@ -293,7 +291,7 @@ def test_the_plan_warns_of_a_bridge_with_a_public_address(address, public):
 def night_with_the_trial(*lacking, beside=()):
     night = Night(guest(110, vlan=30), *beside)
     drop_vlan(night.sim, *lacking)
-    night.stage._staging = replace(night.stage._staging, trials=(NetworkTrial.plan(TrialSurvey(night.site)),))
+    night.stage.trials.planned = (NetworkTrial.plan(TrialSurvey(night.site)),)
     night.stage.prove()
     return night
 

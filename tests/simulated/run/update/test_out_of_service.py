@@ -14,7 +14,7 @@ from tests.support.servers_kit import shell
 def taken_out(*guests):
     night = Night(*guests or [guest(201, ha=True)])
     night.empty()
-    night.stage.take_out(HOME)
+    night.stage.servicing.take_out(HOME)
     return night
 
 
@@ -27,7 +27,7 @@ def test_the_node_has_no_guest_no_watchdog_and_is_not_master():
     night.world.nodes[HOME].crm.hurry()
     night.empty()
     assert night.site.cluster.manager().master == HOME
-    night.stage.take_out(HOME)
+    night.stage.servicing.take_out(HOME)
     assert (state_of(night), night.site.cluster.guests_on(HOME)) == ("maintenance", {})
     assert not night.site.nodes[HOME].watchdog_has_clients()
     assert night.site.cluster.manager().master != HOME
@@ -36,7 +36,7 @@ def test_the_node_has_no_guest_no_watchdog_and_is_not_master():
 def test_a_node_with_an_ha_guest_is_refused_because_maintenance_would_migrate_it():
     night = Night(guest(201, ha=True))
     with pytest.raises(PreflightRefused, match="HA would migrate vm:201"):
-        night.stage.take_out(HOME)
+        night.stage.servicing.take_out(HOME)
     assert (night.end(), state_of(night), night.where(201)) == ([], "online", HOME)
 
 
@@ -45,7 +45,7 @@ def test_ha_does_not_fence_a_node_that_stays_away_for_long_with_a_stopped_guest(
     shell(night.gate, "ha-manager set vm:201 --state stopped")
     night.site.clock.sleep(60)
     night.empty()
-    night.stage.take_out(HOME)
+    night.stage.servicing.take_out(HOME)
     night.world.shutdown(HOME, reboot=False)
     states = set()
     night.sim.every(5, lambda: states.add(night.world.pmxcfs.store.manager["node_status"][HOME]))
@@ -57,14 +57,14 @@ def test_ha_does_not_fence_a_node_that_stays_away_for_long_with_a_stopped_guest(
 def test_a_playbook_may_end_the_maintenance():
     night = taken_out()
     shell(night.gate, f"ha-manager crm-command node-maintenance disable {HOME}")
-    night.stage.keep_out(HOME)
+    night.stage.servicing.keep_out(HOME)
     night.site.clock.sleep(60)
     assert state_of(night) == "maintenance"
 
 
 def test_ha_starts_a_new_test_guest_on_the_node_that_is_put_back():
     night = taken_out()
-    night.stage.put_back(HOME)
+    night.stage.servicing.put_back(HOME)
     assert (state_of(night), night.where(TEST_GUEST)) == ("online", HOME)
 
 
@@ -79,13 +79,13 @@ def test_a_node_on_which_only_qm_can_start_a_guest_is_not_put_back():
 
     night.sim.replace("start_error", start_error)
     with pytest.raises(PreflightRefused, match=f"HA couldn't start vm:{TEST_GUEST} on {HOME}"):
-        night.stage.put_back(HOME)
+        night.stage.servicing.put_back(HOME)
 
 
 def test_an_unproven_node_ends_up_in_maintenance_until_it_is_released():
     night = taken_out()
-    night.stage.distrust(HOME)
-    night.stage.put_back(HOME)
+    night.stage.servicing.distrust(HOME)
+    night.stage.servicing.put_back(HOME)
     night.end()
     assert (state_of(night), awaited_node(night.changes.lines)) == ("maintenance", HOME)
     night.changes.close(Unproven(HOME))
@@ -95,9 +95,9 @@ def test_an_unproven_node_ends_up_in_maintenance_until_it_is_released():
 @pytest.mark.parametrize("fails_late", [False, pytest.param(True, marks=pytest.mark.slow)])
 def test_a_guest_that_cannot_leave_runs_on_the_unproven_node_and_ha_leaves_it_alone(fails_late):
     night = taken_out(local(202, ha=True))
-    night.stage.distrust(HOME)
+    night.stage.servicing.distrust(HOME)
     if fails_late:
-        night.stage.put_back(HOME)
+        night.stage.servicing.put_back(HOME)
     night.end()
     assert (night.where(202), night.resource("vm:202")["state"], state_of(night)) == (HOME, "ignored", "maintenance")
     assert awaited_node(night.changes.lines) == HOME

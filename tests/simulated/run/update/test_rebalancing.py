@@ -15,9 +15,9 @@ def crs(night):
 def update(night, node, updated):
     """Play the node's turn up to its proof."""
     night.stage.empty(node)
-    night.stage.distrust(node)
+    night.stage.servicing.distrust(node)
     updated.add(node)
-    night.stage.trust(node)
+    night.stage.servicing.trust(node)
 
 
 def balanced(*updated):

@@ -1,7 +1,6 @@
 """The steps of ``pveha update`` for one emptied node, on an in-process simulated site."""
 
 from contextlib import nullcontext
-from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -39,7 +38,7 @@ class Update:
         run.guard = SimpleNamespace(finishing=lambda node: nullcontext())
         self.rollout = Rollout(run, UpdateRecord())
         self.rollout.begin()
-        night.stage.take_out(HOME)
+        night.stage.servicing.take_out(HOME)
 
     @property
     def at_home(self):
@@ -62,7 +61,7 @@ class Update:
             name="hardware", title="", guards_moves=False, seconds=lambda node: 1.0, step="trial[{}]".format, run=run
         )
         stage = self.night.stage
-        stage._staging = replace(stage._staging, trials=(trial,))
+        stage.trials.planned = (trial,)
         return seen
 
     def go_on(self):

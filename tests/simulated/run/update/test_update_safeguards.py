@@ -83,7 +83,7 @@ def unproven():
     night = Night(guest(201, ha=True), guest(202))
     night.prefer_home("vm:201")
     night.empty()
-    night.stage.distrust(HOME)
+    night.stage.servicing.distrust(HOME)
     return night
 
 
@@ -109,11 +109,11 @@ def test_a_site_that_only_waits_for_a_proof_isnt_dirty(unproven):
 def test_a_fence_that_would_take_too_long_leaves_the_return_to_the_update():
     night = Night(guest(201), local(202))
     night.empty()
-    night.stage.distrust(HOME)
+    night.stage.servicing.distrust(HOME)
     night.stage.keep_downtime(7200)
     with pytest.raises(PreflightRefused):
         night.empty()
-    night.stage.trust(HOME)
+    night.stage.servicing.trust(HOME)
     night.stage.empty(None)
     assert (night.where(201), night.where(202)) == (HOME, HOME)
 
@@ -121,7 +121,7 @@ def test_a_fence_that_would_take_too_long_leaves_the_return_to_the_update():
 def test_guests_return_to_a_proven_node_and_nothing_leaves_it_for_an_older_one(unproven):
     before = len(unproven.truth)
     unproven.sim.replace("node_version", lambda old, node: "9.1.12" if node.name == HOME else old)
-    unproven.stage.trust(HOME)
+    unproven.stage.servicing.trust(HOME)
     assert unproven.end() == []
     assert [event["node"] for event in unproven.truth[before:] if event["kind"] == "guest_migrated"] == [HOME, HOME]
 

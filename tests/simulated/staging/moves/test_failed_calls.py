@@ -105,7 +105,7 @@ def test_an_update_that_is_refused_for_a_timer_keeps_production_only_off_a_chang
         night.changes.open(Unproven(HOME))
     fail_once(monkeypatch, DeadMen, "withdraw")
     with pytest.raises(PreflightRefused):
-        night.stage.distrust(HOME)
+        night.stage.servicing.distrust(HOME)
     assert bool(night.end()) == updated_before
     assert (night.where(201) != HOME) == updated_before
 
@@ -118,7 +118,7 @@ def with_trial(night, run):
     """Plan a trial that guards moves, and that runs that function."""
     trial = SimpleNamespace(name="network", title="", guards_moves=True, run=run, seconds=lambda node: 1)
     trial.step = lambda node: f"network_trial[{node}]"
-    night.stage._staging = replace(night.stage._staging, trials=(trial, *night.stage._staging.trials))
+    night.stage.trials.planned = (trial, *night.stage.trials.planned)
 
 
 @pytest.mark.parametrize(("errors", "returns"), [(1, True), (2, False)])
@@ -233,7 +233,7 @@ def test_no_node_goes_into_maintenance_after_a_signal(monkeypatch):
     night = Night()
     signal_while_recording(monkeypatch, night, "Maintained")
     with pytest.raises(Interrupted):
-        night.stage.take_out(HOME)
+        night.stage.servicing.take_out(HOME)
     night.gate.play(40)
     assert night.site.cluster.manager().nodes[HOME] == "online"
 
@@ -326,7 +326,7 @@ def test_a_node_that_may_still_be_in_service_is_not_updated(monkeypatch):
     night = Night()
     fail_once(monkeypatch, maintenance, "enter")
     with pytest.raises(PreflightRefused, match="no answer"):
-        night.stage.take_out(HOME)
+        night.stage.servicing.take_out(HOME)
 
 
 def test_the_test_guest_goes_first_although_the_cluster_does_not_know_its_state(monkeypatch):

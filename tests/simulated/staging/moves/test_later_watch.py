@@ -49,7 +49,7 @@ def test_no_node_is_updated_after_a_guest_has_frozen_elsewhere_and_its_way_home_
     night.sim.every(1, lambda: freeze(night.world.guests[201]))
     night.gate.play(30)
     with pytest.raises(PreflightRefused):
-        night.stage.distrust(HOME)
+        night.stage.servicing.distrust(HOME)
     assert night.end() == ["silent vm:201"]
 
 

@@ -1,7 +1,5 @@
 """An acceptance doesn't repeat before an evacuation what the return before it has just shown."""
 
-from dataclasses import replace
-
 import pytest
 
 from pytest_pveha.record.kinds import FaultInject, Trial
@@ -26,7 +24,7 @@ def test_only_what_is_unchanged_is_not_tried_again(since, trials, tours):
         return [Trial("network", "vmbr0", name, outcome) for name, outcome in outcomes.items()]
 
     with_trial(night, run)
-    night.stage._staging = replace(night.stage._staging, reuses_trials=since != "it is no acceptance")
+    night.stage.trials.reuses_results = since != "it is no acceptance"
     night.stage.prove()
     night.empty()
     FaultInject("reboot-1", 0, 0).write_to(night.observer.write)

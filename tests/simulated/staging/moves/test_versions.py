@@ -75,7 +75,7 @@ def test_guests_stay_off_an_older_node_whoever_ends_the_update():
     night.empty()
     night.alive = False
     night.gate.play(400)
-    assert "older software" in night.stage.way_home_barred(HOME)
+    assert "older software" in night.stage.servicing.way_home_barred(HOME)
     assert (
         night.end() == night.heal() == ["held failback of /cluster/ha/resources/vm:201", "moved vm:201", "moved vm:202"]
     )
