@@ -1,5 +1,5 @@
 # A small real site, tested with test guests. `pveha init` writes such a file; example-prod.yml has every block.
-# Readiness tests work as it is. For faults, add what `pveha plan FILE --consent` prints.
+# This is enough for readiness tests. For faults, add the consent that `pveha plan FILE --consent` prints.
 site: {name: example-minimal}
 
 cluster:
@@ -10,7 +10,7 @@ cluster:
     token_secret: env:PVEHA_TOKEN_SECRET
     ca_file: pve-root-ca.pem            # a copy of /etc/pve/pve-root-ca.pem
 
-nodes:                                  # without a bmc or pdu, a node is isolated, and no power is cut
+nodes:                                  # without a bmc or pdu, tests cut a node's network instead of its power
   pve1:
     address: 192.0.2.11
     ssh: &ssh {key_file: ~/.ssh/id_ed25519, known_hosts: ~/.ssh/known_hosts}

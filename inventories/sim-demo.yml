@@ -6,7 +6,7 @@
 
 site:
   name: sim-demo
-  probes_per_second: 4 # of each guest, around a fault; the default is ten
+  probes_per_second: 4 # how often each guest is probed around a fault; the default is 10
 
 # The simulator supplies the addresses, the API token, SSH and the BMCs.
 cluster:
@@ -26,13 +26,13 @@ guests:
   - {id: "vm:102", name: shop-db, tier: gold, preferred_node: pve2}
   - {id: "vm:103", name: mail, tier: gold, preferred_node: pve3}
 
-# The run brings small guests of its own, and migrates the others away before it breaks their node.
+# The run creates small test guests, and migrates the others away before it breaks their node.
 test_guests: {ids: [9100, 9139]}
 production: spare
 
 ceph: {}
 
-# One guest is restored under a number of this range, with its links down, and removed again.
+# A restored copy gets a VMID from this range. Its network links stay down, and the run removes it afterwards.
 backup:
   storage: pbs1
   restore: {ids: [9000, 9009], storage: local-lvm, checksum_file: /srv/fixed.bin}
@@ -55,4 +55,4 @@ simulator:
   watchdog: iTCO_wdt
   bonds:
     bond0: {members: [eno3, eno4], mode: active-backup, carries: [guest]}
-  defects: [] # ways to be broken on purpose; `pveha sim defects` lists them
+  defects: [] # flaws to plant in the site; `pveha sim defects` lists them

@@ -1,31 +1,31 @@
-# A simulated site with everything at once: three hyperconverged nodes with Ceph, guests on NFS and on replicated ZFS
-# besides, and a Proxmox Backup Server. `pveha demo --night` plays it. Nothing real is touched.
+# The simulated site of `pveha demo --night`: three nodes with Ceph, NFS, replicated ZFS and a Proxmox Backup Server.
+# Nothing real is touched.
 #
 #   pytest --inventory inventories/sim-hyperconverged.yml -m destructive
 #
 # Every key is explained in docs/reference/inventory.md. A real site is described in example-prod.yml.
 
-# Which site this is. Reports go to reports/sim-hyperconverged/.
+# Reports go to reports/sim-hyperconverged/.
 site:
   name: sim-hyperconverged
-  probes_per_second: 4  # of each guest, around a fault; ten unless said
+  probes_per_second: 4  # how often each guest is probed around a fault; the default is 10
 
-# The cluster under test. A real one also needs `api`: the simulator supplies addresses and token here.
+# A real cluster also needs `api`. Here, the simulator supplies the addresses and the token.
 cluster:
   name: pveha-hyper
 
-# The hypervisors, each a failure domain of its own. Addresses, SSH and BMCs are supplied by the simulator.
+# Each node is in a failure domain of its own. The simulator supplies addresses, SSH and BMCs.
 nodes:
   pve1: {room: a}
   pve2: {room: b}
   pve3: {room: c}
 
-# The guests under HA that matter. In those that are made for tests (`canary`) the run writes, and reads back what it
-# wrote: lost writes and stalls are measured there. Where each guest's disk lies, the simulator block says.
+# Name each network's switch, so that a check can tell whether one switch could take all nodes down.
 networks:
   corosync0: {interface: eno1, switch: sw-1}
   corosync1: {interface: eno2, switch: sw-2}
 
+# These HA guests are tested. The run writes into each `canary`, to measure lost and stalled writes.
 guests:
   - {id: "vm:101", name: shop-web, tier: gold, canary: true, preferred_node: pve1}
   - {id: "vm:102", name: shop-batch, tier: silver, preferred_node: pve1}
@@ -34,22 +34,22 @@ guests:
   - {id: "vm:105", name: mail, tier: gold, canary: true, preferred_node: pve3}
   - {id: "vm:106", name: wiki, tier: silver, preferred_node: pve3}
 
-# The run brings small guests of its own, and migrates the others away before it breaks their node.
+# The run creates small test guests, and migrates the others away before it breaks their node.
 test_guests: {ids: [9100, 9139]}
 production: spare
 
-# Present = in scope. Of Ceph nothing needs to be said: all else is asked of it.
+# This block switches the tests of Ceph on. It can be empty, because the run reads the details from Ceph.
 ceph: {}
 
-# The NFS server is two machines, somebody says, and may be cut off.
+# Tests may cut this NFS storage off. `redundant` declares that it has no single point of failure.
 storages:
   vault: {redundant: true}
 
-# The silver guests lie on ZFS, and go to another node every 15 minutes.
+# The silver guests are on ZFS, and are replicated to another node.
 replication:
   max_age: 30 min
 
-# One guest of each tier is restored beside itself: under a number of this range, links down, and removed again.
+# A restored copy gets a VMID from this range. Its network links stay down, and the run removes it afterwards.
 backup:
   storage: pbs1
   restore:
@@ -57,31 +57,31 @@ backup:
     storage: local-lvm
     checksum_file: /srv/fixed.bin
 
-# What is promised. A measurement counts as accepted only if its whole error bar meets these.
+# A measurement passes only if its whole error interval meets the objective.
 objectives:
   tiers:
     gold: {rto: 5 min}
-    silver: {rto: 8 min, rpo: 20 min} # what a replica that is started may lack
+    silver: {rto: 8 min, rpo: 20 min} # the RPO limits the writes that a failover to a replica may lose
   restore_rto: 15 min
   settle: 20 min
 
-# Who stands for the result. There is no signing_key: the demo signs with a throw-away key and says so.
+# There is no signing_key, because the demo signs with a throw-away key.
 evidence:
   operator: demo
   signer: demo@pveha.invalid
 
-# Present = simulated.
+# This block makes the site simulated.
 simulator:
   seed: 1
-  boot_seconds: 90 # after a reset of all nodes, slower ones would miss the RTO of 5 min
+  boot_seconds: 90 # with a slower boot, a reset of all nodes would miss the RTO of 5 min
   version: "9.1.9"
-  links: 2 # of corosync: the cluster outlasts the loss of one
-  bonds: # the guests outlast the loss of a network card
+  links: 2 # corosync links, each on its own NIC
+  bonds: # each node has this bond, so guests survive the loss of a NIC
     bond0: {members: [eno3, eno4], mode: active-backup, carries: [guest]}
-  defects: [] # ways to be broken on purpose; `pveha sim defects` lists them, e.g. [osd-flaps]
+  defects: [] # flaws to plant in the site; `pveha sim defects` lists them, e.g. [osd-flaps]
   ceph:
-    fill: 0.01     # little data, so that a rebuild is seen to its end
-    down_out: 2 min # Ceph's own default is 10
+    fill: 0.01     # little data, so that a rebuild ends within the test
+    down_out: 2 min # Ceph's default is 10 min
   storages:
     vault: {type: nfs}
     local-zfs: {type: zfs}
@@ -90,13 +90,13 @@ simulator:
     - {id: "vm:104", storage: local-zfs}
     - {id: "vm:105", storage: vault}
     - {id: "vm:106", storage: local-zfs}
-    # exists on the site, is not under HA, and no test is about it: it must come through unharmed all the same
+    # This guest isn't under HA, and no test is aimed at it. The run still checks that it isn't harmed.
     - {id: "vm:107", name: build-box, node: pve3, ha: false}
   replication:
     - {guest: "vm:102", target: pve2, minutes: 1}
     - {guest: "vm:104", target: pve3, minutes: 1}
     - {guest: "vm:106", target: pve1, minutes: 1}
-  # A replicated guest may run where its disk is, and where its replica is; nowhere else.
+  # These rules keep each replicated guest on the nodes that have its disk or its replica.
   rules:
     on-102: {affinity: node, guests: ["vm:102"], nodes: {pve1: 2, pve2: 1}, strict: true}
     on-104: {affinity: node, guests: ["vm:104"], nodes: {pve2: 2, pve3: 1}, strict: true}

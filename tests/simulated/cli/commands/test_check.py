@@ -34,7 +34,7 @@ def test_a_node_without_power_switch_is_a_warning(shell: Shell) -> None:
     text = EXAMPLE.read_text(encoding="utf-8")
     before, _, after = text.partition("    bmc:\n      driver: redfish\n")
     path = shell.place / "site.yml"
-    path.write_text(before + after[after.index("    # a hand on the cord") :], encoding="utf-8")
+    path.write_text(before + after[after.index("    operator:") :], encoding="utf-8")
     done = shell.pveha("check", "--no-connect", path)
     assert (done.code, "power" in done.out.partition("\nwarning")[2]) == (0, False), done.err
     path.write_text(f"{SIMULATED.read_text(encoding='utf-8')}  bmcs: [{{node: pve2, state: absent}}]\n")
