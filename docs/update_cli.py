@@ -46,7 +46,7 @@ def page() -> str:
     lines += ["", "`run`, `demo`, `readiness` and `soak` return [pytest's](verdicts.md#exit-codes-of-pytest)."]
     for name, command in commands.items():
         lines += ["", f"## pveha {name}", "", command.description, "", "| argument | meaning |", "| --- | --- |"]
-        lines += [_row(action) for action in command._actions if action.dest != "help"]
+        lines += [_row(action) for action in command._actions if action.dest not in ("help", "transcript")]
     return "\n".join(lines) + "\n"
 
 

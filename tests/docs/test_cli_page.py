@@ -45,8 +45,10 @@ def test_the_page_has_every_command() -> None:
 
 @pytest.mark.parametrize("command", sorted(commands()))
 def test_the_page_has_every_argument(command: str) -> None:
-    """The table of a command has its arguments, in their order, and no other."""
-    assert first_cells(f"pveha {command}") == list(arguments(commands()[command]))
+    """The table of a command has its arguments in their order. The option that all commands share stands above."""
+    shared = "--transcript FILE"
+    assert f"`{shared}`" in PAGE.partition("\n## ")[0]
+    assert [*first_cells(f"pveha {command}"), shared] == list(arguments(commands()[command]))
 
 
 def test_the_page_has_every_exit_code() -> None:

@@ -94,6 +94,16 @@ def ours(program: str) -> Iterator[tuple[str, list[str]]]:
                 yield name(page), [word for word in words[1:] if word != "…"]
 
 
+def test_a_first_acceptance_needs_two_short_pages() -> None:
+    """The guide has the README's installation and its first three commands, and both fit into 3,000 words."""
+    readme = (ROOT / "README.md").read_text(encoding="utf-8")
+    guide = (ROOT / "docs" / "how-to" / "test-a-real-cluster.md").read_text(encoding="utf-8")
+    init, plan, run, install, *_ = commands(readme)
+    steps = [install, init, plan, run]
+    assert [command for command in commands(guide) if command in steps] == steps
+    assert len(readme.split()) + len(guide.split()) <= 3000
+
+
 def test_make_targets_exist() -> None:
     """Every `make TARGET` that a page names can be made."""
     asked = {(page, target) for page, words in ours("make") for target in words if "=" not in target}

@@ -14,10 +14,12 @@ from pytest_pveha.sim.world.access import TOKEN, AccessControl, privileges
 from tests.support.api_kit import FIRST, THIRD, observer_of, said_against
 from tests.support.servers_kit import small_site
 
-PAGE = Path(__file__).parents[2] / "docs" / "how-to" / "test-a-real-cluster.md"
+DOCS = Path(__file__).parents[2] / "docs"
+PAGES = (DOCS / "how-to" / "test-a-real-cluster.md", DOCS / "reference" / "access.md")
 COMMANDS = [
     shlex.split(line)
-    for block in re.findall(r"^```sh\n(.*?)^```", PAGE.read_text(encoding="utf-8"), re.M | re.S)
+    for page in PAGES
+    for block in re.findall(r"^```sh\n(.*?)^```", page.read_text(encoding="utf-8"), re.M | re.S)
     for line in block.splitlines()
     if line.startswith("pveum ")
 ]

@@ -207,7 +207,7 @@ def test_every_key_of_the_plan_is_documented() -> None:
         "test.py::test_power[pve1]", "It is fenced.", Declared("one node", 60.0, ("power-cut",)), node="pve1"
     )
     document = plan(site, scene, "all", [subject])
-    upper, _, lower = (REFERENCE / "plan.md").read_text(encoding="utf-8").partition("Each of `tests`:")
+    upper, _, lower = section("plan.md", "## The plan as a file").partition("Each of `tests`:")
     listed = {"not_selected", "not_applicable", "waived", "unprovable", "not_granted", "price"}  # from the plugin
     listed |= {"production", "test_guests", "emptied", "trials"}
 

@@ -15,6 +15,7 @@ from pytest_pveha.record.volatile import VOLATILE_KEYS
 
 DOCS = Path(__file__).parents[3] / "docs"
 JOURNAL = (DOCS / "reference" / "journal.md").read_text(encoding="utf-8")
+API = (DOCS / "reference" / "api.md").read_text(encoding="utf-8")
 METHOD = (DOCS / "explanation" / "method.md").read_text(encoding="utf-8")
 
 
@@ -34,7 +35,7 @@ def test_control_kinds_and_volatile_keys_are_documented() -> None:
 
 
 def test_measures_phases_and_audits_are_documented() -> None:
-    """The method names every measure and phase; the journal's page the audits that count."""
-    assert all(f"**`{measure}`**" in METHOD for measure in MEASURES)
+    """The manual defines every measure and phase, and names the audits that count."""
+    assert [name for name in MEASURES if f"**`{name}`**" not in METHOD and f"| `{name}(" not in API] == []
     assert all(f"*{name}*" in METHOD for name in NAMES)
     assert all(f"`{audit}`" in JOURNAL for audit in RESET_AUDITS)
