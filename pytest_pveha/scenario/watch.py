@@ -1,13 +1,13 @@
-"""What watches during a test: probes of guests and nodes, the canaries, and witnesses that ask the nodes themselves."""
+"""Start, pace and stop a test's observations: probes of guests and nodes, canaries, and witnesses that poll nodes."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.errors import CantTell, NotMet, SiteError, UsageError
+from pytest_pveha.errors import CantTell, NotMet, UsageError
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.handles.guests.guest import Guest, Guests, Nodes
 from pytest_pveha.handles.node import Node
@@ -16,8 +16,6 @@ from pytest_pveha.judge.measures.slowness import ENOUGH, FEW
 from pytest_pveha.judge.measures.writes import mean_of, write_ratio
 from pytest_pveha.judge.rules import WATCHERS
 from pytest_pveha.observe.arbiters import MonWitness
-from pytest_pveha.observe.audits import CLUSTER
-from pytest_pveha.observe.ceph_facts.ceph_clients import guests_on_ceph
 from pytest_pveha.observe.condition import wait_until
 from pytest_pveha.observe.ha import answering
 from pytest_pveha.observe.observer import Observer
@@ -34,28 +32,27 @@ from pytest_pveha.observe.watchers.sampler_process import sampler
 from pytest_pveha.observe.watchers.slow_probes import SlowProbes, slow_probes
 from pytest_pveha.observe.watchers.vm_counters import vm_counters
 from pytest_pveha.observe.watchers.witness import Witness
-from pytest_pveha.record.kinds import SceneCanary, SceneGuest, SceneLine, SceneService
 from pytest_pveha.scenario.answer_times import AnswerTimes
-from pytest_pveha.scenario.objectives import Default, Objectives
+from pytest_pveha.scenario.objectives import Objectives
+from pytest_pveha.scenario.scene_line import scene_line
 from pytest_pveha.terms.finding import Finding
-from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.placement import Placement
 from pytest_pveha.terms.refusals import ALREADY_DOWN, refusal
 
 BEFORE_FAULT = 5.0
 """Least seconds of fast probing before a test's first fault. The slowest probe is asked twice in that time."""
 
-SPARE = 2
-"""Questions before a test's first fault beyond those that are enough: the last ones may not be answered yet."""
+SPARE_PROBES = 2
+"""Extra probes before a test's first fault, because the last probes may still be unanswered."""
 
-AGAIN = 2.0
+BEFORE_LATER_FAULT = 2.0
 """Seconds before a later fault of the same test, in which the probes become fast again."""
 
-LONGER = 100.0
+EXTRA_PROBING = 100.0
 """Most seconds for timing more answers, before a fault and after it."""
 
-TOLD = 0.1
-"""Seconds in which a sampler in another process has told how long the answers took."""
+SAMPLER_DELAY = 0.1
+"""Seconds in which a sampler in another process has reported its response times."""
 
 CATCH_UP = 10.0
 """Seconds in which every probe is asked again."""
@@ -68,148 +65,157 @@ CANARIES_WRITE = 8 * SECOND
 
 
 class Watch:
-    """Everything that watches during one test."""
+    """The probes, canaries and witnesses of one test."""
 
     def __init__(
         self, observer: Observer, run: str, before: Snapshot, objectives: Objectives, addresses: Addresses | None = None
     ) -> None:
-        """``before`` is the site as it is before the test. Without ``addresses`` no guest is followed to a new one."""
+        """``before`` is the site's state before the test. Probes follow a changed address only with ``addresses``."""
         site = observer.site
         self._observer = observer
-        self._times = AnswerTimes(observer.write)
-        self._timed: set[str] = set()
+        self._response_times = AnswerTimes(observer.write)
+        self._watched_guests: set[str] = set()
         """The guests that the test watches itself."""
-        self._sampler = sampler(site.clock, self._times.write, site.probes_per_second)
+        self._sampler = sampler(site.clock, self._response_times.write, site.probes_per_second)
         self._slow_probes = SlowProbes(observer)
         self._witnesses: list[Witness | CephWitness | MonWitness] = []
-        self._before, self._objectives = before, objectives
-        self._ran = {sid for sid, was in before.guests.items() if Placement.of(was).state == "running"}
-        self._watchers = Watchers(observer, self._ran.intersection(site.guests.sids), addresses, self._probe_slowly)
+        self._before = before
+        self._objectives = objectives
+        self._running_before: set[str] = set()
+        for sid, placement in before.guests.items():
+            if Placement.of(placement).state == "running":
+                self._running_before.add(sid)
+        running_in_inventory = self._running_before.intersection(site.guests.sids)
+        self._watchers = Watchers(observer, running_in_inventory, addresses, self._probe_ports_slowly)
         self._for_rules = False
         self._tasks = ClusterTasks(observer)
-        self._all_canaries = False
-        self._has_baseline = self._broken = False
+        self._watches_ceph = False
+        self._has_baseline = False
+        self._is_fault_active = False
         self._writing_since: int | None = None
         """When the last canary that the test watches began to write (mono ns)."""
-        self._depth = 0
+        self._fast_depth = 0
         self._affected: frozenset[str] = frozenset()
         """The guests that the present faults, or the last ones, reach."""
         self._rates: dict[str, int] = {}
         self._many_agents = many_agents(site.guests)
-        self._with_agent: set[str] = set()
+        self._ever_affected: set[str] = set()
         """The guests that a fault of this test has reached. Their agents are asked even if there are many."""
         self.ledger = CanaryWrites(observer, run)
-        """What the canaries write."""
+        """The record of the canaries' writes."""
         observer.guest_answers.begin(self._sampler, self._slow_probes)
 
     def add(self, *subjects: Guests | Guest | Nodes | Node) -> None:
-        """Probe these until the test is over, and write into the canaries among them.
+        """Probe these guests and nodes until the test ends, and start writing in the guests that are canaries.
 
         Raises:
             UsageError: a guest has no probe in the inventory.
         """
-        probes: list[PortTarget] = []
         guests: list[Guest] = []
+        nodes: list[Node] = []
         for subject in subjects:
-            if isinstance(subject, Guest | Guests):
-                guests += [subject] if isinstance(subject, Guest) else subject
+            if isinstance(subject, Guest):
+                guests.append(subject)
+            elif isinstance(subject, Guests):
+                guests.extend(subject)
+            elif isinstance(subject, Node):
+                nodes.append(subject)
             else:
-                nodes = [subject] if isinstance(subject, Node) else list(subject)
-                probes += [probe for node in nodes for probe in _node_probes(node)]
-        probes[:0] = [probe for guest in guests for probe in _guest_probes(guest)]
-        self._timed.update(guest.sid for guest in guests)
-        self._ration()
-        self._sampler.watch(probes)
-        if self.ledger.start(guests):
+                nodes.extend(subject)
+
+        targets = _guest_targets(guests) + _node_targets(nodes)
+        for guest in guests:
+            self._watched_guests.add(guest.sid)
+        self._limit_probe_rates()
+        self._sampler.watch(targets)
+        has_new_canary = self.ledger.start(guests)
+        if has_new_canary:
             self._writing_since = self._observer.site.clock.now().mono
-        self._ask_slowly(guests)
+        self._start_slow_probes(guests)
 
     def focus(self, victims: Collection[str], reach: Reach) -> None:
-        """Prefer the guests that this fault reaches, if there are too many to probe all closely."""
-        observer, loss = self._observer, reach.guests
-        reached = {*victims, *reach.nodes, *loss.emptied, *loss.down, *loss.hung}
+        """Give priority to the guests that a fault affects, in case there are too many guests to probe all fast."""
+        hit_nodes_and_guests = {*victims, *reach.nodes, *reach.guests.emptied, *reach.guests.down, *reach.guests.hung}
+        guests = []
+        for guest in self._observer.site.guests:
+            if guest.sid in hit_nodes_and_guests or self._last_known_node(guest.sid) in hit_nodes_and_guests:
+                guests.append(guest)
 
-        def node_of(sid: str) -> str:
-            return Placement.of(observer.last(f"service/{sid}") or self._before.guests.get(sid, "")).node
-
-        guests = [guest for guest in observer.site.guests if guest.sid in reached or node_of(guest.sid) in reached]
         sids = frozenset(guest.sid for guest in guests)
-        self._affected = sids | self._affected if self._broken else sids
-        self._with_agent |= sids
-        self._ration()
-        self._ask_slowly(guests)
+        if self._is_fault_active:  # the new fault is nested in another
+            self._affected |= sids
+        else:
+            self._affected = sids
+        self._ever_affected |= sids
+        self._limit_probe_rates()
+        self._start_slow_probes(guests)
 
-    def _ration(self) -> None:
-        """Cap the rate of probes; see ``probe_rates``. The ports of guests that aren't watched count once a second."""
+    def _last_known_node(self, sid: str) -> str:
+        """Return the guest's node according to HA, or else the guest's node before the test."""
+        placement = self._observer.last(f"service/{sid}") or self._before.guests.get(sid, "")
+        return Placement.of(placement).node
+
+    def _limit_probe_rates(self) -> None:
+        """Cap each guest's probe rate on a large site; see ``probe_rates``. Unwatched guests count once a second."""
         site = self._observer.site
-        ports = {guest.sid: len(guest.probes) for guest in site.guests if guest.sid in self._timed and guest.probes}
-        self._rates = rates(ports, self._affected, site.probes_per_second)
-        if not self._rates and sum(len(guest.probes) for guest in site.guests) > MOST_OPEN:
-            self._rates = dict.fromkeys(site.guests.sids, site.probes_per_second)  # too many to ask at one moment
-        if self._rates:
-            self._rates |= {service.subject: site.probes_per_second for service in site.services}
-            self._sampler.ration(self._rates)
+        watched_ports = {}
+        total_ports = 0
+        for guest in site.guests:
+            total_ports += len(guest.probes)
+            if guest.sid in self._watched_guests and guest.probes:
+                watched_ports[guest.sid] = len(guest.probes)
 
-    def _ask_slowly(self, guests: Iterable[Guest]) -> None:
-        """Start these guests' slow probes. Of many agents, only those are asked that a measure may depend on.
+        self._rates = rates(watched_ports, self._affected, site.probes_per_second)
+        if not self._rates:  # the watched guests fit the budget
+            if total_ports <= MOST_OPEN:
+                return
+            # there are too many ports to probe at one moment, so the sampler still has to ration the probes
+            self._rates = dict.fromkeys(site.guests.sids, site.probes_per_second)
+        for service in site.services:
+            self._rates[service.subject] = site.probes_per_second
+        self._sampler.ration(self._rates)
 
-        The judge times a guest by its ports if it has any, and sees the end of any guest in its node's process table.
+    def _start_slow_probes(self, guests: Iterable[Guest]) -> None:
+        """Start the guests' slow probes. On a site with many agents, skip the agents that no measure depends on.
+
+        The judge times a guest with ports by those ports, and sees any guest's end in the node's process table.
         """
-        alone = self._observer.guest_answers.by_port_alone
+        probed_by_port_only = self._observer.guest_answers.by_port_alone
         for guest in guests:
-            spared = self._many_agents and guest.probes and guest.sid not in self._with_agent
-            probes = slow_probes(self._observer, replace(guest, agent=False) if spared else guest)
+            skip_agent = self._many_agents and bool(guest.probes) and guest.sid not in self._ever_affected
+            probed_guest = replace(guest, agent=False) if skip_agent else guest
+            probes = slow_probes(self._observer, probed_guest)
             self._slow_probes.watch(probes)
-            (alone.add if spared and not probes else alone.discard)(guest.sid)
+            if skip_agent and not probes:
+                probed_by_port_only.add(guest.sid)
+            else:
+                probed_by_port_only.discard(guest.sid)
 
     def add_witness(self, witness: Witness | CephWitness | MonWitness) -> None:
-        """Ask the witness at every look until the test is over, and now."""
-        self._all_canaries = self._all_canaries or isinstance(witness, CephWitness)
+        """Call the witness now, and at every poll of the cluster until the test ends."""
+        if isinstance(witness, CephWitness):
+            self._watches_ceph = True
         self._witnesses.append(witness)
         self._observer.add_listener(witness)
         self._observer.look()
 
     def ask_witnesses(self) -> None:
-        """Let the witnesses ask all nodes now, or they might take two faults in quick succession for one."""
+        """Make the witnesses poll all nodes now, so that two faults in quick succession don't look like one."""
         for witness in self._witnesses:
             if isinstance(witness, Witness):
                 witness.ask_now()
 
     def for_every_rule(self) -> None:
-        """Watch what the rules for every test need (``judge.rules``), and write how the site was. Idempotent."""
+        """Record the site's initial state, and start all observations that ``judge.rules`` needs. Idempotent."""
         if self._for_rules:
             return
-        site, objectives = self._observer.site, self._objectives
-        rto = {guest.sid: objectives.rto.of(guest) for guest in site.guests}
-        stall = {guest.sid: objectives.write_stall.of(guest) for guest in site.guests if site.has_ceph}
-        canaries = [guest for guest in site.guests if guest.canary]
-        rpo = {guest.sid: objectives.rpo.of(guest) for guest in self._replicated(canaries)}
-        on_ceph = self._may_lie_on_ceph(canaries) if site.has_ceph and canaries else set()
-        SceneLine(
-            nodes=list(site.nodes.names),
-            guests={
-                sid: SceneGuest(was, sid in self._before.services, rto.get(sid), stall.get(sid))
-                for sid, was in sorted(self._before.guests.items())
-            },
-            canaries={
-                guest.sid: SceneCanary(
-                    stall=objectives.write_stall.of(guest),
-                    rpo=rpo.get(guest.sid, 0.0),
-                    ceph=guest.sid in on_ceph,
-                )
-                for guest in canaries
-            },
-            slowdown=objectives.slowdown,
-            slowdown_is_default=isinstance(objectives.slowdown, Default),
-            settle=objectives.settle,
-            audits=[audit.name for audit in CLUSTER if site.cluster.proxmox or not audit.of_proxmox],
-            services={one.subject: SceneService(one.members, one.needs, one.rto) for one in site.services} or None,
-        ).write_to(self._observer.write)
-        self._ration()
-        self._probe_slowly(*site.guests)
-        self._ask_slowly(site.guests)
+        site = self._observer.site
+        scene_line(site, self._before, self._objectives).write_to(self._observer.write)
+        self._limit_probe_rates()
+        self._probe_ports_slowly(*site.guests)
+        self._start_slow_probes(site.guests)
         self.add_services()
-        self.ledger.start(guest for guest in canaries if guest.sid in self._watchers.running)
+        self.ledger.start(guest for guest in site.guests if guest.canary and guest.sid in self._watchers.running)
         self._for_rules = True
         for name in WATCHERS:
             self._watchers.start(named(name))
@@ -220,67 +226,66 @@ class Watch:
         site = self._observer.site
         addresses = [service.address for service in site.services]
         if addresses or site.without_ha:
-            self._sampler.watch([probe for address in addresses for probe in _guest_probes(address)])
-            self._probe_slowly(*site.without_ha)
-            self._ask_slowly([*addresses, *site.without_ha])
+            self._sampler.watch(_guest_targets(addresses))
+            self._probe_ports_slowly(*site.without_ha)
+            self._start_slow_probes([*addresses, *site.without_ha])
 
     def await_members(self) -> None:
         """Wait until the services' members without HA have recovered from this test's earlier faults.
 
-        No test waits for them, and the next fault could take the only other member.
+        No test waits for these guests, and the next fault could take down a service's only other member.
 
         Raises:
-            PreflightRefused: one that ran before the test doesn't respond.
+            PreflightRefused: a member that ran before the test doesn't respond.
         """
         site = self._observer.site
-        members = {sid for service in site.services for sid in service.members} & self._ran
-        waited_for = Guests(guest for guest in site.without_ha if guest.sid in members)
-        if self._for_rules and waited_for:
-            try:
-                wait_until(answering(waited_for), MEMBER_BOOTS, self._observer)
-            except (NotMet, CantTell) as error:
-                raise refusal(
-                    ALREADY_DOWN,
-                    f"a service's member isn't back from the last fault, so the next one wasn't injected: "
-                    f"{error.last_seen}; check that it starts with its node (`onboot`)",
-                ) from error
+        members: set[str] = set()
+        for service in site.services:
+            members.update(service.members)
+        running_members = members & self._running_before
+        awaited = Guests(guest for guest in site.without_ha if guest.sid in running_members)
+        is_first_fault = not self._for_rules
+        if is_first_fault or not awaited:
+            return
+
+        try:
+            wait_until(answering(awaited), MEMBER_BOOTS, self._observer)
+        except (NotMet, CantTell) as error:
+            raise refusal(
+                ALREADY_DOWN,
+                f"a service's member isn't back from the last fault, so the next one wasn't injected: "
+                f"{error.last_seen}; check that it starts with its node (`onboot`)",
+            ) from error
 
     def for_an_update(self) -> None:
-        """Watch what the rules need, for a long time in which any guest may be affected at any moment."""
+        """Like ``for_every_rule``, for a long update that may affect any guest at any moment."""
         self._tasks.in_update = True
         self.ledger.steadily()
         self.for_every_rule()
 
-    def _probe_slowly(self, *guests: Guest) -> None:
+    def _probe_ports_slowly(self, *guests: Guest) -> None:
         """Connect to these guests at their present addresses, at least once a second."""
-        probes = [probe for guest in guests if guest.probes for probe in _guest_probes(guest)]
-        self._sampler.watch([replace(probe, slow=True) for probe in probes])
-
-    def _replicated(self, guests: Collection[Guest]) -> list[Guest]:
-        """Return those of the guests that are replicated, by the inventory or by a job that the cluster lists."""
-        site, numbers = self._observer.site, set[str]()
-        if guests:
-            with suppress(SiteError):
-                numbers = {str(job.vmid) for job in site.replication.jobs().values()}
-        return [guest for guest in guests if guest.sid in site.replicated or GuestId.of(guest.sid).number in numbers]
-
-    def _may_lie_on_ceph(self, guests: Iterable[Guest]) -> set[str]:
-        """Return the ids of these guests, without those whose disks are all known to lie on other kinds of storage."""
-        nodes = {guest.sid: Placement.of(self._before.guests.get(guest.sid, "")).node for guest in guests}
-        homes = {sid: node for sid, node in nodes.items() if node}
-        return (nodes.keys() - homes.keys()) | guests_on_ceph(self._observer.site, homes)
+        guests_with_ports = [guest for guest in guests if guest.probes]
+        self._sampler.watch(_guest_targets(guests_with_ports, slow=True))
 
     def slowdowns(self, places: Mapping[str, str], seconds: float) -> Iterator[tuple[str, str, Measured]]:
-        """Time the guests, each on its node. Yield how many times as long as before the first fault something takes."""
+        """Time the guests' responses and writes for ``seconds``, and compare with the times before the first fault.
+
+        Yields the guest's id, the words for the timed operation, and the ratio of the new time to the old time.
+
+        Args:
+            places: guest id → the guest's present node.
+        """
         clock = self._observer.site.clock
         with self.fast(), self.ledger.timing(places) as writes:
-            self._times.afresh(clock.now().mono)
+            self._response_times.afresh(clock.now().mono)
             self.mark()
             clock.sleep(seconds)
             self.mark()
-            clock.sleep(TOLD)
+            clock.sleep(SAMPLER_DELAY)
         for sid in places:
-            yield from ((sid, "its responses take", times) for times in self._times.slowdowns(sid))
+            for ratio in self._response_times.slowdowns(sid):
+                yield sid, "its responses take", ratio
         for sid, (before, now) in writes.items():
             if before.total() >= FEW and now:
                 yield sid, "its writes take", write_ratio(mean_of(before), mean_of(now))
@@ -292,103 +297,138 @@ class Watch:
 
     def catch_up(self) -> None:
         """Give the probes time to see the end of an outage, such as of a container that has just come home."""
-        site, answers = self._observer.site, self._observer.guest_answers
-        running = [guest for guest in (*site.guests, *site.without_ha) if guest.sid in self._ran]
-        running += [service.address for service in site.services]
+        site = self._observer.site
+        should_respond = []
+        for guest in (*site.guests, *site.without_ha):
+            if guest.sid in self._running_before:
+                should_respond.append(guest)
+        for service in site.services:
+            should_respond.append(service.address)
+
+        answers = self._observer.guest_answers
         deadline = site.clock.deadline(CATCH_UP)
-        while any(map(answers.silent, running)) and deadline.remaining() > 0:
+        while any(answers.silent(guest) for guest in should_respond) and deadline.remaining() > 0:
             site.clock.sleep(0.5)
 
     def note_tasks(self, victims: Collection[str]) -> None:
-        """Write which tasks the cluster ran during the test. Guests on these nodes didn't end of their own accord."""
+        """Record the tasks that the cluster ran during the test, which may explain why guest processes ended.
+
+        Args:
+            victims: the nodes on which a fault already explains the end of the guests.
+        """
         processes = self._watchers.started(guest_processes)
         ended = {} if processes is None else processes.ended
-        nodes = [node for node in self._observer.site.nodes if node.name in ended and node.name not in victims]
-        self._tasks.write([(node, ended[node.name]) for node in nodes])
+        unexplained_ends = []
+        for node in self._observer.site.nodes:
+            if node.name in ended and node.name not in victims:
+                unexplained_ends.append((node, ended[node.name]))
+        self._tasks.write(unexplained_ends)
 
     def mark(self) -> None:
-        """Write how long the answers took so far: what follows is measured by itself."""
+        """Record the response times so far, and begin a new measuring period."""
         self._sampler.mark()
 
     def time_enough_answers(self, *, judged: bool = False) -> bool:
-        """Mark, and go on probing while the times of a watched guest vary too much to be compared.
+        """End the measuring period, but keep probing while a watched guest's response times vary too much to compare.
 
-        Returns whether that took longer. It never does while a fault is in force, or if the test breaks nothing.
+        Returns whether extra probing was needed. There is none during a fault, or if the test breaks nothing.
 
         Args:
-            judged: claims will compare these answers, so go on while there are too few of them, too.
+            judged: claims will compare these response times, so also keep probing while there are too few.
         """
-        clock, longer = self._observer.site.clock, False
-        until = clock.deadline(LONGER)
+        clock = self._observer.site.clock
+        deadline = clock.deadline(EXTRA_PROBING)
         self.mark()
-        while self._has_baseline and self._timed and not self._broken and not until.expired():
+        if not self._has_baseline or not self._watched_guests or self._is_fault_active:
+            return False
+
+        probed_longer = False
+        while not deadline.expired():
             if not clock.simulated:
-                clock.sleep(TOLD)
-            if not self._times.vary(self._timed) and not (judged and self._times.scarce(self._timed)):
+                clock.sleep(SAMPLER_DELAY)
+            if not self._needs_more_responses(judged=judged):
                 break
-            longer = True
+            probed_longer = True
             with self.fast():
-                clock.sleep(AGAIN)
+                clock.sleep(BEFORE_LATER_FAULT)
                 self._observer.look()
             self.mark()
-        return longer
+        return probed_longer
+
+    def _needs_more_responses(self, *, judged: bool) -> bool:
+        """Return whether the response times vary too much, or, if ``judged``, are too few."""
+        if self._response_times.vary(self._watched_guests):
+            return True
+        return judged and self._response_times.scarce(self._watched_guests)
 
     @contextmanager
     def fast(self) -> Iterator[None]:
-        """While open, probe as fast as a fault needs it. Returns to the slow pace when the outermost one closes."""
+        """Probe at the fast rate during the block. Blocks may nest; the outermost one restores the slow rate."""
         self._sampler.fast()
-        self._depth += 1
+        self._fast_depth += 1
         try:
             yield
         finally:
-            self._depth -= 1
-            if not self._depth:
+            self._fast_depth -= 1
+            if not self._fast_depth:
                 self._sampler.slow()
 
     def take_baseline(self) -> None:
-        """Wait until there are enough answers and writes to compare those after a fault with. Call it in ``fast``."""
+        """Collect enough responses and writes for a comparison with those after a fault. Call this inside ``fast``."""
         site = self._observer.site
         self.add_services()
-        first = max(BEFORE_FAULT, (ENOUGH + SPARE) / min(self._rates.values(), default=site.probes_per_second))
-        site.clock.sleep(AGAIN if self._has_baseline else first)
-        first_answers = site.clock.deadline(LONGER)
-        while self._slow_probes.starting and not first_answers.expired():
-            site.clock.sleep(TOLD)
+        if self._has_baseline:
+            site.clock.sleep(BEFORE_LATER_FAULT)
+        else:
+            slowest_rate = min(self._rates.values(), default=site.probes_per_second)
+            seconds_for_enough = (ENOUGH + SPARE_PROBES) / slowest_rate
+            site.clock.sleep(max(BEFORE_FAULT, seconds_for_enough))
+
+        deadline = site.clock.deadline(EXTRA_PROBING)
+        while self._slow_probes.starting and not deadline.expired():
+            site.clock.sleep(SAMPLER_DELAY)
         self._has_baseline = True
         if self._writing_since is not None:
             site.clock.sleep_until(self._writing_since + CANARIES_WRITE)
 
     @contextmanager
     def closely(self, victims: Collection[str]) -> Iterator[bool]:
-        """While open, a fault of these victims is prepared, in force, or being healed.
+        """Take a baseline, then probe fast during the block, in which the caller prepares, injects and heals a fault.
 
-        Yields whether the baseline took longer than a few seconds. Canaries on the victims are read closely until
-        ``calmly``; all canaries if the test watches Ceph, for the disks of all guests lie on all of it.
+        Yields whether the baseline took longer than a few seconds. The canaries on the victims are read more often.
+        If the test watches Ceph, all canaries are, because Ceph spreads every disk over all nodes.
         """
-        outermost, longer = not self._depth, False
-        self.ledger.closely(() if self._all_canaries else victims)
+        clock = self._observer.site.clock
+        is_outermost = self._fast_depth == 0
+        took_long = False
+        if self._watches_ceph:
+            self.ledger.closely()
+        else:
+            self.ledger.closely(victims)
+
         try:
             with self.fast():
-                if outermost:  # else the probes have been fast for long
+                if is_outermost:  # otherwise the probes have long been fast
                     self.take_baseline()
-                    longer = self.time_enough_answers()
-                    self._broken = True
-                if outermost or self._times.broken_at is None:
-                    longer |= self.ledger.catch_up()
-                if self._times.broken_at is None:
-                    self._times.broken_at = self._observer.site.clock.now().mono
+                    took_long = self.time_enough_answers()
+                    self._is_fault_active = True
+                is_first_fault = self._response_times.broken_at is None
+                if is_outermost or is_first_fault:
+                    took_long |= self.ledger.catch_up()
+                if is_first_fault:
+                    self._response_times.broken_at = clock.now().mono
                     self.mark()
                     self.ledger.breaking()
-                yield longer
+                yield took_long
         finally:
             self.ledger.calmly()
-            if outermost:
-                self._times.afresh(self._observer.site.clock.now().mono)
+            if is_outermost:
+                self._response_times.afresh(clock.now().mono)
                 self.mark()
-                self._broken = False
+                self._is_fault_active = False
 
     def stop(self) -> None:
-        """Write the last answers, and stop watching. An error of one does not keep the others from stopping."""
+        """Record the last responses, and stop all probes, watchers and witnesses, even if stopping one fails."""
         self._observer.remove_listener(self._tasks)
         with ExitStack() as stopping:
             for witness in reversed(self._witnesses):
@@ -400,19 +440,26 @@ class Watch:
         self._observer.guest_answers.end()
 
 
-def _guest_probes(guest: Guest) -> list[PortTarget]:
-    if not guest.probes and not guest.asked_slowly:
-        raise UsageError(f"guest {guest.sid} has no probe in the inventory; add one under guests.probes")
-    if len(guest.probes) == 1:
-        return [PortTarget(f"tcp:{guest.sid}", guest.sid, guest.probes[0].target, guest.probes[0].port)]
-    return [
-        PortTarget(f"tcp:{guest.sid}:{number}", guest.sid, probe.target, probe.port)
-        for number, probe in enumerate(guest.probes, 1)
-    ]
+def _guest_targets(guests: Iterable[Guest], *, slow: bool = False) -> list[PortTarget]:
+    """Return a target for each probed port of the guests. Raises UsageError if a guest has no probe of any kind."""
+    targets = []
+    for guest in guests:
+        if not guest.probes and not guest.asked_slowly:
+            raise UsageError(f"guest {guest.sid} has no probe in the inventory; add one under guests.probes")
+        for number, probe in enumerate(guest.probes, 1):
+            name = f"tcp:{guest.sid}"
+            if len(guest.probes) > 1:
+                name += f":{number}"
+            targets.append(PortTarget(name, guest.sid, probe.target, probe.port, slow=slow))
+    return targets
 
 
-def _node_probes(node: Node) -> list[PortTarget]:
-    """Probe the node's API port once a second: often enough to see its death, and seldom enough for its log."""
-    return [
-        PortTarget(f"node:{node.name}", f"node:{node.name}", host, port, slow=True) for host, port in node.addresses[:1]
-    ]
+def _node_targets(nodes: Iterable[Node]) -> list[PortTarget]:
+    """Return a target for each node's API port. One probe a second shows a node's death without flooding its log."""
+    targets = []
+    for node in nodes:
+        if node.addresses:
+            host, port = node.addresses[0]
+            name = f"node:{node.name}"
+            targets.append(PortTarget(name, name, host, port, slow=True))
+    return targets
