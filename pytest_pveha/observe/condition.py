@@ -34,12 +34,17 @@ SELDOM = 5.0
 harm for longer."""
 SHARE = 50
 """A long wait asks after every fiftieth of the time waited so far: precise enough, and easy on a busy cluster."""
-LOOKS = 4
+PROGRESS_POLLS = 4
 """How often a wait looks for progress within its time limit."""
-RARELY = 60.0
+LONGEST_PROGRESS_INTERVAL = 60.0
 """Most seconds between two looks for progress."""
 
-_SO_FAR: dict[Verdict, str] = {"yes": "", "no": "waiting until: ", "cant_tell": "can't tell yet: ", "not_there": ""}
+_STATUS_PREFIX: dict[Verdict, str] = {
+    "yes": "",
+    "no": "waiting until: ",
+    "cant_tell": "can't tell yet: ",
+    "not_there": "",
+}
 """What the terminal shows before the name of the condition, which says what is to become true."""
 
 
@@ -52,55 +57,76 @@ class Condition:
     closely: bool = False
     """Whether a long wait asks as often as a short one, because the moment at which it comes true is measured."""
     code: Code = NOT_MET
-    """What a test finds if it doesn't come true; see ``expectation``."""
+    """The finding's code if the condition doesn't come true; see ``expectation``."""
     fields: Mapping[str, Any] = field(default_factory=dict)
     progress: Progress | None = None
-    """The work that makes it come true. A wait then gives up only when that work has stalled."""
+    """The work that makes the condition come true. A wait then gives up only when that work has stalled."""
     limit: Limit | None = None
-    """How long a test waits for it, unless it says ``within``. None: for the RTO of ``guests``."""
+    """How long a test without ``within`` waits for the condition. None: for the RTO of ``guests``."""
     guests: Collection[Guest] | None = None
-    """The guests whose recovery it is about."""
+    """The guests whose recovery the condition awaits."""
     patient: bool = False
-    """Whether it waits for a node's boot or shutdown, which no healing can hasten."""
+    """Whether the condition awaits a node's boot or shutdown, which no healing can hasten."""
 
 
 def expectation(
     name: str, headline: str, remedy: str, *, disproves: Premise = Premise.TESTED
 ) -> Callable[[Callable[P, Condition]], Callable[P, Condition]]:
-    """Give the conditions that the function returns a code of their own.
+    """Decorate a function that returns a condition, so that the condition's failure has its own finding code.
 
-    Headline and remedy may name ``{within:duration}`` and the function's arguments. Nodes and guests are written by
-    name and id. The first argument that the headline names is the finding's subject, if it is one of them.
+    Headline and remedy may contain ``{within:duration}`` and the function's arguments. Nodes are written by name, and
+    guests by id. The headline's first argument is the finding's subject, if that argument is one node or guest.
     """
     code = define(name, headline, remedy, ends_test=True, disproves=disproves)
-    named = [key for text in (headline, remedy) for _, key, _, _ in Formatter().parse(text) if key]
+    placeholders = _placeholders(headline) + _placeholders(remedy)
 
-    def decorate(make: Callable[P, Condition]) -> Callable[P, Condition]:
-        parameters = signature(make)
+    def decorate(make_condition: Callable[P, Condition]) -> Callable[P, Condition]:
+        parameters = signature(make_condition)
 
-        @wraps(make)
-        def coded(*args: P.args, **kwargs: P.kwargs) -> Condition:
-            made = make(*args, **kwargs)
-            given = parameters.bind(*args, **kwargs)
-            given.apply_defaults()
-            fields = {key: _plain(given.arguments[key]) for key in named if key in given.arguments}
-            first = next(iter(fields.values()), "")
-            subject = first[0] if isinstance(first, list) and len(first) == 1 else first
-            fields["subject"] = subject if isinstance(subject, str) else ""
-            return replace(made, code=code, fields=fields)
+        @wraps(make_condition)
+        def make_with_code(*args: P.args, **kwargs: P.kwargs) -> Condition:
+            condition = make_condition(*args, **kwargs)
+            call = parameters.bind(*args, **kwargs)
+            call.apply_defaults()
+            return replace(condition, code=code, fields=_finding_fields(placeholders, call.arguments))
 
-        return coded
+        return make_with_code
 
     return decorate
 
 
-def _plain(thing: object) -> object:
-    """Return a guest's id, another handle's name, or a list of those."""
-    if thing is None or isinstance(thing, str | int | float):
-        return thing
-    if isinstance(thing, Iterable):
-        return [_plain(member) for member in (sorted(thing) if isinstance(thing, frozenset | set) else thing)]
-    return getattr(thing, "sid", None) or getattr(thing, "name", None) or str(thing)
+def _placeholders(template: str) -> list[str]:
+    """Return the names of the fields in a format string."""
+    names = []
+    for _literal, name, _format, _conversion in Formatter().parse(template):
+        if name:
+            names.append(name)
+    return names
+
+
+def _finding_fields(placeholders: Iterable[str], arguments: Mapping[str, object]) -> dict[str, object]:
+    """Return the arguments that the placeholders name. Add ``subject``: the first value, if that is a single name."""
+    fields = {}
+    for name in placeholders:
+        if name in arguments:
+            fields[name] = _field_value(arguments[name])
+
+    subject = next(iter(fields.values()), "")
+    if isinstance(subject, list) and len(subject) == 1:
+        subject = subject[0]
+    fields["subject"] = subject if isinstance(subject, str) else ""
+    return fields
+
+
+def _field_value(argument: object) -> object:
+    """Convert an argument for JSON: a guest to its id, another handle to its name, and a collection to a list."""
+    if argument is None or isinstance(argument, str | int | float):
+        return argument
+    if isinstance(argument, frozenset | set):
+        argument = sorted(argument)
+    if isinstance(argument, Iterable):
+        return [_field_value(member) for member in argument]
+    return getattr(argument, "sid", None) or getattr(argument, "name", None) or str(argument)
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,9 +139,10 @@ class Met:
 
 
 def ask(question: Callable[[T], Answer], of: T) -> Answer:
-    """Return the answer now. A site that does not answer gives "can't tell".
+    """Return ``question(of)``. A failed request gives "can't tell", and a site without Proxmox VE "not there".
 
-    Conditions and readiness checks are asked of an observer, audits of a scene.
+    Args:
+        of: an observer for a condition or readiness check; a scene for an audit.
     """
     try:
         return question(of)
@@ -126,37 +153,73 @@ def ask(question: Callable[[T], Answer], of: T) -> Answer:
 
 
 def each_of(members: Iterable[T], of: Callable[[T], Condition], name: str) -> Condition:
-    """The condition holds for every member. A member for which it held once is not asked again."""
+    """The condition holds for every member. A member for which it held once is not asked again.
+
+    Args:
+        of: returns one member's condition.
+    """
     conditions = [of(member) for member in members]
-    met: dict[int, Answer] = {}
+    settled: list[Answer] = []
 
     def ask_all(observer: Observer) -> Answer:
-        for index, condition in enumerate(conditions):
-            if index in met:
-                continue
+        unsettled = conditions[len(settled) :]
+        for condition in unsettled:
             answer = ask(condition.ask, observer)
             if answer.verdict not in ("yes", "not_there"):
                 return answer
-            met[index] = answer
-        if absent := [answer for answer in met.values() if answer.verdict == "not_there"]:
-            return absent[0]
-        return yes("; ".join(answer.saw for answer in met.values()) or "there is none")
+            settled.append(answer)
+        for answer in settled:
+            if answer.verdict == "not_there":
+                return answer
+        return yes("; ".join(answer.saw for answer in settled) or "there is none")
 
-    works = dict.fromkeys(condition.progress for condition in conditions if condition.progress)
-    limits = [condition.limit for condition in conditions if condition.limit is not None]
-
-    def longest(observer: Observer) -> float:
-        return max((one(observer) if callable(one) else one for one in limits), default=0.0)
-
+    guests: list[Guest] = []
+    for condition in conditions:
+        guests.extend(condition.guests or ())
     return Condition(
         name,
         ask_all,
         closely=any(condition.closely for condition in conditions),
-        progress=(lambda observer: [mark for work in works for mark in work(observer)]) if works else None,
-        limit=longest if len(limits) == len(conditions) else None,
-        guests=[guest for condition in conditions for guest in condition.guests or ()] or None,
+        progress=_combined_progress(conditions),
+        limit=_longest_limit(conditions),
+        guests=guests or None,
         patient=any(condition.patient for condition in conditions),
     )
+
+
+def _combined_progress(conditions: Iterable[Condition]) -> Progress | None:
+    """Return a function that collects the progress marks of all conditions; None if no condition reports progress."""
+    sources: list[Progress] = []
+    for condition in conditions:
+        if condition.progress and condition.progress not in sources:
+            sources.append(condition.progress)
+    if not sources:
+        return None
+
+    def all_marks(observer: Observer) -> list[Hashable]:
+        marks: list[Hashable] = []
+        for source in sources:
+            marks.extend(source(observer))
+        return marks
+
+    return all_marks
+
+
+def _longest_limit(conditions: Iterable[Condition]) -> Limit | None:
+    """Return a function that computes the longest of the conditions' time limits; None if a condition has no limit."""
+    limits = []
+    for condition in conditions:
+        if condition.limit is None:
+            return None
+        limits.append(condition.limit)
+
+    def longest(observer: Observer) -> float:
+        seconds = []
+        for limit in limits:
+            seconds.append(limit(observer) if callable(limit) else limit)
+        return max(seconds, default=0.0)
+
+    return longest
 
 
 def wait_until(
@@ -169,75 +232,97 @@ def wait_until(
     seldom: float = SELDOM,
     give_up: Callable[[Condition], Answer | None] = lambda condition: None,
 ) -> Met:
-    """Return when the condition was seen to hold.
+    """Poll the condition until it holds, and return the bounds of the moment at which it came true.
 
     Args:
-        within: seconds to wait. If the condition has `progress`, they count from the last look that saw some.
-        every: seconds between two questions, on an even schedule.
-        share: a long wait asks after this part of the time waited so far, unless the condition is watched closely.
-        seldom: most seconds between two questions in a long wait.
-        give_up: may end the wait early during a fault, by returning why: with "no" if the condition has failed then.
+        within: seconds to wait. If the condition has ``progress``, the time restarts whenever the work advances.
+        every: seconds between two polls, on an even schedule.
+        share: a long wait pauses for the time waited so far divided by ``share``, unless ``condition.closely`` is set.
+        seldom: the longest pause in seconds.
+        give_up: may end the wait early during a fault, by returning the reason. A "no" lets the condition fail.
 
     Raises:
-        NotMet: the condition did not hold at the deadline, or its answer is final.
-        CantTell: nothing usable was seen at the deadline.
-        NotThere: at once, if the condition is about something that the site does not have.
+        NotMet: the condition didn't hold at the deadline, or can never come true.
+        CantTell: nothing usable was observed at the deadline.
+        NotThere: at once, if the condition is about a part that the site doesn't have.
     """
+
+    def pause_after(seconds_waited: float) -> float:
+        if condition.closely:
+            return every
+        return max(every, min(seldom, seconds_waited / share))
+
     begin = observer.site.clock.now().mono
-    seldom = every if condition.closely else seldom
     with no_pass(), observer.waiting():
-        return _wait_until(
-            condition, within, observer, lambda waited: max(every, min(seldom, waited / share)), begin, give_up
-        )
+        return _poll_until_met(condition, within, observer, pause_after, begin, give_up)
 
 
-def _wait_until(
+def _poll_until_met(
     condition: Condition,
     within: float,
     observer: Observer,
-    pause: Callable[[float], float],
+    pause_after: Callable[[float], float],
     begin: int,
     give_up: Callable[[Condition], Answer | None],
 ) -> Met:
+    """Run the loop of ``wait_until``, which started at ``begin`` (mono ns)."""
     clock = observer.site.clock
-    end = begin + round(within * SECOND)
-    low = due = begin
-    work = Work(condition.progress, observer, every=min(within / LOOKS, RARELY), begin=begin)
+    deadline = begin + round(within * SECOND)
+    last_seen_false = begin
+    next_poll = begin
+    progress_interval = min(within / PROGRESS_POLLS, LONGEST_PROGRESS_INTERVAL)
+    work = Work(condition.progress, observer, every=progress_interval, begin=begin)
     while True:
-        asked = clock.now().mono
+        asked_at = clock.now().mono
         answer = ask(condition.ask, observer)
-        answered = clock.now().mono
-        observer.tell(f"{_SO_FAR[answer.verdict]}{condition.name}", answer.saw)
+        answered_at = clock.now().mono
+        observer.tell(f"{_STATUS_PREFIX[answer.verdict]}{condition.name}", answer.saw)
         if answer.verdict == "yes":
-            return Met(answer.saw, *(answer.bounds or (low, answered)))
-        if answer.verdict == "not_there":
-            raise NotThere(condition.name, within, answer.saw)
+            earliest, latest = answer.bounds or (last_seen_false, answered_at)
+            return Met(answer.saw, earliest, latest)
         if answer.verdict == "no":
-            low = asked
-        if answer.final:
-            finding = never_met(condition.code, condition.name, within, answer.saw, **condition.fields)
-            raise carrying(NotMet(finding.text, answer.saw), finding)
-        if work.has_advanced(answered, last_chance=answered >= end):
-            end = answered + round(within * SECOND)
-        if answered >= end:
+            last_seen_false = asked_at
+        _raise_if_hopeless(condition, within, answer)
+
+        if work.has_advanced(answered_at, last_chance=answered_at >= deadline):
+            deadline = answered_at + round(within * SECOND)
+        if answered_at >= deadline:
             break
+
         if not condition.closely:
             observer.keep_looking()
-        waited = (answered - begin) / SECOND
-        if why := give_up(condition):
-            verdict = answer.verdict if why.verdict == "no" else why.verdict
-            broken = round((answered - observer.incident.broken_at) / SECOND)
-            raise _ended(condition, broken, replace(answer, verdict=verdict, saw=f"{answer.saw}; {why.saw}"))
-        due = max(due + round(pause(waited) * SECOND), answered)
-        clock.sleep_until(min(due, max(end, answered)))
-    if work.advanced == begin:
-        raise _ended(condition, within, answer)
+        reason = give_up(condition)
+        if reason is not None:
+            seconds_since_fault = round((answered_at - observer.incident.broken_at) / SECOND)
+            raise _given_up_error(condition, seconds_since_fault, answer, reason)
+
+        pause = pause_after((answered_at - begin) / SECOND)
+        next_poll = max(next_poll + round(pause * SECOND), answered_at)
+        clock.sleep_until(min(next_poll, deadline))
+
+    if work.advanced == begin:  # no progress has ever extended the deadline
+        raise _timeout_error(condition, within, answer)
     stalled = replace(answer, saw=f"{answer.saw}; no progress for {durations.limit(within)}")
-    raise _ended(condition, round((end - begin) / SECOND), stalled)
+    raise _timeout_error(condition, round((deadline - begin) / SECOND), stalled)
 
 
-def _ended(condition: Condition, waited: float, answer: Answer) -> NotMet | CantTell:
-    """Return the error of a wait that ended with this answer after that many seconds."""
+def _raise_if_hopeless(condition: Condition, within: float, answer: Answer) -> None:
+    """Raise NotThere or NotMet if the answer shows that waiting can't make the condition true."""
+    if answer.verdict == "not_there":
+        raise NotThere(condition.name, within, answer.saw)
+    if answer.final:
+        finding = never_met(condition.code, condition.name, within, answer.saw, **condition.fields)
+        raise carrying(NotMet(finding.text, answer.saw), finding)
+
+
+def _given_up_error(condition: Condition, waited: float, answer: Answer, reason: Answer) -> NotMet | CantTell:
+    """Return the error of a wait that ended early: NotMet only if both the last answer and the reason are "no"."""
+    verdict = answer.verdict if reason.verdict == "no" else reason.verdict
+    return _timeout_error(condition, waited, replace(answer, verdict=verdict, saw=f"{answer.saw}; {reason.saw}"))
+
+
+def _timeout_error(condition: Condition, waited: float, answer: Answer) -> NotMet | CantTell:
+    """Return the error of a wait that ended after ``waited`` seconds: NotMet after a "no", otherwise CantTell."""
     if answer.verdict == "no":
         missed = not_met(condition.code, condition.name, waited, answer.saw, **condition.fields)
         message = f"{condition.name}: not within {waited:g} s; last seen: {answer.saw}"
@@ -250,24 +335,30 @@ class Work:
     """Follows the progress of the work that a wait depends on."""
 
     def __init__(self, progress: Progress | None, observer: Observer, every: float, begin: int) -> None:
-        self._progress, self._observer = progress, observer
-        self._every = round(every * SECOND)
-        self._looked = begin
+        self._progress = progress
+        self._observer = observer
+        self._interval = round(every * SECOND)
+        self._last_poll = begin
         self.advanced = begin
         """When the last new mark was seen (mono ns)."""
-        self._seen: set[Hashable] = set()
+        self._seen_marks: set[Hashable] = set()
 
     def has_advanced(self, now: int, *, last_chance: bool = False) -> bool:
-        """Return whether the work shows a new mark. Asks the site only now and then, and before the wait gives up."""
-        if self._progress is None or not (last_chance or now - self._looked >= self._every):
+        """Return whether the work shows a new progress mark. Polls only once per interval, or on ``last_chance``."""
+        if self._progress is None:
             return False
-        self._looked = now
+        if now - self._last_poll < self._interval and not last_chance:
+            return False
+        self._last_poll = now
         try:
-            new = set(self._progress(self._observer)) - self._seen
+            new_marks = set(self._progress(self._observer)) - self._seen_marks
         except SiteError:
             return False
-        if new and self._seen:  # at the first look every mark is new
+        if not new_marks:
+            return False
+
+        if self._seen_marks:  # at the first poll every mark is new, which is no reason to prolong a fault
             self._observer.advanced = now
-        self._seen |= new
-        self.advanced = now if new else self.advanced
-        return bool(new)
+        self._seen_marks |= new_marks
+        self.advanced = now
+        return True
