@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from pytest_pveha.errors import SiteError, WrongMachine
 from pytest_pveha.faults.fault import Danger, DeadMan, Fault, Reach, Undo
@@ -38,7 +40,7 @@ TWICE = 2.0
 """Seconds between the two readings that prove that a chassis is off. A BMC may answer before it acts, as fence agents
 know."""
 
-_LOOKS = 4
+_STILL_UP_PROBES = 4
 """How often, a second apart, the node must still respond. A power supply bridges far less."""
 
 
@@ -68,6 +70,7 @@ class PowerCut(Fault):
         return Reach(frozenset({self.node}))
 
     def preflight(self, observer: Observer) -> None:
+        """Refuse the cut unless the BMC responds, reports power on, and belongs to this node."""
         node = observer.site.nodes[self.node]
         try:
             reading = bmc_of(node).power_state(observer.site.clock.deadline(BMC))
@@ -80,27 +83,26 @@ class PowerCut(Fault):
             raise refusal(
                 POWER_CONTROL_UNCONFIRMED, f"the BMC of {self.node} says its chassis is off already; nothing to cut"
             )
-        own = own_bmc(observer, node)
-        if own.verdict != "yes":
-            raise refusal(POWER_CONTROL_UNCONFIRMED, f"power is not touched: {own.saw}")
+        ownership = own_bmc(observer, node)
+        if ownership.verdict != "yes":
+            raise refusal(POWER_CONTROL_UNCONFIRMED, f"power is not touched: {ownership.saw}")
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
-        """Let two other nodes switch the victim on, in other rooms if possible."""
+        """Return the undo with which two other nodes, in other rooms if possible, would switch the victim on.
+
+        Args:
+            kept: the path, without its suffix, of this fault's files on the nodes.
+        """
         site = observer.site
         if site.without_dead_men:
-            return DeadMan.on_every()
-        command = bmc_of(site.nodes[self.node]).from_a_node(f"{kept}.secret", site.clock.deadline(BMC))
-        undos = tuple(
-            Undo(
-                name,
-                tuple(on_until_back({self.node: command.on})),
-                outlives_reboot=True,
-                secret=command.secret,
-                checks=(command.status,) if command.status else (),
-            )
-            for name in rescuers(site, self.node)
-        )
-        return DeadMan(undos, min(2, len(undos)))
+            return DeadMan.on_every()  # without any undo, no node is armed
+        commands = bmc_of(site.nodes[self.node]).from_a_node(f"{kept}.secret", site.clock.deadline(BMC))
+        script = tuple(on_until_back({self.node: commands.on}))
+        checks = (commands.status,) if commands.status else ()
+        undos = []
+        for rescuer in rescuers(site, self.node):
+            undos.append(Undo(rescuer, script, outlives_reboot=True, secret=commands.secret, checks=checks))
+        return DeadMan(tuple(undos), needed=min(2, len(undos)))
 
     def watching(self, observer: Observer) -> AbstractContextManager[None]:
         return timing_the_loss(observer, [self.node])
@@ -110,15 +112,21 @@ class PowerCut(Fault):
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether the BMC says off twice, 2 s apart, and the node is silent and left the membership."""
-        site, node = observer.site, observer.site.nodes[self.node]
+        site = observer.site
+        node = site.nodes[self.node]
         for _ in range(2):
-            if (still_on := said_to_be_on(observer, [self.node])) is not None:
+            still_on = said_to_be_on(observer, [self.node])
+            if still_on is not None:
                 return still_on
             _refuse_wrong_machine(observer, node)
             observer.look()  # gives the membership's loss a lower bound
             site.clock.sleep(TWICE)
-        if open_ports := answering(site.clock, node.addresses):
-            return no(f"{self.node} still responds at {', '.join(f'{host}:{port}' for host, port in open_ports)}")
+
+        open_ports = answering(site.clock, node.addresses)
+        if open_ports:
+            addresses = ", ".join(f"{host}:{port}" for host, port in open_ports)
+            return no(f"{self.node} still responds at {addresses}")
+
         view = observer.look()
         if view.membership is None:
             return view.unseen()
@@ -128,6 +136,7 @@ class PowerCut(Fault):
         return yes(f"{self.node}: BMC says off twice, silent on all addresses, left the membership", bounds)
 
     def awaits_confirmation(self, observer: Observer) -> bool:
+        """Whether the node no longer responds, so that a slow BMC may still confirm the cut."""
         return is_silent(observer, self.node)
 
     def heal(self, observer: Observer) -> None:
@@ -144,53 +153,83 @@ def power_cut(faults: Faults, victim: Node, *, at_most: str = "45 min") -> Broke
     kind = POWER_CUT[means_of(victim)]
     if kind == PowerCut.kind:
         return in_force(faults, PowerCut(victim.name), [victim.name], at_most)
-    stand_in: Broken = getattr(faults, kind.replace("-", "_"))(victim, at_most=at_most)
+    other_verb = getattr(faults, kind.replace("-", "_"))  # each of these verbs is named after its fault's kind
+    stand_in: Broken = other_verb(victim, at_most=at_most)
     return stand_in
 
 
+class _Rescuer(NamedTuple):
+    """A node that could switch a victim on. The fields are the criteria for sorting."""
+
+    position_in_room: int
+    is_in_victims_room: bool
+    name: str
+
+
 def rescuers(site: Site, victim: str) -> list[str]:
-    """Return the other nodes, in the order in which they are asked to switch the victim on: other rooms first."""
-    own = site.nodes[victim].room
-    rooms: dict[str, int] = {}
-    others = []
-    for node in site.nodes - {site.nodes[victim]}:
-        turn = rooms[node.room] = rooms.get(node.room, -1) + 1
-        others.append((turn, node.room == own, node.name))
-    return [name for _, _, name in sorted(others)]
+    """Return the nodes that could switch the victim on: one from each room in turn, with the victim's room last."""
+    victim_node = site.nodes[victim]
+    nodes_in_room: Counter[str] = Counter()
+    candidates = []
+    for node in site.nodes - {victim_node}:
+        nodes_in_room[node.room] += 1
+        candidates.append(_Rescuer(nodes_in_room[node.room], node.room == victim_node.room, node.name))
+    return [rescuer.name for rescuer in sorted(candidates)]
 
 
 def send_off(observer: Observer, name: str) -> None:
+    """Send one power-off command to the BMC of the node ``name``."""
     bmc_of(observer.site.nodes[name]).set_power("off", observer.site.clock.deadline(BMC))
 
 
 def said_to_be_on(observer: Observer, names: Sequence[str]) -> Answer | None:
     """Return a "no" that names the nodes whose BMCs say on; None if all say off."""
-    on = [name for name, reading in read_chassis(observer, names).items() if reading.on]
-    if not on:
+    still_on = []
+    for name, reading in read_chassis(observer, names).items():
+        if reading.on:
+            still_on.append(name)
+    if not still_on:
         return None
-    if any(observer.last(f"answering/{name}") == "no" for name in on):
-        observer.look()  # the failover doesn't wait for a late BMC
+
+    is_bmc_late = any(observer.last(f"answering/{name}") == "no" for name in still_on)
+    if is_bmc_late:  # the node is already down, so keep watching the failover
+        observer.look()
         observer.pause(LOOK)
-    return no(f"the BMC of {', '.join(on)} still says the chassis is on")
+    return no(f"the BMC of {', '.join(still_on)} still says the chassis is on")
 
 
 def _refuse_wrong_machine(observer: Observer, node: Node) -> None:
-    """Raise WrongMachine if the node keeps responding. Call it when its device has said that the power is off.
+    """Raise WrongMachine if the node keeps responding after its power device has reported "off".
 
-    This is for a device that can't say whose it is. The fault then ends at once, which switches on whatever went off.
+    Only devices that can't identify their machine need this check. The error ends the fault at once, and the heal
+    switches on whichever machine went off.
     """
     if not isinstance(node.bmc, PowerOnly):
         return
     site = observer.site
-    for look in range(_LOOKS):
-        site.clock.sleep(1.0 if look else 0.0)
+    for attempt in range(_STILL_UP_PROBES):
+        site.clock.sleep(1.0 if attempt > 0 else 0.0)
         if not answering(site.clock, node.addresses):
             return
-    others = (other for other in site.nodes if other.name not in {node.name, *site.cluster.shunned})
-    dark = sorted(other.name for other in others if other.addresses and not answering(site.clock, other.addresses))
-    hit = f"{', '.join(dark)} went off instead" if dark else "it has a second power supply, or another machine went off"
+
+    went_off = _other_silent_nodes(site, node)
+    if went_off:
+        cause = f"{', '.join(went_off)} went off instead"
+    else:
+        cause = "it has a second power supply, or another machine went off"
     raise WrongMachine(
-        f"{node.bmc.program} switched the power off, but {node.name} still responds: {hit}. The power is switched on "
+        f"{node.bmc.program} switched the power off, but {node.name} still responds: {cause}. The power is switched on "
         f"again at once; correct address and plug in nodes.{node.name}.bmc",
-        frozenset(dark),
+        frozenset(went_off),
     )
+
+
+def _other_silent_nodes(site: Site, victim: Node) -> list[str]:
+    """Return the names of the nodes that don't respond, except the victim and nodes that are known to be down."""
+    silent = []
+    for node in site.nodes:
+        if node.name == victim.name or node.name in site.cluster.shunned:
+            continue
+        if node.addresses and not answering(site.clock, node.addresses):
+            silent.append(node.name)
+    return sorted(silent)

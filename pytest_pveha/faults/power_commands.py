@@ -51,7 +51,7 @@ def switch_off(observer: Observer, names: Sequence[str], send: Callable[[str], N
         for name, error in ask_beside(observer, names, failure_of, every=LOOK).items():
             if error is None:
                 continue
-            if deadline.expired() or not _may_pass(observer, name, error):
+            if deadline.expired() or not _may_retry(observer, name, error):
                 raise error
             observer.tolerate(f"the command to switch {name} off is repeated if the node keeps running", error)
             failed.append(name)
@@ -60,8 +60,8 @@ def switch_off(observer: Observer, names: Sequence[str], send: Callable[[str], N
         names = [name for name in failed if not is_silent(observer, name)]
 
 
-def _may_pass(observer: Observer, name: str, error: SiteError) -> bool:
-    """Return whether the command may be repeated. Not at a device that can't say whose power it switches."""
+def _may_retry(observer: Observer, name: str, error: SiteError) -> bool:
+    """Return whether the error may be temporary. A device that can't identify its machine gets no second command."""
     bmc = observer.site.nodes[name].bmc
     if bmc is None or isinstance(bmc, PowerOnly):
         return False
@@ -69,6 +69,7 @@ def _may_pass(observer: Observer, name: str, error: SiteError) -> bool:
 
 
 def _watch_for(observer: Observer, seconds: float) -> None:
+    """Keep polling the cluster for that many seconds."""
     end = observer.site.clock.deadline(seconds)
     while not end.expired():
         observer.look()
@@ -101,7 +102,10 @@ def tried(*spellings: tuple[str, ...]) -> ShellLine:
     """Return a line that tries the command several times, with pauses, until it succeeds."""
     attempt = _any_of(spellings)
     failing_pause = quote("sh", "-c", each_of(quote("sleep", f"{PAUSE:.0f}"), quote("false")))
-    return one_of(attempt, *[failing_pause, attempt] * (TRIES - 1))
+    steps = [attempt]
+    for _ in range(TRIES - 1):
+        steps += [failing_pause, attempt]  # the pause must fail, or the shell would skip the next attempt
+    return one_of(*steps)
 
 
 def is_member(name: str) -> ShellLine:
@@ -124,4 +128,5 @@ def on_until_back(commands: Mapping[str, Spellings]) -> list[ShellLine]:
 
 
 def _any_of(spellings: Spellings) -> ShellLine:
+    """Return a shell line that tries each variant of a command until one succeeds."""
     return one_of(*(quote(*words) for words in spellings))

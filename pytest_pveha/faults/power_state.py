@@ -39,6 +39,7 @@ def bmc_of(node: Node) -> Bmc:
 
 
 def note_chassis(observer: Observer, node: str, reading: PowerReading) -> None:
+    """Record the power state that the node's BMC has reported."""
     observer.note(f"chassis/{node}", "on" if reading.on else "off", reading.asked_at, reading.answered_at, "bmc")
 
 
@@ -56,7 +57,7 @@ def read_chassis(observer: Observer, names: Sequence[str]) -> dict[str, PowerRea
 
 
 def lacks_power(node: str, reading: PowerReading) -> Answer:
-    """Return the answer for a reading that isn't wholly on."""
+    """Return a "no" that says which power is missing: the whole chassis, or some outlets."""
     if reading.on:
         return no(f"{node} has power, but its outlet {', '.join(reading.dark_outlets)} isn't seen on")
     return no(f"the BMC of {node} says off")
@@ -67,26 +68,17 @@ def lacks_power(node: str, reading: PowerReading) -> Answer:
 
 @contextmanager
 def timing_the_loss(observer: Observer, names: Sequence[str]) -> Iterator[None]:
-    """Probe each of these nodes in a task of its own, until it is silent and its chassis is off."""
-    clock, ended = observer.site.clock, threading.Event()
-
-    def probe(node: Node) -> None:
-        period = 1.0 if node.addresses[0][1] == SSH else _PROBE
-        with suppress(SiteError):  # without these answers, the bounds are only wider
-            while not ended.is_set():
-                if not answers(observer, node) and observer.last(f"chassis/{node.name}") == "off":
-                    return
-                if not ended.is_set():
-                    clock.sleep(period)
-
+    """Probe each of these nodes in a background task during the block, to time the loss of power."""
+    ended = threading.Event()
     with ExitStack() as tasks:
         try:
             for node in observer.site.nodes.named(names):
-                with suppress(SiteError):
+                with suppress(SiteError):  # record the node's state before the cut
                     observer.boot_id(node)
                     answers(observer, node)
                 if node.addresses:
-                    task = clock.spawn(f"loss-{node.name}", partial(probe, node))
+                    probe = partial(_probe_until_off, observer, node, ended)
+                    task = observer.site.clock.spawn(f"loss-{node.name}", probe)
                     tasks.callback(task.join)
                     tasks.callback(task.wake)
             yield
@@ -94,21 +86,39 @@ def timing_the_loss(observer: Observer, names: Sequence[str]) -> Iterator[None]:
             ended.set()
 
 
+def _probe_until_off(observer: Observer, node: Node, ended: threading.Event) -> None:
+    """Record whether the node responds, until the node is silent with its chassis off, or ``ended`` is set."""
+    _, port = node.addresses[0]
+    period = 1.0 if port == SSH else _PROBE
+    with suppress(SiteError):  # without these probes, the bounds of the loss are only wider
+        while not ended.is_set():
+            if not answers(observer, node) and observer.last(f"chassis/{node.name}") == "off":
+                return
+            if not ended.is_set():
+                observer.site.clock.sleep(period)
+
+
 def is_silent(observer: Observer, name: str) -> bool:
     return not answering(observer.site.clock, observer.site.nodes[name].addresses)
 
 
 def moment_of_loss(observer: Observer, name: str) -> tuple[int, int]:
-    """Return between which moments (mono ns) the node lost its power. Call it when it is silent, and seen off."""
+    """Return the earliest and latest time (mono ns) at which a node that is now confirmed off lost its power."""
     commanded = observer.incident.broken_at
-    seen_off = observer.change(f"chassis/{name}")
-    latest = observer.site.clock.now().mono if seen_off is None else seen_off[1]
-    silence = observer.change(f"answering/{name}")
-    if silence is None or silence[1] < commanded:
-        return commanded, latest
-    if observer.last(f"answering/{name}") == "yes":
+    probe_change = observer.change(f"answering/{name}")
+    if probe_change is not None:
+        last_response, first_silence = probe_change
+        if first_silence >= commanded:
+            if observer.last(f"answering/{name}") == "yes":  # that change was a return, and no loss
+                return commanded, observer.site.clock.now().mono
+            return last_response, first_silence
+
+    # the probes have seen no change since the command, so only the BMC can bound the loss
+    chassis_change = observer.change(f"chassis/{name}")
+    if chassis_change is None:
         return commanded, observer.site.clock.now().mono
-    return silence
+    _, first_seen_off = chassis_change
+    return commanded, first_seen_off
 
 
 # --- the return -------------------------------------------------------------------------------------------------------
@@ -133,6 +143,7 @@ def running_again(observer: Observer, names: Sequence[str]) -> Answer:
 
 
 def _is_running(observer: Observer, node: Node) -> Answer:
+    """Answer "yes" if the node has full power, and has either booted anew or kept running for ``PENDING`` seconds."""
     name = node.name
     awaited_since = observer.began(f"power_return/{name}") or 0
     is_running = _is_member(observer, name)
@@ -168,13 +179,17 @@ def _has_booted(observer: Observer, node: Node, since: int) -> bool:
     """Return whether the node's present boot is new since that moment (mono ns). Raises SiteError."""
     uptime, asked, answered = node.uptime()
     observer.note(f"boot_id/{node.name}", uptime.boot_id, asked, answered, "ssh")
-    new_id = observer.change(f"boot_id/{node.name}")
-    if new_id is not None and new_id[1] >= since:
-        return True
-    return asked.mono - uptime.seconds * SECOND > since
+    boot_id_change = observer.change(f"boot_id/{node.name}")
+    if boot_id_change is not None:
+        _, new_id_first_seen = boot_id_change
+        if new_id_first_seen >= since:
+            return True
+    booted_at = asked.mono - uptime.seconds * SECOND
+    return booted_at > since
 
 
 def _why_down(observer: Observer, node: Node) -> Answer:
+    """Return a "no" that says whether a silent node still lacks power, or only hasn't booted."""
     if node.bmc is not None and observer.last(f"chassis/{node.name}") != "on":
         reading = read_chassis(observer, [node.name])[node.name]
         if not reading.wholly_on:
@@ -183,5 +198,6 @@ def _why_down(observer: Observer, node: Node) -> Answer:
 
 
 def _note(observer: Observer, what: str, value: str) -> None:
+    """Record a value that we have concluded ourselves, with the present time."""
     now = observer.site.clock.now()
     observer.note(what, value, now, now, "us")

@@ -49,34 +49,38 @@ class Bmc(Protocol):
         """Return whether the machine has power."""
 
     def fresh_power_state(self, deadline: Deadline) -> PowerReading:
-        """Return the same over a new session: what confirms a command must not depend on the session that sent it."""
+        """Return the power state over a new session, so that a confirmation doesn't depend on the command's session."""
 
     def set_power(self, command: PowerCommand, deadline: Deadline) -> None:
         """Send a command once, and return when the BMC has accepted it. The effect comes later and must be observed."""
 
     def identity(self, deadline: Deadline) -> dict[str, str]:
-        """Return who the BMC says it is, without what it doesn't tell.
+        """Return the identifiers that the BMC reports. Identifiers that the BMC doesn't report have no key.
 
-        The keys: mac; by IPMI guid (the system's) and device_guid (its own); by Redfish uuid and serial (the system's);
-        and more.
+        The keys include ``mac``; with IPMI, the system's ``guid`` and the BMC's ``device_guid``; and with Redfish, the
+        system's ``uuid`` and ``serial``.
         """
 
     def sel(self, deadline: Deadline) -> tuple[SelEntry, ...]:
         """Return the system event log, oldest entry first, with times by the BMC's own clock."""
 
     def access(self, deadline: Deadline) -> BmcAccess:
-        """Return what our user may do, and which other users may log in."""
+        """Return our user's privileges, and the other users that may log in."""
 
     def boot_override(self, deadline: Deadline) -> str | None:
-        """Return what the BMC will make the next boot do, in words, or ``none``; None if it doesn't say."""
+        """Return the override for the next boot in words, or ``"none"``; None if the BMC doesn't report overrides."""
 
     def after_outage(self, deadline: Deadline) -> AfterOutage | None:
         """Return whether the machine will be on when the mains return; None if the BMC doesn't say."""
 
     def from_a_node(self, secret: str, deadline: Deadline) -> NodeCommands:
-        """Return the commands for a node's shell; ``secret`` is the file there, for root alone, with the login.
+        """Return the shell commands with which a node can use this BMC.
 
-        Raises LoginRefused if the BMC refused this login before: no node may try it again.
+        Args:
+            secret: the path of the file on the node that will hold the login. Only root can read that file.
+
+        Raises:
+            LoginRefused: the BMC has refused this login before, so no node may try the login again.
         """
 
     def close(self) -> None:
@@ -84,10 +88,10 @@ class Bmc(Protocol):
 
 
 class PowerOnly:
-    """Base of a client that reads and switches power, and can tell nothing else. No test is refused for that.
+    """Base of a client that can only read and switch power. Other queries give empty results, which refuse no test.
 
     Args:
-        program: what switches the power, for messages.
+        program: the name of the program that switches the power, for messages.
     """
 
     def __init__(self, program: str) -> None:
@@ -113,8 +117,12 @@ class PowerOnly:
 
 
 def sockets(host: str, port: int) -> frozenset[tuple[str, int]]:
-    """Return the addresses and port behind a name: two names of one BMC have the same. Empty if the name has none."""
+    """Resolve ``host`` to pairs of IP address and port, to recognise two names of one BMC. Empty if that fails."""
+    resolved = set()
     try:
-        return frozenset((str(to[0]), port) for _, to in ways(host, port))
+        for _, socket_address in ways(host, port):
+            ip_address = str(socket_address[0])
+            resolved.add((ip_address, port))
     except OSError:
         return frozenset()
+    return frozenset(resolved)

@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import PvehaError, SiteBusy, SiteDirty, SiteError
-from pytest_pveha.faults.safety.dead_man import remembered
+from pytest_pveha.faults.safety.runs_on_nodes import remembered
 from pytest_pveha.handles.cluster.cluster_lease import RUNS_FOR, ClusterLease, break_lease, lease_holder
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile

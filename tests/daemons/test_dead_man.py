@@ -16,7 +16,8 @@ from worlds import booted_anew, embedded_site
 from pytest_pveha.clock import SECOND, Deadline, LiveClock
 from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.faults.fault import DeadMan, Undo
-from pytest_pveha.faults.safety.dead_man import DeadMen, remembered
+from pytest_pveha.faults.safety.dead_man import DeadMen
+from pytest_pveha.faults.safety.runs_on_nodes import remembered
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes import leftovers

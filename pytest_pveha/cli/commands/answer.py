@@ -71,7 +71,7 @@ def _list(run: str, lines: list[str]) -> int:
 
 def _elsewhere(inventory: Path, run: str, step: str | None) -> int:
     """List the questions that the nodes remember. Only the machine that asked can take an answer."""
-    from pytest_pveha.faults.safety.dead_man import remembered
+    from pytest_pveha.faults.safety.runs_on_nodes import remembered
     from pytest_pveha.inventory import load
     from pytest_pveha.run.read_only import visited
 

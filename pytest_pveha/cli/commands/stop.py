@@ -46,7 +46,7 @@ def run(options: argparse.Namespace) -> int:
 
 def _ask_elsewhere(inventory: InventoryFile, why: str) -> int:
     """Leave the request on the nodes for a run of another machine."""
-    from pytest_pveha.faults.safety.dead_man import ask_to_stop
+    from pytest_pveha.faults.safety.runs_on_nodes import ask_to_stop
     from pytest_pveha.handles.cluster.cluster_lease import lease_holder
     from pytest_pveha.run.read_only import visited
     from pytest_pveha.staging.healing.heal_all import may_live

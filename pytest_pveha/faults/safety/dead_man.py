@@ -9,9 +9,8 @@ from __future__ import annotations
 
 import contextlib
 import json
-import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
@@ -26,7 +25,7 @@ from pytest_pveha.handles.nodes.units import acted_for_good
 from pytest_pveha.handles.shell import into, quote
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.second_try import Tolerate
-from pytest_pveha.record.operator_questions import WORDS, OperatorAnswer, Question, is_step
+from pytest_pveha.record.operator_questions import OperatorAnswer, Question
 from pytest_pveha.terms.finding import Code
 from pytest_pveha.terms.packages import SYSTEMD_RUN, Program, program_named
 from pytest_pveha.terms.refusals import NO_UNDO, OUT_OF_REACH, installing, refusal
@@ -41,13 +40,11 @@ STOP = "stop"
 ASKED = ".asked"
 """Ending of the files with a question to an operator and the answer."""
 
-_RUN = re.compile(r"[0-9a-f]{8}")
-"""A run's id. Nothing else in the store is ours."""
 
 ACT = 20.0
 """Seconds allowed for one act on one node."""
 
-TOLD = 5.0
+QUESTION_TIMEOUT = 5.0
 """Seconds allowed for writing a question or an answer to a node."""
 
 GRACE = 60.0
@@ -79,7 +76,7 @@ class Fired:
     high: int | None = None
 
     def after(self, moment: int) -> bool:
-        """Whether it certainly acted after that moment."""
+        """Return whether the dead-man certainly fired after ``moment``."""
         return self.low is not None and self.low > moment
 
 
@@ -99,11 +96,30 @@ class _OutOfReach(SiteError):
     """The node can't use the BMC or PDU that its dead-man would switch."""
 
 
-def _cause(errors: Mapping[str, SiteError]) -> Code:
+def _refusal_code(errors: Mapping[str, SiteError]) -> Code:
     """Return the code whose remedy fits the errors of the nodes that couldn't be armed."""
-    if missing := {node: error.program for node, error in errors.items() if isinstance(error, _LacksProgram)}:
-        return installing(missing.values(), missing)
-    return OUT_OF_REACH if any(isinstance(error, _OutOfReach) for error in errors.values()) else NO_UNDO
+    missing_programs = {}
+    for node, error in errors.items():
+        if isinstance(error, _LacksProgram):
+            missing_programs[node] = error.program
+    if missing_programs:
+        return installing(missing_programs.values(), missing_programs.keys())
+    if any(isinstance(error, _OutOfReach) for error in errors.values()):
+        return OUT_OF_REACH
+    return NO_UNDO
+
+
+def _require_enough_armed(fault: str, armed: Sequence[str], needed: int, errors: Mapping[str, SiteError]) -> None:
+    """Raise PreflightRefused, with the nodes' errors, if fewer than ``needed`` nodes are armed."""
+    if len(armed) >= needed:
+        return
+    reasons = "; ".join(str(error) for error in errors.values())
+    if armed:
+        problem = f"{needed} nodes must be able to undo {fault} if we died, and only {', '.join(armed)} would"
+    else:
+        problem = f"no dead-man would undo {fault} if we died"
+        reasons = reasons or "there is no other node that could"
+    raise refusal(_refusal_code(errors), f"{problem}, so nothing was broken: {reasons}")
 
 
 def kept_of(tag: str) -> str:
@@ -113,9 +129,9 @@ def kept_of(tag: str) -> str:
 
 
 def acted(node: Node, path: str, clock: Clock) -> Fired:
-    """Return when a node wrote its uptime to that file.
+    """Return when a dead-man fired, from the uptime that its script wrote to ``path`` on the node.
 
-    Uptimes come from the kernel's clock, which nobody sets. After a reboot the moment is unknown.
+    Uptimes come from the kernel's clock, which nobody sets. After a reboot the time is unknown.
     """
     try:
         then = uptime_of(node.disk.read(path, clock.deadline(ACT)))
@@ -124,10 +140,11 @@ def acted(node: Node, path: str, clock: Clock) -> Fired:
         return Fired(node.name)
     if then is None or then.boot_id != now.boot_id or now.seconds < then.seconds:
         return Fired(node.name)
-    ago = now.seconds - then.seconds
-    error = UPTIME_STEP + ago * CLOCK_RATE
-    low, high = asked.mono - round((ago + error) * SECOND), answered.mono - round((ago - error) * SECOND)
-    return Fired(node.name, max(0, low), max(0, high))
+    seconds_ago = now.seconds - then.seconds
+    error = UPTIME_STEP + seconds_ago * CLOCK_RATE
+    earliest = asked.mono - round((seconds_ago + error) * SECOND)
+    latest = answered.mono - round((seconds_ago - error) * SECOND)
+    return Fired(node.name, max(0, earliest), max(0, latest))
 
 
 class DeadMen:
@@ -136,8 +153,9 @@ class DeadMen:
     def __init__(self, site: Site, run: str) -> None:
         self._site = site
         self.run = run
-        self._root = f"{STORE}/{run}"
+        self._run_folder = f"{STORE}/{run}"
         self._astray: dict[str, set[str]] = {}
+        """Healed fault → the nodes that couldn't be disarmed."""
 
     def tag(self, fault: str) -> str:
         """Return the name of this fault's units, tables and chains."""
@@ -150,29 +168,35 @@ class DeadMen:
     # --- copies ------------------------------------------------------------------------------------------------------
 
     def write(self, name: str, content: Mapping[str, Any]) -> list[str]:
-        """Write a file to the nodes, and return their names. Nodes that an active fault took down are tried last.
+        """Write a JSON file to the run's folder on the nodes, and return the names of the nodes that have the file.
+
+        Nodes that an active fault took down are tried last, and only if a majority needs them.
 
         Raises:
-            PreflightRefused: it is on no majority, so another machine might not find it.
+            PreflightRefused: no majority has the file, so another machine might not find a copy.
         """
         text = json.dumps(content, sort_keys=True) + "\n"
-        done, trouble = list[str](), list[str]()
-        shunned, half = self._site.cluster.shunned, len(self._site.nodes) // 2
-        for node in sorted(self._site.nodes, key=lambda node: node.name in shunned):
-            if node.name in shunned and len(done) > half:
+        down = self._site.cluster.shunned
+        written: list[str] = []
+        errors = []
+        for node in sorted(self._site.nodes, key=lambda node: node.name in down):
+            if node.name in down and self._is_majority(len(written)):
                 break
             try:
-                node.disk.write(f"{self._root}/{name}", text, self._deadline())
-                done.append(node.name)
+                node.disk.write(f"{self._run_folder}/{name}", text, self._deadline())
+                written.append(node.name)
             except SiteError as error:
-                trouble.append(str(error))
-        if len(done) <= half:
+                errors.append(str(error))
+        if not self._is_majority(len(written)):
             raise refusal(
                 NO_UNDO,
-                f"a copy of what must be undone lies on {len(done)} of {len(self._site.nodes)} nodes, which is no "
-                f"majority, so nothing was broken: {'; '.join(trouble)}",
+                f"a copy of what must be undone lies on {len(written)} of {len(self._site.nodes)} nodes, which is no "
+                f"majority, so nothing was broken: {'; '.join(errors)}",
             )
-        return done
+        return written
+
+    def _is_majority(self, node_count: int) -> bool:
+        return node_count > len(self._site.nodes) // 2
 
     def begin(self, about: Mapping[str, Any]) -> None:
         """Tell the nodes that this run may have something to undo, and how the site was found."""
@@ -187,113 +211,143 @@ class DeadMen:
         self.write(CHANGES, {"at": self._site.clock.now().utc, "changes": changes})
 
     def asked(self, question: Question, said: OperatorAnswer | None) -> bool:
-        """Write a question to an operator, and the answer, to the nodes. Return whether a majority has it.
+        """Copy an operator's question and answer to the nodes. Return whether a majority has the copy.
 
-        So ``pveha heal`` knows on any machine whether an operator may still be on the way to pull a cord. Skips nodes
-        that active faults took down.
+        The copy tells ``pveha heal`` on any machine whether an operator may still be on the way to pull a power cable.
+        Nodes that active faults took down are skipped.
         """
-        step, nodes = question.step, list(self._site.nodes)
-        answer = {} if said is None else {"word": said.word, "user": said.user}
-        at = self._site.clock.now().utc
-        record = {"text": question.text, "who": question.who, "settled": question.settled, "at": at, **answer}
-        shunned = self._site.cluster.shunned
+        clock = self._site.clock
+        record = {"text": question.text, "who": question.who, "settled": question.settled, "at": clock.now().utc}
+        if said is not None:
+            record["word"] = said.word
+            record["user"] = said.user
+        text = json.dumps(record, sort_keys=True) + "\n"
+
+        down = self._site.cluster.shunned
         copies = 0
-        for node in (node for node in nodes if node.name not in shunned):
+        for node in self._site.nodes:
+            if node.name in down:
+                continue
             with contextlib.suppress(SiteError):
-                text = json.dumps(record, sort_keys=True) + "\n"
-                node.disk.write(f"{self._root}/{step}{ASKED}", text, self._site.clock.deadline(TOLD))
+                node.disk.write(f"{self._run_folder}/{question.step}{ASKED}", text, clock.deadline(QUESTION_TIMEOUT))
                 copies += 1
-        return copies > len(nodes) // 2
+        return self._is_majority(copies)
 
     # --- dead-men ----------------------------------------------------------------------------------------------------
 
     def arm(self, fault: str, dead_man: DeadMan, seconds: float) -> Armed:
-        """Arm enough nodes to undo this fault after that many seconds, and check that their timers run.
+        """Arm enough nodes to undo the fault after ``seconds``, and check that their timers run.
 
-        Arms them at the same time: on a large site the first would otherwise act before the last is armed. If active
-        faults took nodes down, one remaining node suffices for a dead-man that outlives a reboot.
-
-        Nodes without the fence agent that the undo needs don't count. If no node has it, there is no dead-man: then
-        only the supervisor and ``pveha heal`` undo the fault.
+        Nodes without the fence agent that the undo needs don't count. If no node has the agent, there is no dead-man,
+        and only the supervisor and ``pveha heal`` undo the fault.
 
         Raises:
             PreflightRefused: too few nodes could be armed.
         """
+        outlives_reboot = any(undo.outlives_reboot for undo in dead_man.undos)
+        one_by_one = any(undo.checks for undo in dead_man.undos)  # all check the same BMC, which may have few sessions
+        needed = self._needed_among_survivors(dead_man) if outlives_reboot else dead_man.needed
+
+        untried = list(dead_man.undos)
+        capable_count = len(untried)
         armed: list[str] = []
         errors: dict[str, SiteError] = {}
-        lasting = any(undo.outlives_reboot for undo in dead_man.undos)
-        needed = dead_man.needed
-        if lasting:
-            shunned = self._site.cluster.shunned
-            needed = max(1, min(needed, sum(undo.node not in shunned for undo in dead_man.undos)))
-        left = list(dead_man.undos)
-        able = len(left)
-        one_by_one = any(undo.checks for undo in left)  # all check the same BMC, which may have few sessions
-        while left and len(armed) < needed:
-            count = 1 if one_by_one else needed - len(armed)
-            now, left = left[:count], left[count:]
-            tasks = [
-                (undo.node, self._site.clock.spawn(f"arm-{undo.node}", partial(self._arm, fault, undo, seconds)))
-                for undo in now
-            ]
-            for node, task in tasks:
-                try:
-                    task.join()
+        while untried and len(armed) < needed:
+            batch_size = 1 if one_by_one else needed - len(armed)
+            batch = untried[:batch_size]
+            del untried[:batch_size]
+            for node, error in self._arm_in_parallel(fault, batch, seconds):
+                if error is None:
                     armed.append(node)
-                except _LacksAgent:
-                    able -= 1
-                    needed = min(needed, able)
-                except SiteError as error:
+                elif isinstance(error, _LacksAgent):
+                    capable_count -= 1
+                    needed = min(needed, capable_count)
+                else:
                     errors[node] = error
-        trouble = [str(error) for error in errors.values()]
-        if needed and not armed:
-            raise refusal(
-                _cause(errors),
-                f"no dead-man would undo {fault} if we died, so nothing was broken: "
-                f"{'; '.join(trouble) or 'there is no other node that could'}",
-            )
-        if len(armed) < needed:
-            raise refusal(
-                _cause(errors),
-                f"{needed} nodes must be able to undo {fault} if we died, and only {', '.join(armed)} would, so "
-                f"nothing was broken: {'; '.join(trouble)}",
-            )
-        return Armed(tuple(armed), seconds, lasting)
 
-    def _arm(self, fault: str, undo: Undo, seconds: float) -> None:
-        node, kept, tag = self._site.nodes[undo.node], self.kept(fault), self.tag(fault)
+        _require_enough_armed(fault, armed, needed, errors)
+        return Armed(tuple(armed), seconds, outlives_reboot)
+
+    def _needed_among_survivors(self, dead_man: DeadMan) -> int:
+        """Return how many nodes must be armed: no more than active faults have left running, but at least one."""
+        down = self._site.cluster.shunned
+        survivors = [undo.node for undo in dead_man.undos if undo.node not in down]
+        return max(1, min(dead_man.needed, len(survivors)))
+
+    def _arm_in_parallel(self, fault: str, undos: Sequence[Undo], seconds: float) -> list[tuple[str, SiteError | None]]:
+        """Arm the undos' nodes, and return each node's name with its error, or with None on success.
+
+        If a large site were armed node by node, the first dead-man could fire before the last one is armed.
+        """
+        tasks = []
+        for undo in undos:
+            task = self._site.clock.spawn(f"arm-{undo.node}", partial(self._arm_node, fault, undo, seconds))
+            tasks.append((undo.node, task))
+
+        results: list[tuple[str, SiteError | None]] = []
+        for node, task in tasks:
+            try:
+                task.join()
+            except SiteError as error:
+                results.append((node, error))
+            else:
+                results.append((node, None))
+        return results
+
+    def _arm_node(self, fault: str, undo: Undo, seconds: float) -> None:
+        """Copy the undo's secrets and script to its node, run the undo's checks there, and start the timer."""
+        node = self._site.nodes[undo.node]
+        base_path = self.kept(fault)
+        secrets = [("secret", undo.secret), *undo.more]
         deadline = self._deadline()
-        for ending, secret in (("secret", undo.secret), *undo.more):
+        for suffix, secret in secrets:
             if secret:
-                node.disk.write(f"{kept}.{ending}", secret, deadline)
-        fired = into(quote(*UPTIME), f"{kept}.fired")
-        once = [acted_for_good(tag)] if undo.outlives_reboot else []  # must not act again after a later reboot
-        lines = ("#!/bin/sh", fired, *undo.script, quote("sync", f"{kept}.fired"), *once, "")
-        node.disk.write(f"{kept}.sh", "\n".join(lines), deadline)
+                node.disk.write(f"{base_path}.{suffix}", secret, deadline)
+        node.disk.write(f"{base_path}.sh", self._script(fault, undo), deadline)
+
         try:
-            for ways in undo.checks:
-                self._check(node, ways)
+            for variants in undo.checks:
+                self._check_power_control(node, variants)
         except _LacksAgent:
-            node.disk.remove(self._deadline(), *(f"{kept}.{ending}" for ending in ("sh", "secret", *dict(undo.more))))
+            secret_paths = [f"{base_path}.{suffix}" for suffix, _ in secrets]
+            node.disk.remove(self._deadline(), f"{base_path}.sh", *secret_paths)
             raise
-        deadline = self._deadline()  # a new one, because checking a whole room's BMCs takes long
-        start = node.units.arm_for_good if undo.outlives_reboot else node.units.arm
+        self._start_timer(node, fault, seconds, outlives_reboot=undo.outlives_reboot)
+
+    def _script(self, fault: str, undo: Undo) -> str:
+        """Return the dead-man's shell script, which writes the node's uptime to a file and then undoes the fault."""
+        fired_path = f"{self.kept(fault)}.fired"
+        lines = ["#!/bin/sh", into(quote(*UPTIME), fired_path), *undo.script, quote("sync", fired_path)]
+        if undo.outlives_reboot:
+            lines.append(acted_for_good(self.tag(fault)))  # the timer must not fire again after a later reboot
+        return "\n".join(lines) + "\n"
+
+    def _start_timer(self, node: Node, fault: str, seconds: float, *, outlives_reboot: bool) -> None:
+        """Start the systemd timer that runs the fault's script after ``seconds``. Raises SiteError on failure."""
+        if outlives_reboot:
+            start = node.units.arm_for_good
+            program = Program("systemctl", SYSTEMD_RUN.package)
+        else:
+            start = node.units.arm
+            program = SYSTEMD_RUN
+
+        tag = self.tag(fault)
+        deadline = self._deadline()  # a new deadline, because checking a whole room's BMCs takes long
         try:
-            start(tag, seconds, f"{kept}.sh", deadline)
+            start(tag, seconds, f"{self.kept(fault)}.sh", deadline)
         except ProtocolError as error:
             if error.status == NO_SUCH_TOOL:
-                program = Program("systemctl", SYSTEMD_RUN.package) if undo.outlives_reboot else SYSTEMD_RUN
                 raise _LacksProgram(node.name, program) from None
             raise
         if not node.units.active(f"{tag}.timer", deadline):
             raise SiteError(f"node {node.name}: {tag}.timer was started and is not active")
 
-    def _check(self, node: Node, ways: tuple[tuple[str, ...], ...]) -> None:
-        """Return if one of the commands succeeds on the node. Raises the last one's error otherwise."""
-        *others, last = ways
-        for words in others:
+    def _check_power_control(self, node: Node, variants: tuple[tuple[str, ...], ...]) -> None:
+        """Run the variants of a status command on the node until one succeeds. Otherwise raise why the last failed."""
+        *others, last = variants
+        for command in others:
             try:
-                node.act(self._deadline(), *words)
+                node.act(self._deadline(), *command)
             except SiteError:
                 continue
             return
@@ -306,14 +360,14 @@ class DeadMen:
                 raise _LacksProgram(node.name, program_named(last[0])) from None
             raise _OutOfReach(str(error)) from None
         except Unreachable as error:  # ipmitool waits as long for a silent BMC as we do for the node
-            node.boot_id(self._deadline())
+            node.boot_id(self._deadline())  # raises if the node itself is unreachable
             raise _OutOfReach(str(error)) from None
 
     def postpone(self, fault: str, armed: Armed) -> None:
-        """Let the fault's timers begin anew. Only for those that outlive a reboot: a stopped transient timer is gone.
+        """Restart the fault's timers. Only for timers that outlive a reboot: a stopped transient timer is gone.
 
         Raises:
-            SiteError: one of them may still act at its old time.
+            SiteError: a dead-man may still fire at its old time.
         """
         if lost := sorted(self._site.cluster.shunned.intersection(armed.nodes)):
             raise SiteError(f"{', '.join(lost)} may be down, so the dead-men of {fault} keep their time")
@@ -321,21 +375,22 @@ class DeadMen:
             self._site.nodes[name].units.restart(f"{self.tag(fault)}.timer", self._deadline())
 
     def disarm(self, fault: str, nodes: tuple[str, ...] | None = None) -> list[Fired]:
-        """Disarm the fault's dead-men on all nodes that answer. Return those that had acted.
+        """Disarm the fault's dead-men on ``nodes``, by default on all nodes. Return the dead-men that had fired.
 
-        ``chase`` and ``clear`` disarm those on the other nodes later.
+        Nodes that are skipped or don't respond become ``astray``, for ``chase`` and ``clear`` to disarm later.
         """
-        fired, astray = [], set()
+        fired = []
+        not_disarmed = set()
         for node in self._site.nodes:
+            if nodes is not None and node.name not in nodes:
+                not_disarmed.add(node.name)
+                continue
             try:
-                if nodes is not None and node.name not in nodes:
-                    astray.add(node.name)
-                else:
-                    fired += self._disarm(node, fault)
+                fired += self._disarm_node(node, fault)
             except SiteError:
-                astray.add(node.name)
-        if astray:
-            self._astray[fault] = astray
+                not_disarmed.add(node.name)
+        if not_disarmed:
+            self._astray[fault] = not_disarmed
         else:
             self._astray.pop(fault, None)
         return fired
@@ -350,193 +405,104 @@ class DeadMen:
         return frozenset().union(*self._astray.values())
 
     def chase(self, nodes: Iterable[str], tolerate: Tolerate) -> dict[str, list[Fired]]:
-        """Disarm dead-men of healed faults on those nodes. Return, for each fault, those that had acted."""
+        """Retry disarming those of ``nodes`` that are ``astray``. Return the dead-men that had fired, by fault."""
         fired: dict[str, list[Fired]] = {}
         for name in self.astray.intersection(nodes):
-            for fault in [fault for fault, names in self._astray.items() if name in names]:
+            for fault, not_disarmed in list(self._astray.items()):
+                if name not in not_disarmed:
+                    continue
+                fired.setdefault(fault, [])
                 try:
-                    fired.setdefault(fault, []).extend(self._disarm(self._site.nodes[name], fault))
+                    fired[fault] += self._disarm_node(self._site.nodes[name], fault)
                 except SiteError as error:
                     tolerate(f"{name} may still have a dead-man of {fault}", error)
                     break
-                self._astray[fault].discard(name)
-                if not self._astray[fault]:
+                not_disarmed.discard(name)
+                if not not_disarmed:
                     del self._astray[fault]
         return {fault: dead_men for fault, dead_men in fired.items() if dead_men}
 
-    def _disarm(self, node: Node, fault: str) -> list[Fired]:
+    def _disarm_node(self, node: Node, fault: str) -> list[Fired]:
+        """Remove the fault's timer and files from the node. The result has one entry if the dead-man had fired."""
         deadline = self._deadline()
-        names = node.disk.names(self._root, deadline)
+        file_names = node.disk.names(self._run_folder, deadline)
         node.units.disarm(self.tag(fault), deadline)
-        mine = [name for name in names if name.rpartition(".")[0] == fault]
-        fired = [self._fired(node, fault)] if f"{fault}.fired" in mine else []
-        if mine:
-            node.disk.remove(deadline, *(f"{self._root}/{name}" for name in mine))
+
+        fired = []
+        if f"{fault}.fired" in file_names:
+            fired.append(self._read_firing_time(node, fault))
+        paths = []
+        for file_name in file_names:
+            if _without_suffix(file_name) == fault:
+                paths.append(f"{self._run_folder}/{file_name}")
+        if paths:
+            node.disk.remove(deadline, *paths)
         return fired
 
-    def _fired(self, node: Node, fault: str) -> Fired:
+    def _read_firing_time(self, node: Node, fault: str) -> Fired:
         return acted(node, f"{self.kept(fault)}.fired", self._site.clock)
 
     # --- the end -----------------------------------------------------------------------------------------------------
 
     def clear(self, *, keep_changes: bool = False) -> dict[str, list[Fired]]:
-        """Remove everything of this run from the nodes. Return, for each fault, the dead-men that had acted.
+        """Remove this run's timers and files from all nodes. Return the dead-men that had fired, by fault.
 
         Args:
-            keep_changes: leave what undoes the run's open changes.
+            keep_changes: keep the timers and files that undo the run's open changes, such as moved guests.
 
         Raises:
-            HealFailed: something is left; the message says what to type.
+            HealFailed: a node couldn't be cleared; the message says what to type.
         """
         fired: dict[str, list[Fired]] = {}
-        left = []
+        errors = []
         for node in self._site.nodes:
             try:
-                for fault, acted in self._clear(node, keep_changes=keep_changes):
-                    fired.setdefault(fault, []).append(acted)
+                for fault, dead_man in self._clear_node(node, keep_changes=keep_changes):
+                    fired.setdefault(fault, []).append(dead_man)
             except SiteError as error:
-                left.append(str(error))
-        if left:
+                errors.append(str(error))
+        if errors:
             raise HealFailed(
-                f"the site is DIRTY: what this run left on the nodes could not be removed: {'; '.join(left)}. By hand, "
-                f"there: systemctl stop 'pveha-{self.run}-*'; rm -rf {self._root} "
+                f"the site is DIRTY: what this run left on the nodes could not be removed: {'; '.join(errors)}. "
+                f"By hand, there: systemctl stop 'pveha-{self.run}-*'; rm -rf {self._run_folder} "
                 f"/etc/systemd/system/pveha-{self.run}-*; then `pveha heal`."
             )
         self._astray.clear()
         return fired
 
-    def _clear(self, node: Node, *, keep_changes: bool) -> list[tuple[str, Fired]]:
+    def _clear_node(self, node: Node, *, keep_changes: bool) -> list[tuple[str, Fired]]:
+        """Do the work of ``clear`` on one node. Return each dead-man that had fired, with its fault's name."""
         deadline = self._deadline()
-        names = node.disk.names(self._root, deadline)
+        file_names = node.disk.names(self._run_folder, deadline)
         units = node.units.listed(f"pveha-{self.run}-*", deadline)
-        for tag in sorted({unit.rpartition(".")[0] for unit in units}):
-            if not (keep_changes and tag.startswith(self.tag(LASTING))):
-                node.units.disarm(tag, deadline)
-        of_faults = [name for name in names if name not in (ABOUT, STOP) and not name.startswith(LASTING)]
-        acted = [name.removesuffix(".fired") for name in of_faults if name.endswith(".fired")]
-        fired = [(fault, self._fired(node, fault)) for fault in acted]
-        if keep_changes and of_faults:
-            node.disk.remove(deadline, *(f"{self._root}/{name}" for name in of_faults))
-        elif names and not keep_changes:
-            node.disk.remove(deadline, self._root)
+        tags = {_without_suffix(unit) for unit in units}
+        for tag in sorted(tags):
+            undoes_open_change = tag.startswith(self.tag(LASTING))
+            if keep_changes and undoes_open_change:
+                continue
+            node.units.disarm(tag, deadline)
+
+        fired = []
+        fault_paths = []
+        for file_name in file_names:
+            if file_name in (ABOUT, STOP) or file_name.startswith(LASTING):
+                continue
+            fault_paths.append(f"{self._run_folder}/{file_name}")
+            if file_name.endswith(".fired"):
+                fault = _without_suffix(file_name)
+                fired.append((fault, self._read_firing_time(node, fault)))
+
+        if keep_changes:
+            if fault_paths:
+                node.disk.remove(deadline, *fault_paths)
+        elif file_names:
+            node.disk.remove(deadline, self._run_folder)
         return fired
 
     def _deadline(self) -> Deadline:
         return self._site.clock.deadline(ACT)
 
 
-# --- runs of other machines ------------------------------------------------------------------------------------------
-
-
-@dataclass(frozen=True, slots=True)
-class OperatorQuestion:
-    """A question to an operator, as a node has it."""
-
-    text: str
-    who: str
-    settled: bool
-    """Whether the step was seen to be done, or the run no longer waited for it."""
-    said: OperatorAnswer | None
-    at: int
-    """When it was written (epoch ns, by the asking machine's clock)."""
-
-
-@dataclass(frozen=True, slots=True)
-class RunOnNodes:
-    """A run, as the nodes have it."""
-
-    run: str
-    about: dict[str, Any]
-    plans: dict[str, dict[str, Any]]
-    """Each fault that wasn't closed on all nodes → its plan."""
-    unreadable: set[str] = field(default_factory=set)
-    """Faults without a readable copy of the plan."""
-    asked: dict[str, OperatorQuestion] = field(default_factory=dict)
-    """Step → the newest copy of its question to an operator."""
-    changes: dict[int, list[Any]] = field(default_factory=dict)
-    """When a copy of the open changes was written → that copy."""
-
-
-def remembered(site: Site) -> dict[str, RunOnNodes]:
-    """Return the runs that left something on any node that answers, by id.
-
-    Raises:
-        SiteError: no node answers.
-    """
-    runs: dict[str, RunOnNodes] = {}
-    trouble = []
-    for node in site.nodes:
-        try:
-            _remember(node, site, runs)
-        except SiteError as error:
-            trouble.append(str(error))
-    if len(trouble) == len(site.nodes):
-        raise SiteError(f"no node could be asked what earlier runs left: {trouble[0]}")
-    return runs
-
-
-def _remember(node: Node, site: Site, runs: dict[str, RunOnNodes]) -> None:
-    for run in filter(_RUN.fullmatch, node.disk.names(STORE, site.clock.deadline(ACT))):
-        deadline = site.clock.deadline(ACT)
-        run_left = runs.setdefault(run, RunOnNodes(run, {}, {}))
-        for name in node.disk.names(f"{STORE}/{run}", deadline):
-            if name.endswith(ASKED) and is_step(step := name.removesuffix(ASKED)):
-                asked = _asked(_json(node.disk.read(f"{STORE}/{run}/{name}", deadline)))
-                if step not in run_left.asked or asked.at > run_left.asked[step].at:
-                    run_left.asked[step] = asked
-                continue
-            if name == CHANGES:
-                match _json(node.disk.read(f"{STORE}/{run}/{name}", deadline)):
-                    case {"at": int(at), "changes": list(changes)}:
-                        run_left.changes[at] = changes
-            fault = name.removesuffix(".json")
-            if fault == name or name.startswith(".") or (name == ABOUT and run_left.about) or fault in run_left.plans:
-                continue
-            content = _json(node.disk.read(f"{STORE}/{run}/{name}", deadline))
-            if name == ABOUT:
-                run_left.about.update(content)
-            elif isinstance(content.get("type"), str) and isinstance(content.get("params"), dict):
-                run_left.plans[fault] = content
-                run_left.unreadable.discard(fault)
-            else:
-                run_left.unreadable.add(fault)
-
-
-def _asked(content: dict[str, Any]) -> OperatorQuestion:
-    """Return the question in a file. Unreadable content counts as a question without an answer."""
-    word, at = content.get("word"), content.get("at")
-    return OperatorQuestion(
-        text=str(content.get("text") or "(what exactly cannot be read any more)"),
-        who=str(content.get("who") or "somebody"),
-        settled=content.get("settled") is True,
-        said=OperatorAnswer(word, str(content.get("user") or "nobody knows who")) if word in WORDS else None,
-        at=at if isinstance(at, int) and not isinstance(at, bool) else 0,
-    )
-
-
-def ask_to_stop(site: Site, run: str, why: str) -> list[str]:
-    """Ask a run, on whatever machine, to stop. Return the nodes that have the request.
-
-    Raises:
-        SiteError: no node has it.
-    """
-    if not _RUN.fullmatch(run):
-        raise SiteError(f"the cluster's lease names run {run!r}, which is no run of ours; look at it on a node")
-    asked, trouble = [], []
-    for node in site.nodes:
-        try:
-            node.disk.write(f"{STORE}/{run}/{STOP}", f"{why}\n", site.clock.deadline(ACT))
-            asked.append(node.name)
-        except SiteError as error:
-            trouble.append(str(error))
-    if not asked:
-        raise SiteError(f"no node could be told that run {run} is to end: {'; '.join(trouble)}")
-    return asked
-
-
-def _json(text: str) -> dict[str, Any]:
-    try:
-        value = json.loads(text)
-    except (ValueError, RecursionError):
-        return {}
-    return value if isinstance(value, dict) else {}
+def _without_suffix(name: str) -> str:
+    """Return the part of a file's or unit's name before the last dot."""
+    return name.rpartition(".")[0]

@@ -1,8 +1,8 @@
-"""The interlock: a fault is injected only if the site survives it as it is now, beside the faults already in force.
+"""The interlock: a fault is injected only if the site would survive it now, together with all active faults.
 
-The gate asks once whether the site is healthy. The interlock asks before each fault whether enough votes, memory and
-data would be left, and whether other work is under way. It refuses what it cannot tell. The rules are in
-``objections/``: each family is a file, and asks the site what its rules need.
+The gate checks once whether the site is healthy. The interlock checks before each fault whether enough votes, memory
+and data would remain, and whether other work is under way. An unknown answer refuses the fault. Each file in
+``objections/`` has one family of rules, and reads the facts that those rules need.
 """
 
 from __future__ import annotations
@@ -27,25 +27,26 @@ class SiteSurvey(
     backups.RestoreSurvey,
     storages.StorageSurvey,
 ):
-    """The site before one fault, as all rules together need it."""
+    """The facts about the site that the rules need before one fault."""
 
 
 Rule = Callable[[SiteSurvey, Reach], Objections]
 
-LEFT: tuple[Rule, ...] = (
+_COMBINED_RULES: tuple[Rule, ...] = (
     votes.enough, votes.membership_time, manager.maintenance, guests.takeover, guests.replicas,
     data.clean, data.flags, data.stoppable, data.room, data.mons, data.routes, ourselves.sight, ourselves.way,
 )  # fmt: skip
-"""Rules about what is left by this fault and all that are in force already."""
+"""Rules about the combined losses of the new fault and all active faults."""
 
-NOW: tuple[Rule, ...] = (
+_SINGLE_FAULT_RULES: tuple[Rule, ...] = (
     votes.two_halves, votes.override, votes.config, votes.brief, manager.armed,
     guests.unfit, guests.never_touch, guests.bystanders, guests.unseen, guests.hung, guests.paused,
     manager.busy, manager.given_up, manager.clocks, ourselves.controller, ourselves.privileges, manager.watchdog,
     backups.space, backups.copy_memory, backups.restorable, storages.in_sync, storages.can_be_asked,
 )  # fmt: skip
+"""Rules about the new fault alone, and the site's present state."""
 
-RULES = LEFT + NOW
+RULES = _COMBINED_RULES + _SINGLE_FAULT_RULES
 """All rules. For each a whole run shows its objection (tests/proof/mutants/test_refusals.py)."""
 
 
@@ -58,64 +59,78 @@ UNANSWERED = objection(
 
 
 def objections(survey: SiteSurvey, reach: Reach, standing: Sequence[Reach] = ()) -> list[Finding]:
-    """Return the objections to this fault now; none if it may be injected.
-
-    Where the cluster decides which of several sides is lost, the rules are asked about each side.
+    """Return the objections to a fault with this reach, without duplicates; none if the fault may be injected.
 
     Args:
-        standing: what the faults that are in force already take away.
+        standing: the reach of each fault that is already active.
 
     Raises:
-        SiteError: the cluster did not answer a question.
+        SiteError: a request to the cluster failed.
     """
-    findings = [
-        finding
-        for rules, whole in ((LEFT, reach.beside(standing)), (NOW, reach))
-        for side in [replace(whole, nodes=nodes, sides=()) for nodes in whole.sides] or [whole]
-        for rule in rules
-        for finding in rule(survey, side)
-    ]
+    findings = _apply_rules(_COMBINED_RULES, survey, reach.beside(standing))
+    findings += _apply_rules(_SINGLE_FAULT_RULES, survey, reach)
     return list(dict.fromkeys(findings))
 
 
+def _apply_rules(rules: Sequence[Rule], survey: SiteSurvey, reach: Reach) -> list[Finding]:
+    """Return the rules' objections. If the cluster decides which side of a partition is lost, check every side."""
+    possible_losses = [reach]
+    if reach.sides:
+        possible_losses = [replace(reach, nodes=side, sides=()) for side in reach.sides]
+
+    findings: list[Finding] = []
+    for loss in possible_losses:
+        for rule in rules:
+            findings.extend(rule(survey, loss))
+    return findings
+
+
 def losses(survey: SiteSurvey, reach: Reach) -> str | None:
-    """Say what a long loss of quorum is expected to cost, for those who agreed to it; None for any other fault."""
+    """Describe the nodes, guests and Ceph daemons that a long loss of quorum takes down; None for any other fault."""
     if not reach.lasting_quorum_loss:
         return None
-    falling = ", ".join(guest.sid for guest in guests.hit(survey.guests, reach)) or "no guest"
-    text = f"quorum is taken from all nodes: {listed(reach.nodes)} may be reset, and with them {falling}"
+    lost_guests = ", ".join(guest.sid for guest in guests.hit(survey.guests, reach)) or "no guest"
+    text = f"quorum is taken from all nodes: {listed(reach.nodes)} may be reset, and with them {lost_guests}"
     ceph = survey.ceph_without(survey.reach)
     if ceph is None:
         return text
-    mons = sorted(mon for node, names in ceph.mons.items() if node in reach.nodes for mon in names)
-    osds = " ".join(str(osd) for osd in ceph.osds)
-    return (
-        f"{text}; Ceph: OSDs {osds or 'none'} and mons {', '.join(mons) or 'none'} go with them, so that no data is "
-        f"served until they are back"
-    )
+
+    lost_mons: list[str] = []
+    for node, mons_on_node in ceph.mons.items():
+        if node in reach.nodes:
+            lost_mons.extend(mons_on_node)
+    mons = ", ".join(sorted(lost_mons)) or "none"
+    osds = " ".join(str(osd) for osd in ceph.osds) or "none"
+    return f"{text}; Ceph: OSDs {osds} and mons {mons} go with them, so that no data is served until they are back"
 
 
 def interlock(look: Callable[[Reach], SiteSurvey], reach: Reach, standing: Sequence[Reach] = ()) -> SiteSurvey:
-    """Return only if the site survives the fault as it is now, beside what is broken already.
+    """Survey the site, and return the survey if the site would survive a fault with this reach.
+
+    Args:
+        look: surveys the site for the combined reach of all faults.
+        standing: the reach of each fault that is already active.
 
     Raises:
-        PreflightRefused: the site would not survive it, or that cannot be told. It carries the objections. Nothing
+        PreflightRefused: the site wouldn't survive, or we can't tell. The error carries the objections. Nothing
             was touched.
-        RuledOut: the site isn't built for it.
+        RuledOut: the site isn't designed to survive such a fault.
     """
     try:
         survey = look(reach.beside(standing))
         findings = objections(survey, reach, standing)
     except SiteError as error:
         raise _refusal(reach, [UNANSWERED("", str(error))]) from error
-    if design := [finding for finding in findings if finding.code == RULED_OUT.name]:
-        raise carrying(RuledOut(in_words(design)), *design)
+    design_limits = [finding for finding in findings if finding.code == RULED_OUT.name]
+    if design_limits:
+        raise carrying(RuledOut(in_words(design_limits)), *design_limits)
     if findings:
         raise _refusal(reach, findings)
     return survey
 
 
 def _refusal(reach: Reach, findings: Sequence[Finding]) -> PreflightRefused:
-    what = f"restore to {reach.restoring.copy}" if reach.restoring else f"break {target(reach)}"
-    error = PreflightRefused(f"the interlock refuses to {what}: {in_words(findings, len(findings))}")
+    """Return the error that refuses the fault, with all objections in its message and attached as findings."""
+    action = f"restore to {reach.restoring.copy}" if reach.restoring else f"break {target(reach)}"
+    error = PreflightRefused(f"the interlock refuses to {action}: {in_words(findings, len(findings))}")
     return carrying(error, *findings)

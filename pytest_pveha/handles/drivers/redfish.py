@@ -38,9 +38,11 @@ class Redfish(BmcDriver):
 
     @property
     def machine(self) -> str:
+        """The id that tells this node from other systems of the same Redfish service; empty if none is set."""
         return self.system or ""
 
     def incomplete(self) -> Iterator[tuple[str, str]]:
+        """Yield the key and the message for each setting that a real site lacks. An empty key means the whole block."""
         yield from super().incomplete()
         if self.ca_file is None and self.fingerprint is None:
             yield "", "has neither ca_file nor fingerprint; expected one of them"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pytest_pveha.faults.safety.dead_man import remembered
+from pytest_pveha.faults.safety.runs_on_nodes import remembered
 from pytest_pveha.handles.cluster.cluster_lease import lease_holder
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile

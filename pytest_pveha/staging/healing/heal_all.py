@@ -15,7 +15,8 @@ from urllib.parse import quote
 from pytest_pveha.clock import Clock, LiveClock
 from pytest_pveha.errors import EvidenceError, HealFailed, PvehaError, SiteBusy, SiteError
 from pytest_pveha.extensions import load_usable
-from pytest_pveha.faults.safety.dead_man import STORE, DeadMen, RunOnNodes, remembered
+from pytest_pveha.faults.safety.dead_man import STORE, DeadMen
+from pytest_pveha.faults.safety.runs_on_nodes import RunOnNodes, remembered
 from pytest_pveha.handles.change_log import ChangeLog
 from pytest_pveha.handles.cluster.cluster_lease import (
     HALF_MADE,

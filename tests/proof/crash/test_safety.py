@@ -14,7 +14,8 @@ from ruamel.yaml import YAML
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteBusy
-from pytest_pveha.faults.safety.dead_man import STORE, DeadMen, ask_to_stop, remembered
+from pytest_pveha.faults.safety.dead_man import STORE, DeadMen
+from pytest_pveha.faults.safety.runs_on_nodes import ask_to_stop, remembered
 from pytest_pveha.handles.cluster.cluster_lease import ClusterLease, break_lease, lease_holder, seconds_left
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.sim_client.process import attach, start

@@ -10,7 +10,8 @@ import pytest
 from pytest_pveha.clock import SECOND, Deadline, Instant, LiveClock
 from pytest_pveha.errors import PreflightRefused, ProtocolError, SiteError, Unreachable
 from pytest_pveha.faults.fault import DeadMan, Undo
-from pytest_pveha.faults.safety.dead_man import ACT, Armed, DeadMen, Fired, remembered
+from pytest_pveha.faults.safety.dead_man import ACT, Armed, DeadMen, Fired
+from pytest_pveha.faults.safety.runs_on_nodes import remembered
 from pytest_pveha.handles.node import Node, Uptime, uptime_of
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.handles.site import Site

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import SiteError
-from pytest_pveha.faults.safety.dead_man import remembered
+from pytest_pveha.faults.safety.runs_on_nodes import remembered
 from pytest_pveha.handles.cluster.cluster_lease import UNKNOWN, LeaseHolder, lease_holder
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import JournalLine, Node, Processes, SshAddresses, Votes

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from pytest_pveha.errors import SiteBusy
-from pytest_pveha.faults.safety.dead_man import RunOnNodes
+from pytest_pveha.faults.safety.runs_on_nodes import RunOnNodes
 from pytest_pveha.handles.cluster.cluster_lease import LeaseHolder
 from pytest_pveha.staging.healing import heal_all
 from tests.support.fake_site import fake_site
