@@ -9,10 +9,11 @@ from typing import Any, Final
 
 from pytest_pveha.acceptance.rows import Lowered, Relaxed, stamp
 from pytest_pveha.acceptance.sources import Result, SourceRun
-from pytest_pveha.acceptance.stored import Claim, Outcome, function
+from pytest_pveha.acceptance.stored import function
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.records import dicts, mapping
 from pytest_pveha.results.report import words
+from pytest_pveha.results.report.values import Claim, Outcome
 from pytest_pveha.scenario.objectives import as_json, tier_of_test_guest
 from pytest_pveha.terms.levels import chosen_by_site
 

@@ -11,11 +11,11 @@ from typing import Any, Final
 from pytest_pveha.acceptance import standby
 from pytest_pveha.acceptance.page_one import limit, page_one, word, word_of_classic
 from pytest_pveha.acceptance.rows import ClassicRow, Incident, OfRun, ProofRow, Record, ResultRow, RunRow
-from pytest_pveha.acceptance.stored import Json, Outcome, function, same_id
+from pytest_pveha.acceptance.stored import Json, function, same_id
 from pytest_pveha.results.history.software import PACKAGE, PROXMOX
 from pytest_pveha.results.report import badges, come_back, results, stalls, words
 from pytest_pveha.results.report.summary import Summary
-from pytest_pveha.terms import figures
+from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms.come_back import QUESTION
 from pytest_pveha.terms.completeness import Completeness, Kind, NextStep, State
 from pytest_pveha.terms.durations import length
@@ -64,7 +64,7 @@ def document(record: Record, *, grouped: bool) -> AcceptanceDocument:
     """Return the record in words. With ``grouped``, the targets of a test share a row where they fared alike."""
     record = _printable(record)
     every = (*_exceptions(record, grouped), _without_proof(record.completeness), *_tested(record, grouped))
-    names = {**come_back.names(record.come_back), **record.guests}
+    names = {**come_back.names(record.forecasts), **record.guests}
     tables = []
     for table in (*every, *_untested(record, grouped), _about(record)):
         named = [[words.named(cell, names) for cell in row] for row in table.rows]
@@ -215,11 +215,11 @@ def _untested(record: Record, grouped: bool) -> Iterator[RecordTable]:
 def _classic(record: Record, row: ClassicRow) -> list[str]:
     claim, objective, measured = row.claim, "", ""
     if claim:
-        objective = figures.objective(claim)
-        about = words.measure(claim["measure"]) + ("" if claim["subject"] == "cluster" else f" of {claim['subject']}")
-        measured = _lines(f"{figures.figure(claim)} {f'({error})' if (error := figures.error(claim)) else ''}", about)
-    if claim and claim["measure"] == "time_after_return" and row.felt:
-        measured = _lines(f"down for {figures.figure(row.felt)}", f"back {figures.figure(claim)} after its node")
+        objective = claim.objective_text
+        about = words.measure(claim.measure) + ("" if claim.subject == "cluster" else f" of {claim.subject}")
+        measured = _lines(f"{claim.figure} ({claim.error})" if claim.error else claim.figure, about)
+    if claim and claim.measure == "time_after_return" and row.felt:
+        measured = _lines(f"down for {row.felt.figure}", f"back {claim.figure} after its node")
     measured = _lines(measured, "with test guests" if row.test_guests else "")
     result = _lines(word_of_classic(record, row), words.short(row.note or row.checked))
     return [row.name, result, objective, measured, _when(row)]
@@ -240,20 +240,18 @@ def _worst_time(worst_first: Sequence[ProofRow]) -> str:
     if not worst_first:
         return "not tested"
     proof = worst_first[0]
-    if proof.claim is None or proof.claim["measure"] == "both_quorate":
+    if proof.claim is None or proof.claim.measure == "both_quorate":
         return "not timed"
     remarks = ["as CRM master" if proof.as_master else "", "only isolated" if "isolation" in proof.faults else ""]
-    whole_reboot = figures.felt(proof.claim) if proof.claim["measure"] == "time_after_return" else None
-    return _lines(figures.figure(whole_reboot or proof.claim), *remarks)
+    whole_reboot = proof.claim.felt if proof.claim.measure == "time_after_return" else None
+    return _lines((whole_reboot or proof.claim).figure, *remarks)
 
 
 def _forecasts(record: Record) -> list[come_back.ComeBackRow]:
     """Return the rows of "Would it come back?". Guests with the same answer share one, and so do all that are fine."""
-    if record.come_back is None:
-        return []
     fine = come_back.ComeBackRow("", results.PROVEN, "", "all that they need", _slowest(record))
     alike: dict[come_back.ComeBackRow, list[str]] = {}
-    for row in come_back.rows(record.come_back, come_back.words_of(record.completeness.requirements)):
+    for row in come_back.rows(record.forecasts, come_back.words_of(record.completeness.requirements)):
         alike.setdefault(fine if row.is_fine else row._replace(guest=""), []).append(row.guest)
     rows = []
     for row, guests in alike.items():
@@ -265,8 +263,7 @@ def _forecasts(record: Record) -> list[come_back.ComeBackRow]:
 def _slowest(record: Record) -> str:
     """Return the expected recovery of the guests that are proven."""
     proven = {requirement.id for requirement in record.completeness.requirements if requirement.state == State.PROVEN}
-    forecasts = record.come_back["guests"] if record.come_back else ()
-    latest = [forecast["expected"][1] for forecast in forecasts if forecast["guest"] in proven]
+    latest = [forecast.latest for forecast in record.forecasts if forecast.sid in proven and forecast.latest]
     return _lines("within their RTO", f"None takes more than {length(max(latest))}." if latest else "")
 
 

@@ -14,17 +14,7 @@ from typing import Final
 from pytest_pveha.acceptance.changes import Versions, is_older
 from pytest_pveha.acceptance.concessions import other_drills, tightened
 from pytest_pveha.acceptance.sources import MissingRun, Result, SourceRun
-from pytest_pveha.acceptance.stored import (
-    Forecast,
-    InTime,
-    Json,
-    Outcome,
-    Setting,
-    Topic,
-    function,
-    settings_of,
-    short_id,
-)
+from pytest_pveha.acceptance.stored import Json, Setting, Topic, function, settings_of, short_id
 from pytest_pveha.faults.safety.objections import backups, data, guests, ourselves, votes
 from pytest_pveha.faults.safety.objections.codes import CAUSES, ObjectionKind
 from pytest_pveha.inventory import InventoryFile
@@ -32,15 +22,20 @@ from pytest_pveha.inventory.standby import ALL_TIERS
 from pytest_pveha.judge import caveats, classic, shown_on_nodes
 from pytest_pveha.judge.recovery_times import SUDDEN_LOSSES
 from pytest_pveha.judge.requirements import is_named
+from pytest_pveha.readiness.ceph import ONLY_REBALANCES
+from pytest_pveha.readiness.check import REGISTERED
+from pytest_pveha.record.kinds import GuestOutlook
 from pytest_pveha.results.comparison.changes import digests_differ
 from pytest_pveha.results.overview.site import DeclaredSite
-from pytest_pveha.results.report.words import role
+from pytest_pveha.results.report.values import Forecast, InTime, Outcome
+from pytest_pveha.results.report.words import is_readiness_check, role
 from pytest_pveha.run.interlock_check import INTERLOCK
 from pytest_pveha.run.present import CheckAnswer, PresentSite
 from pytest_pveha.run.selection.needs import outdated_reasons
 from pytest_pveha.run.selection.waivers import waives
 from pytest_pveha.scenario import objectives
 from pytest_pveha.terms import left_out, refusals
+from pytest_pveha.terms.boot_settings import changed_settings
 from pytest_pveha.terms.finding import Code, Finding
 from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, GATE
 
@@ -87,6 +82,7 @@ _OBSTACLES: Final = _NO_ROOM_FOR_A_COPY | _names(
     *(refusals.NO_BACKUP, refusals.RESTORE_DENIED, refusals.COPY_NOT_ISOLATED, data.TOO_FULL, votes.SPLIT_BRAIN),
 )
 """Why a test can't run until somebody changes the site. Neither can one that lacks a need of its target."""
+_FAIL_WHILE_GUESTS_MOVE: Final = ("lrms", "services", "answering", "capacity", "services-respond", "services-apart")
 _SHOWN_ONCE: Final = (caveats.NO_POWER_CUT, caveats.NO_CONTENT, caveats.NO_FAILBACK)
 """What a classic test needs to show for only one of its targets."""
 
@@ -359,6 +355,22 @@ class Evidence:
                 changed.append(str(setting))
         return f"Changed since: {'; '.join(changed)}." if changed else ""
 
+    def untried(self, forecast: Forecast) -> list[str]:
+        """Return the networks, storages and possible nodes that a guest has got since that forecast."""
+        now = self._guest_now(forecast.sid)
+        return _gained(forecast, now) if now else []
+
+    def changed_hardware(self, sid: str, then: Mapping[str, str] | None) -> list[str]:
+        """Return which settings of the guest's virtual hardware are no longer those of a boot or a forecast."""
+        now = self._guest_now(sid)
+        return changed_settings(then, now.settings) if now else []
+
+    def _guest_now(self, sid: str) -> GuestOutlook | Forecast | None:
+        guest = (self.present.guests or {}).get(sid)
+        if guest is not None and guest.outlook is not None:
+            return guest.outlook
+        return self.answers[sid].forecast if sid in self.answers else None
+
     def has_changed_since(self, run: SourceRun) -> bool:
         """Return whether the cluster has other nodes, software or settings than that run found."""
         return run.nodes != self.members or bool(self._updated(run) or self.why_reconfigured(run, run.settings))
@@ -395,15 +407,15 @@ class Evidence:
 
     def _rounds_of_checks(self, after: SourceRun | None = None) -> Iterator[Sequence[CheckAnswer]]:
         """Yield the checks of the last look and of the runs' gates, the newest first."""
-        looked = self.present.checks
+        looked = list(map(lasting_answer, self.present.checks))
         for run in reversed(self.runs):
             if looked and self._was_looked_at_after(run):
                 yield looked
-                looked = ()
+                looked = []
             if run is after:
                 return
             if run.checks:
-                yield run.checks
+                yield list(map(lasting_answer, run.checks))
         if looked:
             yield looked
 
@@ -534,11 +546,6 @@ class Evidence:
             return False
         return bool(then.why) or not then.ha
 
-    def untried(self, forecast: Forecast) -> list[str]:
-        """Return the networks and storages that a guest has got since that forecast."""
-        guest = (self.present.guests or {}).get(forecast.sid)
-        return forecast.untried(guest.outlook.uses) if guest and guest.outlook else []
-
     # --- what is left after these rules
 
     @cached_property
@@ -622,13 +629,15 @@ class Evidence:
                 break
             if shown_on_nodes.FAILED in then.shown.values():
                 break
-            if then.untried(now.uses or ()):
+            if _gained(then, now):
                 continue
             if not answer.run.entry.targets and then.ha and then.latest is not None:
                 # a run that injected nothing takes no proof away
                 answer = replace(answer, run=other)
                 now = replace(now, nodes=then.nodes)
             seen = [need for need in now.unseen if then.shown.get(need) == shown_on_nodes.PASSED]
+            if "hardware" in seen and changed_settings(then.settings, now.settings):
+                seen.remove("hardware")
             if seen and {*now.nodes} <= {*then.nodes}:
                 now = replace(now, shown={**now.shown, **dict.fromkeys(seen, shown_on_nodes.PASSED)})
                 answer = replace(answer, since=other)
@@ -656,6 +665,8 @@ class _TestHistory:
     def add(self, run: SourceRun) -> None:
         outside = self._add_selection(run)
         for result in (*run.results, *self._implied(run)):
+            if _only_met_rebalancing(result):
+                continue
             name = result.id
             self.selected.add(name)
             self._ruled_out.pop(name, None)
@@ -747,6 +758,40 @@ class _TestHistory:
 def is_loss(result: Result, node: str) -> bool:
     """Return whether it is a pass whose fault took that node down without warning."""
     return result.is_accepted and node in result.targets and not result.faults.isdisjoint(LOSSES)
+
+
+def _gained(then: Forecast, now: GuestOutlook | Forecast) -> list[str]:
+    """Return the networks, storages and possible nodes that are new. What a run didn't record isn't compared."""
+    gained = [used for used in now.uses if then.uses and used not in then.uses]
+    return gained + [f"node {node}" for node in now.hosts if then.hosts and node not in then.hosts]
+
+
+def lasting_answer(answer: CheckAnswer) -> CheckAnswer:
+    """Return a check's answer without what a passing condition explains. These are the exceptions of rule 5."""
+    if _is_only_rebalancing(answer.findings):
+        return CheckAnswer(answer.id, saw=answer.saw)
+    if not answer.during_work or not any(finding.counts for finding in answer.findings):
+        return answer
+    check = next((checks[answer.id] for checks in REGISTERED.values() if answer.id in checks), None)
+    if check is None or not check.needs_every_node:
+        return answer
+    if check.name in _FAIL_WHILE_GUESTS_MOVE:
+        return CheckAnswer(answer.id, is_answered=False)
+    if not answer.is_answered:
+        return answer
+    doubt = check.code.unknown(f"the check “{check.title}” doesn't pass during the present work", "", answer.saw)
+    return replace(answer, findings=(doubt,), is_answered=False, blocks=True)
+
+
+def _is_only_rebalancing(findings: Iterable[Finding]) -> bool:
+    counting = [finding for finding in findings if finding.counts]
+    return bool(counting) and all(finding.fields.get(ONLY_REBALANCES) for finding in counting)
+
+
+def _only_met_rebalancing(result: Result) -> bool:
+    """Return whether a gate or a readiness test failed for nothing else. After a fault, Ceph must settle in time."""
+    is_check = result.outcome.is_failure and (result.id == GATE or is_readiness_check(result.id))
+    return is_check and _is_only_rebalancing(result.findings)
 
 
 def _is_caused_by_cluster(finding: Finding) -> bool:

@@ -8,8 +8,8 @@ from typing import Final
 
 from pytest_pveha.acceptance.evidence import Evidence
 from pytest_pveha.acceptance.sources import Result, SourceRun
-from pytest_pveha.acceptance.stored import Claim
 from pytest_pveha.results.report import words
+from pytest_pveha.results.report.values import Claim
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.finding import Finding
 

@@ -12,10 +12,11 @@ from typing import Final
 from pytest_pveha.acceptance.evidence import Evidence
 from pytest_pveha.acceptance.model import QUICK, READINESS, READY, ProvingRun, Requirement, Status
 from pytest_pveha.acceptance.requirements import ACCEPT
-from pytest_pveha.acceptance.stored import Outcome, short_id
+from pytest_pveha.acceptance.stored import short_id
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.inventory.consent import consent_refusal, purpose_refusal
 from pytest_pveha.results.report import words
+from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.run.selection.preset import RESTORE_ALL
 from pytest_pveha.terms import purposes
 from pytest_pveha.terms.completeness import Kind, NextStep, State
@@ -177,6 +178,8 @@ def _run(site: Evidence, way: ProvingRun, requirements: Sequence[Requirement], t
         text = f"Correct what made the test of {failed[0].label} fail. Then run this {how_often}"
     else:
         text = f"Run this {how_often} to prove {_covered(requirements)}"
+        if first := next((needed for needed in requirements if needed.is_due and needed.remedy), None):
+            text = f"{first.name}: {first.remedy} {text}"
     if (standby := site.inventory.model.standby) is not None:
         return _Run(text, options, purposes.QUICK, list(standby.guests), ["restore"], way)
     if not never_crashes(way.production or site.inventory.model.production):

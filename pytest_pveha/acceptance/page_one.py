@@ -8,10 +8,11 @@ from dataclasses import asdict, replace
 from pytest_pveha.acceptance import standby
 from pytest_pveha.acceptance.model import READY
 from pytest_pveha.acceptance.rows import ClassicRow, Record, ResultRow
-from pytest_pveha.acceptance.stored import Outcome
+from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.results.report import come_back, results, scope, summary, words
 from pytest_pveha.results.report.causes import GuestNames, VerdictReason, causes
 from pytest_pveha.results.report.compared import day
+from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms import durations
 from pytest_pveha.terms.completeness import Completeness, Kind, NextStep, State
 from pytest_pveha.terms.verdicts import QUALIFIERS, is_test
@@ -19,11 +20,11 @@ from pytest_pveha.terms.verdicts import QUALIFIERS, is_test
 
 def page_one(record: Record) -> summary.Summary:
     """Return the summary of a record whose texts are printable."""
-    names = GuestNames({**come_back.names(record.come_back), **record.guests}, record.test_guest_ids)
+    names = GuestNames({**come_back.names(record.forecasts), **record.guests}, record.test_guest_ids)
     progress, is_accepted = record.completeness, record.outcome is Outcome.ACCEPTED
     found = [] if is_accepted else causes(map(asdict, record.results), names)
     needed = [row for row in record.classic if row.verdict is not Outcome.NOT_APPLICABLE]
-    absent = [asdict(row) for row in record.classic if row not in needed and row.id not in record.undescribed]
+    absent = [row for row in record.classic if row not in needed and row.id not in record.undescribed]
     answers = [results.ResultRow(question.name, question.word, note=question.note) for question in record.questions]
     return summary.Summary(
         subject=f"Acceptance of {'a standby' if record.standby else 'high availability'}: {record.site}",
@@ -33,7 +34,7 @@ def page_one(record: Record) -> summary.Summary:
         scope=tuple(_scope(record, len(needed), names)),
         results=(*(_classic(record, row) for row in needed), *answers),
         left_out=words.joined(*record.undescribed.values(), summary.left_out(absent)),
-        timeline=summary.timeline([asdict(row) for row in record.classic]),
+        timeline=summary.timeline(record.classic),
         causes=tuple(found),
         steps=(_sign(record),) if progress.is_complete else progress.steps,
         notes=tuple(words.named(note, names.guests, with_ids=False) for note in _notes(record, names)),
@@ -55,7 +56,7 @@ def word_of_classic(record: Record, row: ClassicRow) -> str:
     for test in record.completeness.of(Kind.TEST):
         if test.id == row.id and test.state is State.EXCEPTED:
             return results.EXCEPTED
-    return results.word_of_classic(asdict(row))
+    return results.word_of_classic(row)
 
 
 def limit(value: float | None, unit: str) -> str:
@@ -68,7 +69,7 @@ def limit(value: float | None, unit: str) -> str:
 
 
 def _classic(record: Record, row: ClassicRow) -> results.ResultRow:
-    result = replace(results.of_classic(asdict(row)), word=word_of_classic(record, row))
+    result = replace(results.of_classic(row), word=word_of_classic(record, row))
     proofs = [proof for proof in record.proofs if (proof.kind, proof.requirement) == (Kind.TEST, row.id)]
     if len(proofs) < 2 or proofs[0].claim != row.claim or not result.measured:
         return result
@@ -76,9 +77,29 @@ def _classic(record: Record, row: ClassicRow) -> results.ResultRow:
     return replace(result, note=words.joined(f"This is the worst of {len(proofs)} results ({worst}).", result.note))
 
 
+def _words_of_tests(record: Record) -> Iterator[str]:
+    """Yield each test's word. A part of a settled classic test is never open, because nobody has to repeat it."""
+    progress = record.completeness
+    tests = [(row.id, word(row)) for row in record.results]
+    tests += [(test, results.OPEN) for test in record.unfinished_tests]
+    for test, said in tests:
+        if not is_test(test):
+            continue
+        state = _state_of_its_classic(progress, test) if said == results.OPEN else None
+        is_postponed = test in record.unfinished_tests and not progress.is_complete
+        if state is State.EXCEPTED:
+            yield results.EXCEPTED
+        elif state is not State.PROVEN or is_postponed:
+            yield said
+
+
+def _state_of_its_classic(progress: Completeness, test: str) -> State | None:
+    ids = [classic.id for classic in CLASSICS if classic.is_in_preset(test)]
+    return next((needed.state for needed in progress.of(Kind.TEST) if needed.id in ids), None)
+
+
 def _scope(record: Record, classics: int, names: GuestNames) -> Iterator[scope.Fact]:
-    tests = [word(row) for row in record.results if is_test(row.id)]
-    tests += [results.OPEN for test in record.unfinished_tests if is_test(test)]
+    tests = list(_words_of_tests(record))
     for fact in scope.facts(tests, classics, record.completeness.requirements, record.to_json(), names.guests):
         yield fact
         if fact.label == scope.NODES and record.lost_as_master:
@@ -107,7 +128,7 @@ def _sentence(record: Record, found: Sequence[VerdictReason]) -> str:
         return words.joined(standby.headline(record), _how_complete(progress))
     if record.outcome is Outcome.ACCEPTED:
         nodes = [node.name for node in progress.of(Kind.NODE) if node.state is State.PROVEN]
-        passed = summary.classics_passed([asdict(row) for row in record.classic], nodes, test_guests=record.test_guests)
+        passed = summary.classics_passed(record.classic, nodes, test_guests=record.test_guests)
         return words.joined(passed, *record.undescribed.values(), _how_complete(progress))
     tests = progress.of(Kind.TEST)
     if missing := sum(test.state is State.MISSING for test in tests):
@@ -134,7 +155,7 @@ def _notes(record: Record, names: GuestNames) -> Iterator[str]:
     """Yield what a signer must know. The tables behind page one have each item."""
     yield from record.unchecked
     if record.standby:
-        yield record.standby["unproven"]
+        yield record.standby.unproven
     unprovable: dict[str, list[str]] = {}
     for requirement in record.completeness.requirements:
         if requirement.state in (State.UNPROVABLE, State.EXCEPTED):

@@ -18,14 +18,15 @@ from pytest_pveha.acceptance.next_runs import NextCommands
 from pytest_pveha.acceptance.questions import questions
 from pytest_pveha.acceptance.rows import Record, stamp
 from pytest_pveha.acceptance.sources import Result, SourceRun
-from pytest_pveha.acceptance.stored import InTime, Json, Outcome
+from pytest_pveha.acceptance.stored import Json
 from pytest_pveha.build import build
 from pytest_pveha.errors import EvidenceError
 from pytest_pveha.record.evidence import sshsig
 from pytest_pveha.record.evidence.manifest import MANIFEST, SIGNATURE, digest
 from pytest_pveha.results.overview.site import DeclaredSite
 from pytest_pveha.results.report.files import environment_of
-from pytest_pveha.results.report.results import caveat, classic_row
+from pytest_pveha.results.report.results import caveat
+from pytest_pveha.results.report.values import ClassicTest, InTime, Outcome
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.verdicts import GATE
 
@@ -79,7 +80,7 @@ def combine(reports: Path, status: Status, signing_key: Path | None = None) -> R
         proofs=list(_proofs(status)),
         questions=questions(site),
         objections=[objection.finding for objection in site.objections],
-        standby=standby.as_json(site) if model.standby else None,
+        standby=standby.takeovers(site) if model.standby else None,
         come_back=_come_back(status),
         results=[_row(site, result) for result in tests.counted],
         earlier_rejections=[_row(site, result) for result in tests.earlier],
@@ -129,7 +130,7 @@ def _proofs(status: Status) -> Iterator[rows.ProofRow]:
                 faults=proof.faults,
                 targets=sorted(proof.result.targets) if proof.result else [],
                 as_master=proof.result is not None and proof.result.hit_master,
-                claim=proof.figure.stored if proof.figure else None,
+                claim=proof.figure,
                 settings=proof.settings,
                 **stamp(proof.run),
             )
@@ -164,14 +165,14 @@ def _classic(status: Status, result: ClassicResult) -> rows.ClassicRow:
             taken = replace(taken, tests=(source.stored, *taken.tests), claim=worst.figure.stored)
         if shown is Outcome.ACCEPTED and test.state is not State.PROVEN:
             shown, note = Outcome.IN_PART, test.why
-    row = classic_row(taken) | {"verdict": result.outcome, "shown": shown, "note": note}
+    row = vars(replace(ClassicTest.of(taken), verdict=result.outcome, shown=shown, note=note))
     if source is None:
         return rows.ClassicRow(**row, test_guests=False, checked="")
     checked = " ".join(source.content_checks[:1])
     return rows.ClassicRow(**row, test_guests=source.on_test_guests, checked=checked, **stamp(source.run))
 
 
-def _come_back(status: Status) -> Json | None:
+def _come_back(status: Status) -> rows.Forecasts | None:
     """Return the newest forecasts. One that no longer holds has the reason instead of its result."""
     site = status.evidence
     run = next((run for run in reversed(site.runs) if run.forecasts), None)
@@ -186,10 +187,10 @@ def _come_back(status: Status) -> Json | None:
             continue
         if sid in unproven and forecast.outcome in (Outcome.ACCEPTED, Outcome.IN_PART):
             withdrawn = replace(forecast, outcome=Outcome.NOT_SHOWN, in_time=InTime.UNKNOWN)
-            guests.append(withdrawn.to_json() | {"stale": unproven[sid].why})
+            guests.append(replace(withdrawn, stale=unproven[sid].why))
         else:
-            guests.append(forecast.to_json() | {"since": answer.since.id})
-    return {**run.verdict["come_back"], **stamp(run), "guests": guests}
+            guests.append(replace(forecast, since=answer.since.id))
+    return rows.Forecasts(run.verdict["come_back"]["failovers"], guests, **stamp(run))
 
 
 def _row(site: Evidence, result: Result) -> rows.ResultRow:

@@ -14,9 +14,10 @@ from pytest_pveha.acceptance.model import QUICK, READY, Requirement, Status
 from pytest_pveha.acceptance.requirements import restore_test
 from pytest_pveha.acceptance.sources import Result, SourceRun
 from pytest_pveha.acceptance.status import read_status
-from pytest_pveha.acceptance.stored import Outcome, function, same_id
+from pytest_pveha.acceptance.stored import function, same_id
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.judge.classic import CLASSICS
+from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.results.report.words import joined, role, scenario
 from pytest_pveha.run.present import PresentSite
 from pytest_pveha.terms.completeness import Kind, State
@@ -356,7 +357,9 @@ class _Job:
         forecast = run.forecasts.get(sid)
         if forecast is None:
             return True
-        return not self.site.untried(forecast) and self.site.rtos.get(sid) in (None, forecast.rto)
+        if self.site.untried(forecast) or self.site.changed_hardware(sid, forecast.settings):
+            return False
+        return self.site.rtos.get(sid) in (None, forecast.rto)
 
 
 def _attempted(run: SourceRun) -> Collection[str]:

@@ -24,7 +24,7 @@ from pytest_pveha.acceptance.evidence import (
 )
 from pytest_pveha.acceptance.model import QUICK, READINESS, READY, Proof, ProvingRun, Requirement, Status, as_sentence
 from pytest_pveha.acceptance.sources import Result, SourceRun
-from pytest_pveha.acceptance.stored import Forecast, InTime, Outcome, Setting, Topic, function, short_id
+from pytest_pveha.acceptance.stored import Setting, Topic, function, short_id
 from pytest_pveha.errors import UsageError
 from pytest_pveha.inventory.power import controls, means_of
 from pytest_pveha.judge import caveats
@@ -33,6 +33,7 @@ from pytest_pveha.judge.requirements import is_named
 from pytest_pveha.readiness.backups import NO_BACKUP
 from pytest_pveha.readiness.defaults import shutdown_policy
 from pytest_pveha.results.report import words
+from pytest_pveha.results.report.values import Forecast, InTime, Outcome
 from pytest_pveha.run import evacuations
 from pytest_pveha.run.present import HaGuest
 from pytest_pveha.terms import left_out, refusals, verdicts
@@ -330,6 +331,7 @@ def _was_passed_over(site: Evidence, node: str) -> bool:
 # --- an HA guest is proven if a measured failover plus its measured boot is within its RTO
 
 _SPEED_UP: Final = "Shorten its boot, or agree on a longer RTO in `objectives.tiers`."
+_BACK_UP: Final = "Only a backup with its present hardware can time its boot. Apply pending changes, and back it up."
 _NO_PROMISE: Final = "If that is intended, list it under `guests` in the inventory with `ha: false`."
 
 
@@ -441,10 +443,11 @@ class _Guest:
 
     def _by_measurements(self, answer: GuestAnswer) -> Requirement:
         forecast = answer.forecast
-        if untried := self.site.untried(forecast):
-            why = f"It didn't use {' and '.join(untried)} in the last run."
+        if self._changed_since_boot:
+            return self._untimed(f"Its boot was timed before a change of its {words.listed(self._changed_since_boot)}.")
+        if why := self._why_untried(forecast):
             return self._guest.missing(why, self._timing) if self._can_be_restored else self._needs_a_run(why)
-        if not forecast.is_timed:
+        if forecast.boot is None:
             return self._untimed("Its boot was never timed.")
         if self._timed_in and (old := self.site.why_old(self._timed_in)):
             return self._untimed(f"The time of its boot no longer counts. {old}")
@@ -459,8 +462,31 @@ class _Guest:
             return self._after_a_turn(why, "That takes test guests, and a consent that grants their trials.")
         runs = dict.fromkeys([answer.run, answer.since, self._timed_in or answer.run, failover])
         proven = self._guest.proven(_oldest(runs), ONLY_AGENT if forecast.in_time is InTime.ONLY_AGENT else "")
-        proofs = tuple(Proof(run, settings=tuple(map(str, OF_A_FORECAST))) for run in runs)
+        settings = (*map(str, OF_A_FORECAST), *forecast.uses, *(f"its {name}" for name in forecast.settings))
+        proofs = tuple(Proof(run, settings=settings) for run in runs)
         return replace(proven, proofs=proofs, retry=self._timing if proven.since is self._timed_in else QUICK)
+
+    def _why_untried(self, forecast: Forecast) -> str:
+        if untried := self.site.untried(forecast):
+            return f"It didn't use {' and '.join(untried)} in the last run."
+        if changed := self.site.changed_hardware(self.sid, forecast.settings):
+            return f"The last run was before a change of its {words.listed(changed)}."
+        return ""
+
+    @cached_property
+    def _changed_since_boot(self) -> list[str]:
+        if self._timed_in is None:
+            return []
+        return self.site.changed_hardware(self.sid, self._timed_in.entry.times.boots[self.sid].settings)
+
+    @property
+    def _may_need_a_backup(self) -> bool:
+        """Whether its newest backup may have other hardware. The copy of such a backup passes, but times no boot."""
+        if self._timed_in is not None:
+            return bool(self._changed_since_boot)
+        if self._answer is None or not self._answer.forecast.settings:
+            return False
+        return any(result.id == restore_test(self.sid) and result.is_accepted for result in self.site.fresh)
 
     @property
     def _guest(self) -> Requirement:
@@ -519,7 +545,7 @@ class _Guest:
         return self._guest.failed(why, self._timing or QUICK, remedy)
 
     def _needs_a_run(self, why: str) -> Requirement:
-        is_timed = self._answer is not None and self._answer.forecast.is_timed
+        is_timed = self._answer is not None and self._answer.forecast.boot is not None and not self._changed_since_boot
         if is_timed and not (self._timed_in and self.site.why_old(self._timed_in)):
             return self._guest.missing(why, QUICK)
         return self._untimed(why)
@@ -532,6 +558,8 @@ class _Guest:
 
     def _untimed(self, why: str) -> Requirement:
         guest, home = self._guest, self.present.node or "its node"
+        if self._can_be_restored and self._may_need_a_backup:
+            return guest.missing(why, self._timing, _BACK_UP)
         if self._timing is not None:
             return guest.missing(why, self._timing)
         if GuestId.of(self.sid).is_vm and (ruled_out := self._without_restore):
@@ -724,9 +752,9 @@ def _verdict(site: Evidence, requirements: Sequence[Requirement]) -> str:
     worst = verdicts.worst(result.outcome.value for result in site.fresh)
     if State.FAILED in states:
         return verdicts.worst([worst, "rejected"])
-    is_partial = False
+    is_partial, is_complete = False, all(requirement.is_settled for requirement in requirements)
     if worst != Outcome.ACCEPTED or not _is_accepted_so_far(site, requirements):
-        if not states <= {State.PROVEN, State.EXCEPTED}:
+        if not is_complete:
             return verdicts.worst([worst, "not proven"])
         is_partial = True
     never_ran = set(site.tests.never)
@@ -734,7 +762,7 @@ def _verdict(site: Evidence, requirements: Sequence[Requirement]) -> str:
         never_ran -= {test.id for test in run.not_asked}
     is_partial = is_partial or bool(site.stale or never_ran)
     qualifiers = {
-        "partial": is_partial,
+        "partial": is_partial and not is_complete,
         "covering": not is_partial and any(result.run.scope == "covering" for result in site.fresh if result.targets),
         "simulated": site.inventory.simulated,
         "without Proxmox": not all(result.run.had_proxmox for result in site.fresh),

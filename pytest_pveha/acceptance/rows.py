@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass, fields, is_dataclass
 from typing import Any, Final, TypedDict
 
 from pytest_pveha.acceptance.sources import SourceRun
-from pytest_pveha.acceptance.stored import Json, Outcome
+from pytest_pveha.acceptance.stored import Json
 from pytest_pveha.record.evidence import timestamp
+from pytest_pveha.results.report.values import Claim, ClassicTest, Forecast, Outcome
 from pytest_pveha.terms.completeness import Completeness, Kind
 from pytest_pveha.terms.finding import Finding
 
@@ -54,18 +55,8 @@ class ResultRow(OfRun):
     """Why a rejection no longer counts."""
 
 
-@dataclass(frozen=True)
-class ClassicRow(OfRun):
-    id: str
-    name: str
-    verdict: Outcome
-    shown: Outcome
-    note: str
-    claim: Json | None
-    """The worst figure of all nodes and guests, as verdict.json has it."""
-    felt: Json | None
-    phases: Sequence[Json]
-    isolated: bool
+@dataclass(frozen=True, kw_only=True)
+class ClassicRow(ClassicTest, OfRun):
     test_guests: bool
     checked: str
     """What was checked in the restored copy."""
@@ -79,8 +70,34 @@ class ProofRow(OfRun):
     faults: Sequence[str]
     targets: Sequence[str]
     as_master: bool
-    claim: Json | None
+    claim: Claim | None
     settings: Sequence[str]
+
+
+@dataclass(frozen=True)
+class Forecasts(OfRun):
+    failovers: Json
+    guests: Sequence[Forecast]
+
+
+@dataclass(frozen=True)
+class StandbyGuest(OfRun):
+    guest: str
+    tier: str
+    step: int | None
+    rpo: Claim | None
+    rto: Claim | None
+    checked: Sequence[str]
+    alone: str
+    """Why the drill restored it without the others."""
+    remarks: Sequence[str]
+
+
+@dataclass(frozen=True)
+class Takeovers:
+    first_site: str
+    guests: Sequence[StandbyGuest]
+    unproven: str
 
 
 @dataclass(frozen=True)
@@ -221,8 +238,8 @@ class Record:
     proofs: Sequence[ProofRow]
     questions: Sequence[Question]
     objections: Sequence[Finding]
-    standby: Json | None
-    come_back: Json | None
+    standby: Takeovers | None
+    come_back: Forecasts | None
     results: Sequence[ResultRow]
     earlier_rejections: Sequence[ResultRow]
     removed_tests: Sequence[ResultRow]
@@ -249,9 +266,25 @@ class Record:
     def outcome(self) -> Outcome:
         return Outcome.of(self.verdict)
 
+    @property
+    def forecasts(self) -> Sequence[Forecast]:
+        return self.come_back.guests if self.come_back else ()
+
     def to_json(self) -> dict[str, Any]:
-        content = asdict(self) | {"completeness": self.completeness.to_json()}
+        content = _fields_as_json(self)
         content[timestamp.ENVIRONMENT_KEY] = content.pop("timestamp_url")
         if self.standby is None:
             del content["standby"]
         return content
+
+
+def _fields_as_json(row: Any) -> dict[str, Any]:
+    return {field.name: _as_json(getattr(row, field.name)) for field in fields(row)}
+
+
+def _as_json(value: object) -> object:
+    if isinstance(value, Claim | Forecast | Completeness):
+        return value.to_json()
+    if isinstance(value, list | tuple):
+        return [_as_json(item) for item in value]
+    return _fields_as_json(value) if is_dataclass(value) else value

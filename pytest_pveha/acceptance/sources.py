@@ -12,17 +12,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from pytest_pveha.acceptance.changes import SiteState
-from pytest_pveha.acceptance.stored import (
-    Claim,
-    Forecast,
-    Json,
-    ListedTest,
-    Outcome,
-    Setting,
-    function,
-    same_id,
-    settings_of,
-)
+from pytest_pveha.acceptance.stored import Json, ListedTest, Setting, function, same_id, settings_of
 from pytest_pveha.errors import EvidenceError
 from pytest_pveha.judge.caveats import caveat
 from pytest_pveha.judge.classic import lacks_its_fault, named_like
@@ -38,6 +28,7 @@ from pytest_pveha.results.history.entry import HistoryEntry
 from pytest_pveha.results.history.runs import Tell
 from pytest_pveha.results.history.store import HistoryStore
 from pytest_pveha.results.overview.site import DeclaredSite
+from pytest_pveha.results.report.values import Claim, Forecast, Outcome, forecasts_of
 from pytest_pveha.results.report.words import role, word
 from pytest_pveha.run.present import CheckAnswer
 from pytest_pveha.run.run_list import ListedRun
@@ -204,8 +195,7 @@ class SourceRun:
 
     @cached_property
     def forecasts(self) -> dict[str, Forecast]:
-        rows = dicts(mapping(self.verdict.get("come_back")).get("guests"))
-        return {forecast.sid: forecast for forecast in map(Forecast.from_json, rows)}
+        return {forecast.sid: forecast for forecast in forecasts_of(self.verdict)}
 
     @cached_property
     def unproven(self) -> list[Finding]:

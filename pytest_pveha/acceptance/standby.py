@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import replace
-from typing import Any, Final
+from typing import Final
 
 from pytest_pveha.acceptance.attestation import closing, cluster_of
 from pytest_pveha.acceptance.evidence import Evidence
 from pytest_pveha.acceptance.model import QUICK, Proof, Requirement, Status, as_sentence
-from pytest_pveha.acceptance.rows import Record, stamp
+from pytest_pveha.acceptance.rows import Record, StandbyGuest, Takeovers, stamp
 from pytest_pveha.acceptance.sources import Result
 from pytest_pveha.acceptance.takeovers import GuestInDrill, guest_in_drill, present_limit, why_time_is_stale
 from pytest_pveha.inventory.standby import ALL_TIERS, SCENARIO
+from pytest_pveha.record.kinds import TakeoverTurn
 from pytest_pveha.results.report import results, words
-from pytest_pveha.terms import figures
+from pytest_pveha.results.report.values import Claim
 from pytest_pveha.terms.completeness import Kind, State
 
 UNPROVEN: Final = (
@@ -68,7 +69,7 @@ def _why_steps_differ(site: Evidence, drill: Result, shown: GuestInDrill, tier: 
         return ""
     assert shown.turn is not None
     assert shown.rto is not None
-    margin = site.inventory.model.objectives.tier(tier, SCENARIO).rto - shown.rto.stored["high"]
+    margin = site.inventory.model.objectives.tier(tier, SCENARIO).rto - shown.rto.at_worst
     return why_time_is_stale(shown.turn.guest, drill.takeovers, site.present.takeovers, margin)
 
 
@@ -88,46 +89,58 @@ def attestation(status: Status) -> str:
     )
 
 
-def as_json(site: Evidence) -> dict[str, Any]:
+def takeovers(site: Evidence) -> Takeovers:
     """Return the object ``standby`` of acceptance.json."""
     standby = site.inventory.model.standby
     assert standby is not None
     result, listed = _newest(site), []
     for sid, guest in standby.guests.items():
         shown = guest_in_drill(result, sid, guest.tier) if result else GuestInDrill()
-        listed.append({"guest": sid, "tier": guest.tier, **shown.to_json(), **stamp(result.run if result else None)})
-    listed.sort(key=lambda row: row["step"] or len(standby.guests) + 1)
+        turn = shown.turn or TakeoverTurn()
+        row = StandbyGuest(
+            guest=sid,
+            tier=guest.tier,
+            step=shown.place,
+            rpo=shown.rpo,
+            rto=shown.rto,
+            checked=turn.checked,
+            alone="" if turn.began is None else turn.alone,
+            remarks=[finding.headline for finding in shown.remarks],
+            **stamp(result.run if result else None),
+        )
+        listed.append(row)
+    listed.sort(key=lambda row: row.step or len(standby.guests) + 1)
     unproven = UNPROVEN
-    if alone := sum(bool(row["alone"]) for row in listed):
+    if alone := sum(bool(row.alone) for row in listed):
         unproven += f" The drill restored {words.count(alone, 'guest')} alone, so their room is only calculated."
-    return {"first_site": standby.first_site, "guests": listed, "unproven": unproven}
+    return Takeovers(standby.first_site, listed, unproven)
 
 
 def rows(record: Record) -> Iterator[list[str]]:
     """Yield the cells for ``COLUMNS``; nothing if the record isn't a standby's."""
     states = {guest.id: guest.state for guest in record.completeness.of(Kind.GUEST)}
-    for row in (record.standby or {}).get("guests", ()):
-        when = f"{row['at'][:10]} {row['run']}" if row["run"] else ""
-        guest = f"{row['guest']}\ntier {row['tier']}"
-        yield [guest, results.word(states[row["guest"]]), _figure(row["rpo"]), _figure(row["rto"]), _checked(row), when]
+    for row in record.standby.guests if record.standby else ():
+        when = f"{row.day} {row.run}" if row.run else ""
+        guest = f"{row.guest}\ntier {row.tier}"
+        yield [guest, results.word(states[row.guest]), _figure(row.rpo), _figure(row.rto), _checked(row), when]
 
 
-def _checked(row: Mapping[str, Any]) -> str:
-    lines = [", ".join(row.get("checked", ())), *row.get("remarks", ())]
-    if row.get("alone"):
-        lines.append(f"restored alone, because {row['alone']}")
+def _checked(row: StandbyGuest) -> str:
+    lines = [", ".join(row.checked), *row.remarks]
+    if row.alone:
+        lines.append(f"restored alone, because {row.alone}")
     return "\n".join(lines)
 
 
-def _figure(claim: Mapping[str, Any] | None) -> str:
-    if claim is None or claim["low"] is None:
+def _figure(claim: Claim | None) -> str:
+    if claim is None or claim.low is None:
         return "not measured"
-    return f"{figures.figure(claim)}\n{figures.objective(claim)}"
+    return f"{claim.figure}\n{claim.objective_text}"
 
 
 def headline(record: Record) -> str:
     """Return the first sentence of a standby's record in which nothing has failed."""
     assert record.standby is not None
     proven, every = record.completeness.count(Kind.GUEST)
-    site = record.standby["first_site"]
+    site = record.standby.first_site
     return f"The standby has taken over {proven} of {words.count(every, 'guest')} of {site} in time."

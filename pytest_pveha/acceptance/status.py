@@ -11,7 +11,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Final
 
-from pytest_pveha.acceptance.evidence import Evidence
+from pytest_pveha.acceptance.evidence import Evidence, lasting_answer
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.requirements import evaluate
 from pytest_pveha.acceptance.sources import MissingRun, SourceRun, read_sources
@@ -123,13 +123,13 @@ def _with_open_failures(present: PresentSite, last: PresentSite | None, runs: Se
     """Keep what the last look found in the checks that can't tell now, unless a run has asked them since."""
     if last is None or any(run.checks for run in runs if not last.is_newer_than(run.folder)):
         return present
-    untold = {check.id for check in present.checks if not check.is_answered}
-    kept = [check for check in last.checks if check.id in untold and check.is_answered and _objects(check)]
+    untold = {check.id for check in map(lasting_answer, present.checks) if not check.is_answered}
+    kept = [check for check in last.checks if check.id in untold and _objects(lasting_answer(check))]
     return replace(present, checks=[*present.checks, *kept])
 
 
 def _objects(check: CheckAnswer) -> bool:
-    return any(finding.counts for finding in check.findings)
+    return check.is_answered and any(finding.counts for finding in check.findings)
 
 
 def _last_look(reports: Path, inventory: InventoryFile) -> PresentSite | None:

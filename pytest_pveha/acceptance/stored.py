@@ -1,19 +1,16 @@
-"""The parts of a stored verdict and snapshot as typed values. They are parsed here, and nowhere else."""
+"""The test ids and settings of stored runs as typed values. ``results.report.values`` has their results."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Mapping
 from enum import StrEnum
 from functools import cache
 from typing import Any, Final, NamedTuple
 
-from pytest_pveha.judge import caveats, shown_on_nodes
 from pytest_pveha.judge.records import mapping, text
 from pytest_pveha.observe.state.settings import UNKNOWN
 from pytest_pveha.results.history import plain
 from pytest_pveha.run.selection.waivers import PACKAGE
-from pytest_pveha.terms import figures
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.ha_defaults import without_defaults
 from pytest_pveha.terms.requests import NODE, OPTION, POOL
@@ -37,74 +34,6 @@ def short_id(test: str) -> str:
     return test.rpartition("::")[2]
 
 
-class Outcome(StrEnum):
-    """The verdict about a run, a test, a claim or a guest's forecast."""
-
-    DIRTY = "dirty"
-    REJECTED = "rejected"
-    INVALID = "invalid"
-    INCONCLUSIVE = "inconclusive"
-    NOT_PROVEN = "not proven"
-    ACCEPTED = "accepted"
-    NOT_APPLICABLE = "not applicable"
-    WAIVED = "waived"
-    WARNING = "warning"
-    IN_PART = caveats.IN_PART
-    NOT_SHOWN = caveats.NOT_SHOWN
-    NOT_TESTED = "not tested"
-    STALE = "stale"
-
-    @classmethod
-    def of(cls, stored: str) -> Outcome:
-        """Parse a verdict without the words in its parentheses. An unknown one is inconclusive."""
-        try:
-            return cls(stored.partition(" (")[0])
-        except ValueError:
-            return cls.INCONCLUSIVE
-
-    @property
-    def is_failure(self) -> bool:
-        return self in (Outcome.DIRTY, Outcome.REJECTED)
-
-    @property
-    def is_left_out(self) -> bool:
-        return self in (Outcome.NOT_APPLICABLE, Outcome.WAIVED)
-
-
-@dataclass(frozen=True, slots=True)
-class Claim:
-    """A measurement with its bounds and its objective."""
-
-    measure: str
-    subject: str
-    outcome: Outcome
-    low: float | None
-    high: float | None
-    objective: float | None
-    unit: str
-    stored: Json = field(compare=False, repr=False)
-    """For ``terms.figures``, which puts it into words."""
-
-    @classmethod
-    def from_json(cls, row: Json) -> Claim:
-        outcome = Outcome.of(row["verdict"])
-        return cls(row["measure"], row["subject"], outcome, row["low"], row["high"], row["objective"], row["unit"], row)
-
-    @property
-    def is_minimum(self) -> bool:
-        return figures.direction(self.stored) == "at_least"
-
-    @property
-    def at_worst(self) -> float:
-        return float("inf") if self.high is None else self.high
-
-    def may_miss(self, limit: float) -> bool:
-        """Return whether any part of the measured interval lies beyond the limit."""
-        if self.is_minimum:
-            return self.low is None or self.low < limit
-        return self.at_worst > limit
-
-
 class ListedTest(NamedTuple):
     """A test in one of the lists with which a journal begins."""
 
@@ -126,70 +55,6 @@ class ListedTest(NamedTuple):
     @property
     def finding(self) -> Finding:
         return Finding.from_json(self.stored_finding)
-
-
-class InTime(StrEnum):
-    YES = "yes"
-    NO = "no"
-    MAYBE = "maybe"
-    ONLY_AGENT = "agent"
-    UNKNOWN = "unknown"
-
-
-@dataclass(frozen=True, slots=True)
-class Forecast:
-    """A run's answer to "Would it come back?" for one guest."""
-
-    sid: str
-    name: str
-    ha: bool
-    outcome: Outcome
-    in_time: InTime
-    nodes: tuple[str, ...]
-    """Where HA would start it."""
-    why: str
-    """Why it would or may stay down, as a clause."""
-    doubt: str
-    """A failure of that run that concerns the guest."""
-    shown: Mapping[str, str]
-    """What it needs on those nodes → whether that was seen to work."""
-    is_timed: bool
-    latest: float | None
-    """The most seconds until it would respond; None if it would stay down."""
-    rto: float | None
-    uses: tuple[str, ...] | None
-    """Its networks and storages; None if the run didn't record them."""
-    stored: Json = field(compare=False, repr=False)
-
-    @classmethod
-    def from_json(cls, row: Json) -> Forecast:
-        return cls(
-            sid=row["guest"],
-            name=row["name"],
-            ha=row["ha"],
-            outcome=Outcome.of(row["result"]),
-            in_time=InTime(row["in_time"]),
-            nodes=tuple(row["nodes"]),
-            why=row["why"],
-            doubt=row["doubt"],
-            shown=row["shown"],
-            is_timed=row["boot"] is not None,
-            latest=row["expected"][1] if row["expected"] else None,
-            rto=row["rto"],
-            uses=tuple(row["uses"]) if "uses" in row else None,
-            stored=row,
-        )
-
-    def to_json(self) -> dict[str, Any]:
-        return {**self.stored, "result": self.outcome.value, "in_time": self.in_time.value, "shown": dict(self.shown)}
-
-    @property
-    def unseen(self) -> list[str]:
-        return [need for need, outcome in self.shown.items() if outcome != shown_on_nodes.PASSED]
-
-    def untried(self, uses: Iterable[str]) -> list[str]:
-        """Return those of the networks and storages that the guest didn't use yet."""
-        return [used for used in uses if self.uses is not None and used not in self.uses]
 
 
 class Topic(StrEnum):

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final
 
 from pytest_pveha.acceptance.sources import Result
-from pytest_pveha.acceptance.stored import Claim, Outcome
 from pytest_pveha.clock import SECOND
 from pytest_pveha.record.kinds import TakeoverTurn
+from pytest_pveha.results.report.values import Claim, Outcome
 from pytest_pveha.terms.finding import Finding
 
 _HARMLESS: Final = frozenset(
@@ -48,18 +48,6 @@ class GuestInDrill:
     def is_proven(self) -> bool:
         is_in_time = all(claim is not None and claim.outcome is Outcome.ACCEPTED for claim in (self.rto, self.rpo))
         return is_in_time and self.turn is not None and not (self.failure or self.limit or self.mishap)
-
-    def to_json(self) -> dict[str, Any]:
-        """Return its keys in acceptance.json."""
-        turn = self.turn or TakeoverTurn()
-        return {
-            "step": self.place,
-            "rpo": self.rpo.stored if self.rpo else None,
-            "rto": self.rto.stored if self.rto else None,
-            "checked": list(turn.checked),
-            "alone": "" if turn.began is None else turn.alone,
-            "remarks": [finding.headline for finding in self.remarks],
-        }
 
 
 def guest_in_drill(drill: Result, sid: str, tier: str) -> GuestInDrill:

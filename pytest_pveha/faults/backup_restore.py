@@ -23,6 +23,7 @@ from pytest_pveha.handles.backup.restored_guests import UNUSED, TaskState
 from pytest_pveha.handles.cluster import next_id
 from pytest_pveha.handles.cluster.cluster import BackupJob
 from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.handles.guests.guest_devices import boot_settings
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage.storages import HOLDS_GUESTS
 from pytest_pveha.inventory import parse_duration
@@ -125,6 +126,8 @@ class GuestRestored(Fault):
     """Bytes that its thin disks take at most, if the inventory says so."""
     also_excluded: tuple[tuple[str, str], ...] = ()
     """Each job and number that we have excluded for the copies that run beside it."""
+    boot_settings: tuple[tuple[str, str], ...] = ()
+    """The virtual hardware in the backup. The guest may have got another since."""
 
     @property
     def reach(self) -> Reach:
@@ -512,6 +515,7 @@ def planned(observer: Observer, choice: Choice, tag: str, *, live: bool, at_most
         sum(sizes) if choice.backup.is_file else 0,
         tuple((job.id, job.excluded) for job in jobs if job.begins < ends),
         stated_size(site, choice.guest.sid) or 0,
+        boot_settings=tuple(sorted(boot_settings(settings).items())),
     )
 
 

@@ -229,11 +229,12 @@ class RunSession:
             self._not_proven(inventory, f"nothing was touched, because this run can't help. {due.waiting[0]}")
         if present.unchecked:
             self._not_proven(inventory, f"can't tell whether a run is due. {' '.join(present.unchecked)}")
+        lack = "This job can't add what the acceptance still lacks; `pveha acceptance` says what does."
+        if not due.is_finished and acceptance.is_whole(self._config):  # a smaller job answers only for its own tests
+            self._not_proven(inventory, f"nothing was touched. {lack}")
         self._progress.prose(f"site {inventory.name}: nothing is due, and nothing was touched")
         if not due.is_finished:
-            self._progress.prose(
-                "This job can't add what the acceptance still lacks; `pveha acceptance` says what does."
-            )
+            self._progress.prose(lack)
         self._renewals = list(present.renewals)
         if warnings := self._tell_renewals():
             self._notify(inventory, "renewal", self._exit_code_with_renewals(0), warnings)

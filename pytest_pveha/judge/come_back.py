@@ -17,6 +17,7 @@ from pytest_pveha.judge.records import RunFacts, TestFacts
 from pytest_pveha.judge.shown_on_nodes import FAILED, UNSEEN, ShownOnNodes
 from pytest_pveha.record.kinds import GuestOutlook, RecoveryTimes, Timed
 from pytest_pveha.terms import ha_timers
+from pytest_pveha.terms.boot_settings import changed_settings
 from pytest_pveha.terms.come_back import MAY_MISS_RTO, NOTHING_UNDER_HA, QUESTION, WOULD_MISS_RTO
 from pytest_pveha.terms.finding import Finding, in_words
 from pytest_pveha.terms.levels import Levels
@@ -113,6 +114,8 @@ class GuestRecovery:
             "in_time": self.in_time,
             "result": self.result,
             **({"uses": list(guest.uses)} if guest.uses else {}),
+            **({"settings": dict(guest.settings)} if guest.settings else {}),
+            **({"hosts": list(guest.hosts)} if guest.hosts else {}),
         }
 
 
@@ -146,6 +149,8 @@ class ComeBack:
         doubts = dict(_doubts(facts, tests, facts.outlook.guests))
         for sid, guest in facts.outlook.guests.items():
             boot, doubt = times.boots.get(sid), doubts.get(sid, "")
+            if boot is not None and changed_settings(boot.settings, guest.settings):
+                boot = None
             self._answers.append(GuestRecovery(sid, guest, times.failovers, boot, shown.of(sid, guest), doubt))
 
     def entries(self, levels: Levels) -> list[TestVerdict]:

@@ -17,6 +17,7 @@ from pytest_pveha.judge.outages import asked_by, readdressed, timing_probes
 from pytest_pveha.judge.phases import first_start, reassigned
 from pytest_pveha.judge.records import RunFacts, TestFacts, strings
 from pytest_pveha.record.kinds import NEVER, RecoveryTimes, Timed
+from pytest_pveha.terms.boot_settings import changed_settings
 from pytest_pveha.terms.expectations import COPY_BOOTS, COPY_RUNS
 from pytest_pveha.terms.guest_id import GuestId
 
@@ -33,10 +34,14 @@ def measured(facts: RunFacts) -> RecoveryTimes:
     failovers: dict[str, list[Timed]] = {}
     boots: dict[str, list[Timed]] = {}
     copies: dict[str, list[Timed]] = {}
+    guests = facts.outlook.guests if facts.outlook else {}
     for test in undamaged(facts):
         for found, into in ((_failovers(test), failovers), (_boots(test), boots), (_boots_of_copies(test), copies)):
             for subject, timed in found:
-                into.setdefault(subject, []).append(replace(timed, run=facts.opened.run))
+                present = guests[subject].settings if subject in guests else None
+                if changed_settings(timed.settings, present):  # the backup has the guest's former hardware
+                    continue
+                into.setdefault(subject, []).append(replace(timed, run=facts.opened.run, settings=present))
     for sid, timings in copies.items():
         complete = [timed for timed in timings if timed.by == Timed.COPY]
         boots.setdefault(sid, complete or timings)
@@ -61,6 +66,9 @@ def _newest_boot(old: Timed | None, new: Timed) -> Timed:
     """A copy shows only its agent. So it never replaces a boot of the guest itself, but it can cast doubt on one."""
     if old is None or old.by != Timed.RESTART or new.by == Timed.RESTART:
         return new
+    if changed_settings(old.settings, new.settings):
+        return new
+    old = replace(old, settings=old.settings or new.settings)
     agrees = new.low <= old.high and old.low <= new.high
     both = _range_of([old, new])
     return replace(old, nodes=both.nodes) if agrees else both
@@ -135,7 +143,13 @@ def _boots_of_copies(test: TestFacts) -> Iterator[tuple[str, Timed]]:
         if not GuestId.of(sid).is_vm or not reached.keys() >= {COPY_RUNS, COPY_BOOTS}:
             continue
         boot = replace(_between(reached[COPY_RUNS], reached[COPY_BOOTS]), nodes=[fault.node or ""])
+        boot = replace(boot, settings=_pairs(fault.params.get("boot_settings")))
         if fault.params.get("live"):
             yield sid, replace(boot, by=Timed.LIVE_COPY, low=0.0)
         else:
             yield sid, replace(boot, by=Timed.COPY, low=max(0.0, boot.low - NETWORK_WAIT))
+
+
+def _pairs(stored: object) -> dict[str, str]:
+    rows = stored if isinstance(stored, list | tuple) else ()
+    return {str(row[0]): str(row[-1]) for row in rows if row and isinstance(row, list | tuple)}

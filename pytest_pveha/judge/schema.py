@@ -114,8 +114,10 @@ def _answer() -> dict[str, Any]:
             "rto": _MAYBE_NUMBER,
             "in_time": {"enum": ["yes", "no", "maybe", "agent", "unknown"]},
             "uses": _TEXTS,
+            "settings": {"type": "object"},
+            "hosts": _TEXTS,
         },
-        optional=("uses",),
+        optional=("uses", "settings", "hosts"),
     )
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from dataclasses import replace
 from ipaddress import ip_address, ip_network
 
 from pytest_pveha.handles.ceph import shell
@@ -24,6 +25,9 @@ from pytest_pveha.readiness.check import Check, check
 from pytest_pveha.terms.finding import define
 
 WHOLE = "ceph-whole"
+ONLY_REBALANCES = "only_rebalances"
+"""The field of that check's finding which says that Ceph lacks nothing."""
+_REBALANCES = "Ceph has all its copies, but tests must wait until it has moved its data and every OSD is in"
 
 STOPPING = frozenset(
     {"noout", "noin", "nodown", "noup", "norecover", "nobackfill", "norebalance", "pause", "pauserd", "pausewr"}
@@ -130,6 +134,10 @@ def _whole(observer: Observer) -> Answer:
     if status.osds_up < status.osds or status.osds_in < status.osds:
         bad.append(f"{status.osds_up} up and {status.osds_in} in of {status.osds} OSDs")
     bad += _serious_problems(status)
+    if bad and only_rebalances(status):
+        saw = "; ".join(bad)
+        finding = replace(_whole.code("", saw), headline=_REBALANCES, fields={ONLY_REBALANCES: True})
+        return Answer("no", saw, findings=(finding,))
     health = " ".join((status.health, *status.checks))
     return no("; ".join(bad)) if bad else yes(f"{health}; {status.in_words}; {status.osds} OSDs, {status.mons} mons")
 

@@ -1039,6 +1039,8 @@ class Timed(Shape):
     """What booted: the guest itself after a crash or a clean stop, or its restored copy."""
     nodes: Sequence[str] = ()
     """Where it booted."""
+    settings: Omitted[Mapping[str, str] | None] = None
+    """The virtual hardware with which it booted."""
 
 
 @model
@@ -1073,6 +1075,10 @@ class GuestOutlook(Shape):
     """What tells it from other guests that have had its number; empty if that is unknown."""
     uses: Omitted[Sequence[str]] = ()
     """Its networks and storages, such as ``vmbr0 VLAN 20`` and ``storage nas``; empty if they are unknown."""
+    settings: Omitted[Mapping[str, str] | None] = None
+    """The virtual hardware of its next start, such as its CPU type."""
+    hosts: Omitted[Sequence[str]] = ()
+    """The nodes that its HA rules and its replication allow; empty if they are unknown."""
 
 
 @model

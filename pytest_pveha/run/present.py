@@ -10,7 +10,6 @@ from pytest_pveha.errors import CantTell, NotMet, PvehaError, SiteError
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge import recorded
-from pytest_pveha.observe.ceph_facts import ceph_map
 from pytest_pveha.observe.condition import ask, wait_until
 from pytest_pveha.observe.ha import nobody_moves
 from pytest_pveha.observe.observer import Observer
@@ -21,7 +20,7 @@ from pytest_pveha.observe.site_facts.standby import Takeover
 from pytest_pveha.observe.state import configuration, settings, software
 from pytest_pveha.observe.watchers.agents import lacks_agent
 from pytest_pveha.passes import in_parallel, one_pass
-from pytest_pveha.readiness import ceph, organisation
+from pytest_pveha.readiness import organisation
 from pytest_pveha.readiness.check import REGISTERED, CheckResult
 from pytest_pveha.readiness.checks import blocking_checks
 from pytest_pveha.readiness.silent import each_node_asked
@@ -39,7 +38,6 @@ from pytest_pveha.terms.left_out import WAIVED
 
 _ARRIVES: Final = 60.0
 """Seconds to wait for guests that HA is moving."""
-_FAIL_WHILE_GUESTS_MOVE: Final = ("lrms", "services", "answering", "capacity", "services-respond", "services-apart")
 _LIST_BACKUPS: Final = ("backups-recent", "standby-backup-old")
 
 
@@ -53,6 +51,8 @@ class CheckAnswer:
     """False if it couldn't tell, or wasn't asked."""
     blocks: bool = False
     saw: str = ""
+    during_work: bool = False
+    """Whether a node was in maintenance, or a guest migrated."""
 
     @classmethod
     def of(cls, row: GateCheck) -> CheckAnswer:
@@ -236,11 +236,7 @@ def _checks(
     inventory: InventoryFile, observer: Observer, takeovers: Sequence[TakeoverTurn], *, is_at_rest: bool
 ) -> Iterator[CheckAnswer]:
     for result in (*blocking_checks(observer), *other_checks(inventory, observer, interlock=False)):
-        answer = CheckAnswer.of(result.row)
-        if answer.id == ceph.WHOLE and answer.findings and _ceph_only_rebalances(observer):
-            yield CheckAnswer(answer.id, saw=answer.saw)
-        else:
-            yield answer if is_at_rest else answer_during_work(result)
+        yield replace(CheckAnswer.of(result.row), during_work=not is_at_rest)
     for result in standby_checks(inventory, observer, [turn.guest for turn in takeovers]):
         yield replace(CheckAnswer.of(result.row), blocks=True)
     objections = interlock_objections(inventory, observer) if is_at_rest else None
@@ -248,26 +244,6 @@ def _checks(
     for check in (organisation.fence_network(inventory), organisation.runbook(inventory)):
         if not isinstance(check, str):
             yield CheckAnswer.of(CheckResult(check, ask(check.ask, observer)).row)
-
-
-def answer_during_work(result: CheckResult) -> CheckAnswer:
-    """Return a check's answer while a node is in maintenance or a guest migrates."""
-    check, answer = result.check, CheckAnswer.of(result.row)
-    if not check.needs_every_node or not any(finding.counts for finding in answer.findings):
-        return answer
-    if check.name in _FAIL_WHILE_GUESTS_MOVE:
-        return CheckAnswer(answer.id, is_answered=False)
-    if not answer.is_answered:
-        return answer
-    doubt = check.code.unknown(f"the check “{check.title}” doesn't pass during the present work", "", answer.saw)
-    return replace(answer, findings=(doubt,), is_answered=False, blocks=True)
-
-
-def _ceph_only_rebalances(observer: Observer) -> bool:
-    try:
-        return ceph.only_rebalances(ceph_map.status(observer))
-    except SiteError:
-        return False  # the check's own finding stays
 
 
 def _ha_guests(inventory: InventoryFile, site: Site, *, with_outlooks: bool) -> dict[str, HaGuest]:

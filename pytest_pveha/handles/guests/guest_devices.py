@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -9,9 +10,11 @@ from typing import NamedTuple
 
 from pytest_pveha.handles.guests.guest_paths import HostPath, host_paths, passed_through
 from pytest_pveha.handles.nodes.processor_types import inherited_features, needed_features
+from pytest_pveha.terms.boot_settings import CORES, MEMORY
 from pytest_pveha.terms.system import System
 
 _DRIVE = re.compile(r"(?:scsi|virtio|sata|ide|mp)\d+|efidisk0|tpmstate0|rootfs")
+_DISK = re.compile(r"(?:scsi|virtio|sata|ide)\d+|rootfs")
 _DEVICE = re.compile(r"hostpci\d+|usb\d+")
 _PORT = re.compile(r"(?:serial|parallel)\d+")
 """Ports of the node, or ``socket``, which any node can make (qemu-server 9.2.6, check_local_resources)."""
@@ -147,6 +150,14 @@ class Hardware:
     gateways: frozenset[tuple[str, str]] = field(default=frozenset(), compare=False)
     """Each gateway that its configuration or its cloud-init names, after the bridge on which it lies."""
     system: System = field(default_factory=System, compare=False)
+    config: Mapping[str, str] = field(default_factory=dict, compare=False, repr=False)
+    """The settings that this was read from."""
+
+    @property
+    def used_networks(self) -> set[str]:
+        """Its ``networks``, the VLANs of its trunks, and each of them again if the guest sets a larger MTU there."""
+        jumbo = [f"{link} with MTU {mtu}" for link, mtu in self.links.items() if mtu > _ETHERNET_MTU]
+        return {*self.networks, *map(str, self.links), *jumbo}
 
 
 def hardware(config: Mapping[str, str], raw: Iterable[tuple[str, str]] = ()) -> Hardware:
@@ -208,7 +219,78 @@ def hardware(config: Mapping[str, str], raw: Iterable[tuple[str, str]] = ()) -> 
         nics=connected,
         gateways=frozenset(_gateways(config)),
         system=_system(config),
+        config=config,
     )  # fmt: skip
+
+
+def disks_of(config: Mapping[str, str]) -> dict[str, Drive]:
+    """Return the drives from which the guest could boot, without CDs."""
+    return {drive.key: drive for drive in hardware(config).drives if _DISK.fullmatch(drive.key) and not drive.medium}
+
+
+def boot_disk(config: Mapping[str, str]) -> Drive | None:
+    disks = disks_of(config)
+    order = [*option(config, "boot", "order").split(";"), config.get("bootdisk", ""), *disks]
+    return next((disks[key] for key in order if key in disks), None)
+
+
+def controller_of(config: Mapping[str, str], disk: Drive) -> str:
+    """Return the disk's SCSI controller, or else its bus."""
+    bus = disk.key.rstrip("0123456789")
+    return config.get("scsihw", "lsi") if bus == "scsi" else bus
+
+
+def boot_settings(config: Mapping[str, str]) -> dict[str, str]:
+    """Return the settings on which a guest's boot and its hardware trial depend, by their names for people.
+
+    Journals store these names. A default gives the same result whether it is written or not.
+    """
+    settings = _container_settings(config) if "rootfs" in config else _vm_settings(config)
+    settings[MEMORY] = _main_value(config.get("memory", ""), "current") or "512"
+    settings["NIC model"] = _sorted_list(nic.model for nic in nics(config).values())
+    settings["hook script"] = config.get("hookscript", "")
+    return {name: value for name, value in settings.items() if value}
+
+
+def _container_settings(config: Mapping[str, str]) -> dict[str, str]:
+    return {
+        CORES: config.get("cores", ""),
+        "privileges": "" if config.get("unprivileged", "0") in _OFF else "unprivileged",
+        "features": _sorted_list(part for part in config.get("features", "").split(",") if not part.endswith("=0")),
+        "devices": _sorted_list(_main_value(config[key], "path") for key in config if re.fullmatch(r"dev\d+", key)),
+    }
+
+
+def _vm_settings(config: Mapping[str, str]) -> dict[str, str]:
+    found, disk, args = hardware(config), boot_disk(config), config.get("args", "")
+    is_uefi = config.get("bios") == "ovmf"
+    switches = {
+        "Secure Boot": is_uefi and option(config, "efidisk0", "pre-enrolled-keys", "0") not in _OFF,
+        "I/O thread": any(option(config, drive.key, "iothread", "0") not in _OFF for drive in found.drives),
+        "multiqueue": any(nic.has_multiqueue for nic in nics(config).values()),
+        "cloud-init drive": any(drive.made_anew for drive in found.drives),
+        "NUMA": config.get("numa", "0") not in _OFF,
+        "emulation": config.get("kvm") in _OFF,
+    }
+    return {
+        **{name: "on" for name, is_on in switches.items() if is_on},
+        CORES: str(found.processors),
+        "architecture": config.get("arch", "").removeprefix("x86_64"),
+        "CPU type": _sorted_list(effective_cpu(config).split(",")) or "kvm64",
+        "machine type": _sorted_list(config.get("machine", "pc").replace("type=", "").split(",")),
+        "firmware": f"OVMF {option(config, 'efidisk0', 'efitype', '2m')}" if is_uefi else "",
+        "OS type": config.get("ostype", "other"),
+        "boot disk": disk.key if disk else "",
+        "disk controller": _sorted_list(controller_of(config, drive) for drive in disks_of(config).values()),
+        "TPM": option(config, "tpmstate0", "version", "v1.2") if "tpmstate0" in config else "",
+        "huge pages": found.huge_pages,
+        "devices": _sorted_list([*(name for _, name in found.mapped), *found.not_live]),
+        "QEMU arguments": args and hashlib.sha256(args.encode()).hexdigest()[:4],  # they may hold a password
+    }
+
+
+def _sorted_list(parts: Iterable[str]) -> str:
+    return ",".join(sorted(set(parts)))
 
 
 def has_agent(config: Mapping[str, str]) -> bool:

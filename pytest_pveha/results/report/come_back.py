@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
-from pytest_pveha.judge.caveats import IN_PART, NOT_SHOWN
 from pytest_pveha.judge.shown_on_nodes import FAILED, PASSED, UNSEEN
 from pytest_pveha.record.kinds import RecoveryTimes, Timed
 from pytest_pveha.results.report import results, words
+from pytest_pveha.results.report.values import Forecast, InTime, Outcome, forecasts_of
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind
 from pytest_pveha.terms.durations import length, limit, span
 
@@ -17,8 +17,15 @@ Json = Mapping[str, Any]
 COLUMNS: Final = {"Guest": 17, "Result": 24, "Restarts on": 11, "Proven there": 20, "Expected recovery": 28}
 """Heading → percent of the width."""
 
-_WORST_FIRST: Final = ("rejected", "warning", NOT_SHOWN, IN_PART, "not applicable", "accepted")
-_LATE: Final = {"no": "Its RTO would be missed.", "maybe": "Its RTO may be missed."}
+_WORST_FIRST: Final = (
+    Outcome.REJECTED,
+    Outcome.WARNING,
+    Outcome.NOT_SHOWN,
+    Outcome.IN_PART,
+    Outcome.NOT_APPLICABLE,
+    Outcome.ACCEPTED,
+)
+_LATE: Final = {InTime.NO: "Its RTO would be missed.", InTime.MAYBE: "Its RTO may be missed."}
 _BOOTS: Final = {
     Timed.RESTART: "It booted in {time} (run {run}).",
     Timed.COPY: "Its restored copy's agent responded within {high} (run {run}).",
@@ -45,16 +52,15 @@ class ComeBackRow(NamedTuple):
         return self.result == results.PROVEN
 
 
-def rows(answers: Json, known: Mapping[str, str] | None = None) -> list[ComeBackRow]:
-    """Return a row for each guest of the object ``come_back``, the worst first. ``known`` words replace its own."""
-    guests = sorted(answers["guests"], key=lambda guest: _WORST_FIRST.index(guest["result"]))
-    return [_row(guest, (known or {}).get(guest["guest"]) or word(guest)) for guest in guests]
+def rows(forecasts: Iterable[Forecast], known: Mapping[str, str] | None = None) -> list[ComeBackRow]:
+    """Return a row for each guest, the worst first. ``known`` words replace its own."""
+    guests = sorted(forecasts, key=lambda guest: _WORST_FIRST.index(guest.outcome))
+    return [_row(guest, (known or {}).get(guest.sid) or word(guest)) for guest in guests]
 
 
-def names(answers: Json | None) -> dict[str, str]:
+def names(guests: Iterable[Forecast]) -> dict[str, str]:
     """Return the guests' names on the cluster. The inventory may not list them."""
-    guests = answers["guests"] if answers else ()
-    return {guest["guest"]: guest["name"] for guest in guests if guest["name"] != guest["guest"]}
+    return {guest.sid: guest.name for guest in guests if guest.name != guest.sid}
 
 
 def words_of(needs: Iterable[AcceptanceCriterion]) -> dict[str, str]:
@@ -66,63 +72,64 @@ def section(verdict: Json, known: Mapping[str, str], needs: Iterable[AcceptanceC
     """Return the report's section; None if the run has no answers. ``known`` are the guests' names."""
     if not (answers := verdict.get("come_back")):
         return None
-    every_name = {**names(answers), **known}
-    failovers = [_told(_FAILOVERS.get(lost, ""), timed) for lost, timed in answers["failovers"].items()]
+    forecasts = forecasts_of(verdict)
+    every_name = {**names(forecasts), **known}
+    failovers = [_told(_FAILOVERS.get(lost, ""), Timed.from_json(row)) for lost, row in answers["failovers"].items()]
     return {
         "failovers": " ".join(failovers) or "No run has measured a failover, so HA's timers stand in for it.",
         "columns": COLUMNS,
-        "rows": [row._replace(guest=words.named(row.guest, every_name)) for row in rows(answers, words_of(needs))],
+        "rows": [row._replace(guest=words.named(row.guest, every_name)) for row in rows(forecasts, words_of(needs))],
     }
 
 
-def word(guest: Json) -> str:
+def word(guest: Forecast) -> str:
     """Return the guest's result. One that was timed only up to its agent is proven, and its row names that limit."""
-    only_agent = guest["result"] == IN_PART and UNSEEN not in guest["shown"].values()
-    return results.PROVEN if only_agent else results.word(guest["result"])
+    only_agent = guest.outcome is Outcome.IN_PART and UNSEEN not in guest.shown.values()
+    return results.PROVEN if only_agent else results.word(guest.outcome)
 
 
-def _row(guest: Json, said: str) -> ComeBackRow:
-    if not guest["ha"]:
+def _row(guest: Forecast, said: str) -> ComeBackRow:
+    if not guest.ha:
         return ComeBackRow(
-            guest["guest"], f"{results.NO_RESULT}\nIt isn't under HA, so it stays down with its node.", "none", "", ""
+            guest.sid, f"{results.NO_RESULT}\nIt isn't under HA, so it stays down with its node.", "none", "", ""
         )
     by_earlier_runs = said == results.PROVEN != word(guest)
     result = "\n".join([said, *(["Earlier runs have proven the rest."] if by_earlier_runs else _reasons(guest))])
-    nodes = " or ".join(guest["nodes"]) or "none"
-    if not guest["expected"]:
-        return ComeBackRow(guest["guest"], result, nodes, "", "")
-    return ComeBackRow(guest["guest"], result, nodes, "\n".join(_shown(guest)), "\n".join(_expected(guest)))
+    nodes = " or ".join(guest.nodes) or "none"
+    if not guest.expected:
+        return ComeBackRow(guest.sid, result, nodes, "", "")
+    return ComeBackRow(guest.sid, result, nodes, "\n".join(_shown(guest)), "\n".join(_expected(guest)))
 
 
-def _reasons(guest: Json) -> Iterator[str]:
-    if not guest["expected"]:
-        yield f"It would stay down: {guest['why']}."
+def _reasons(guest: Forecast) -> Iterator[str]:
+    if not guest.expected:
+        yield f"It would stay down: {guest.why}."
         return
-    if guest["why"]:
-        yield f"It may stay down: {guest['why']}."
-    if FAILED in guest["shown"].values():
+    if guest.why:
+        yield f"It may stay down: {guest.why}."
+    if FAILED in guest.shown.values():
         yield "A trial failed on its recovery node."
-    if guest["in_time"] in _LATE:
-        yield _LATE[guest["in_time"]]
-    elif guest["in_time"] == "agent":
+    if guest.in_time in _LATE:
+        yield _LATE[guest.in_time]
+    elif guest.in_time is InTime.ONLY_AGENT:
         yield "Only its agent was timed, not its application."
-    elif guest["doubt"]:
-        yield f"A test failed: {guest['doubt']}."
-    elif "stale" in guest:
-        yield guest["stale"]
-    elif guest["rto"] is None:
+    elif guest.doubt:
+        yield f"A test failed: {guest.doubt}."
+    elif guest.stale is not None:
+        yield guest.stale
+    elif guest.rto is None:
         yield "The inventory gives it no RTO."
-    elif guest["boot"] is None:
+    elif guest.boot is None:
         yield "Its boot was never measured."
-    elif guest["in_time"] == "unknown":
+    elif guest.in_time is InTime.UNKNOWN:
         yield "No failover was measured."
-    elif UNSEEN in guest["shown"].values():
+    elif UNSEEN in guest.shown.values():
         yield "Not all that it needs was tried on its recovery node."
 
 
-def _shown(guest: Json) -> Iterator[str]:
-    booted_there = guest["boot"] and {*guest["nodes"]} <= {*guest["boot"]["nodes"]}
-    shown = {**guest["shown"], "its own boot": PASSED if booted_there else UNSEEN}
+def _shown(guest: Forecast) -> Iterator[str]:
+    booted_there = guest.boot and {*guest.nodes} <= {*guest.boot.nodes}
+    shown = {**guest.shown, "its own boot": PASSED if booted_there else UNSEEN}
 
     def having(outcome: str) -> str:
         return ", ".join(need for need in shown if shown[need] == outcome)
@@ -134,15 +141,16 @@ def _shown(guest: Json) -> Iterator[str]:
         yield f"Not proven yet: {having(UNSEEN)}."
 
 
-def _expected(guest: Json) -> Iterator[str]:
-    boot, time = guest["boot"], span(*guest["expected"])
+def _expected(guest: Forecast) -> Iterator[str]:
+    assert guest.expected is not None
+    boot, time = guest.boot, span(*guest.expected)
     yield time if boot else f"{time}, plus its boot"
-    if guest["rto"] is not None:
-        yield f"Its RTO is {limit(guest['rto'])}."
+    if guest.rto is not None:
+        yield f"Its RTO is {limit(guest.rto)}."
     if boot:
-        yield _told(_BOOTS.get(boot["by"], ""), boot)
+        yield _told(_BOOTS.get(boot.by, ""), boot)
 
 
-def _told(template: str, timed: Json) -> str:
-    low, high = length(timed["low"]), length(timed["high"])
-    return template.format(time=high if low == high else f"{low} to {high}", high=high, run=timed["run"])
+def _told(template: str, timed: Timed) -> str:
+    low, high = length(timed.low), length(timed.high)
+    return template.format(time=high if low == high else f"{low} to {high}", high=high, run=timed.run)

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final
 
-from pytest_pveha.terms import durations, figures
+from pytest_pveha.results.report.values import ClassicTest, Outcome
+from pytest_pveha.terms import durations
 
 _STAGES: Final = {
     "membership lost": "The cluster notices the loss",
@@ -41,13 +41,13 @@ class LossTimeline:
     """Its place, as a share of the width."""
 
 
-def timeline(row: Mapping[str, Any]) -> LossTimeline | None:
+def timeline(row: ClassicTest) -> LossTimeline | None:
     """Return the timeline of the classic test's row; None if the cluster wasn't seen to miss a node."""
-    phases = {phase["name"]: phase["start"] for phase in row["phases"] if phase["start"] is not None}
-    if "membership lost" not in phases or row["verdict"] == "stale":
+    phases = {phase["name"]: phase["start"] for phase in row.phases if phase["start"] is not None}
+    if "membership lost" not in phases or row.verdict is Outcome.STALE:
         return None
-    claim = row["claim"] if row["claim"] and row["claim"]["low"] is not None else None
-    responded = None if claim is None else claim["value"] or claim["high"] or claim["low"]
+    claim = row.claim if row.claim and row.claim.low is not None else None
+    responded = None if claim is None else claim.value or claim.high or claim.low
     ends: dict[str, float] = {}
     if "running" in phases:
         phases.pop("start", None)
@@ -56,7 +56,7 @@ def timeline(row: Mapping[str, Any]) -> LossTimeline | None:
         # phases are those of the last guest, and the claim may be about a faster one with a tighter RTO
         if at is not None and (responded is None or at <= responded):
             ends[name] = max(at, *ends.values(), 0.0)
-    rto = claim and claim["objective"]
+    rto = claim.objective if claim else None
     width = max(*ends.values(), responded or 0.0, rto or 0.0, 1.0) * 1.02
     stages, begin = [], 0.0
     for name, at in ends.items():
@@ -64,11 +64,11 @@ def timeline(row: Mapping[str, Any]) -> LossTimeline | None:
         begin = at / width
     if claim is None or responded is None:
         stages.append(TimelineBar(_RESPONSE, "not seen", 0.0, 0.0))
-    elif claim["high"] is None:
-        stages.append(TimelineBar(_RESPONSE, f"not within {durations.length(responded)}", begin, 1.0, claim["verdict"]))
+    elif claim.high is None:
+        stages.append(TimelineBar(_RESPONSE, f"not within {durations.length(responded)}", begin, 1.0, claim.outcome))
     else:
-        stages.append(TimelineBar(_RESPONSE, figures.figure(claim), begin, responded / width, claim["verdict"]))
+        stages.append(TimelineBar(_RESPONSE, claim.figure, begin, responded / width, claim.outcome))
     if rto:
         stages.append(TimelineBar("Time allowed (RTO)", durations.limit(rto), 0.0, rto / width, "allowed"))
-    title = "After a node was isolated" if row["isolated"] else "After a node lost power"
+    title = "After a node was isolated" if row.isolated else "After a node lost power"
     return LossTimeline(title, tuple(stages), rto / width if rto else None)

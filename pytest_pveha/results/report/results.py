@@ -15,6 +15,7 @@ from pytest_pveha.judge import caveats, classic
 from pytest_pveha.judge.registry import MEASURES
 from pytest_pveha.judge.requirements import is_named
 from pytest_pveha.results.report import words
+from pytest_pveha.results.report.values import ClassicTest, Outcome
 from pytest_pveha.terms import figures
 from pytest_pveha.terms.completeness import State
 from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, GATE, is_test
@@ -109,7 +110,7 @@ def word_of(verdict: str, lacking: str) -> str:
 def counted(results: Iterable[str]) -> str:
     """Return how many results have each word: ``7 proven, 1 failed``."""
     counts = Counter(results)
-    return ", ".join(f"{counts[one]} {one}" for one in reversed(WORST_FIRST) if counts[one])
+    return ", ".join(f"{counts[said]} {said}" for said in (*reversed(WORST_FIRST), EXCEPTED) if counts[said])
 
 
 def name(entry: str) -> str:
@@ -152,40 +153,23 @@ def of_test(test: Json) -> ResultRow:
     return _result(with_target(test["id"]), word_of(test["verdict"], lacking), claim, felt, lacking)
 
 
-def classic_row(result: classic.ClassicOutcome) -> dict[str, Any]:
-    """Return a classic test as the acceptance record stores it."""
-    measured = [test for test in result.tests if any(claim is result.claim for claim in test["claims"])]
-    timed = next((test for test in (*measured, *result.tests) if test.get("phases")), {})
-    return {
-        "id": result.classic.id,
-        "name": result.classic.name,
-        "verdict": result.verdict,
-        "shown": result.shown,
-        "note": result.note,
-        "claim": result.claim,
-        "felt": result.felt,
-        "phases": timed.get("phases", []),
-        "isolated": "isolation" in timed.get("means", ()),
-    }
+def word_of_classic(row: ClassicTest) -> str:
+    """Return the word for a classic test. A production guest that may be late has a result of its own."""
+    is_only_late = (row.verdict, row.shown, row.note) == (Outcome.ACCEPTED, Outcome.IN_PART, caveats.MAYBE_LATE)
+    return PROVEN if is_only_late else word(row.shown)
 
 
-def word_of_classic(row: Json) -> str:
-    """Return the word for such a row. A production guest that may be late has a result of its own."""
-    is_only_late = (row["verdict"], row["shown"], row["note"]) == ("accepted", caveats.IN_PART, caveats.MAYBE_LATE)
-    return PROVEN if is_only_late else word(row["shown"])
-
-
-def of_classic(row: Json) -> ResultRow:
-    """Return the result of such a row. Why it failed is told elsewhere, among the causes."""
-    said, claim = word_of_classic(row), row["claim"]
-    note = row["note"] if row["verdict"] in ("accepted", "stale", "waived") else ""
-    if row["verdict"] == "waived":
+def of_classic(row: ClassicTest) -> ResultRow:
+    """Return the result of a classic test. Why it failed is told elsewhere, among the causes."""
+    said, claim = word_of_classic(row), row.claim
+    note = row.note if row.verdict in (Outcome.ACCEPTED, Outcome.STALE, Outcome.WAIVED) else ""
+    if row.verdict is Outcome.WAIVED:
         note = f"It is waived: {words.sentence(note)}"
-    if row["shown"] == "warning":
-        note = words.joined(_warning([claim]) if claim else ONLY_A_WARNING, note)
-    if claim and claim["verdict"] == "accepted" and row["verdict"] != "accepted":
+    if row.shown is Outcome.WARNING:
+        note = words.joined(_warning([claim.stored]) if claim else ONLY_A_WARNING, note)
+    if claim and claim.outcome is Outcome.ACCEPTED and row.verdict is not Outcome.ACCEPTED:
         claim = None  # a figure that was met must not adorn a failure
-    return _result(row["name"], said, claim, row["felt"], note)
+    return _result(row.name, said, claim.stored if claim else None, row.felt.stored if row.felt else None, note)
 
 
 def _result(title: str, said: str, claim: Json | None, felt: Json | None, note: str) -> ResultRow:

@@ -7,6 +7,7 @@ from typing import Any, Final, NamedTuple
 
 from pytest_pveha.results.report import come_back, results, stalls, words
 from pytest_pveha.results.report.downtime import length, middle, our_outages, our_stops
+from pytest_pveha.results.report.values import forecasts_of
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Completeness, Kind, State
 
 Json = Mapping[str, Any]
@@ -63,8 +64,7 @@ def requirements(verdict: Json, environment: Json) -> Sequence[AcceptanceCriteri
     if set(nodes.values()) == {results.OPEN}:
         nodes = {}
     rows = [(Kind.NODE, node, node, word) for node, word in nodes.items()]
-    guests = (verdict.get("come_back") or {}).get("guests", ())
-    rows += [(Kind.GUEST, guest["guest"], guest["name"], come_back.word(guest)) for guest in guests if guest["ha"]]
+    rows += [(Kind.GUEST, guest.sid, guest.name, come_back.word(guest)) for guest in forecasts_of(verdict) if guest.ha]
     return [
         AcceptanceCriterion(kind, key, name, _STATES.get(word, State.MISSING), "") for kind, key, name, word in rows
     ]

@@ -16,6 +16,7 @@ from pytest_pveha.results.report import badges, come_back, power_cut, results, s
 from pytest_pveha.results.report.causes import GuestNames, VerdictReason, causes
 from pytest_pveha.results.report.compared import since
 from pytest_pveha.results.report.key_figures import key_figures
+from pytest_pveha.results.report.values import ClassicTest, Outcome, forecasts_of
 from pytest_pveha.results.report.warnings import main_warnings, warnings
 from pytest_pveha.terms import durations
 from pytest_pveha.terms.completeness import NextStep
@@ -120,12 +121,12 @@ def summarise(verdict: Json, environment: Json) -> Summary:
     verdict, environment = words.clean(verdict), words.clean(environment)
     verdict = {**verdict, "tests": [{"findings": [], **test} for test in verdict["tests"]]}
     production, watched = verdict.get("production") or {}, verdict["scope"] == WATCH
-    guests = come_back.names(verdict.get("come_back")) | (environment.get("guests") or {})
+    guests = come_back.names(forecasts_of(verdict)) | (environment.get("guests") or {})
     names = GuestNames(guests, production.get("test_guests", ()))
     entries = [test for test in verdict["tests"] if test["verdict"] not in UNCOUNTED]
     tests = [] if watched else [results.of_test(test).word for test in entries if is_test(test["id"])]
-    rows = [] if watched else [results.classic_row(one) for one in classic.of_run(verdict)]
-    ran = [row for row in rows if row["verdict"] not in (classic.NOT_TESTED, "not applicable")]
+    rows = [] if watched else [ClassicTest.of(result) for result in classic.of_run(verdict)]
+    ran = [row for row in rows if row.verdict not in (Outcome.NOT_TESTED, Outcome.NOT_APPLICABLE)]
     found = _causes(verdict, entries, names)
     accepted = words.word(verdict["verdict"]) == "accepted"
     kind = "Watched update" if watched else "High availability test"
@@ -149,15 +150,15 @@ def summarise(verdict: Json, environment: Json) -> Summary:
 # --- shared with the acceptance record
 
 
-def classics_passed(rows: Sequence[Json], nodes: Sequence[str], *, test_guests: bool) -> str:
+def classics_passed(rows: Sequence[ClassicTest], nodes: Sequence[str], *, test_guests: bool) -> str:
     """Return how many of the classic tests are proven, given that none has failed."""
-    applying = [row for row in rows if row["verdict"] not in UNCOUNTED]
+    applying = [row for row in rows if not row.verdict.is_left_out]
     if not applying:
         return "Nothing failed, but none of the classic tests ran."
     proven = sum(results.word_of_classic(row) == results.PROVEN for row in applying)
-    kind = "applicable classic test" if any(row["verdict"] == "not applicable" for row in rows) else "classic test"
+    kind = "applicable classic test" if any(row.verdict is Outcome.NOT_APPLICABLE for row in rows) else "classic test"
     which = f"the {_NUMBERS[len(applying)]} {kind}s" if applying[1:] else f"the only {kind}"
-    if any(row["verdict"] == "waived" for row in rows):
+    if any(row.verdict is Outcome.WAIVED for row in rows):
         which += " without a waiver"
     return _passed(which, proven, len(applying), nodes, test_guests=test_guests)
 
@@ -179,15 +180,15 @@ def _which(first: str, verdict: str, entries: Sequence[Json]) -> str:
     return f"{which} and {words.count(more, 'other test')}" if more > 0 else which
 
 
-def left_out(rows: Sequence[Json]) -> str:
+def left_out(rows: Sequence[ClassicTest]) -> str:
     """Return the sentences that name the classic tests without a result."""
-    told = {"not applicable": "Not applicable to this site", classic.NOT_TESTED: "Not part of this run"}
-    named = {text: [row["name"] for row in rows if row["verdict"] == word] for word, text in told.items()}
+    told = {Outcome.NOT_APPLICABLE: "Not applicable to this site", Outcome.NOT_TESTED: "Not part of this run"}
+    named = {text: [row.name for row in rows if row.verdict == word] for word, text in told.items()}
     return " ".join(f"{text}: {'; '.join(names)}." for text, names in named.items() if names)
 
 
-def timeline(rows: Sequence[Json]) -> power_cut.LossTimeline | None:
-    return next((power_cut.timeline(row) for row in rows if row["id"] == "power-cut"), None)
+def timeline(rows: Sequence[ClassicTest]) -> power_cut.LossTimeline | None:
+    return next((power_cut.timeline(row) for row in rows if row.id == "power-cut"), None)
 
 
 # --- did it pass?
@@ -204,7 +205,7 @@ def _passed(which: str, proven: int, of: int, nodes: Sequence[str], *, test_gues
     return f"Nothing failed, and {share} of {which} {'is' if proven == 1 else 'are'} proven{where}{method}."
 
 
-def _accepted(verdict: Json, rows: Sequence[Json], tests: Sequence[str]) -> str:
+def _accepted(verdict: Json, rows: Sequence[ClassicTest], tests: Sequence[str]) -> str:
     if verdict.get("update"):
         return words.sentence(watched_update.accepted(verdict["update"]))
     if verdict.get("updated_nodes"):
@@ -212,7 +213,7 @@ def _accepted(verdict: Json, rows: Sequence[Json], tests: Sequence[str]) -> str:
     if not tests:
         return "Only the run's own checks and steps ran, because no selected test applies to the site."
     spared = _measured_test_guests(verdict)
-    if {row["verdict"] for row in rows} - {*UNCOUNTED} == {"accepted"}:
+    if {row.verdict for row in rows if not row.verdict.is_left_out} == {Outcome.ACCEPTED}:
         nodes = [node for node, result in verdict.get("nodes", {}).items() if result == "accepted"]
         return classics_passed(rows, nodes, test_guests=spared)
     which = "the only test" if len(tests) == 1 else f"the {len(tests)} tests"

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from pytest_pveha.handles.guests.guest_devices import boot_settings
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.record.kinds import GuestOutlook, OutlookLine, RecoveryTimes
 from pytest_pveha.run.forecast.node_loss import outcomes
 from pytest_pveha.run.forecast.timing import MeasuredTimes
+from pytest_pveha.terms.guest_id import GuestId
 
 
 def outlook(
@@ -23,27 +25,40 @@ def outlook(
     disks = set(test_guests.items())
     for node in state.online:
         lost = outcomes(state, [node], MeasuredTimes())
-        first = min((one.starts[1] for one in lost if one.starts), default=0.0)
-        for one in lost:
-            hardware = state.hardware(one.sid)
+        first = min((guest.starts[1] for guest in lost if guest.starts), default=0.0)
+        for guest in lost:
+            hardware = state.hardware(guest.sid)
             identity = hardware.system.identity if hardware else ""
-            if one.fate == "not-ha":
-                guests[one.sid] = GuestOutlook(one.name, identity=identity)
+            settings = boot_settings(hardware.config) if hardware else None
+            if guest.fate == "not-ha":
+                guests[guest.sid] = GuestOutlook(guest.name, identity=identity, settings=settings)
                 continue
             storages = {drive.storage for drive in hardware.drives if not drive.medium} if hardware else set()
-            disks.update((one.sid, storage) for storage in storages)
-            uses = [*(hardware.networks if hardware else ()), *(f"storage {name}" for name in storages if name)]
-            guests[one.sid] = GuestOutlook(
-                one.name,
+            disks.update((guest.sid, storage) for storage in storages)
+            uses = [*(hardware.used_networks if hardware else ()), *(f"storage {name}" for name in storages if name)]
+            guests[guest.sid] = GuestOutlook(
+                guest.name,
                 ha=True,
-                restarts=one.starts is not None,
-                why=one.why,
-                nodes=one.nodes,
-                waits=one.starts[1] - first if one.starts else 0.0,
+                restarts=guest.starts is not None,
+                why=guest.why,
+                nodes=guest.nodes,
+                waits=guest.starts[1] - first if guest.starts else 0.0,
                 has_nic=hardware is None or bool(hardware.networks),
-                serves=one.sid in serving,
-                rto=rtos.get(one.sid),
+                serves=guest.sid in serving,
+                rto=rtos.get(guest.sid),
                 identity=identity,
                 uses=sorted(uses),
+                settings=settings,
+                hosts=_hosts(state, guest.sid, node),
             )
     return OutlookLine(guests, sorted(disks), earlier)
+
+
+def _hosts(state: ClusterState, sid: str, home: str) -> list[str]:
+    """Return the nodes that the guest's HA rules and replication allow. Trials try no others."""
+    if state.jobs is None:
+        return []
+    allowed = set(state.ha.rules.candidates().get(sid, state.site.nodes.names))
+    if jobs := state.jobs.get(GuestId.of(sid).vmid):
+        allowed &= {job.target for job in jobs}
+    return sorted({home, *allowed})

@@ -11,7 +11,15 @@ from collections.abc import Hashable, Iterator, Mapping, Set
 from dataclasses import dataclass, replace
 from typing import TypeVar
 
-from pytest_pveha.handles.guests.guest_devices import Drive, effective_cpu, hardware, nics, option
+from pytest_pveha.handles.guests.guest_devices import (
+    boot_disk,
+    controller_of,
+    disks_of,
+    effective_cpu,
+    hardware,
+    nics,
+    option,
+)
 from pytest_pveha.staging.provision.own_guest import DISK, MIB, OwnGuest
 from pytest_pveha.terms.guest_id import GuestId
 
@@ -29,7 +37,6 @@ _NOT_IN_OVMF = ("lsi", "megasas")
 one for PVSCSI (pve-edk2-firmware 4.2025.05, debian/rules)."""
 _EFI_DISK, _TPM, _CLOUD_INIT = "EFI disk", "TPM state", "cloud-init drive"
 _CPUS_OF_32_BITS = re.compile(r"486|pentium\d?|athlon|coreduo|kvm32|qemu32")
-_DISK = re.compile(r"(?:scsi|virtio|sata|ide)\d+|rootfs")
 _ON = ("1", "on", "yes", "true")
 
 
@@ -210,7 +217,7 @@ Kind = VmKind | ContainerKind
 
 def kind_of(config: Mapping[str, str]) -> Kind | None:
     """Return a guest's kind; None if it has no disk, or is a VM of another architecture."""
-    if (disk := _boot_disk(config)) is None:
+    if (disk := boot_disk(config)) is None:
         return None
     if disk.key == "rootfs":
         in_folder = option(config, "rootfs", "size").rstrip("KMGT") == "0"
@@ -219,7 +226,7 @@ def kind_of(config: Mapping[str, str]) -> Kind | None:
     if config.get("arch", "x86_64") != "x86_64":
         return None
     drives = {drive.key: drive for drive in hardware(config).drives}
-    controller = _controller(config, disk)
+    controller = controller_of(config, disk)
     if config.get("bios") == "ovmf" and controller in _NOT_IN_OVMF:
         controller = "virtio-scsi-single"
     has_iothread = any(option(config, key, "iothread") in _ON for key in drives)
@@ -244,7 +251,7 @@ def as_replicated(config: Mapping[str, str], kind: Kind) -> Kind:
     """Return the kind of a guest that has a replication job."""
     if not isinstance(kind, VmKind):
         return kind
-    disks = [disk for disk in _disks(config).values() if disk.replicated and disk.storage == kind.storage]
+    disks = [disk for disk in disks_of(config).values() if disk.replicated and disk.storage == kind.storage]
     return replace(kind, replicated_disks=len(disks) > 1)
 
 
@@ -253,8 +260,8 @@ def never_copied(config: Mapping[str, str], kind: Kind) -> Iterator[str]:
     found = hardware(config)
     if config.get("bios") == "ovmf" and option(config, "efidisk0", "pre-enrolled-keys") in _ON:
         yield "Secure Boot"
-    if isinstance(kind, VmKind) and (disk := _boot_disk(config)) and _controller(config, disk) != kind.controller:
-        yield f"the controller {_controller(config, disk)} with UEFI"
+    if isinstance(kind, VmKind) and (disk := boot_disk(config)) and controller_of(config, disk) != kind.controller:
+        yield f"the controller {controller_of(config, disk)} with UEFI"
     if found.devices or found.mapped:
         yield "devices of the node"
     yield from (f"the setting {key}" for key in ("args", "hugepages", *found.not_live) if key in config)
@@ -281,18 +288,3 @@ def _small_drives(config: Mapping[str, str]) -> dict[str, str]:
     drives = [drive for drive in hardware(config).drives if drive.storage]
     names |= {drive.key: _CLOUD_INIT for drive in drives if drive.made_anew}
     return {names[drive.key]: drive.storage for drive in drives if drive.key in names}
-
-
-def _disks(config: Mapping[str, str]) -> dict[str, Drive]:
-    return {one.key: one for one in hardware(config).drives if _DISK.fullmatch(one.key) and not one.medium}
-
-
-def _boot_disk(config: Mapping[str, str]) -> Drive | None:
-    disks = _disks(config)
-    order = [*option(config, "boot", "order").split(";"), config.get("bootdisk", ""), *disks]
-    return next((disks[key] for key in order if key in disks), None)
-
-
-def _controller(config: Mapping[str, str], disk: Drive) -> str:
-    bus = disk.key.rstrip("0123456789")
-    return config.get("scsihw", "lsi") if bus == "scsi" else bus

@@ -12,14 +12,16 @@ from pytest_pveha.acceptance.document import document
 from pytest_pveha.handles.ceph.status import CephStatus
 from pytest_pveha.observe.answer import no
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
-from pytest_pveha.readiness.ceph import only_rebalances
+from pytest_pveha.readiness.ceph import WHOLE, only_rebalances
 from pytest_pveha.readiness.check import CheckResult
 from pytest_pveha.readiness.checks import CHECKS, checks_about
-from pytest_pveha.run.present import HaGuest, answer_during_work
+from pytest_pveha.run.present import CheckAnswer, HaGuest
 from pytest_pveha.terms.come_back import QUESTION
 from tests.unit.acceptance.conftest import NODES, Lab
-from tests.unit.acceptance.test_completeness import answers, spared, turns
+from tests.unit.acceptance.test_completeness import BACKUP, answers, restored, spared, turn, turns
+from tests.unit.acceptance.test_record import KILLED
 from tests.unit.acceptance.test_what_counts import DISARMED, look
+from tests.unit.readiness.test_ceph import observer, put, whole
 
 __all__ = ["spared"]
 
@@ -93,5 +95,37 @@ def test_the_proven_guests_have_their_longest_recovery(lab: Lab) -> None:
 def test_maintenance_excuses_only_the_checks_that_it_explains(lab: Lab, name: str, verdict: str) -> None:
     turns(lab)
     check = next(check for check in (*CHECKS, *checks_about("ceph")) if check.name == name)
-    answer = answer_during_work(CheckResult(check, no("it failed")))
+    answer = replace(CheckAnswer.of(CheckResult(check, no("it failed")).row), during_work=True)
     assert lab.combined(**look(answer)).verdict.startswith(verdict)
+
+
+@pytest.mark.parametrize(("count", "is_complete"), [("num_in_osds", True), ("num_up_osds", False)])
+def test_a_gate_that_met_a_rebalancing_ceph_takes_nothing_away(lab: Lab, count: str, is_complete: bool) -> None:
+    turns(lab)
+    replies, check = whole("whole"), next(check for check in checks_about("ceph") if check.name == WHOLE)
+    put(f"status/osdmap/{count}", 5)(replies)
+    row = CheckResult(check, check.ask(observer(replies))).to_json()
+    gate = {"id": "gate", "verdict": "rejected", "findings": row["findings"], "claims": []}
+    lab.run(test=None, judged={"verdict": "rejected", "tests": [gate], "gate": {"checks": [row]}})
+    assert (row["answer"], lab.status().is_complete) == ("no", is_complete)
+
+
+def test_a_complete_record_is_not_partial(lab: Lab) -> None:
+    verdicts = []
+    for node in NODES:
+        turn(lab, node, not_selected=[{"id": KILLED, "reason": "preset quick"}])
+        verdicts.append(lab.status().verdict)
+    assert verdicts[1:] == ["accepted (partial, simulated)", "accepted (simulated)"]
+
+
+def test_page_one_counts_no_part_of_a_settled_test_as_open(lab: Lab) -> None:
+    def counted(*accepted: str) -> str:
+        return document(lab.combined(*accepted), grouped=True).summary.scope[0].value
+
+    lab.blocks["backup"] = BACKUP
+    turns(lab)
+    restored(lab, "vm:101", content_checked=False)
+    assert counted() == "1 proven, 1 not proven yet"
+    assert counted("restore") == "1 proven, 1 accepted without proof"
+    restored(lab, "vm:102")
+    assert counted() == "2 proven"

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from unittest.mock import MagicMock
+
 import pytest
 
 from pytest_pveha.acceptance.repetition import DueRun, due_steps
 from pytest_pveha.acceptance.requirements import restore_test
-from tests.unit.acceptance.conftest import NODES, POWER, Lab
+from pytest_pveha.hooks import session
+from pytest_pveha.run.present import PresentSite
+from tests.unit.acceptance.conftest import NODES, NOW, POWER, Lab
 from tests.unit.acceptance.test_completeness import BACKUP, CONSENT, UNTIMED, answers, commands, spared, turn, turns
 
 __all__ = ["spared"]
@@ -45,3 +49,19 @@ def test_one_command_proves_the_rest_under_a_consent_for_the_preset(lab: Lab) ->
     lab.blocks |= {"consent": CONSENT | {"purpose": "acceptance"}, "backup": BACKUP}
     turn(lab, "pve1", judged=answers(UNTIMED, UNTIMED))
     assert commands(lab) == ["pveha run lab.yml --preset acceptance --if-due"]
+
+
+def test_only_the_job_of_a_whole_acceptance_fails_for_what_it_cannot_add(lab: Lab, monkeypatch) -> None:
+    turn(lab, "pve1")
+    monkeypatch.setattr(session, "look", lambda inventory: PresentSite())
+    monkeypatch.setattr(session.LiveClock, "utc", lambda clock: NOW)
+    job = session.RunSession(MagicMock(), None, *(MagicMock() for _ in range(5)))
+
+    def ask(*, is_whole: bool) -> DueRun:
+        monkeypatch.setattr(session.acceptance, "is_whole", lambda config: is_whole)
+        return job._due(MagicMock(), [], lab.inventory(), lab.reports)
+
+    assert ask(is_whole=False) == DueRun(is_finished=False)
+    with pytest.raises(pytest.exit.Exception) as ended:
+        ask(is_whole=True)
+    assert ended.value.returncode == 6

@@ -13,7 +13,7 @@ import pytest
 from pytest_pveha.acceptance.document import document
 from pytest_pveha.acceptance.evidence import SiteResults
 from pytest_pveha.acceptance.sources import Result
-from pytest_pveha.acceptance.stored import Outcome
+from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Code
 from tests.support.journal_builder import Entry

@@ -16,6 +16,7 @@ from pytest_pveha.record.kinds import ExpectLine, GuestOutlook, OutlookLine, Rec
 from pytest_pveha.results.history.entry import HistoryEntry, entry
 from pytest_pveha.results.report import come_back
 from pytest_pveha.results.report.summary import summarise
+from pytest_pveha.results.report.values import forecasts_of
 from pytest_pveha.terms.expectations import COPY_BOOTS, COPY_RUNS
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, changed, claim, fault, ns, seen, task
 
@@ -35,6 +36,16 @@ def journal(earlier: RecoveryTimes, *more: Entry, storage: str = "ceph", **guest
     line = OutlookLine({DB: replace(GUEST, **guest)}, [("vm:101", "ceph"), (DB, storage)], earlier)
     first, *rest = accepted_run()
     return [first, Entry("outlook", line.to_json()), *rest[:-3], *more, *rest[-3:]]
+
+
+def restore_of(sid: str, **params: Any) -> list[Entry]:
+    marks = {COPY_RUNS: 10, COPY_BOOTS: 310}
+    met = [ExpectLine(code, 1, "met", "", ns(at), ns(at + 1), code=code) for code, at in marks.items()]
+    return [
+        fault("plan", type="GuestRestored", params={"node": "pve2", **params}, undo={}, about={"restores": sid}),
+        *(Entry("expect", line.to_json(), TEST) for line in met),
+        claim("restore_time", sid, "at_most", 900, marks=[*marks]),
+    ]
 
 
 def verdict(entries: list[Entry]) -> dict[str, Any]:
@@ -103,7 +114,7 @@ def test_page_one_says_that_nothing_is_under_ha() -> None:
 def test_the_row_has_the_sum_with_the_masters_wait() -> None:
     whole = verdict(journal(booted(20, 25), *SHOWN))
     validate(whole, verdict_schema())
-    (row,) = come_back.rows(whole["come_back"])
+    (row,) = come_back.rows(forecasts_of(whole))
     assert (row.nodes, row.expected.splitlines()[0]) == ("pve2", "2 min 26 s to 3 min 50 s")
 
 
@@ -134,13 +145,7 @@ def test_neither_a_process_nor_a_live_migration_shows_a_boot(kind: str, change: 
     ("sid", "live", "bounds"), [(DB, False, [(179, 301)]), (DB, True, [(0, 301)]), ("ct:200", False, [])]
 )
 def test_a_copy_bounds_the_boot_of_a_vm(sid: str, live: bool, bounds: object) -> None:
-    marks = {COPY_RUNS: 10, COPY_BOOTS: 310}
-    met = [ExpectLine(code, 1, "met", "", ns(at), ns(at + 1), code=code) for code, at in marks.items()]
-    entries = [
-        fault("plan", type="GuestRestored", params={"node": "pve2", "live": live}, undo={}, about={"restores": sid}),
-        *(Entry("expect", line.to_json(), TEST) for line in met),
-        claim("restore_time", sid, "at_most", 900, marks=[*marks]),
-    ]
+    entries = restore_of(sid, live=live)
     assert [(boot.low, boot.high) for boot in measured(gather(chained(entries))).boots.values()] == bounds
 
 
@@ -151,3 +156,27 @@ def test_a_copy_bounds_the_boot_of_a_vm(sid: str, live: bool, bounds: object) ->
 def test_only_a_restart_replaces_a_restart(new: RecoveryTimes, bounds: object) -> None:
     boot = updated(booted(245, 246), new).boots[DB]
     assert (boot.low, boot.high) == bounds
+
+
+OLD_CPU, NEW_CPU = {"CPU type": "kvm64"}, {"CPU type": "host"}
+
+
+@pytest.mark.parametrize(("then", "result"), [(NEW_CPU, "accepted"), (None, "accepted"), (OLD_CPU, "not shown")])
+def test_a_boot_counts_only_for_its_hardware(then: dict[str, str] | None, result: str) -> None:
+    earlier = RecoveryTimes(boots={DB: Timed(20, 25, "r0", Timed.RESTART, settings=then)})
+    entries = journal(earlier, *SHOWN, settings=NEW_CPU, hosts=["pve1", "pve2"])
+    validate(verdict(entries), verdict_schema())
+    assert outcome(entries)[1] == result
+
+
+@pytest.mark.parametrize(("saved", "timed"), [(NEW_CPU, [NEW_CPU]), (OLD_CPU, [])])
+def test_a_backup_with_former_hardware_times_no_boot(saved: dict[str, str], timed: object) -> None:
+    outlook = Entry("outlook", OutlookLine({DB: replace(GUEST, settings=NEW_CPU)}).to_json())
+    entries = [outlook, *restore_of(DB, boot_settings=list(saved.items()))]
+    assert [boot.settings for boot in measured(gather(chained(entries))).boots.values()] == timed
+
+
+def test_a_copy_replaces_a_restart_with_former_hardware() -> None:
+    old = RecoveryTimes(boots={DB: Timed(20, 25, by=Timed.RESTART, settings=OLD_CPU)})
+    new = RecoveryTimes(boots={DB: Timed(0, 21, by=Timed.COPY, settings=NEW_CPU)})
+    assert updated(old, new) == new

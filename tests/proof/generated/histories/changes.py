@@ -26,6 +26,7 @@ from tests.support.lasting_site import SITE, skip_days, wait
 
 UPDATES = "updates-of-{node}"
 """This file in the site's folder has a line for each update of the node."""
+_OTHER_HARDWARE = {"vm": ("machine", "q35"), "ct": ("features", "fuse=1")}
 _SETTLES = 600
 """Seconds within which HA has done all that a change calls for."""
 
@@ -149,6 +150,10 @@ def _promised_rto(rto: str) -> Iterator[None]:
     swap(old)
 
 
+def _other_hardware(world: World, guest: Guest) -> AbstractContextManager[None]:
+    return _configured(world, guest, *_OTHER_HARDWARE[guest.kind])
+
+
 def _fencing_after(world: World, seconds: float, nodes: list[str]) -> Callable[[bool, Node], bool]:
     lost: dict[str, int] = {}
     world.points.on("power_lost", lambda node: lost.update({node.name: world.timeline.now}))
@@ -174,6 +179,12 @@ def notes_are_edited(world, guest):
     with _configured(world, guest, "description", "the shop"):
         yield
     del world.pmxcfs.store.options["description"]
+
+
+@change(Sort.HARMLESS, "notes")
+def guest_gets_a_tag_and_a_snapshot(world, guest):
+    with _configured(world, guest, "tags", "shop"), _configured(world, guest, "parent", "before-update"):
+        yield
 
 
 @change(Sort.HARMLESS, "rto")
@@ -225,7 +236,29 @@ def guest_gets_a_vlan(world, guest):
         yield
 
 
+@change(Sort.NEWS, "hardware")
+def guest_gets_other_hardware(world, guest):
+    with _other_hardware(world, guest):
+        _back_up(world)
+        yield
+    _back_up(world)
+
+
 # defects that a check can read
+
+
+@change(Sort.DEFECT, "hardware")
+def new_hardware_starts_only_at_home(world, guest):
+    """No check can read that, but no run has tried this hardware. The backups still have the old one."""
+    home, (key, value) = guest.config_node, _OTHER_HARDWARE[guest.kind]
+
+    def start_error(usually, other, node):
+        fails = node.name != home and config_of(world, other).get(key) == value
+        return "the node doesn't support this hardware" if fails else usually
+
+    with _other_hardware(world, guest), _answer(world, "start_error", start_error):
+        yield
+    _back_up(world)
 
 
 @change(Sort.DEFECT, "place")

@@ -16,3 +16,7 @@ def settings_are_ignored(world):
 
 def proofs_never_expire(world):
     requirements._last_day = lambda *_: None
+
+
+def hardware_is_ignored(world):
+    Evidence.changed_hardware = lambda *_: []

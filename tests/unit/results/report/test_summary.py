@@ -21,6 +21,7 @@ from pytest_pveha.results.report.key_figures import KeyFigure, figures, key_figu
 from pytest_pveha.results.report.statements import statements
 from pytest_pveha.results.report.summary import Summary, classics_passed, summarise
 from pytest_pveha.results.report.terminal import summary_lines
+from pytest_pveha.results.report.values import ClassicTest, Outcome
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Completeness, Kind, State
 from pytest_pveha.terms.finding import Code
@@ -157,7 +158,7 @@ def test_a_missed_objective_is_proven_nowhere_even_if_it_is_only_a_warning() -> 
 
 
 def test_no_classic_test_has_passed_if_none_ran() -> None:
-    rows = [{"verdict": "waived"}, {"verdict": "not applicable"}]
+    rows = [ClassicTest("reboot", "", outcome, outcome) for outcome in (Outcome.WAIVED, Outcome.NOT_APPLICABLE)]
     assert "passed" not in classics_passed(rows, [], test_guests=False)
 
 

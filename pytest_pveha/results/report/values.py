@@ -1,0 +1,220 @@
+"""The claims, forecasts and classic tests of a stored verdict as typed values, for page one and for the record."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import Any
+
+from pytest_pveha.judge import caveats, shown_on_nodes
+from pytest_pveha.judge.classic import ClassicOutcome
+from pytest_pveha.record.kinds import Timed
+from pytest_pveha.terms import figures
+
+Json = Mapping[str, Any]
+
+
+class Outcome(StrEnum):
+    """The verdict about a run, a test, a claim or a guest's forecast."""
+
+    DIRTY = "dirty"
+    REJECTED = "rejected"
+    INVALID = "invalid"
+    INCONCLUSIVE = "inconclusive"
+    NOT_PROVEN = "not proven"
+    ACCEPTED = "accepted"
+    NOT_APPLICABLE = "not applicable"
+    WAIVED = "waived"
+    WARNING = "warning"
+    IN_PART = caveats.IN_PART
+    NOT_SHOWN = caveats.NOT_SHOWN
+    NOT_TESTED = "not tested"
+    STALE = "stale"
+
+    @classmethod
+    def of(cls, stored: str) -> Outcome:
+        """Parse a verdict without the words in its parentheses. An unknown one is inconclusive."""
+        try:
+            return cls(stored.partition(" (")[0])
+        except ValueError:
+            return cls.INCONCLUSIVE
+
+    @property
+    def is_failure(self) -> bool:
+        return self in (Outcome.DIRTY, Outcome.REJECTED)
+
+    @property
+    def is_left_out(self) -> bool:
+        return self in (Outcome.NOT_APPLICABLE, Outcome.WAIVED)
+
+
+@dataclass(frozen=True, slots=True)
+class Claim:
+    """A measurement with its bounds and its objective."""
+
+    measure: str
+    subject: str
+    outcome: Outcome
+    low: float | None
+    high: float | None
+    objective: float | None
+    unit: str
+    stored: Json = field(compare=False, repr=False)
+    """For ``terms.figures``, which puts it into words."""
+
+    @classmethod
+    def from_json(cls, row: Json) -> Claim:
+        outcome = Outcome.of(row["verdict"])
+        return cls(row["measure"], row["subject"], outcome, row["low"], row["high"], row["objective"], row["unit"], row)
+
+    def to_json(self) -> dict[str, Any]:
+        return dict(self.stored)
+
+    @property
+    def value(self) -> float | None:
+        return self.stored.get("value")
+
+    @property
+    def figure(self) -> str:
+        return figures.figure(self.stored)
+
+    @property
+    def error(self) -> str:
+        return figures.error(self.stored)
+
+    @property
+    def objective_text(self) -> str:
+        return figures.objective(self.stored)
+
+    @property
+    def felt(self) -> Claim | None:
+        """How long its guest was down for its users; None if that is unknown."""
+        downtime = figures.felt(self.stored)
+        return Claim.from_json(downtime) if downtime else None
+
+    @property
+    def is_minimum(self) -> bool:
+        return figures.direction(self.stored) == "at_least"
+
+    @property
+    def at_worst(self) -> float:
+        return float("inf") if self.high is None else self.high
+
+    def may_miss(self, limit: float) -> bool:
+        """Return whether any part of the measured interval lies beyond the limit."""
+        if self.is_minimum:
+            return self.low is None or self.low < limit
+        return self.at_worst > limit
+
+
+class InTime(StrEnum):
+    YES = "yes"
+    NO = "no"
+    MAYBE = "maybe"
+    ONLY_AGENT = "agent"
+    UNKNOWN = "unknown"
+
+
+@dataclass(frozen=True, slots=True)
+class Forecast:
+    """A run's answer to "Would it come back?" for one guest."""
+
+    sid: str
+    name: str
+    ha: bool
+    outcome: Outcome
+    in_time: InTime
+    nodes: tuple[str, ...]
+    """Where HA would start it."""
+    why: str
+    """Why it would or may stay down, as a clause."""
+    doubt: str
+    """A failure of that run that concerns the guest."""
+    shown: Mapping[str, str]
+    """What it needs on those nodes → whether that was seen to work."""
+    boot: Timed | None
+    expected: tuple[float, float] | None
+    """The least and the most seconds until it would respond; None if it would stay down."""
+    rto: float | None
+    uses: tuple[str, ...]
+    hosts: tuple[str, ...]
+    settings: Mapping[str, str]
+    """These three are as in ``GuestOutlook``; each is empty if the run didn't record it."""
+    stored: Json = field(compare=False, repr=False)
+    stale: str | None = None
+    """In a record: why it no longer holds."""
+    since: str | None = None
+    """In a record: the oldest run that it rests on."""
+
+    @classmethod
+    def from_json(cls, row: Json) -> Forecast:
+        return cls(
+            sid=row["guest"],
+            name=row["name"],
+            ha=row["ha"],
+            outcome=Outcome.of(row["result"]),
+            in_time=InTime(row["in_time"]),
+            nodes=tuple(row["nodes"]),
+            why=row["why"],
+            doubt=row["doubt"],
+            shown=row["shown"],
+            boot=Timed.from_json(row["boot"]) if row["boot"] else None,
+            expected=(row["expected"][0], row["expected"][1]) if row["expected"] else None,
+            rto=row["rto"],
+            uses=tuple(row.get("uses", ())),
+            hosts=tuple(row.get("hosts", ())),
+            settings=row.get("settings", {}),
+            stored=row,
+        )
+
+    def to_json(self) -> dict[str, Any]:
+        row = {**self.stored, "result": self.outcome.value, "in_time": self.in_time.value, "shown": dict(self.shown)}
+        return row | ({"since": self.since} if self.stale is None else {"stale": self.stale})
+
+    @property
+    def latest(self) -> float | None:
+        return self.expected[1] if self.expected else None
+
+    @property
+    def unseen(self) -> list[str]:
+        return [need for need, outcome in self.shown.items() if outcome != shown_on_nodes.PASSED]
+
+
+def forecasts_of(verdict: Json) -> list[Forecast]:
+    """Return the forecasts in a verdict.json of any version."""
+    answers = verdict.get("come_back") or {}
+    return [Forecast.from_json(row) for row in answers.get("guests", ())]
+
+
+@dataclass(frozen=True)
+class ClassicTest:
+    """The result of a classic test. The names of the fields are its keys in acceptance.json."""
+
+    id: str
+    name: str
+    verdict: Outcome
+    shown: Outcome
+    note: str = ""
+    claim: Claim | None = None
+    """The worst figure of all nodes and guests."""
+    felt: Claim | None = None
+    """The whole downtime, if the claim counts only from the node's return."""
+    phases: Sequence[Json] = ()
+    isolated: bool = False
+
+    @staticmethod
+    def of(result: ClassicOutcome) -> ClassicTest:
+        measured = [test for test in result.tests if any(claim is result.claim for claim in test["claims"])]
+        timed = next((test for test in (*measured, *result.tests) if test.get("phases")), {})
+        return ClassicTest(
+            id=result.classic.id,
+            name=result.classic.name,
+            verdict=Outcome.of(result.verdict),
+            shown=Outcome.of(result.shown),
+            note=result.note,
+            claim=Claim.from_json(result.claim) if result.claim else None,
+            felt=Claim.from_json(result.felt) if result.felt else None,
+            phases=timed.get("phases", []),
+            isolated="isolation" in timed.get("means", ()),
+        )

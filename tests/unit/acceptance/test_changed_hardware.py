@@ -1,0 +1,82 @@
+"""A guest's proof depends on the settings that its trials, its boot and its forecast relied on, and on no others."""
+
+from __future__ import annotations
+
+import pytest
+
+from pytest_pveha.acceptance.requirements import restore_test
+from pytest_pveha.handles.guests.guest_devices import boot_settings, hardware
+from pytest_pveha.terms.boot_settings import changed_settings
+from pytest_pveha.terms.completeness import State
+from tests.unit.acceptance.conftest import Lab
+from tests.unit.acceptance.test_changing_site import web_now
+from tests.unit.acceptance.test_completeness import BACKUP, SEEN, answers, due, open_, spared, turn, turns
+
+__all__ = ["spared"]
+
+DISK, NIC = "nas:vm-102-disk-0", "virtio=BC:24:11:00:00:01,bridge=vmbr0"
+VM = {"scsi0": DISK, "scsi1": "nas:vm-102-disk-1", "net0": NIC, "memory": "2048", "cores": "2"}
+CONTAINER = {"rootfs": DISK, "features": "nesting=1,keyctl=1"}
+OLD, NEW = boot_settings(VM), boot_settings(VM | {"cpu": "host"})
+
+
+@pytest.mark.parametrize(
+    ("config", "edit", "changed"),
+    [
+        (VM, {"cpu": "host", "machine": "q35"}, ["CPU type", "machine type"]),
+        (VM, {"cpu": "kvm64,flags=+aes", "machine": "pc-i440fx-9.0"}, ["CPU type", "machine type"]),
+        (VM, {"bios": "ovmf", "efidisk0": f"{DISK},pre-enrolled-keys=1"}, ["Secure Boot", "firmware"]),
+        (VM, {"ostype": "win11", "tpmstate0": DISK}, ["OS type", "TPM"]),
+        (VM, {"scsihw": "pvscsi", "boot": "order=scsi1"}, ["boot disk", "disk controller"]),
+        (VM, {"scsi0": f"{DISK},iothread=1", "net0": f"{NIC},queues=4"}, ["I/O thread", "multiqueue"]),
+        (VM, {"net1": "e1000,bridge=vmbr0", "hostpci0": "mapping=gpu"}, ["NIC model", "devices"]),
+        (VM, {"args": "-no-hpet", "hookscript": "nas:snippets/a"}, ["QEMU arguments", "hook script"]),
+        (VM, {"memory": "512", "cores": "1"}, ["memory", "number of cores"]),
+        (VM, {"memory": "current=16384", "cores": "10", "scsi0": f"{DISK},size=90G,discard=on"}, []),
+        (VM, {"description": "x", "tags": "x", "name": "x", "onboot": "1", "net0": f"{NIC},rate=5"}, []),
+        (VM, {"parent": "x", "lock": "backup", "vmgenid": "x", "meta": "x", "runningcpu": "x", "unused0": DISK}, []),
+        (VM, {"ide2": "nas:iso/a.iso,media=cdrom", "boot": "order=scsi0;ide2;net0"}, []),
+        (VM, {"cpu": "cputype=kvm64", "machine": "type=pc", "bios": "seabios", "numa": "0", "kvm": "1"}, []),
+        (CONTAINER, {"features": "fuse=1", "unprivileged": "1"}, ["features", "privileges"]),
+        (CONTAINER, {"cores": "1"}, ["number of cores"]),
+        (CONTAINER, {"features": "keyctl=1,fuse=0,nesting=1", "hostname": "x"}, []),
+    ],
+)
+def test_which_edits_change_the_hardware(config: dict[str, str], edit: dict[str, str], changed: list[str]) -> None:
+    assert changed_settings(boot_settings(config), boot_settings(config | edit)) == changed
+
+
+@pytest.mark.parametrize(
+    ("option", "gained"), [("trunks=30", {"vmbr0 VLAN 30"}), ("mtu=9000", {"vmbr0 with MTU 9000"}), ("mtu=1400", set())]
+)
+def test_trunks_and_large_frames_count_as_networks(option: str, gained: set[str]) -> None:
+    assert hardware({"net0": f"{NIC},{option}"}).used_networks - hardware(VM).used_networks == gained
+
+
+def test_new_hardware_reopens_the_guest_until_a_run_has_tried_it(lab: Lab) -> None:
+    lab.blocks["backup"], restore = BACKUP, restore_test("vm:102")
+    turns(lab, **answers(web={"settings": OLD}))
+    assert open_(lab, guests=web_now(settings=OLD)) == {}
+    assert open_(lab, "web", guests=web_now(settings=NEW)) == {"vm:102": State.MISSING}
+    assert due(lab, "pve1", restore, guests=web_now(settings=NEW)).only == [restore]
+    turn(lab, "pve1", judged=answers(web={"settings": NEW}))
+    assert open_(lab, guests=web_now(settings=NEW)) == {}
+
+
+@pytest.mark.parametrize(("need", "lacking"), [("hardware", ["vm:102"]), ("network", [])])
+def test_an_earlier_trial_says_nothing_about_new_hardware(lab: Lab, need: str, lacking: list[str]) -> None:
+    turns(lab, **answers(web={"settings": OLD}))
+    unseen = {"result": "shown in part", "shown": SEEN | {need: "unknown"}, "settings": NEW}
+    turn(lab, "pve1", judged=answers(web=unseen))
+    assert list(open_(lab)) == lacking
+
+
+def test_a_rule_that_allows_another_node_reopens_the_guest(lab: Lab) -> None:
+    turns(lab, **answers(web={"hosts": ["pve1", "pve2"]}))
+    assert open_(lab, guests=web_now(hosts=["pve1", "pve2"])) == {}
+    assert open_(lab, guests=web_now(hosts=["pve1", "pve3"])) == {"vm:102": State.MISSING}
+
+
+def test_a_run_that_recorded_no_hardware_still_counts(lab: Lab) -> None:
+    turns(lab)
+    assert open_(lab, guests=web_now(settings=NEW, hosts=["pve3"])) == {}
