@@ -103,7 +103,8 @@ def heal_site(
         change_log = ChangeLog(site, by)
         try:
             for path in left if only is None else [only]:
-                change_log.write_to(changes_of_heals(path))
+                if path.exists():
+                    change_log.write_to(changes_of_heals(path))
             return _heal(
                 declared,
                 site,
@@ -179,6 +180,15 @@ def _heal(
             left.append(path)
             change_log.write_to(changes_of_heals(path))
             _recalled(kept, tell)
+    for index, path in enumerate(left):
+        if survivor := _copies_of_deleted_run(site, path):
+            left[index] = rebuilt = _rebuilt(declared, site, survivor, by)
+            tell(f"{path} has been deleted, so we heal from the nodes' copies: {rebuilt}")
+            runs.add(rebuilt)
+            if rebuilt.resolve() != path:
+                runs.remove(path)
+            change_log.write_to(changes_of_heals(rebuilt))
+            _recalled(survivor, tell)
     failed: list[PvehaError] = []
     for path in left:
         try:
@@ -194,6 +204,19 @@ def _heal(
     ended = {_id_of(path) for path in ([*left, dead] if dead else left)}
     released = _release(site, ended, tell, others=elsewhere)
     return len(left) + litter or int(released)
+
+
+def _copies_of_deleted_run(site: Site, run_dir: Path) -> RunOnNodes | None:
+    """Return the nodes' copies of a run whose journal is gone, as with a wiped Jenkins workspace.
+
+    Returns None if the journal exists, or if the copies don't suffice to heal the run.
+    """
+    if (run_dir / "journal.jsonl").exists():
+        return None
+    copies = remembered(site).get(_id_of(run_dir))
+    if copies is None or copies.unreadable or "found" not in copies.about:
+        return None
+    return copies
 
 
 def _release(site: Site, ended: set[str], tell: Tell, *, others: bool) -> bool:
