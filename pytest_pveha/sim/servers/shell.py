@@ -138,13 +138,19 @@ class Process:
                 return Result(int(status[0]) if status else done.status, out, err)
             stdin = self._stdin
             last = str(done.status)
-            for number, command in enumerate(pipeline.commands):
+            first, *others = pipeline.commands
+            negated = first.words[:1] == ("!",)
+            if negated:
+                first = replace(first, words=first.words[1:])
+            for number, command in enumerate((first, *others)):
                 done = yield from self._redirected(command.expanded(last), stdin, depth)
                 err += done.err
                 if number + 1 < len(pipeline.commands):
                     stdin = Stdin(done.out)
                 else:
                     out += done.out
+            if negated:
+                done = Result(int(done.status == 0))
         return Result(done.status, out, err)
 
     def words(self, words: Sequence[str]) -> Steps:
@@ -236,6 +242,8 @@ class Process:
             return (yield from self._words(args, stdin, env, depth))
         if name == "sudo" and (rest := _without_options(args)):
             return (yield from self._words(rest, stdin, env, depth))
+        if name == "flock" and args[:1] == ["-o"] and len(args) > 2:  # the lock is always free here
+            return (yield from self._words(args[2:], stdin, env, depth))
         if name == "env":
             pairs = [arg.partition("=") for arg in args]
             count = next((at for at, (_, equals, _) in enumerate(pairs) if not equals), len(args))
@@ -287,6 +295,8 @@ class Process:
                 return Result(2 if args[0] else 127, err=f"sh: 0: cannot open {args[0]}: {trouble}\n")
         if script is None or depth > _DEEPEST:
             return Result(2, err="bash: only -c and a script's file are understood\n")
+        if "-n" in args[:2]:
+            return _checked_syntax(script)
         return (yield from self.line(script, depth + 1))
 
     def _command(self, name: str, args: list[str], stdin: Stdin, env: Mapping[str, str]) -> Steps:
@@ -421,6 +431,15 @@ class Shell:
     def _still(self, world: World) -> None:
         if self._alive(world) != self._boot:
             raise Silence
+
+
+def _checked_syntax(script: str) -> Result:
+    """Parse the script without running it, as ``bash -n`` does."""
+    try:
+        parse(script)
+    except SyntaxFailure as failure:
+        return Result(2, err=f"bash: line 1: {failure}\n")
+    return Result()
 
 
 def _unanswered(steps: Steps, *, acts: bool) -> Steps:

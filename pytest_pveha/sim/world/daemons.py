@@ -82,6 +82,7 @@ class Daemons:
         if name == "pveproxy":
             node.api_up = True
         self._world.points.tell("unit_started", node, name)
+        self._world.witness.look()  # most units start without an event of their own
         return True
 
     def stop(self, node: Node, name: str, then: Then = lambda: None) -> Condition:

@@ -93,7 +93,9 @@ def _date(call: Invocation) -> Result:
 
 @command("command", "which", "type")
 def _which(call: Invocation) -> Result:
-    known = [arg for arg in call.args if not arg.startswith("-") and arg in (*call.names, "command", "sudo", "sh")]
+    programs = (*call.names, "command", "sudo", "sh", "bash", "timeout", "env")
+    names = [arg.rpartition("bin/")[2] for arg in call.args]
+    known = [name for name in names if name in programs]
     return Result(0 if known else 1, "".join(f"/usr/bin/{name}\n" for name in known))
 
 
