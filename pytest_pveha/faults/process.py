@@ -24,6 +24,11 @@ NEVER = frozenset({"watchdog-mux"})
 """Stopped while it has clients, it resets the machine, and it will not start again (pve-ha-manager watchdog-mux.c)."""
 
 
+def is_vital(unit: str) -> bool:
+    """Return whether a node leaves the cluster without this unit, so that its watchdog may reset it."""
+    return bare(unit) in ("corosync", "pve-cluster")
+
+
 @dataclass(frozen=True, slots=True)
 class ServiceStopped(Fault):
     """Stop a daemon of one node in good order.
@@ -48,7 +53,7 @@ class ServiceStopped(Fault):
 
     @property
     def reach(self) -> Reach:
-        takes_node = bare(self.unit) in ("corosync", "pve-cluster")
+        takes_node = is_vital(self.unit)
         return Reach(frozenset({self.node}) if takes_node else frozenset(), costs_membership=takes_node)
 
     def preflight(self, observer: Observer) -> None:
@@ -121,7 +126,7 @@ class ServiceRestarted(Fault):
 
     @property
     def reach(self) -> Reach:
-        takes_node = bare(self.unit) in ("corosync", "pve-cluster")
+        takes_node = is_vital(self.unit)
         units = frozenset({(self.node, self.unit)})
         return Reach(
             frozenset({self.node}) if takes_node else frozenset(), costs_membership=takes_node, act=Act(units=units)

@@ -18,6 +18,7 @@ from pytest_pveha.passes import one_pass
 from pytest_pveha.record.kinds import PlanLine
 from pytest_pveha.results.report.junit import message, properties
 from pytest_pveha.results.report.results import of_test, target, word
+from pytest_pveha.run.announced_targets import target_nodes
 from pytest_pveha.run.current import OPEN_RUN
 from pytest_pveha.run.ending import Ending, class_name, finish
 from pytest_pveha.run.first_loss import is_first_loss, refused
@@ -133,6 +134,10 @@ class Outcomes:
         try:
             run.begin(test.id, test.title, takes)
             run.declare(declared)
+            run.guard.begin_test(
+                test.footprint,
+                lambda: target_nodes(test.footprint, run.cast.of_test.get(test.id, ()), run.found_by_test),
+            )
             if declared is not None and not happened:
                 self._refuse(run, test, takes)
             return (yield)

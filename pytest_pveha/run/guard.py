@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -30,10 +30,12 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import one_pass
 from pytest_pveha.record.kinds import ForecastGuest, Note, ProductionLine
 from pytest_pveha.results.history import History
+from pytest_pveha.run.announced_targets import AnnouncedTargets
 from pytest_pveha.run.forecast.before_fault import Forecaster
 from pytest_pveha.run.forecast.track_record import measured
 from pytest_pveha.run.gate import Gate, site_terms
 from pytest_pveha.run.permission import Permission
+from pytest_pveha.scenario.footprint import Footprint
 from pytest_pveha.staging.moves.departure import who_brought
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.finding import Finding
@@ -87,6 +89,7 @@ class Guard:
         self.emptied = ""
         """The node that production has left for the present test."""
         self._crashed: set[str] = set()
+        self._announced: AnnouncedTargets | None = None
         self._finishing = ""
 
     @contextlib.contextmanager
@@ -101,6 +104,19 @@ class Guard:
     def allow(self, fault: Fault, target: str) -> None:
         """Raise UnsafeTarget unless the test names that fault, and the consent grants it on that target."""
         self._permission.allow(fault, target)
+
+    def begin_test(self, footprint: Footprint, targets: Callable[[], frozenset[str]]) -> None:
+        """Hold the following faults to what the plan has announced for this test; see ``AnnouncedTargets``."""
+        self._announced = AnnouncedTargets(footprint, targets, self._runs_production)
+
+    def keep_to_plan(self, fault: Fault, standing: Sequence[Reach]) -> None:
+        """Raise PreflightRefused if the fault would cost the guests more than the plan has announced."""
+        if self._announced is not None:
+            self._announced.admit(fault, standing)
+
+    def _runs_production(self, node: str) -> bool:
+        running = self._observer.processes(self._observer.site.nodes[node]).ages
+        return bool(running.keys() - self._inventory.own_ids)
 
     def interlock(self, reach: Reach, standing: Sequence[Reach]) -> SiteSurvey:
         """Check that the site can survive this loss on top of the active faults, and return the survey.

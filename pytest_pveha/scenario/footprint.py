@@ -139,6 +139,11 @@ class Footprint:
         return Effect.CRASH in self.on_nodes
 
     @property
+    def resets_all_nodes(self) -> bool:
+        """Whether every node's watchdog may reset it."""
+        return self.site_reset and self.crashes_a_node and "power" not in self.families
+
+    @property
     def tries_watchdog(self) -> bool:
         return Premise.WATCHDOG in self.tries
 
@@ -159,16 +164,27 @@ def loses_a_node(fault: type[Fault]) -> bool:
 
 
 def footprint_of(
-    declared: Declared | None, params: Mapping[str, object] | None = None, needs: Collection[Need] = (), losses: int = 0
+    declared: Declared | None,
+    params: Mapping[str, object] | None = None,
+    needs: Collection[Need] = (),
+    losses: int = 0,
+    *,
+    stops_vital_unit: bool = False,
 ) -> Footprint:
-    """Return the footprint of a test with this marker, these parameters and these needs."""
+    """Return the footprint of a test with this marker, these parameters and these needs.
+
+    Args:
+        stops_vital_unit: the test stops corosync or pve-cluster. That costs as much as killing the daemon.
+    """
     params = params or {}
     targets = {name: str(params[name]) for name in PARAMETRISED if name in params}
     if declared is None:
         return Footprint(targets=targets)
     kinds = announced_kinds(declared)
     faults = [by_kind()[kind] for kind in kinds]
-    harmful = [fault for fault in faults if not fault.spares_guests and fault.family not in ("restore", "storage")]
+    if stops_vital_unit and faults:
+        faults.append(DaemonKilled)
+    harmful = [fault for fault in faults if _may_harm_guests(fault)]
     of_nodes = [fault for fault in harmful if fault.hits != "sid" and fault.effect is not Effect.NONE]
     resets = not any(need in needs for need in _NO_RESET)
     kills_multiplexer = DaemonKilled in faults and params.get("daemon") == MUX
@@ -217,6 +233,12 @@ def announced_kinds(declared: Declared) -> list[str]:
         if not only_prepares and kind not in kinds:
             kinds.append(kind)
     return kinds
+
+
+def _may_harm_guests(fault: type[Fault]) -> bool:
+    if fault.spares_guests:
+        return False
+    return fault.may_reset or fault.family not in ("restore", "storage")
 
 
 def _tried_by(fault: type[Fault]) -> Premise:

@@ -1,9 +1,9 @@
-"""Inject a test's faults: each is allowed, survivable, tried for a moment if it is a large cut, and watched closely."""
+"""Take a test's request for a fault through consent, plan, interlock and watchers to ``faults.safety.session``."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -33,20 +33,22 @@ from pytest_pveha.scenario.watch import Watch
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.finding import define
 
+CRM = "pve-ha-crm"
+
 CUTS = frozenset({"network", "quorum"})
-"""Families of fault that are tried for a moment first, if they take more than one node away."""
+"""Families of fault that get a short trial first if they take more than one node away."""
 
 TRIAL = 15.0
-"""Seconds of that trial: a membership is lost within 8 s, and no node is fenced before 57."""
+"""Seconds that a trial cut lasts. Corosync drops a node within 8 s, and no node is fenced before 57 s."""
 
 TRIED = TRIAL_LIMIT + TRIAL_GRACE
 """Seconds after which the nodes undo the trial by themselves."""
 
 DIES_LATER = 100.0
-"""Seconds after a fault by which a watchdog has reset its victim, if at all. Until then canaries are read closely."""
+"""Seconds after a fault within which a watchdog may reset the victim. Until then we read the canaries more often."""
 
 TAKES_OVER = ha_timers.LOCK + 6 * ha_timers.ROUND
-"""Seconds in which another CRM becomes master, even if the lock must expire. After its release that takes 15."""
+"""Seconds within which another CRM becomes master, even if the old master's lock must expire first."""
 
 REJOIN = 60.0
 """Seconds in which all nodes are one cluster again after a trial."""
@@ -65,28 +67,48 @@ class FaultRequest:
     """A fault that a test asks for."""
 
     make: Callable[[str], Fault]
-    """Returns the fault, given the tag that everything it leaves on nodes must carry."""
+    """Creates the fault. Its argument is the tag for all files, units and rules that the fault puts on nodes."""
     kind: str
     victims: tuple[str, ...]
     """The nodes, guests or storages that the consent must include."""
     at_most: float
-    """Seconds that it may be in force."""
+    """Seconds that the fault may last."""
     dies: bool
-    """Whether a victim may be reset. If not, an audit asks whether it was."""
+    """Whether a victim may be reset. If not, a reset counts as harm."""
     grace: float
-    """Seconds after ``at_most`` until the nodes undo it by themselves."""
+    """Seconds after ``at_most`` at which the nodes undo the fault by themselves."""
     trial: Callable[[str], Fault] | None
-    """Returns the fault for the trial, if that is another one."""
+    """Creates the fault for a trial cut; None if ``make`` does."""
+
+
+@dataclass(frozen=True, slots=True)
+class _PendingFault:
+    """A fault that the consent and the plan allow."""
+
+    request: FaultRequest
+    fault: Fault
+    name: str
+    """The fault's name in the journal, such as ``power-cut-1``."""
+    standing: Sequence[Reach]
+    """What the test's other active faults take away."""
+
+    @property
+    def total_reach(self) -> Reach:
+        """What this fault and the active ones take away together."""
+        return self.fault.reach.beside(self.standing)
 
 
 class Guarding(Protocol):
-    """The run's say in each fault (``run.guard``)."""
+    """What the run checks and records before each fault. ``run.guard.Guard`` implements it."""
 
     def allow(self, fault: Fault, target: str) -> None:
         """Raise UnsafeTarget if the test may not inject the fault on that target."""
 
+    def keep_to_plan(self, fault: Fault, standing: Sequence[Reach]) -> None:
+        """Raise PreflightRefused if the fault would cost the guests more than the plan has announced."""
+
     def interlock(self, reach: Reach, standing: Sequence[Reach]) -> SiteSurvey:
-        """Raise PreflightRefused if the site wouldn't survive that loss beside what is lost already."""
+        """Survey the site. Raise PreflightRefused if it wouldn't survive this loss on top of the active faults."""
 
     def spare(self, fault: Fault) -> None:
         """Raise PreflightRefused if the fault would reach production guests that the run must spare."""
@@ -95,15 +117,15 @@ class Guarding(Protocol):
         """Tell people which nodes the fault takes away."""
 
     def forecast(self, fault: Fault, name: str, standing: Sequence[Reach]) -> None:
-        """Write into the journal what will become of the guests of those nodes."""
+        """Record in the journal what we expect to happen to the guests of the lost nodes."""
 
 
 class Injection:
-    """The faults of one test.
+    """Injects the faults of one test.
 
     Args:
-        before_heal: looks at the site when the test is done with its outermost fault, which is still in force.
-        before_fault: gets the interlock's last survey before a fault that hits a site without another one.
+        before_heal: is called just before the test's outermost fault is healed.
+        before_fault: is called with the latest survey of the site, just before an outermost fault is injected.
     """
 
     def __init__(
@@ -123,155 +145,230 @@ class Injection:
         self._guard = guard
         self._before_heal = before_heal
         self._before_fault = before_fault
-        self._count = 0
-        self._ids: dict[str, int] = {}
+        self._fault_count = 0
+        self._corosync_ids: dict[str, int] = {}
         self.victims: set[str] = set()
-        """Nodes that were meant to die."""
+        """The targets that the test's faults were allowed to take down."""
         self.journals = Journals(observer)
         self.explained = Explained(observer)
-        """Lines in the journals that are no harm."""
+        """The lines in the nodes' logs that the test's faults explain."""
 
     @contextmanager
     def broken(self, request: FaultRequest) -> Iterator[None]:
-        """While open, the fault is in force; see ``faults.safety.session``."""
-        self._count += 1
-        name, victims = f"{request.kind}-{self._count}", request.victims
+        """Inject the requested fault if the run allows it, and heal it at the end of the ``with`` block.
+
+        Raises:
+            UnsafeTarget: the test's marker or the consent doesn't cover the fault.
+            PreflightRefused: the plan doesn't cover the fault, or the site couldn't survive it now.
+        """
+        self._fault_count += 1
+        name = f"{request.kind}-{self._fault_count}"
         fault = request.make(self._dead_men.tag(name))
-        for victim in victims:
+        for victim in request.victims:
             self._guard.allow(fault, victim)
-        observer, standing = self._observer, self._session.standing
-        site = observer.site
-        if fault.is_background:
-            self._guard.interlock(fault.reach, standing)
-            with self._session.injected(fault, name, at_most=request.at_most, grace=request.grace):
-                yield
-            return
-        if not standing:
-            self._watch.await_members()
-        if fault.is_routine or fault.family == "maintenance":  # it may move guests to a node that was just fenced
-            with suppress(NotMet, CantTell, NotThere):  # the interlock refuses it if an LRM doesn't work
-                wait_until(nodes_can_start(), FREE_WITHIN, observer, every=5)
-        resets = victims if fault.may_reset and not fault.reach.act.undone_by else ()
-        logs = BmcLogs(observer, (site.nodes[victim] for victim in resets))
+        standing = self._session.standing
+        self._guard.keep_to_plan(fault, standing)
+
+        pending = _PendingFault(request, fault, name, standing)
+        inject = self._background_fault if fault.is_background else self._watched_fault
+        with inject(pending):
+            yield
+
+    @contextmanager
+    def _background_fault(self, pending: _PendingFault) -> Iterator[None]:
+        """Inject a fault that takes nothing away, such as a load. It needs no watchers of its own."""
+        self._guard.interlock(pending.fault.reach, pending.standing)
+        with self._injected(pending):
+            yield
+
+    @contextmanager
+    def _watched_fault(self, pending: _PendingFault) -> Iterator[None]:
+        """Warn people, ask the interlock, start the watchers, and then inject the fault."""
+        fault, victims = pending.fault, pending.request.victims
+        self._wait_for_earlier_recoveries(pending)
+        bmc_logs = self._mark_bmc_logs(pending)
         self.journals.mark()
         self._guard.announce(fault)
-        fault.summon(observer)  # before the interlock, whose survey must be fresh when the operator pulls
-        survey = latest = self._guard.interlock(fault.reach, standing)
-        majority = 2 * len(fault.reach.beside(standing).nodes) < len(site.nodes)
+        fault.summon(self._observer)  # an operator may take minutes, and the interlock's survey must be fresh
+        survey = self._guard.interlock(fault.reach, pending.standing)
+
         ring = corosync.Ring.of(survey.totem, device=bool(survey.device_votes))
-        observer.incident.settles = ring.settles
-        self.victims.update(victims if request.dies else ())
-        changes = ring.settles if fault.reach.costs_membership else 0.0
-        news = fault.causes().made_on(victims, majority=majority, changes=changes, ids=self._node_ids())
+        self._observer.incident.settles = ring.settles
+        if pending.request.dies:
+            self.victims.update(victims)
+
+        with self._watching(pending, ring) as has_waited:
+            latest_survey = survey
+            if has_waited:
+                latest_survey = self._guard.interlock(fault.reach, pending.standing)
+            if fault.family in CUTS and is_tried_first(fault.reach, ring, len(self._observer.site.nodes)):
+                latest_survey = self._make_trial_cut(pending)
+            self._last_steps_before(pending, latest_survey)
+
+            with self._leaving_down(left_down(survey, pending.total_reach)), self._injected(pending):
+                self._watch.ledger.calmly(after=DIES_LATER if fault.may_reset else 0)
+                yield
+                note_fences(self._observer, victims)
+                bmc_logs.note()
+                if not pending.standing:
+                    self._before_heal()
+
+    def _injected(self, pending: _PendingFault) -> AbstractContextManager[None]:
+        """Pass the fault to the session, which records its undo, injects it and heals it."""
+        request = pending.request
+        return self._session.injected(pending.fault, pending.name, at_most=request.at_most, grace=request.grace)
+
+    def _wait_for_earlier_recoveries(self, pending: _PendingFault) -> None:
+        """Wait for clustered services and, before planned work, until every node can start guests again."""
+        if not pending.standing:
+            self._watch.await_members()
+        if pending.fault.is_routine or pending.fault.family == "maintenance":
+            # Planned work may move guests to a node that was just fenced. If we wait in vain, the interlock refuses.
+            with suppress(NotMet, CantTell, NotThere):
+                wait_until(nodes_can_start(), FREE_WITHIN, self._observer, every=5)
+
+    def _mark_bmc_logs(self, pending: _PendingFault) -> BmcLogs:
+        """Remember the BMC logs of the victims that a watchdog may reset, so that new entries can be recorded."""
+        nodes = []
+        is_short_cut = bool(pending.fault.reach.act.undone_by)
+        if pending.fault.may_reset and not is_short_cut:
+            for victim in pending.request.victims:
+                nodes.append(self._observer.site.nodes[victim])
+        return BmcLogs(self._observer, nodes)
+
+    @contextmanager
+    def _watching(self, pending: _PendingFault, ring: corosync.Ring) -> Iterator[bool]:
+        """Watch the victims closely, and treat the log lines that the fault causes as expected.
+
+        Yields whether we had to wait for the watchers. An earlier survey of the site is then too old.
+        """
+        fault, victims = pending.fault, pending.request.victims
+        majority_remains = 2 * len(pending.total_reach.nodes) < len(self._observer.site.nodes)
+        membership_seconds = ring.settles if fault.reach.costs_membership else 0.0
+        expected_lines = fault.causes().made_on(
+            victims, majority=majority_remains, changes=membership_seconds, ids=self._node_ids()
+        )
         self._watch.for_every_rule()
         self._watch.focus(victims, fault.reach)
         may_reset = fault.may_reset or bool(fault.reach.nodes) or fault.reach.site_wide
-        with self._watch.closely(victims) as longer, self.explained.by_fault(news, may_reset=may_reset):
+        with self._watch.closely(victims) as has_waited, self.explained.by_fault(expected_lines, may_reset=may_reset):
             try:
-                if longer:  # the survey must be fresh
-                    latest = self._guard.interlock(fault.reach, standing)
-                if fault.family in CUTS and is_tried_first(fault.reach, ring, len(site.nodes)):
-                    self._guard.spare(fault)
-                    trial = request.trial or request.make
-                    self._try_first(trial, f"{name}-trial", unattended=fault.reach.quorum.intended)
-                    latest = self._guard.interlock(fault.reach, self._session.standing)  # the trial took minutes
-                if not standing:
-                    self._before_fault(latest)
-                if request.dies:
-                    self._guard.forecast(fault, name, standing)
-                self._guard.spare(fault)
-                with (
-                    self._leaving_down(left_down(survey, fault.reach.beside(standing))),
-                    self._session.injected(fault, name, at_most=request.at_most, grace=request.grace),
-                ):
-                    self._watch.ledger.calmly(after=DIES_LATER if fault.may_reset else 0)
-                    yield
-                    note_fences(observer, victims)
-                    logs.note()
-                    if not standing:
-                        self._before_heal()
-            except WrongMachine as hit:  # the operator took these nodes down, not the cluster
-                self.victims.update(hit.nodes)
-                self.explained.add(fault.news.made_on(hit.nodes, majority=majority, changes=ring.settles))
+                yield has_waited
+            except WrongMachine as mistake:  # the cluster isn't to blame for nodes that an operator took down
+                self.victims.update(mistake.nodes)
+                self.explained.add(fault.news.made_on(mistake.nodes, majority=majority_remains, changes=ring.settles))
                 raise
 
+    def _last_steps_before(self, pending: _PendingFault, survey: SiteSurvey) -> None:
+        """Record the site's state and the forecast, and confirm that no spared guest is within the fault's reach."""
+        if not pending.standing:
+            self._before_fault(survey)
+        if pending.request.dies:
+            self._guard.forecast(pending.fault, pending.name, pending.standing)
+        self._guard.spare(pending.fault)
+
     @contextmanager
-    def _leaving_down(self, sids: frozenset[str]) -> Iterator[None]:
+    def _leaving_down(self, guest_ids: frozenset[str]) -> Iterator[None]:
+        """Tell the observer that these guests are expected to stay down during the ``with`` block."""
         before = self._observer.left_down
-        self._observer.left_down |= sids
+        self._observer.left_down |= guest_ids
         try:
             yield
         finally:
             self._observer.left_down = before
 
     def _node_ids(self) -> dict[str, int]:
-        """Return the numbers by which corosync's lines name the nodes; none if they can't be read."""
-        site = self._observer.site
-        if not self._ids:
+        """Return each node's corosync id, which the log lines use; empty if the cluster doesn't respond."""
+        if not self._corosync_ids:
             with suppress(SiteError):
-                self._ids = site.cluster.node_ids()
-        return self._ids
+                self._corosync_ids = self._observer.site.cluster.node_ids()
+        return self._corosync_ids
+
+    def _make_trial_cut(self, pending: _PendingFault) -> SiteSurvey:
+        """Try the cut briefly, and return a new survey by the interlock, because a trial takes minutes."""
+        fault, request = pending.fault, pending.request
+        self._guard.spare(fault)
+        self._try_first(request.trial or request.make, f"{pending.name}-trial", unattended=fault.reach.quorum.intended)
+        return self._guard.interlock(fault.reach, self._session.standing)
 
     def _try_first(self, make: Callable[[str], Fault], name: str, *, unattended: bool) -> None:
-        """Make the cut for a moment. Return if quorum and storage did what was predicted, and all is whole again.
+        """Cut the network for ``TRIAL`` seconds, and wait until the cluster has recovered.
 
         Args:
-            unattended: wait until each node has undone the cut by itself: the long cut leaves no node quorate.
+            unattended: let the nodes' dead-men end the cut. That proves them before a long loss of quorum.
 
         Raises:
-            HarmSeen: the cut did more than was predicted, and was undone at once.
-            PreflightRefused: a node did not undo it by itself.
+            HarmSeen: the cut did more harm than predicted, and was undone at once.
+            PreflightRefused: a dead-man didn't end an unattended cut.
         """
-        observer = self._observer
-        site, clock = observer.site, observer.site.clock
+        observer, clock = self._observer, self._observer.site.clock
         standing = self._session.standing
         fault = make(self._dead_men.tag(name))
-        begin = clock.now().mono
-        gone = frozenset[str]().union(*(reach.nodes for reach in standing))
-        manager = site.cluster.manager()
-        guarded = [node for node, lrm in manager.lrms.items() if lrm.guarded and node not in gone]
+        trial_end = clock.now().mono + TRIAL * SECOND
+
+        lost_nodes: frozenset[str] = frozenset()
+        for reach in standing:
+            lost_nodes |= reach.nodes
+        armed_nodes = []
+        for node, lrm in observer.site.cluster.manager().lrms.items():
+            if lrm.guarded and node not in lost_nodes:
+                armed_nodes.append(node)
+
         with self._session.injected(
             fault, name, at_most=TRIAL_LIMIT, grace=TRIAL_GRACE, trial=True, unattended=unattended
         ):
-            while clock.now().mono < begin + TRIAL * SECOND:
+            while clock.now().mono < trial_end:
                 observer.look()
                 clock.sleep(1)
             if unattended:
-                by_themselves = observer.incident.broken_at + round((TRIED + corosync.LATE) * SECOND)
-                clock.sleep_until(max(by_themselves, clock.now().mono))
+                dead_men_done = observer.incident.broken_at + round((TRIED + corosync.LATE) * SECOND)
+                clock.sleep_until(max(dead_men_done, clock.now().mono))
+
+        # Ceph can't become clean while another fault keeps some of its copies away.
+        self._wait_after_trial(lost_nodes, armed_nodes, for_ceph=observer.site.has_ceph and not standing)
+        self._watch.ask_witnesses()
+
+    def _wait_after_trial(self, lost_nodes: frozenset[str], armed_nodes: list[str], *, for_ceph: bool) -> None:
+        """Wait for quorum, watchdogs and Ceph to recover from a trial cut. Raise HarmSeen if they don't.
+
+        Args:
+            lost_nodes: the nodes that other faults keep down.
+            armed_nodes: the nodes with an armed watchdog. Unless they feed it again, it counts through both cuts.
+        """
+        observer = self._observer
         try:
-            wait_until(quorum_whole(but=gone), REJOIN, observer)
-            # otherwise the watchdogs would count through both cuts, and reset their nodes in the second
-            wait_until(guarding(guarded, clock.now().utc / SECOND), REJOIN, observer)
-            if site.has_ceph and not standing:  # a fault in force may have cost it copies
+            wait_until(quorum_whole(but=lost_nodes), REJOIN, observer)
+            wait_until(guarding(armed_nodes, observer.site.clock.now().utc / SECOND), REJOIN, observer)
+            if for_ceph:
                 wait_until(ceph.clean(), STALLED, observer)
         except (NotMet, CantTell) as error:
             raise harm_seen(NOT_WHOLE_AFTER_TRIAL("", error.last_seen, seconds=TRIAL)) from error
-        self._watch.ask_witnesses()
 
     def hand_over(self, to: Nodes) -> None:
-        """Stop each CRM that leads until one of these nodes is master; then start them again.
+        """Make one of these nodes CRM master: stop the CRM of each other master in turn, then start them all again.
 
-        A CRM that ends in good order releases the manager's lock (pve-ha-manager, CRM.pm).
+        A CRM that stops cleanly releases the manager's lock (pve-ha-manager, CRM.pm).
 
         Raises:
-            UnsafeTarget: the test may not do that.
-            PreflightRefused: it cannot be done now.
+            UnsafeTarget: the test's marker or the consent doesn't allow stopping a CRM.
+            PreflightRefused: the interlock objects.
             NotMet, CantTell: no other node became master.
         """
         site = self._observer.site
-        unit, left = "pve-ha-crm", site.nodes
+        candidates = site.nodes
         self.journals.mark()
-        with ExitStack() as stopped:
-            while (leading := site.cluster.leading().master) not in to.names:
-                node = left[leading]
-                left -= {node}
-                fault = ServiceStopped(leading, unit, node.units.main_pid(unit))
-                self._guard.allow(fault, leading)
+        with ExitStack() as stopped_crms:
+            master = site.cluster.leading().master
+            while master not in to.names:
+                node = candidates[master]
+                candidates -= {node}
+                fault = ServiceStopped(master, CRM, node.units.main_pid(CRM))
+                self._guard.allow(fault, master)
                 self._guard.interlock(fault.reach, self._session.standing)
-                name = f"{ServiceStopped.kind}-{leading}"
-                stopped.enter_context(self._session.injected(fault, name, at_most=2 * TAKES_OVER, trial=True))
-                wait_until(led_by(left), TAKES_OVER, self._observer)
+                name = f"{fault.kind}-{master}"
+                stopped_crms.enter_context(self._session.injected(fault, name, at_most=2 * TAKES_OVER, trial=True))
+                wait_until(led_by(candidates), TAKES_OVER, self._observer)
+                master = site.cluster.leading().master
 
 
 def is_tried_first(reach: Reach, ring: corosync.Ring, cluster_size: int) -> bool:

@@ -74,7 +74,7 @@ class Strikes:
         assert test.declared is not None
         taken = test.footprint
         nodes, count = self._nodes(test, subject) if taken.on_nodes else ([], 0)
-        resets_all = taken.site_reset and taken.crashes_a_node and "power" not in taken.families
+        resets_all = taken.resets_all_nodes
         if resets_all:
             nodes, count = list(self.inventory.model.nodes), len(self.inventory.model.nodes)
         aimed = [taken.guest] if taken.guest else [guest.id for guest in self.inventory.model.ha_guests]

@@ -12,6 +12,7 @@ import pytest
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import UsageError
+from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.run.selection.needs import (
     not_applicable,
@@ -21,6 +22,7 @@ from pytest_pveha.run.selection.needs import (
     within_reach,
     without_means,
 )
+from pytest_pveha.run.selection.stopped_units import names_vital_unit
 from pytest_pveha.run.selection.targets import ROLE
 from pytest_pveha.run.selection.waivers import waives
 from pytest_pveha.scenario.destructive_marker import Declared
@@ -128,7 +130,20 @@ class SuiteTest:
     @cached_property
     def footprint(self) -> Footprint:
         """What the test takes away, tries and relies on."""
-        return footprint_of(self.declared, self.params, self.needs, self._losses)
+        return footprint_of(
+            self.declared, self.params, self.needs, self._losses, stops_vital_unit=self._stops_vital_unit
+        )
+
+    @property
+    def _stops_vital_unit(self) -> bool:
+        """Whether the test stops a service without which its node resets itself."""
+        marked = self._marked
+        if marked is None or ServiceStopped.kind not in (*marked.breaks, *marked.may):
+            return False
+        if self._losses and ServiceStopped.kind in marked.breaks:
+            return True
+        fixtures = _fixture_functions(self.item).values()
+        return names_vital_unit(getattr(self.item, "function", None), *fixtures, *self.params.values())
 
     @cached_property
     def _marked(self) -> Declared | None:
@@ -270,9 +285,13 @@ def suite_test(item: pytest.Item) -> SuiteTest | None:
 
 
 def _our_fixtures(test: pytest.Item) -> set[str]:
+    return {name for name, function in _fixture_functions(test).items() if function.__module__ in FIXTURES}
+
+
+def _fixture_functions(test: pytest.Item) -> dict[str, object]:
     info = getattr(test, "_fixtureinfo", None)
     definitions = info.name2fixturedefs if info is not None else {}
-    return {name for name, same_name in definitions.items() if same_name and same_name[-1].func.__module__ in FIXTURES}
+    return {name: same_name[-1].func for name, same_name in definitions.items() if same_name}
 
 
 def _events_of(test: pytest.Item) -> dict[str, Event]:

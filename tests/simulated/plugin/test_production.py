@@ -250,7 +250,7 @@ def test_canaries_are_read_before_the_first_of_several_faults_even_after_a_long_
 
 
 @pytest.mark.slow
-def test_a_fault_is_refused_if_production_is_in_its_reach_after_all(here: Place) -> None:
+def test_a_fault_is_refused_on_another_node_than_the_emptied_one(here: Place) -> None:
     suite = here.folder / "test_own.py"
     suite.write_text(
         "import pytest\n"
@@ -261,7 +261,7 @@ def test_a_fault_is_refused_if_production_is_in_its_reach_after_all(here: Place)
         "        pass\n"
     )
     outcome = whole_run.run(here.inventory(SPARE), here, suites=suite)
-    assert [one["code"] for one in outcome.test("other-1")["findings"]] == ["production-in-reach"]
+    assert [one["code"] for one in outcome.test("other-1")["findings"]] == ["test-incomplete"]
     assert crashes(outcome.truth) == []
 
 

@@ -1,0 +1,46 @@
+"""Foresee whether a test stops a service without which its node resets itself.
+
+The mark ``destructive`` says only ``service-stopped``, and most services cost the guests nothing. So we look for the
+service's name in the test. If we miss it, ``run/announced_targets.py`` refuses the fault, and names the mark to add.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Iterator, Mapping
+from types import CodeType, FunctionType
+
+from pytest_pveha.faults.process import is_vital
+
+
+def names_vital_unit(*values: object) -> bool:
+    """Return whether one of these functions or parameter values names corosync or pve-cluster."""
+    return any(is_vital(text) for text in _strings(values, {}, set()))
+
+
+def _strings(value: object, module: Mapping[str, object], seen: set[int]) -> Iterator[str]:
+    """Yield the strings in a value. For a function, also follow the constants and helpers that it uses.
+
+    Args:
+        module: the global names of the function that the value belongs to.
+        seen: the ids of the values that were searched already.
+    """
+    if id(value) in seen:
+        return
+    seen.add(id(value))
+    parts: list[object] = []
+    if isinstance(value, str):
+        yield value
+    elif isinstance(value, (tuple, list, set, frozenset)):
+        parts = list(value)
+    elif isinstance(value, CodeType):
+        parts = list(value.co_consts)
+        for name in value.co_names:
+            parts.append(module.get(name))
+    elif inspect.ismethod(value):
+        parts = [value.__func__]
+    elif isinstance(value, FunctionType) and not str(value.__module__).startswith(("pytest_pveha.", "_pytest.")):
+        module = value.__globals__
+        parts = [value.__code__, value.__defaults__, getattr(value, "__wrapped__", None)]
+    for part in parts:
+        yield from _strings(part, module, seen)

@@ -1,0 +1,107 @@
+"""A test's faults cost the guests no more than its plan has announced."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.faults.catalogue import Faults
+from pytest_pveha.faults.power import PowerCut
+from pytest_pveha.faults.process import ServiceRestarted, ServiceStopped
+from pytest_pveha.run.announced_targets import AnnouncedTargets, target_nodes
+from pytest_pveha.run.selection.stopped_units import names_vital_unit
+from pytest_pveha.scenario.destructive_marker import Declared
+from pytest_pveha.scenario.footprint import footprint_of
+from tests.proof.safeguards.scenario_kit import scenario_of
+from tests.proof.safeguards.test_around_a_fault import codes, planned
+from tests.simulated.staging.moves.night_kit import HOME, Night
+from tests.unit.faults.test_faults import SAMPLES
+
+UNITS = ("cron", "pve-cluster.service")
+
+
+def admitted(faults, *, targets=("n1",), production=True, standing=(), **about_the_test):
+    """Return how many of these faults one test may inject before the first is refused."""
+    footprint = footprint_of(Declared(breaks=(faults[0].kind,)), **about_the_test)
+    announced = AnnouncedTargets(footprint, lambda: frozenset(targets), lambda node: production)
+    for count, fault in enumerate(faults):
+        try:
+            announced.admit(fault, standing)
+        except PreflightRefused:
+            return count
+    return len(faults)
+
+
+@pytest.mark.parametrize(
+    ("nodes", "test", "count"),
+    [
+        ("n2", {}, 0),
+        ("n1 n2", {"losses": 1}, 1),
+        ("n1 n2 n3", {"losses": 2}, 2),
+        ("n1 n2 n3", {"targets": ()}, 3),
+        ("n1 n1", {}, 1),
+        ("n1 n1", {"production": False}, 2),
+        ("n1 n1", {"standing": [PowerCut("n1").reach]}, 2),
+    ],
+)
+def test_only_announced_power_cuts_are_admitted(nodes, test, count):
+    assert admitted([PowerCut(node) for node in nodes.split()], **test) == count
+
+
+@pytest.mark.parametrize(
+    ("fault", "priced", "count"),
+    [
+        (ServiceStopped("n1", "corosync", 1), False, 0),
+        (ServiceStopped("n1", "corosync", 1), True, 1),
+        (ServiceStopped("n2", "pve-cluster", 1), True, 0),
+        (ServiceStopped("n2", "pve-ha-crm", 1), False, 1),
+        (ServiceRestarted("n2", "corosync", 1), False, 1),
+    ],
+)
+def test_a_service_that_resets_its_node_must_be_priced(fault, priced, count):
+    assert admitted([fault], stops_vital_unit=priced) == count
+
+
+def test_a_test_of_one_guest_kills_no_other():
+    kill = next(fault for fault in SAMPLES if fault.kind == "guest-killed")
+    assert [admitted([kill], params={"guest": guest}) for guest in (kill.sid, "vm:999")] == [1, 0]
+
+
+@pytest.mark.parametrize(
+    ("params", "role_nodes", "nodes"),
+    [
+        ({"victim": "other-1"}, ["n2"], {"n2"}),
+        ({"node": "n1"}, [], {"n1"}),
+        ({"guest": "vm:101"}, [], {"n2"}),
+        ({"node": "a parameter of the test's own"}, [], set()),
+    ],
+)
+def test_fixtures_name_the_target_nodes(params, role_nodes, nodes):
+    site = SimpleNamespace(nodes=["n1", "n2"], guests={"vm:101": "running@n2"})
+    assert target_nodes(footprint_of(Declared(), params), role_nodes, site) == nodes
+
+
+def stop_all(stop):
+    return [stop(unit) for unit in UNITS]
+
+
+@pytest.mark.parametrize(
+    ("value", "found"),
+    [
+        ("corosync", True),
+        (lambda stop: stop("corosync"), True),
+        (lambda stop: len(stop_all(stop)), True),
+        (lambda stop: stop("corosync-qdevice"), False),
+    ],
+)
+def test_the_unit_is_found_in_parameters_code_and_helpers(value, found):
+    assert names_vital_unit(value) is found
+
+
+def test_an_unannounced_fault_is_never_begun():
+    night = Night()
+    run = scenario_of(night, "clean-reboot")
+    run._injection._guard.begin_test(footprint_of(Declared(breaks=("clean-reboot",))), lambda: frozenset({"pve1"}))
+    with pytest.raises(PreflightRefused) as caught, Faults(run).clean_reboot(night.site.nodes[HOME]):
+        pass
+    assert (codes(caught), planned(night)) == ({"test-incomplete"}, [])
