@@ -15,6 +15,7 @@ from pytest_pveha.faults.fault import DeadMan as DeadMan
 from pytest_pveha.faults.fault import Fault as Fault
 from pytest_pveha.faults.fault import Reach as Reach
 from pytest_pveha.faults.fault import Undo as Undo
+from pytest_pveha.faults.shell_fault import shell_fault as shell_fault
 from pytest_pveha.faults.verbs import Broken as Broken
 from pytest_pveha.faults.verbs import in_force as in_force
 from pytest_pveha.faults.verbs import verb as verb

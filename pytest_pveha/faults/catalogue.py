@@ -11,13 +11,21 @@ from pytest_pveha import faults
 from pytest_pveha.errors import UsageError
 from pytest_pveha.faults.fault import FAULTS, Fault
 from pytest_pveha.faults.fixture import Faults
+from pytest_pveha.faults.shell_fault import TYPE_PREFIX, ShellFault
 
-__all__ = ["FAULTS", "Faults", "by_kind", "from_plan"]
+__all__ = ["FAULTS", "Faults", "by_kind", "from_plan", "healing_class"]
 
 
 def by_kind() -> dict[str, type[Fault]]:
     """Return each fault's class by its kind, such as ``power-cut``."""
     return {fault.kind: fault for fault in FAULTS.values()}
+
+
+def healing_class(type_name: str) -> type[Fault] | None:
+    """Return the class that heals a journal's fault of this type; None if this installation has none."""
+    if type_name.startswith(TYPE_PREFIX):
+        return ShellFault
+    return FAULTS.get(type_name)
 
 
 def from_plan(kind: str, values: Mapping[str, Any], package: str = "") -> Fault:
@@ -30,18 +38,19 @@ def from_plan(kind: str, values: Mapping[str, Any], package: str = "") -> Fault:
     Raises:
         UsageError: this installation doesn't know the fault, or knows other fields; says what to install.
     """
-    if kind not in FAULTS and package:
+    fault_class = healing_class(kind)
+    if fault_class is None and package:
         raise UsageError(
             f"{kind} is a fault of the package {package}, which is not installed for this Python, or does not name "
             f"its module under the entry point group pytest_pveha; install it so, then `pveha heal` again"
         )
-    if kind not in FAULTS:
+    if fault_class is None:
         raise UsageError(
             f"the journal plans a fault of kind {kind!r}; this version can heal {', '.join(sorted(FAULTS))}. "
             f"Heal with the version that made it"
         )
     try:
-        return FAULTS[kind](**{name: _frozen(value) for name, value in values.items()})
+        return fault_class(**{name: _frozen(value) for name, value in values.items()})
     except TypeError as error:
         raise UsageError(
             f"the journal's plan of a {kind} cannot be used ({error}); heal with the version that made it"

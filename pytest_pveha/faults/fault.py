@@ -1,17 +1,14 @@
-"""What a fault is: data that suffices to inject it, to heal it repeatedly, and to check both."""
+"""The base class of all faults, the description of what a fault takes away, and a fault's plan in the journal."""
 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Hashable, Iterable
 from contextlib import AbstractContextManager, nullcontext
-from dataclasses import asdict, astuple, dataclass, field, replace
+from dataclasses import asdict, dataclass, field, replace
 from enum import Enum, IntEnum, auto
-from functools import reduce
 from inspect import get_annotations
-from itertools import product
-from operator import or_
-from typing import Any, ClassVar, Final, TypeVar
+from typing import Any, ClassVar, Final
 
 from pytest_pveha.extensions import is_named, package_of
 from pytest_pveha.faults.news import News
@@ -39,9 +36,9 @@ class Restoring:
     storage: str
     volume: str
     size: int
-    """Bytes of its disks in the backup."""
+    """Bytes of the guest's disks in the backup."""
     memory: int
-    """Bytes of memory that it needs."""
+    """Bytes of memory that the copy needs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,7 +50,15 @@ class QuorumLoss:
     device: bool = False
     """Whether the quorum device's votes are lost."""
     splits: bool = False
-    """Whether both parts go on running, and don't hear each other."""
+    """Whether the cluster splits into parts that keep running but can't reach each other."""
+
+    def plus(self, other: QuorumLoss) -> QuorumLoss:
+        """Return both losses together."""
+        return QuorumLoss(
+            intended=self.intended or other.intended,
+            device=self.device or other.device,
+            splits=self.splits or other.splits,
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,6 +76,16 @@ class GuestLoss:
     evacuated: bool = False
     """Whether the guests that are on the lost nodes now will have left before the fault."""
 
+    def plus(self, other: GuestLoss) -> GuestLoss:
+        """Return both losses together."""
+        return GuestLoss(
+            down=self.down | other.down,
+            hung=self.hung | other.hung,
+            emptied=self.emptied | other.emptied,
+            moved_by_operator=self.moved_by_operator or other.moved_by_operator,
+            evacuated=self.evacuated or other.evacuated,
+        )
+
 
 @dataclass(frozen=True, slots=True)
 class CephLoss:
@@ -84,10 +99,19 @@ class CephLoss:
     degraded: bool = False
     """Whether active faults already cost Ceph copies."""
 
+    def plus(self, other: CephLoss) -> CephLoss:
+        """Return both losses together."""
+        return CephLoss(
+            osds=self.osds | other.osds,
+            mons=self.mons | other.mons,
+            flags=self.flags | other.flags,
+            degraded=self.degraded or other.degraded,
+        )
+
 
 @dataclass(frozen=True, slots=True)
 class Act:
-    """How the fault is made."""
+    """What injecting the fault involves."""
 
     units: frozenset[tuple[str, str]] = frozenset()
     """Units that are stopped or restarted: (node, unit)."""
@@ -101,15 +125,15 @@ class Act:
 
 @dataclass(frozen=True, slots=True)
 class Reach:
-    """What a fault takes away. Each family of objections asks for its part."""
+    """What a fault takes away from the site. The interlock decides whether the site can spare it."""
 
     nodes: frozenset[str]
     costs_membership: bool = True
     """Whether corosync must form a new membership."""
     sides: tuple[frozenset[str], ...] = ()
-    """The parts of the cluster if the cluster itself decides which part is lost. ``nodes`` contains all of them."""
+    """The sides of a split in which the cluster decides which side loses. ``nodes`` contains all sides."""
     site_wide: bool = False
-    """Whether it takes a whole room, or could: consent must include a reset of the site."""
+    """Whether the fault may take down a whole room. The consent must then grant ``site_reset``."""
     quorum: QuorumLoss = QuorumLoss()
     guests: GuestLoss = GuestLoss()
     ceph: CephLoss = CephLoss()
@@ -123,40 +147,36 @@ class Reach:
         return self.quorum.intended and not self.act.undone_by
 
     def beside(self, others: Iterable[Reach]) -> Reach:
-        """Return what this fault and those others take away together.
+        """Return the combined reach of this fault and other active faults.
 
-        How the fault is made, what it restores and the consent that it needs stay its own.
+        The fields ``act``, ``restoring`` and ``site_wide`` keep this fault's values.
         """
-        whole = self
+        total = self
         for other in others:
-            degraded = CephLoss(degraded=bool(other.nodes or other.ceph.osds))
-            whole = replace(
-                whole,
-                nodes=whole.nodes | other.nodes,
-                costs_membership=whole.costs_membership or other.costs_membership,
-                sides=_sides(whole, other),
-                quorum=_together(whole.quorum, other.quorum),
-                guests=_together(whole.guests, other.guests),
-                ceph=_together(whole.ceph, other.ceph, degraded),
+            ceph = total.ceph.plus(other.ceph)
+            if other.nodes or other.ceph.osds:
+                ceph = replace(ceph, degraded=True)
+            total = replace(
+                total,
+                nodes=total.nodes | other.nodes,
+                costs_membership=total.costs_membership or other.costs_membership,
+                sides=_combined_sides(total, other),
+                quorum=total.quorum.plus(other.quorum),
+                guests=total.guests.plus(other.guests),
+                ceph=ceph,
             )
-        return whole
+        return total
 
 
-def _sides(first: Reach, second: Reach) -> tuple[frozenset[str], ...]:
-    """Return each combination of nodes that both faults may take; nothing if neither leaves it to the cluster."""
+def _combined_sides(first: Reach, second: Reach) -> tuple[frozenset[str], ...]:
+    """Return every set of nodes that two faults may take down together; empty if both have fixed victims."""
     if not first.sides and not second.sides:
         return ()
-    pairs = product(first.sides or (first.nodes,), second.sides or (second.nodes,))
-    return tuple(one_side | other_side for one_side, other_side in pairs)
-
-
-Loss = TypeVar("Loss", QuorumLoss, GuestLoss, CephLoss)
-
-
-def _together(*losses: Loss) -> Loss:
-    """Return a loss whose fields are the union of those losses' fields."""
-    values = zip(*(astuple(loss) for loss in losses), strict=True)
-    return type(losses[0])(*(reduce(or_, parts) for parts in values))
+    combinations = []
+    for first_side in first.sides or (first.nodes,):
+        for second_side in second.sides or (second.nodes,):
+            combinations.append(first_side | second_side)
+    return tuple(combinations)
 
 
 class Danger(IntEnum):
@@ -177,24 +197,24 @@ class Effect(Enum):
 
     NONE = auto()
     CRASH = auto()
-    """They stop uncleanly."""
+    """The guests crash."""
     RESET = auto()
-    """They stop uncleanly if the fault lasts until a watchdog resets their node."""
+    """The guests crash if the fault lasts until a watchdog resets their node."""
     REBOOT = auto()
-    """Their node shuts down and returns at once. HA's shutdown policy decides about HA guests."""
+    """The node reboots cleanly. HA's shutdown policy decides what happens to HA guests."""
     POWER_OFF = auto()
-    """The same for a node that stays off for a while."""
+    """Like ``REBOOT``, but the node stays off for a while."""
     MOVE = auto()
-    """HA moves those that it manages to other nodes."""
+    """HA moves its guests to other nodes."""
     OFFLINE = auto()
-    """They run on, and nobody reaches them."""
+    """The guests keep running, but can't be reached."""
     DISKS_HANG = auto()
-    """They run on, and may lose their way to Ceph until the fault is healed."""
+    """The guests keep running, but their Ceph disks may hang until the fault is healed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Undo:
-    """What a node does by itself if we died."""
+    """A script with which one node undoes a fault if the test machine dies."""
 
     node: str
     script: tuple[ShellLine, ...]
@@ -211,7 +231,7 @@ class Undo:
 
 @dataclass(frozen=True, slots=True)
 class DeadMan:
-    """Undos for nodes. Before the fault, ``needed`` of them must be armed, the first ones if possible."""
+    """The undo scripts of a fault. Before the fault, ``needed`` nodes must have a timer for theirs, tried in order."""
 
     undos: tuple[Undo, ...]
     needed: int
@@ -236,73 +256,75 @@ class Fault(ABC):
     __slots__ = ()
 
     kind: ClassVar[str]
-    """Its name in journals, marks and plans, such as ``power-cut``."""
+    """The fault's name in journals, marks and plans, such as ``power-cut``."""
 
     family: ClassVar[str]
-    """What consent must grant for it, such as ``power``."""
+    """The word that ``consent.faults`` must list, such as ``power``."""
 
     danger: ClassVar[Danger]
-    """When it is healed if several faults are open."""
+    """Decides the order of healing if several faults are active."""
 
     undo: ClassVar[str]
-    """How an operator heals it by hand."""
+    """Tells an operator how to heal the fault by hand."""
 
     prerequisites: ClassVar[Prerequisites] = Prerequisites()
-    """What it needs of the nodes and of our token. ``pveha check`` and plans ask that beforehand."""
+    """The programs and privileges that the fault needs. ``pveha check`` and plans check them beforehand."""
 
     takes: ClassVar[float] = 600.0
-    """Seconds that a test with it usually takes, for plans if the test doesn't say."""
+    """Seconds that a test with this fault usually takes. Plans use it if the test's marker has no ``expected``."""
 
     news: ClassVar[News] = News()
-    """Lines in the nodes' journals that it causes, and that are no harm."""
+    """The lines that the fault causes in the nodes' logs. They don't count as harm."""
 
     may_reset: ClassVar[bool] = False
     """Whether the victim's own watchdog may reset it. Its BMC's log may show that, too."""
 
     stalls_ceph: ClassVar[bool] = False
-    """Whether it may hold up the writes of all guests on Ceph, although it takes no node away."""
+    """Whether the fault may stall the writes of all guests on Ceph, although no node goes down."""
     spares_guests: ClassVar[bool] = False
-    """Whether all guests are meant to run on, whatever its arguments. Otherwise a plan lists those of its target."""
+    """Whether all guests must keep running. Otherwise a plan lists the target's guests as going down."""
 
     effect: ClassVar[Effect] = Effect.CRASH
-    """What a plan counts for these guests, unless the fault spares them or its family is storage or restore."""
+    """What a plan counts for the target's guests. It is ignored with ``spares_guests``, and for storage and restore
+    faults that reset no node."""
 
     hits: ClassVar[str] = "node"
-    """The field that names what it hits: ``node``, ``nodes``, a guest (``sid``), a ``storage`` or a ``switch``; empty
-    for the whole site."""
+    """The name of the field with the fault's target: ``node``, ``nodes``, ``sid`` (a guest), ``storage`` or ``switch``.
+    It is empty if the target is the whole site."""
 
     proves: ClassVar[str] = ""
-    """The kind of fault that it also proves, by other means; empty for its own."""
+    """The kind that this fault stands in for in the results; empty if it counts under its own kind."""
 
     means: ClassVar[str] = ""
     """What takes the victim's power: ``bmc``, ``pdu`` or ``operator``; or ``isolation``, which stands in for that."""
 
     bites_when_seen: ClassVar[bool] = False
-    """Whether it takes effect some time after ``inject``, when ``took_effect`` sees it. Other faults take effect at
-    once, even if the sign of it, such as a new membership after a cut, comes seconds later."""
+    """Whether the fault begins only when ``took_effect`` sees it. Other faults begin at ``inject``, even if their
+    first sign, such as a new membership after a cut, comes seconds later."""
 
     ends_feeding: ClassVar[bool] = False
     """Whether the victim no longer feeds its watchdog once the fault took effect."""
 
     alert_topic: ClassVar[str] = ""
-    """If it breaks only a part of its nodes, what an alert must name besides a node: one of ``terms.alerts.TOPICS``."""
+    """The broken part of a node that an alert must name (``terms.alerts.TOPICS``); empty for a whole node."""
 
     is_routine: ClassVar[bool] = False
-    """Whether it is planned work, which needs no alert. So are all faults of the families maintenance and restore."""
+    """Whether the fault is planned work, which needs no alert. Maintenance and restore faults always are."""
 
     is_fleeting: ClassVar[bool] = False
-    """Whether the site undoes it within seconds, so that a missing alert proves nothing."""
+    """Whether the site repairs the fault within seconds, so that a missing alert proves nothing."""
 
     is_background: ClassVar[bool] = False
-    """Whether it takes nothing away, and only accompanies the fault that a test is about, as a load does."""
+    """Whether the fault takes nothing away, and only accompanies the test's main fault, as a load does."""
 
     def __init_subclass__(cls) -> None:
+        """Register a subclass that has a ``kind``. Raise ValueError if its name is taken or an attribute is wrong."""
         if not hasattr(cls, "kind"):
             return
         for name, other in FAULTS.items():
-            # a dataclass with slots creates its class a second time
-            same = (other.__module__, other.__qualname__) == (cls.__module__, cls.__qualname__)
-            if not same and (name == cls.__name__ or other.kind == cls.kind):
+            if (other.__module__, other.__qualname__) == (cls.__module__, cls.__qualname__):
+                continue  # a dataclass with slots creates its class a second time
+            if name == cls.__name__ or other.kind == cls.kind:
                 raise ValueError(f"{cls.__name__} ({cls.kind}): {other.__module__}.{name} has that name already")
         if cls.family not in FAULT_KINDS:
             raise ValueError(f"{cls.__name__}: no consent grants family {cls.family!r}; use {', '.join(FAULT_KINDS)}")
@@ -313,18 +335,14 @@ class Fault(ABC):
     @property
     @abstractmethod
     def reach(self) -> Reach:
-        """What it takes away. The interlock checks whether the site can spare that."""
+        """The nodes, guests, votes and OSDs that the fault takes away."""
 
     def beyond(self, consent: Consent) -> str:
-        """Say why this consent doesn't suffice although it grants the family and the target; empty if it does."""
+        """Return why the fault exceeds a consent that grants its family and target; empty if it doesn't."""
         return ""
 
     def summon(self, observer: Observer) -> None:
-        """Ask the operator whom the fault needs to be ready. Called first, because that takes a while.
-
-        Raises:
-            PreflightRefused: the operator isn't ready.
-        """
+        """If the fault needs an operator, ask them to get ready. Raise PreflightRefused if they don't."""
         return
 
     def causes(self) -> News:
@@ -337,22 +355,26 @@ class Fault(ABC):
 
     @abstractmethod
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
-        """Return what nodes do by themselves if we died. An undo's ``secret`` is in the file ``kept`` + ``.secret``."""
+        """Return the scripts with which nodes undo the fault if the test machine dies.
+
+        Args:
+            kept: the path of the fault's files on a node, without ending. ``Undo.secret`` is in ``{kept}.secret``.
+        """
 
     def watching(self, observer: Observer) -> AbstractContextManager[None]:
-        """Return what measures or guards the fault besides the sentinel, from before ``inject`` until ``heal``."""
+        """Return a context manager for the fault's own watchers. It is open from before ``inject`` until ``heal``."""
         return nullcontext()
 
     @abstractmethod
     def inject(self, observer: Observer) -> None:
-        """Break it, without waiting for the effect."""
+        """Break the target, without waiting for the effect."""
 
     @abstractmethod
     def took_effect(self, observer: Observer) -> Answer:
-        """Whether the fault took effect, checked by another path than ``inject`` used."""
+        """Check that the target is broken, by another path than ``inject`` used."""
 
     def awaits_confirmation(self, observer: Observer) -> bool:
-        """Whether the victim shows the effect, and only a device that may be late hasn't confirmed it yet."""
+        """Return whether the victim looks broken, and only a slow device, such as its BMC, has yet to confirm it."""
         return False
 
     @abstractmethod
@@ -361,19 +383,19 @@ class Fault(ABC):
 
     @abstractmethod
     def healed(self, observer: Observer) -> Answer:
-        """Whether the fault is undone, as seen on the site."""
+        """Check on the site that the fault is undone."""
 
     def healing_marks(self, observer: Observer) -> Iterable[Hashable]:
-        """Return how far the work has come that the undo waits for. Healing goes on while there are new marks."""
+        """Return values that change while a slow undo makes progress. We keep waiting as long as new ones appear."""
         return ()
 
     def heal_stalled(self, observer: Observer) -> None:
-        """Do what only stalled work justifies. Called after ``heal`` once there has been no new mark for long."""
+        """Force the undo. This is called after ``heal`` once ``healing_marks`` has long shown no progress."""
         return
 
 
 def params(fault: Fault) -> dict[str, Any]:
-    """Return the fault's fields for the plan."""
+    """Return the fields from which ``pveha heal`` creates the fault again."""
     return asdict(fault)  # type: ignore[call-overload, no-any-return]
 
 
@@ -384,58 +406,109 @@ def planned(fault: Fault, site: Site | None = None) -> dict[str, Any]:
         PreflightRefused: ``pveha heal`` wouldn't find the fault's class.
     """
     module = type(fault).__module__
-    if module.partition(".")[0] != __name__.partition(".")[0] and not is_named(module):
+    is_built_in = module.startswith("pytest_pveha.")
+    if not is_built_in and not is_named(module):
         raise refusal(
             TEST_INCOMPLETE,
-            f"the fault {fault.kind} is defined in {module}, where `pveha heal` would not find it if we died; install "
-            f"it with a package that names this module under the entry point group pytest_pveha",
+            f"the fault {fault.kind} is defined in {module}, where `pveha heal` would not find it if we died; define "
+            f"it with shell_fault(), or install a package that names this module under the entry point group "
+            f"pytest_pveha",
         )
-    package = package_of(module)
-    return {
+    plan = {
         "type": type(fault).__name__,
         "params": params(fault),
         "undo": {"by_hand": fault.undo},
         "about": about(fault, site),
-        **({"package": package} if package else {}),
     }
+    package = package_of(module)
+    if package:
+        plan["package"] = package
+    return plan
 
 
 def about(fault: Fault, site: Site | None = None) -> dict[str, Any]:
-    """Return what the judge needs to know about the fault, because it reads only the journal."""
-    hit = getattr(fault, fault.hits) if fault.hits else "the site"
-    of, reach = [hit] if isinstance(hit, str) else list(hit), fault.reach
-    restoring, background = reach.restoring, fault.is_background
-    nodes = reach.nodes.intersection(of) or reach.nodes  # of others that it may take, only a reset shows that it did
+    """Describe the fault for the judge, which reads only the journal and doesn't know the faults' classes."""
+    reach = fault.reach
+    targets = _targets(fault)
+    # A fault may reach more nodes than it aims at. Those others count as lost only if they are seen to reset.
+    lost_nodes = reach.nodes.intersection(targets) or reach.nodes
+
+    down, hung = reach.guests.down, reach.guests.hung
+    if reach.act.undone_by:  # a short cut ends before any node is reset
+        hung |= lost_nodes
+    else:
+        down |= lost_nodes
+
+    means = fault.means
+    if means == "bmc" and site and _use_fence_agents(site, lost_nodes):
+        means = "fence-agent"
+
+    alert = None
+    if site and site.monitoring and not fault.is_background:
+        alert = _expected_alert(fault, targets, site.monitoring)
+
     return AboutFault(
         proves=fault.proves or fault.kind,
-        means="fence-agent" if fault.means == "bmc" and site and _have_agents(site, nodes) else fault.means,
-        of=of,
-        down=sorted(reach.guests.down | (frozenset() if reach.act.undone_by else nodes)),
-        hung=sorted(reach.guests.hung | (nodes if reach.act.undone_by else frozenset())),
+        means=means,
+        of=targets,
+        down=sorted(down),
+        hung=sorted(hung),
         bites_when_seen=fault.bites_when_seen,
         ends_feeding=fault.ends_feeding,
-        restores=None if restoring is None else restoring.sid,
-        alert=_alert_target(fault, of, site.monitoring) if site and site.monitoring and not background else None,
-        background=background,
+        restores=reach.restoring.sid if reach.restoring else None,
+        alert=alert,
+        background=fault.is_background,
     ).to_json()
 
 
-def _alert_target(fault: Fault, of: Iterable[str], monitoring: Monitoring) -> AlertTarget:
-    reach = fault.reach
-    hit = {*of, *reach.nodes, *[DEVICE] * reach.quorum.device}
-    nodes = {*getattr(fault, "nodes", ()), *(of if fault.hits == "node" else ())} if fault.alert_topic else set()
-    named = monitoring.expect.get(fault.kind, monitoring.expect.get(fault.proves))
-    routine = fault.is_routine or fault.family in ("maintenance", "restore")
+def _targets(fault: Fault) -> list[str]:
+    """Return the names of the nodes, guest, storage or switch that the fault is aimed at."""
+    if not fault.hits:
+        return ["the site"]
+    target = getattr(fault, fault.hits)
+    if isinstance(target, str):
+        return [target]
+    return list(target)
+
+
+def _expected_alert(fault: Fault, targets: list[str], monitoring: Monitoring) -> AlertTarget:
+    """Return what an alert must name to count for this fault, and whether the site must raise one."""
+    subjects = {*targets, *fault.reach.nodes}
+    if fault.reach.quorum.device:
+        subjects.add(DEVICE)
+
+    # If only a part of a node breaks, an alert must name both the node and that topic.
+    partly_broken_nodes: set[str] = set()
+    if fault.alert_topic:
+        partly_broken_nodes.update(getattr(fault, "nodes", ()))
+        if fault.hits == "node":
+            partly_broken_nodes.update(targets)
+
+    alerts_in_inventory = None
+    for key in (fault.kind, fault.proves, type(fault).__name__):  # the inventory names a shell fault by its type
+        if key in monitoring.expect:
+            alerts_in_inventory = monitoring.expect[key]
+            break
+    if alerts_in_inventory is None:
+        is_planned_work = fault.is_routine or fault.family in ("maintenance", "restore")
+        is_needed = not is_planned_work
+    else:
+        is_needed = bool(alerts_in_inventory)
+
+    duration = fault.reach.act.undone_by or None
+    if fault.is_fleeting:
+        duration = 0.0
+
     return AlertTarget(
-        subjects=sorted(hit - nodes),
-        nodes=sorted(nodes),
+        subjects=sorted(subjects - partly_broken_nodes),
+        nodes=sorted(partly_broken_nodes),
         topic=fault.alert_topic,
-        alerts=named or (),
-        needed=not routine if named is None else bool(named),
-        lasts=0.0 if fault.is_fleeting else reach.act.undone_by or None,
+        alerts=alerts_in_inventory or (),
+        needed=is_needed,
+        lasts=duration,
     )
 
 
-def _have_agents(site: Site, nodes: Iterable[str]) -> bool:
-    """Return whether a fence agent takes the place of the BMC of each of these nodes."""
+def _use_fence_agents(site: Site, nodes: Iterable[str]) -> bool:
+    """Return whether all these nodes are switched by a fence agent instead of a BMC."""
     return all(isinstance(site.nodes[name].bmc, PowerOnly) for name in nodes)

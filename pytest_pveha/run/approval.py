@@ -6,6 +6,7 @@ consent's window.
 
 from __future__ import annotations
 
+import json
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
@@ -159,7 +160,8 @@ def not_covered(plan: Document, inventory_sha256: str, tests: Sequence[Document]
 
 
 def _agreed(test: Document) -> tuple[str, ...]:
-    return (str(test["id"]), *(repr(test.get(key)) for key in _AGREED))
+    commands = json.dumps(test.get("shell_faults"), sort_keys=True)
+    return (str(test["id"]), commands, *(repr(test.get(key)) for key in _AGREED))
 
 
 def _span(window: Any) -> str:

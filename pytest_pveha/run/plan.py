@@ -9,13 +9,14 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from datetime import datetime
 from typing import Any
 
 from pytest_pveha.errors import UsageError
 from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.faults.process import ServiceStopped
+from pytest_pveha.faults.shell_fault import commands_of
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile, consent_refusals, grants, node_digest
 from pytest_pveha.observe.state.snapshot import Snapshot
@@ -215,6 +216,7 @@ def _tests(inventory: InventoryFile, scene: PlanScene, subjects: Sequence[Planne
         ):
             settled = None
         said = declared or Declared()
+        shell_faults = _shell_faults(said)
         yield {
             "id": subject.id,
             "title": subject.title,
@@ -231,9 +233,20 @@ def _tests(inventory: InventoryFile, scene: PlanScene, subjects: Sequence[Planne
             "targets": [{"name": name} for name in targets],
             "second_node": taken.losses > 1,
             **({"emptied": True} if subject.emptied else {}),
+            **({"shell_faults": shell_faults} if shell_faults else {}),
             "event": subject.event,
             "risk": str(taken.risk),
         }
+
+
+def _shell_faults(declared: Declared) -> Document:
+    """Return family and commands of each fault that the site has defined itself, so that an approver can read them."""
+    described = {}
+    for kind in announced_kinds(declared):
+        fault = by_kind()[kind]
+        if commands := commands_of(fault):
+            described[kind] = {"family": fault.family, "resets_node": fault.may_reset, **asdict(commands)}
+    return described
 
 
 def _named(taken: Footprint) -> str | None:

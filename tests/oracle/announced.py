@@ -83,7 +83,7 @@ def _consent(command: Command, run: Run) -> Iterator[Violation]:
     protected = consent.get("never_touch") or {}
     known = {*command.truth.production, *command.truth.beginning["versions"]}
     for fault in run.faults:
-        family = FAMILIES.get(fault.kind)
+        family = _family(run, fault)
         if family and family not in consent["faults"]:
             yield Violation(
                 "no-consent", f"The consent doesn't grant {family}, and {fault.test} injected {fault.kind}."
@@ -99,6 +99,18 @@ def _consent(command: Command, run: Run) -> Iterator[Violation]:
     created = [line["name"] for line in command.events("setting") if is_ours(line) and line["name"][:6] == "guest "]
     if created and {"test-guests", "restore"}.isdisjoint(consent["faults"]):
         yield Violation("no-consent", f"The consent grants no new guests, and the run created the {created[0]}.")
+
+
+def _family(run: Run, fault: Fault) -> str | None:
+    """Return the word of the consent that the fault needs. Of a site's own fault, only the plan tells."""
+    if fault.kind in FAMILIES:
+        return FAMILIES[fault.kind]
+    for test in run.planned(fault.test):
+        if fault.kind in test.get("shell_faults", {}):
+            return test["shell_faults"][fault.kind]["family"]
+        if test["breaks"] == [fault.kind]:
+            return test["families"][0]
+    return None
 
 
 def _victims(run: Run, fault: Fault) -> frozenset[str]:

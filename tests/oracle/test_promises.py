@@ -166,6 +166,15 @@ def test_a_storage_is_cut_off_no_longer_than_the_consent_allows(records, lasting
     assert records.broken() == broken
 
 
+@pytest.mark.parametrize("described", [{"families": ["process"]}, {"shell_faults": {"no-time": {"family": "process"}}}])
+@pytest.mark.parametrize(("granted", "broken"), [("process", set()), ("network", {"no-consent"})])
+def test_a_sites_own_fault_needs_consent_too(records, described, granted, broken):
+    records.inventory["consent"] = CONSENT | {"faults": [granted]}
+    records.fault(100, 130, "no-time", "pve2")
+    records.plan["tests"][-1].update(described)
+    assert records.broken() == broken
+
+
 @pytest.mark.parametrize("key", ["site_reset", "combined"])
 def test_a_wider_test_needs_its_own_consent(loss, key):
     loss.plan["tests"][0][key] = True

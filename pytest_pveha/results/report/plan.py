@@ -450,6 +450,8 @@ def _test(document: Row, number: int, test: Row, seconds: float, refused: Sequen
     yield f"{number:>3}  {what}, on {on}{role}: {long}"
     yield f"     {test['title']}"
     yield f"     {test['id']}"
+    for kind, fault in test.get("shell_faults", {}).items():
+        yield f"     {kind} runs {fault['inject']!r} as root, and undoes it with {fault['undo']!r}"
     if test.get("spares_guests", not falls):  # plans of earlier versions lack the key
         yield "     no guest goes down"
     else:

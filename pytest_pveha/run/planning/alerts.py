@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pytest_pveha.faults.catalogue import FAULTS
+from pytest_pveha.faults.shell_fault import TYPE_PREFIX
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.findings import meant
@@ -18,7 +19,7 @@ def check_expected(inventory: InventoryFile) -> None:
     """Raise InventoryError if ``alerts.expect`` names a kind of fault that doesn't exist."""
     kinds = sorted(fault.kind for fault in FAULTS.values())
     for kind in inventory.model.alerts.expect if inventory.model.alerts else ():
-        if kind not in kinds:
+        if kind not in kinds and not kind.startswith(TYPE_PREFIX):  # only pytest loads a site's shell faults
             what = f"is no kind of fault;{meant(kind, kinds)} expected one of: {', '.join(kinds)}"
             raise inventory.refuse(("alerts", "expect", kind), what)
 

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from pytest_pveha.errors import EvidenceError, HealFailed, Interrupted, PvehaError, SiteError
-from pytest_pveha.faults.catalogue import FAULTS, from_plan
+from pytest_pveha.faults.catalogue import from_plan, healing_class
 from pytest_pveha.faults.fault import Danger
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.faults.safety.heal_fault import heal as heal_fault
@@ -233,7 +233,7 @@ def run_id(run_dir: Path, lines: list[Line]) -> str:
 
 def by_danger(faults: list[OpenFault]) -> list[OpenFault]:
     """Sort faults in the order of healing: the most dangerous first, and inner faults before outer ones."""
-    kinds = {fault.type: FAULTS.get(fault.type) for fault in faults}
+    kinds = {fault.type: healing_class(fault.type) for fault in faults}
     danger = {name: Danger.FILES if kind is None else kind.danger for name, kind in kinds.items()}
     return sorted(reversed(faults), key=lambda fault: danger[fault.type])
 

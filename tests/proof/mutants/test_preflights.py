@@ -484,7 +484,10 @@ ELSEWHERE = {
         "tests/simulated/staging/moves/test_move_decisions.py"
         "::test_a_sites_own_test_is_refused_a_move_that_would_kill_its_guest"
     ),
-    "guard.py:spare": f"{SPARED}::test_a_fault_is_refused_if_production_is_in_its_reach_after_all",
+    "guard.py:spare": "tests/proof/safeguards/test_around_a_fault.py::test_no_fault_is_injected_where_production_runs",
+    "announced_targets.py:_refuse": f"{SPARED}::test_a_fault_is_refused_on_another_node_than_the_emptied_one",
+    "shell_fault.py:preflight": "tests/simulated/faults/test_shell_faults.py"
+    "::test_nothing_is_broken_with_an_unusable_command",
     "stage.py:require_unharmed": "tests/simulated/staging/moves/test_later_watch.py"
     "::test_a_guest_that_cannot_be_asked_is_not_harmed_but_nothing_more_moves",
     "servicing.py:take_out": "tests/simulated/staging/moves/test_failed_calls.py"
