@@ -28,7 +28,7 @@ from pytest_pveha.run.folder import reports
 from pytest_pveha.run.found_guests import as_last_seen, with_found_guests
 from pytest_pveha.run.planning.alerts import check_expected
 from pytest_pveha.run.planning.codes import check_levels
-from pytest_pveha.run.planning.preview import only_plans
+from pytest_pveha.run.planning.planner import only_plans
 from pytest_pveha.run.selection import acceptance
 from pytest_pveha.run.selection.suite_files import default_paths
 from pytest_pveha.run.selection.suite_test import INVENTORY

@@ -23,7 +23,7 @@ from pytest_pveha.record.open_runs import open_changes, open_faults
 from pytest_pveha.results.report import terminal, words
 from pytest_pveha.results.report.summary import Summary, summarise
 from pytest_pveha.results.report.terminal import Styled, by_hand
-from pytest_pveha.run.planning.preview import Estimate
+from pytest_pveha.run.planning.estimate import Estimate
 from pytest_pveha.run.run import Run
 from pytest_pveha.run.selection import rest
 from pytest_pveha.staging.moves import rebalancing

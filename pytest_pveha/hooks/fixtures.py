@@ -23,7 +23,8 @@ from pytest_pveha.hooks.selected_tests import suite_tests
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.run.current import open_run
 from pytest_pveha.run.interlock_check import interlock_check
-from pytest_pveha.run.planning.preview import before_a_test, judging_with, turns_for
+from pytest_pveha.run.planning.live_facts import before_a_test
+from pytest_pveha.run.planning.planned_tests import judging_with, turns_for
 from pytest_pveha.run.selection.preset import RESTORE_ALL
 from pytest_pveha.run.selection.suite_test import SuiteTest, suite_test
 from pytest_pveha.run.site_checks import SiteChecks

@@ -24,8 +24,10 @@ from pytest_pveha.run.ending import Ending, class_name, finish
 from pytest_pveha.run.first_loss import is_first_loss, refused
 from pytest_pveha.run.plan import candidates
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
+from pytest_pveha.run.planning.estimate import Estimate, seconds_of
+from pytest_pveha.run.planning.live_facts import before_a_test, foresee
 from pytest_pveha.run.planning.pace import Pace
-from pytest_pveha.run.planning.preview import Estimate, before_a_test, foresee, seconds_of, subject_of
+from pytest_pveha.run.planning.planned_tests import subject_of
 from pytest_pveha.run.planning.reaches import ways
 from pytest_pveha.run.run import Run
 from pytest_pveha.run.selection import acceptance

@@ -17,9 +17,10 @@ from pytest_pveha.run.assignment import Staging
 from pytest_pveha.run.evacuations import NOT_GRANTED, Evacuations
 from pytest_pveha.run.planning.coming_guests import homes_on
 from pytest_pveha.run.planning.decision import DecisionFacts
+from pytest_pveha.run.planning.live_facts import studied
 from pytest_pveha.run.planning.pace import read_pace
 from pytest_pveha.run.planning.pins import Pins, by_node, hits_production, with_test_guests, without_network
-from pytest_pveha.run.planning.preview import Preview, only_plans, studied
+from pytest_pveha.run.planning.planner import Planner, only_plans
 from pytest_pveha.run.planning.trials import with_trials
 from pytest_pveha.run.selection import acceptance, preset, rest
 from pytest_pveha.run.selection.granted import granted
@@ -135,12 +136,12 @@ class PinnedTests:
         consent = self.inventory.model.consent
         if self._new_consent or consent is None or consent.max_downtime is None:
             return pins
-        preview, pace = Preview(self._config, self.inventory), read_pace(site, self.staging.guests)
+        planner, pace = Planner(self._config, self.inventory), read_pace(site, self.staging.guests)
         known = DecisionFacts(self.inventory, pins.known.history, pins.known.scene)  # as a run has it for its price
 
         def downtimes(tried: Pins) -> dict[str, float]:
             kept = [test for test in tests if test not in tried.left_out]
-            document = preview.priced({}, kept, known, pace, {}, replace(self.staging, emptied=tuple(tried.emptied)))
+            document = planner.priced({}, kept, known, pace, {}, replace(self.staging, emptied=tuple(tried.emptied)))
             return {row["id"]: row["downtime"] for row in document["price"]["guests"]}
 
         return pins.within(consent.max_downtime, tests, downtimes)

@@ -27,8 +27,10 @@ from pytest_pveha.results.history import History, history, plain
 from pytest_pveha.run.assignment import Plan, Staging
 from pytest_pveha.run.folder import reports
 from pytest_pveha.run.planning import watchdogs
+from pytest_pveha.run.planning.estimate import seconds_of
 from pytest_pveha.run.planning.pace import Pace, read_pace
-from pytest_pveha.run.planning.preview import only_plans, seconds_of, to_prove
+from pytest_pveha.run.planning.planned_tests import to_prove
+from pytest_pveha.run.planning.planner import only_plans
 from pytest_pveha.run.planning.targets import targets_asked
 from pytest_pveha.run.planning.trials import ungranted_rows
 from pytest_pveha.run.read_only import visited

@@ -43,9 +43,13 @@ from pytest_pveha.run.plan import found_scene
 from pytest_pveha.run.planning.coming_guests import scene_with
 from pytest_pveha.run.planning.decision import DecisionFacts
 from pytest_pveha.run.planning.documents import ask_signature, must_sign
+from pytest_pveha.run.planning.estimate import estimate
+from pytest_pveha.run.planning.live_facts import with_ceph
 from pytest_pveha.run.planning.next_steps import NextSteps
+from pytest_pveha.run.planning.notices import first_loss_notice
 from pytest_pveha.run.planning.pace import read_pace
-from pytest_pveha.run.planning.preview import Preview, estimate, first_loss_notice, only_plans, with_ceph
+from pytest_pveha.run.planning.planner import Planner, only_plans
+from pytest_pveha.run.planning.preview import Preview
 from pytest_pveha.run.present import look
 from pytest_pveha.run.run import Run
 from pytest_pveha.run.selection import acceptance
@@ -256,9 +260,10 @@ class RunSession:
         pytest.exit(f"not proven: {clean(why)}", returncode=6)
 
     def _tell_plan(self, session: pytest.Session, tests: list[SuiteTest], inventory: InventoryFile) -> None:
-        preview, gaps = Preview(self._config, inventory), partial(foresee_record, self._config, inventory)
+        gaps = partial(foresee_record, self._config, inventory)
         with self._progress.busy("asking the readiness checks, and the interlock about each test"):
-            lines, granted = preview.tell(self._selected.plan(session, tests), tests, self._progress.width, gaps)
+            preview = Preview(self._config, inventory, self._selected.plan(session, tests), tests)
+            lines, granted = preview.tell(self._progress.width, gaps)
         self._progress.section("plan" if self._progress.verbose else "plan (-v has all details)")
         for line in lines:
             self._progress.line(clean(line))
@@ -266,7 +271,7 @@ class RunSession:
 
     def _open(self, asked: Plan, tests: list[SuiteTest], inventory: InventoryFile, run_folder: RunFolder) -> None:
         """Take the lease of the site, and begin the journal with the state of the site."""
-        preview = Preview(self._config, inventory)
+        planner = Planner(self._config, inventory)
         run = Run(inventory, run_folder.root, self._tell, self._prompt)
         self._interruptions.catch()
         if acceptance.is_whole(self._config):
@@ -274,7 +279,7 @@ class RunSession:
         self._warn(inventory)
         try:
             run_folder.choose_baseline(asked.history, destructive=asked.destructive)
-            run_folder.approved = preview.approval(asked, tests)
+            run_folder.approved = planner.approval(asked, tests)
             run.open(asked, run_folder.approval)
         except SiteError as error:
             self._not_proven(inventory, str(error))
@@ -291,11 +296,11 @@ class RunSession:
         gc.freeze()  # modules and collected tests stay to the end, and searching them for garbage takes long
         scene = scene_with(found_scene(inventory, run.found), asked.staging.guests)
         scene = with_ceph(scene, run.observer, tests)
-        run_folder.plan = preview.document(asked, tests, scene)
+        run_folder.plan = planner.document(asked, tests, scene)
         if asked.destructive:
             self._outcomes.pace = read_pace(run.site, asked.staging.guests, asked.staging.trial_seconds)
             known = DecisionFacts(inventory, asked.history, scene)
-            run_folder.plan = preview.priced(run_folder.plan, tests, known, self._outcomes.pace, {}, asked.staging)
+            run_folder.plan = planner.priced(run_folder.plan, tests, known, self._outcomes.pace, {}, asked.staging)
             run.announce(run_folder.plan.get("price", {}))
         expected = estimate(tests, asked.history.seconds, self._outcomes.pace, scene, run_folder.plan)
         self._outcomes.estimate = expected
@@ -306,7 +311,7 @@ class RunSession:
                 pytest.exit(
                     f"not proven: {run.folder}: the approval cannot be kept: {error.strerror}", conclusion.UNRECORDED
                 )
-        if missing := preview.missing(tests, run.clock):
+        if missing := planner.missing(tests, run.clock):
             self._progress.prose("The sealed report will lack the following:", "yellow")
             for answer in missing:
                 self._progress.prose(f"  {'' if answer.warns else 'NO  '}{answer}", "yellow")

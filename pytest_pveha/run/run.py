@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import os
 import secrets
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -11,13 +10,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from pytest_pveha import __version__
-from pytest_pveha.build import build
-from pytest_pveha.clock import SECOND, Clock, LiveClock
+from pytest_pveha.clock import SECOND, Clock
 from pytest_pveha.errors import (
-    CantTell,
     HealFailed,
-    NotMet,
     PreflightRefused,
     PvehaError,
     SiteDirty,
@@ -26,87 +21,50 @@ from pytest_pveha.errors import (
     Unrecorded,
     UnsafeTarget,
 )
-from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.handles.change_log import ChangeLog
-from pytest_pveha.handles.connect import connect
-from pytest_pveha.handles.sim_client.process import Embedded, start_or_attach
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.verdict import Verdict
 from pytest_pveha.observe.alerts import AlertListener
-from pytest_pveha.observe.answer import yes
-from pytest_pveha.observe.condition import ask, wait_until
-from pytest_pveha.observe.ha import all_known, nobody_moves
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.questions import Contact, Terminal
-from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.guest_systems import guest_systems, identities
 from pytest_pveha.observe.site_facts.renewals import require_lasting_token
 from pytest_pveha.observe.site_facts.routes import software_at_opening
-from pytest_pveha.observe.state import at_the_end, configuration, software
-from pytest_pveha.observe.state.addresses import Addresses
-from pytest_pveha.observe.state.snapshot import (
-    Snapshot,
-    by_others,
-    differences,
-    take,
-    take_with_retries,
-    with_settings,
-)
-from pytest_pveha.observe.watchers.agents import by_process_without_agent
-from pytest_pveha.passes import Pass, once_per_pass, one_pass
-from pytest_pveha.readiness.again import NOT_AS_READY
+from pytest_pveha.observe.state import at_the_end, software
+from pytest_pveha.observe.state.snapshot import Snapshot, take_with_retries
+from pytest_pveha.passes import Pass
 from pytest_pveha.readiness.check import CheckResult
 from pytest_pveha.readiness.checks import run_checks
 from pytest_pveha.readiness.silent import each_node_asked
 from pytest_pveha.record.evidence.manifest import digest
 from pytest_pveha.record.healer import take as take_lease
-from pytest_pveha.record.journal import of_kind
-from pytest_pveha.record.kinds import (
-    Draw,
-    EarlierRuns,
-    GateLine,
-    HistoryLine,
-    LastRestore,
-    ListedTest,
-    Note,
-    Provable,
-    Readiness,
-    RecordedApproval,
-    RunClose,
-    RunOpen,
-    SnapshotLine,
-    TestClose,
-    TestOpen,
-    UpdatedSoftware,
-)
-from pytest_pveha.record.lease import Lease
-from pytest_pveha.record.open_runs import OpenRuns, awaited_node, open_runs
+from pytest_pveha.record.kinds import GateLine, Note, RunClose, SnapshotLine, TestClose, TestOpen, UpdatedSoftware
+from pytest_pveha.record.open_runs import awaited_node
 from pytest_pveha.record.operator_questions import OperatorInbox
-from pytest_pveha.results.comparison.changes import updates
 from pytest_pveha.results.history import History
-from pytest_pveha.results.history.restores import last_restores
-from pytest_pveha.results.history.software import software_of
 from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.backup_jobs import wait_for_backups
+from pytest_pveha.run.closing import final_checks, left_line, software_changes
 from pytest_pveha.run.cluster_hold import ClusterHold
 from pytest_pveha.run.direct_changes import DirectChanges
-from pytest_pveha.run.forecast.outlook import outlook
 from pytest_pveha.run.found_guests import with_found_guests
 from pytest_pveha.run.gate import Gate
 from pytest_pveha.run.guard import Guard
 from pytest_pveha.run.heal_register import HealRegister
+from pytest_pveha.run.opening import history_line, opening_line, read_versions, write_outlook
 from pytest_pveha.run.permission import Permission
 from pytest_pveha.run.ready_checks import other_checks
-from pytest_pveha.run.run_journal import RunJournal
+from pytest_pveha.run.run_journal import RunJournal, writing_for
 from pytest_pveha.run.run_list import ListedRun
+from pytest_pveha.run.site_access import SiteAccess
+from pytest_pveha.run.site_states import SiteStates, first_snapshot, shared_snapshot, wait_for_moving_services
 from pytest_pveha.run.stage import Stage
 from pytest_pveha.run.steering import Steering, without_changes
 from pytest_pveha.run.stop_requests import StopRequests
-from pytest_pveha.scenario.as_before import Baseline
 from pytest_pveha.scenario.destructive_marker import Declared
-from pytest_pveha.scenario.objectives import Objectives, as_json
+from pytest_pveha.scenario.objectives import Objectives
 from pytest_pveha.scenario.played_events import Event, Happening
 from pytest_pveha.scenario.roles import NodeChooser
 from pytest_pveha.scenario.scenario import Scenario
@@ -114,31 +72,18 @@ from pytest_pveha.staging.healing.site_as_found import heal_site
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.moves.undo import require_undone
 from pytest_pveha.terms.finding import Finding, carrying, in_words
-from pytest_pveha.terms.found_guests import found_to_json
 from pytest_pveha.terms.pasting import shell_word
-from pytest_pveha.terms.placement import Placement
 from pytest_pveha.terms.refusals import LEFT_OVER, RUN_ENDED, refusal
 from pytest_pveha.terms.sealed import CHANGES
 from pytest_pveha.terms.updates import WATCH
 
-ARRIVES = 600.0
-"""Seconds to wait before the first destructive test for HA services that are moving or starting."""
-
-TAKES_IN = 45.0
-"""Seconds to wait for HA to pick up a new resource. The master needs one round for that, and another one to stop it if
-it is to be stopped (10 s each, measured). For the first resource, a master must be elected first."""
-
-BROADCAST = 12.0
-"""Seconds in which the cluster learns of a guest's start or stop: pvestatd tells it every 10 s."""
-
-
-def _running(site: Snapshot) -> dict[str, str]:
-    places = {sid: Placement.of(place) for sid, place in sorted(site.guests.items())}
-    return {sid: place.node for sid, place in places.items() if place.state == "running"}
-
 
 class Run:
-    """A run in progress: the site, its journal, and the gate before anything destructive."""
+    """A run in progress.
+
+    pytest's hooks call ``open`` first and ``close`` last. For each test they call ``begin`` and ``declare``,
+    ``refuse_destructive`` if the test breaks something, ``run`` for its scenario, and then ``finish`` and ``end``.
+    """
 
     def __init__(
         self,
@@ -154,30 +99,29 @@ class Run:
         self.tell = tell
         self._reports = reports
         self._terminal = terminal
-        self._lease = Lease(inventory.key)
-        self._runs: OpenRuns = open_runs(inventory.key, os.environ)
-        self._embedded: Embedded | None = None
+        self._access = SiteAccess(inventory)
         self._journal: RunJournal | None = None
         self._change_log: ChangeLog | None = None
         self._register: HealRegister | None = None
         self._hold: ClusterHold | None = None
         self._guarded = contextlib.ExitStack()
-        self._gate: list[CheckResult] | None = None
-        self._addresses: Addresses | None = None
-        self._as_before: Baseline | None = None
+        self._gate_results: list[CheckResult] | None = None
         self._scenario: Scenario | None = None
         self._alerts: AlertListener | None = None
-        self._shared: Pass | None = None
+        self._shared_pass: Pass | None = None
         """The pass of readiness tests that follow each other; None in a test that may break something."""
         self.events: dict[str, Happening] = {}
         """The events of this run by id."""
         self.cast = NodeChooser()
         self.steering = Steering()
-        self._over = ""
+        self._end_reason = ""
+        """Why no further destructive test may begin."""
         self._culprit = ""
         """The first test that left the site dirty, or did more harm than it was meant to."""
-        self._stopped = ""
-        self._listed = False
+        self._stop_reason = ""
+        """Why the run was told to stop."""
+        self._is_listed = False
+        """Whether the cluster's list of runs has this run."""
         self.dirty = False
         """Whether a fault of this run may still be active."""
 
@@ -195,148 +139,146 @@ class Run:
         """
         self.asked = plan
         self.declared = with_found_guests(self.declared)
-        take_lease(self._lease, self._runs)
+        take_lease(self._access.lease, self._access.open_runs)
         try:
             self._refuse_dirty()
-            self.clock, bound = self._enter()
-            self.site: Site = connect(bound, self.clock)
-            self.site = by_process_without_agent(self.site)
-            self._begin(plan, approval)
+            self.site: Site = self._access.enter(self.declared)
+            self.clock: Clock = self.site.clock
+            self._create_folder()
+            self._create_observer()
+            first_pass = self._look_at_site()
+            if plan.scope == WATCH:
+                self._hold_for_update()
+            history = self._create_safeguards()
+            with first_pass.open():
+                self.versions = read_versions(self.site)
+            self._write_opening(history, approval)
         except BaseException:
-            self._leave(stop_site=True)
+            self._leave(stop_simulator=True)
             if self._journal is not None:
                 self._journal.withdraw()
             raise
 
     def _refuse_dirty(self) -> None:
-        left = self._runs.list()
-        if (continued := self.asked.staging.taken_over) is not None:
-            left = [folder for folder in left if folder != continued.folder]
-        if left:
-            raise SiteDirty(
-                f"site {self.declared.name}: the run {left[0]} left something that is not healed, so nothing new may "
-                f"be broken. Type: pveha heal --inventory {shell_word(self.declared.path)}"
-            )
+        """Raise SiteDirty if an earlier run is unhealed, unless this run continues it."""
+        continued = self.asked.staging.taken_over
+        for folder in self._access.open_runs.list():
+            if continued is None or folder != continued.folder:
+                raise SiteDirty(
+                    f"site {self.declared.name}: the run {folder} left something that is not healed, so nothing new "
+                    f"may be broken. Type: pveha heal --inventory {shell_word(self.declared.path)}"
+                )
 
-    def _enter(self) -> tuple[Clock, InventoryFile]:
-        if not self.declared.simulated:
-            return LiveClock(), self.declared
-        self._embedded = start_or_attach(self.declared)
-        return self._embedded.clock(), self._embedded.inventory
-
-    def _begin(self, plan: Plan, approval: Mapping[str, str] | None) -> None:
+    def _create_folder(self) -> None:
+        """Give the run an id, and a folder with its journal and its log of changes."""
         self.id = secrets.token_hex(4)
-        self._journal = journal = RunJournal(self._reports / self.declared.name, self.id, self.clock)
-        self.folder = journal.folder
+        self._journal = RunJournal(self._reports / self.declared.name, self.id, self.clock)
+        self.folder = self._journal.folder
         self._change_log = ChangeLog(self.site, f"run {self.id}")
         self._change_log.write_to(self.folder / CHANGES)
         self.began = self.clock.now()
+
+    def _create_observer(self) -> None:
+        """Create the observer, and the parts through which other processes can stop or heal the run."""
         self._dead_men = DeadMen(self.site, self.id)
-        self._stop_requests = StopRequests(self.declared, self._lease, self.site, self.id)
-        self._register = HealRegister(self.declared, self._runs, journal, self._dead_men, self.stop_asked)
+        self._stop_requests = StopRequests(self.declared, self._access.lease, self.site, self.id)
+        self._register = HealRegister(
+            self.declared, self._access.open_runs, self.journal, self._dead_men, self.stop_asked
+        )
         contact = Contact(OperatorInbox(self.id), self._terminal, self.stop_asked, self._register.keep_question)
-        self.observer = Observer(self.site, journal.write, self.tell, contact=contact, tested=plan.history.ended)
+        self.observer = Observer(
+            self.site, self.journal.write, self.tell, contact=contact, tested=self.asked.history.ended
+        )
         self._hold = ClusterHold(
             self.declared, self.site, self.id, lambda: self.observer.incident.in_force, self.observer.tolerate
         )
         self.observer.keep_lease = self._hold.lost
+
+    def _look_at_site(self) -> Pass:
+        """Take the first snapshot, and return its pass. Raises UnsafeTarget if the site is another cluster."""
         self.tell("looking at the site", "")
         self.deciding = Pass(self.clock)
         """The pass in which the next test's nodes are chosen. Its interlock has a new one."""
-        self._shared = Pass(self.clock)
-        with self._shared.open():
-            self._wait_for_new_resources()
-            self._see(with_settings(self.observer, once_per_pass(take, partial(take, self.observer))))
+        self._shared_pass = Pass(self.clock)
+        with self._shared_pass.open():
+            self._states = SiteStates(self.declared, self.observer, self.register, first_snapshot(self.observer))
         if self.found.cluster != self.declared.model.cluster.name:
             raise UnsafeTarget(
                 f"the site answers for cluster {self.found.cluster!r}, the inventory is for "
                 f"{self.declared.model.cluster.name!r}: wrong endpoint, or wrong inventory. Nothing was touched."
             )
-        if plan.scope == WATCH:
-            self._hold_for_update()
-        self._permission = Permission(self.declared, self.found)
-        self.changes = DirectChanges(self.observer, self._permission, self._register)
-        self._guarded.enter_context(self.changes.guarded())
-        history = plan.history.about(identities(guest_systems(self.site, plan.history.identities)))
-        self.guard = Guard(self.declared, self.observer, self._permission, history)
-        self._open_changes = changes = OpenChanges(self.observer, self._dead_men, supervised=self._register.opened)
-        self._register.changes = changes
-        self._guarded.callback(changes.timers.close)
-        self.stage = Stage(self.declared, plan.staging, changes, journal, self.stop_asked, self._staged)
-        with self._shared.open():
-            self.versions = self._read_versions()
-        journal.open(
-            opening := RunOpen(
-                run=self.id,
-                site=self.declared.name,
-                simulated=self.declared.simulated,
-                proxmox=self.site.cluster.proxmox,
-                cluster=self.found.cluster,
-                pveha=__version__,
-                build=build(),
-                pve=self.versions,
-                software=software.read(self.observer),
-                inventory_sha256=self.declared.sha256,
-                scope=plan.scope,
-                partial=bool(plan.not_selected),
-                selected=ListedTest.each(plan.selected),
-                not_selected=ListedTest.each(plan.not_selected),
-                not_applicable=ListedTest.each(plan.not_applicable),
-                waived=ListedTest.each(plan.waived),
-                unprovable=ListedTest.each(plan.unprovable),
-                not_asked=ListedTest.each([*plan.not_asked, *plan.not_granted]),
-                without_turn=plan.staging.without_turn,
-                objectives=as_json(self.declared),
-                guests=found_to_json(self.declared.found),
-                guests_before=found_to_json(plan.history.guests(when_tested=True)),
-                levels=self.declared.levels.to_json(),
-                approval=None if approval is None else RecordedApproval.from_json(approval),
-                campaign=None if plan.draw is None else Draw.from_json(plan.draw),
-            )
-        )
-        if not self.declared.updating:
-            self.observer.found_software = software_at_opening(opening)
-        earlier, restores = EarlierRuns.from_json(history.to_json()), _proven_restores(self.declared, history)
-        HistoryLine(earlier, Provable.each(plan.wanted), restores).write_to(journal.write)
-        SnapshotLine("found", self.found.to_json()).write_to(journal.write)
-        if plan.destructive and plan.staging.guests:
-            self.guard.production().write_to(journal.write)
-        if plan.destructive and plan.scope != WATCH and self.site.cluster.proxmox and self.site.standby is None:
-            self._write_outlook(plan, history)
-
-    def _write_outlook(self, plan: Plan, history: History) -> None:
-        rto = Objectives(self.declared, "power_loss_of_one_node").rto
-        rtos = {guest.sid: rto.of(guest) for guest in self.site.guests}
-        test_guests = {guest.sid: guest.storage for guest in plan.staging.guests}
-        with self.observer.tolerating("the run has no outlook", SiteError), one_pass(self.clock):
-            outlook(ClusterState(self.site), rtos, test_guests, history.times).write_to(self.journal.write)
+        return self._shared_pass
 
     def _hold_for_update(self) -> None:
-        """Keep an update and the faults of other users apart. A watch needs no SSH, so it can do without the lease."""
+        """Take the cluster's lease, so that nobody injects a fault during a watched update.
+
+        A failure only warns, because the lease needs SSH and watching doesn't.
+        """
         assert self._hold is not None
         try:
             self._hold.take()
         except SiteError as error:
             self.tell("", f"warning: make sure that nobody tests this site during the update: {error}")
 
-    def _read_versions(self) -> dict[str, str]:
-        site = self.site
-        versions = site.versions()
-        return {name: versions.get(name, "unknown") for name in site.nodes.names}
+    def _create_safeguards(self) -> History:
+        """Create the parts that permit and undo changes. Return the history that applies to today's guests."""
+        self._permission = Permission(self.declared, self.found)
+        self.changes = DirectChanges(self.observer, self._permission, self.register)
+        self._guarded.enter_context(self.changes.guarded())
 
-    def _wait_for_new_resources(self) -> None:
-        """Wait until HA manages all new resources. Otherwise they would count as changes during the run."""
-        known = all_known()
-        if ask(known.ask, self.observer).verdict == "no":
-            with contextlib.suppress(NotMet, CantTell):  # the gate says why
-                wait_until(known, TAKES_IN, self.observer)
+        systems = guest_systems(self.site, self.asked.history.identities)
+        history = self.asked.history.about(identities(systems))
+        self.guard = Guard(self.declared, self.observer, self._permission, history)
 
-    def _see(self, found: Snapshot) -> None:
-        """Remember the state in which each test must leave the site."""
-        self.found = self.found_by_test = found
-        self.register.found(found)
+        self._open_changes = OpenChanges(self.observer, self._dead_men, supervised=self.register.opened)
+        self.register.changes = self._open_changes
+        self._guarded.callback(self._open_changes.timers.close)
+        self.stage = Stage(
+            self.declared,
+            self.asked.staging,
+            self._open_changes,
+            self.journal,
+            self.stop_asked,
+            on_change=self._states.after_staging,
+        )
+        return history
 
-    # --- the record ----------------------------------------------------------------------------------------------
+    def _write_opening(self, history: History, approval: Mapping[str, str] | None) -> None:
+        """Begin the journal with the run's description, the history and the site as found."""
+        plan = self.asked
+        opening = opening_line(
+            self.observer,
+            self.declared,
+            plan,
+            run_id=self.id,
+            cluster=self.found.cluster,
+            versions=self.versions,
+            approval=approval,
+        )
+        self.journal.open(opening)
+        if not self.declared.updating:
+            self.observer.found_software = software_at_opening(opening)
+        history_line(self.declared, plan, history).write_to(self.journal.write)
+        SnapshotLine("found", self.found.to_json()).write_to(self.journal.write)
+        if not plan.destructive:
+            return
+        if plan.staging.guests:
+            self.guard.production().write_to(self.journal.write)
+        fails_over_by_ha = self.site.cluster.proxmox and self.site.standby is None
+        if fails_over_by_ha and plan.scope != WATCH:
+            write_outlook(self.journal, self.observer, self.declared, plan, history)
+
+    # --- the run's state ---------------------------------------------------------------------------------------
+
+    @property
+    def found(self) -> Snapshot:
+        """The state in which the run must leave the site."""
+        return self._states.found
+
+    @property
+    def found_by_test(self) -> Snapshot:
+        """The state in which each test must leave the site."""
+        return self._states.found_by_test
 
     @property
     def journal(self) -> RunJournal:
@@ -360,42 +302,40 @@ class Run:
         """Whether a test is under way: then a signal ends its present wait instead of the process."""
         return self._journal is not None and self._journal.test is not None
 
-    # --- tests -------------------------------------------------------------------------------------------------
-
-    def gate(self) -> list[CheckResult]:
-        """Run the readiness checks, once a run, before the first destructive test; return those that block."""
-        if self._gate is None:
-            journal = self.journal
-            test, journal.test = journal.test, None
-            try:
-                with contextlib.suppress(NotMet, CantTell):  # the checks say why
-                    wait_until(nobody_moves(), ARRIVES, self.observer)
-                looking, others = Pass(self.clock), []
-                self._gate = run_checks(self.observer, after_faults=self._as_before is not None, looking=looking)
-                if self._as_before is None:  # only of the site as it was found
-                    with each_node_asked(self.observer, looking):
-                        others = other_checks(self.declared, self.observer)
-                GateLine([one.row for one in self._gate], [one.row for one in others]).write_to(journal.write)
-            finally:
-                journal.test = test
-        return self._gate
-
     @property
     def over(self) -> str:
-        """Why nothing more may be broken in this run; empty while it may."""
-        return self._over or ("the site is dirty" if self.dirty else "")
+        """Why the run may inject no further fault; empty while faults are allowed."""
+        if self._end_reason:
+            return self._end_reason
+        return "the site is dirty" if self.dirty else ""
+
+    @property
+    def time_left(self) -> float | None:
+        """The seconds until the run must stop because its consent ends; None if the consent has no end."""
+        return self._permission.left
+
+    def stop(self, why: str) -> None:
+        """End the run between two tests. A stopped run isn't accepted."""
+        self._end_reason = why
+        self._stop_reason = why
+
+    def stop_asked(self) -> str | None:
+        """Return why the run is to end now; None while it may go on."""
+        if self.unrecorded:
+            return self.unrecorded
+        if failure := self._access.simulator_failure():
+            return failure
+        request = self._stop_requests.typed() if self.asked.scope == WATCH else self._stop_requests.reason()
+        if request:
+            return request
+        return self._hold.lost() if self._hold is not None else None
+
+    # --- before a destructive test -----------------------------------------------------------------------------
 
     def announce(self, price: Mapping[str, Any]) -> None:
         """Hold the run to the plan's price, and refuse every change if that is more than the consent allows."""
         self._permission.priced(price)
         self.stage.announced(price)
-
-    def declare(self, declared: Declared | None) -> None:
-        """Allow only the faults that the current test's marker names. None allows no fault."""
-        self._heal_after_teardown()
-        self._permission.declare(declared)
-        self.changes.declared = declared
-        self._shared = None if declared is not None else self._shared or Pass(self.clock)
 
     def refuse_destructive(self, takes: float = 0.0) -> None:
         """Check that a destructive test may begin, after waiting for backup jobs.
@@ -413,68 +353,100 @@ class Run:
         try:
             self._refuse_now(takes)
         except PvehaError as error:
-            with contextlib.suppress(Unrecorded):  # the run ends for it
+            with contextlib.suppress(Unrecorded):  # a journal that can't be written ends the run anyway
                 Note(f"left to a later run: {error}", postponed=True).write_to(self.journal.write)
             raise
 
     def _refuse_now(self, takes: float) -> None:
-        """Check what doesn't depend on the test's faults: the state of the run and of the site, and the time."""
+        """Check the run, the site and the time left, and create the test guests. The test's faults don't matter yet."""
         assert self._hold is not None
         self._hold.take(self.asked.staging.continued_run)
-        if not self._listed:  # at once, so that a killed run is known too
-            self._list()
-        culprit = f" (see {self._culprit})" if self._culprit else ""
-        if self._over:
-            raise refusal(RUN_ENDED, f"the run has ended before this test{culprit}", details=self._over)
-        if (why := self.stop_asked()) is not None:
-            raise StopAsked(why)
-        if self.dirty:
-            raise refusal(LEFT_OVER, f"an earlier test left the site dirty{culprit}; type `pveha heal` first")
+        if not self._is_listed:  # at once, so that a killed run is known too
+            self._list_on_cluster()
+        self._refuse_if_ended()
         self._permission.refuse_late(takes + self.stage.way_home)
         self.stage.keep_downtime(takes)
         self.await_backups(takes)
         self.guard.takes = takes
-        first, gate_is_new = self._as_before is None, self._gate is None
-        self.guard.gate = Gate.of(self.gate(), self.declared)
-        if shut := self.guard.gate.shut:
-            raise carrying(PreflightRefused(f"the site isn't ready for faults: {in_words(shut, len(shut))}"), *shut)
-        if first:
-            require_lasting_token(self.declared, self.site)
-            self._look_again()
-            running = _running(self.found)
-            just_asked = self.gate() if gate_is_new else ()
-            self._as_before = Baseline(self.observer, running, self.declared.levels, just_asked)
-            self._addresses = self.stage.addresses = Addresses(self.observer, running)
-            self._listen_for_alerts()
-            self._take_over()
-            self.steering.when_ready()
+
+        gate_is_new = self._gate_results is None
+        gate_results = self.gate()
+        self.guard.gate = Gate.of(gate_results, self.declared)
+        if blockers := self.guard.gate.shut:
+            message = f"the site isn't ready for faults: {in_words(blockers, len(blockers))}"
+            raise carrying(PreflightRefused(message), *blockers)
+
+        if self._states.baseline is None:
+            self._prepare_first_fault(gate_results if gate_is_new else ())
         self.stage.create_guests()
         self.steering.when_staged()
         self._permission.refuse_late(takes)  # the gate may have taken minutes
 
-    def _list(self, verdict: str = "", journal_sha256: str = "") -> None:
+    def _refuse_if_ended(self) -> None:
+        """Raise if the run has ended, was asked to stop, or has left the site dirty."""
+        culprit = f" (see {self._culprit})" if self._culprit else ""
+        if self._end_reason:
+            raise refusal(RUN_ENDED, f"the run has ended before this test{culprit}", details=self._end_reason)
+        stop_reason = self.stop_asked()
+        if stop_reason is not None:
+            raise StopAsked(stop_reason)
+        if self.dirty:
+            raise refusal(LEFT_OVER, f"an earlier test left the site dirty{culprit}; type `pveha heal` first")
+
+    def gate(self) -> list[CheckResult]:
+        """Return the results of the readiness checks that can block faults.
+
+        The checks run before the first destructive test, and again after a test that left the configuration changed.
+        """
+        if self._gate_results is not None:
+            return self._gate_results
+        after_faults = self._states.baseline is not None
+        with writing_for(self.journal, None):
+            wait_for_moving_services(self.observer)
+            gate_pass = Pass(self.clock)
+            self._gate_results = run_checks(self.observer, after_faults=after_faults, looking=gate_pass)
+            other_rows = []
+            if not after_faults:  # the other checks only describe the site as found
+                with each_node_asked(self.observer, gate_pass):
+                    for result in other_checks(self.declared, self.observer):
+                        other_rows.append(result.row)
+            gate_rows = [result.row for result in self._gate_results]
+            GateLine(gate_rows, other_rows).write_to(self.journal.write)
+        return self._gate_results
+
+    def _prepare_first_fault(self, fresh_results: Sequence[CheckResult]) -> None:
+        """Do the work that is needed once, when the gate has admitted the first destructive test."""
+        require_lasting_token(self.declared, self.site)
+        self._states.before_first_fault(fresh_results)
+        self.stage.addresses = self._states.addresses
+        self._listen_for_alerts()
+        self._take_over_update()
+        self.steering.when_ready()
+
+    def _list_on_cluster(self, verdict: str = "", journal_sha256: str = "") -> None:
+        """Add or update this run's entry in the list of runs that the cluster keeps."""
         assert self._hold is not None
-        self._listed = True
+        self._is_listed = True
         if warning := self._hold.enter(ListedRun(self.id, self.folder.name, verdict, journal_sha256)):
             self.tell("", warning)
 
-    def _take_over(self) -> None:
-        """Make it this run's job to undo what a stopped update has left."""
-        if (left := self.asked.staging.taken_over) is not None:
-            self._see(without_changes(self.found, left))
-            SnapshotLine("found", self.found.to_json()).write_to(self.journal.write)
-            self._open_changes.open(*left.changes)
-            DeadMen(self.site, left.run).clear()
-            self._runs.remove(left.folder)
+    def _listen_for_alerts(self) -> None:
+        """Record the site's alerts until the run ends, if the inventory names their source. A failure only warns."""
+        if self.site.monitoring is None:
+            return
+        self._alerts = AlertListener(self.site.monitoring, self.clock, partial(self.journal.write_for, None))
+        if trouble := self._alerts.start():
+            self.tell("", f"warning: alerts can't be read, so the run can't tell whether any came: {trouble}")
 
-    def stop(self, why: str) -> None:
-        """End the run between two tests. It then isn't accepted."""
-        self._over = self._stopped = why
-
-    @property
-    def time_left(self) -> float | None:
-        """The seconds until the run must stop for the consent's end; None if that has no end."""
-        return self._permission.left
+    def _take_over_update(self) -> None:
+        """If this run continues a stopped update, make this run responsible for undoing the update's changes."""
+        update = self.asked.staging.taken_over
+        if update is None:
+            return
+        self._states.replace_found(without_changes(self.found, update))
+        self._open_changes.open(*update.changes)
+        DeadMen(self.site, update.run).clear()
+        self._access.open_runs.remove(update.folder)
 
     def require_time(self, seconds: float) -> None:
         """Wait for backups, and raise PreflightRefused unless work of that length then fits into the window."""
@@ -485,70 +457,32 @@ class Run:
         """Return when no backup runs, and none begins within so many seconds; see ``wait_for_backups``."""
         wait_for_backups(self.observer, takes, self._permission.left, self.stop_asked)
 
-    def _staged(self) -> None:
-        """From now on, tests must leave the site as it is with the test guests, and with production where it is."""
-        with contextlib.suppress(NotMet, CantTell):  # the interlock says why
-            wait_until(nobody_moves(), ARRIVES, self.observer)
-        self.clock.sleep(BROADCAST)
-        self.found_by_test = take_with_retries(self.observer, settings_too=True)
-        self._as_before = Baseline(self.observer, _running(self.found_by_test), self.declared.levels)
-        if self.declared.updating:
-            self._as_before.checks.leave_out("versions")
-
-    def _clear_stage(self) -> list[str]:
-        """Try every undo, however the run ends. Return what had to be left, in words."""
-        if not self._open_changes:
-            return []
-        with self.observer.undeterred():
-            remains = self.stage.clear(dirty=self.dirty)
-            try:
-                if not awaited_node(self._open_changes.lines):
-                    require_undone(self._open_changes)
-                if not self.dirty and not self._open_changes:
-                    heal_site(self.observer, self.found, self.declared.model.objectives.settle)
-                    self.register.closed()
-            except HealFailed as error:
-                self.dirty = True
-                Note(str(error)).write_to(self.journal.write)
-                self.tell("", str(error))
-        return [*(line.told(self.clock.now().utc / SECOND) for line in self._open_changes.lines), *remains]
-
-    def _listen_for_alerts(self) -> None:
-        """Read the site's alerts until the run ends, if the inventory says where. That refuses no fault."""
-        if self.site.monitoring is not None:
-            self._alerts = AlertListener(self.site.monitoring, self.clock, partial(self.journal.write_for, None))
-            if trouble := self._alerts.start():
-                self.tell("", f"warning: alerts can't be read, so the run can't tell whether any came: {trouble}")
-
-    def _stop_listening(self) -> None:
-        if self._alerts is not None:
-            with contextlib.suppress(PvehaError), self.clock.shielded():
-                self._alerts.stop()
-
-    def _look_again(self) -> None:
-        """If others have moved anything since the run began, the site counts as found as it is now."""
-        now = take_with_retries(self.observer)
-        if differences(self.found, now) or by_others(self.found, now):
-            self._see(with_settings(self.observer, now))
-            SnapshotLine("found", self.found.to_json()).write_to(self.journal.write)
+    # --- one test ----------------------------------------------------------------------------------------------
 
     def begin(self, test: str, title: str, expected: float, roles: dict[str, str] | None = None) -> None:
         """Open the test in the journal. Called again when its roles are known."""
         if test != self.journal.test:
             self.deciding = Pass(self.clock)  # an error that the last test met must not decide about this one
-        self.journal.test, self.expected = test, expected
+        self.journal.test = test
+        self.expected = expected
         TestOpen(test, title, roles or {}, expected).write_to(self.journal.write)
+
+    def declare(self, declared: Declared | None) -> None:
+        """Allow only the faults that the current test's marker names. None allows no fault."""
+        self._heal_after_teardown()
+        self._permission.declare(declared)
+        self.changes.declared = declared
+        if declared is not None:
+            self._shared_pass = None
+        elif self._shared_pass is None:
+            self._shared_pass = Pass(self.clock)
 
     @contextlib.contextmanager
     def happening(self, event: Happening, kind: Event) -> Iterator[None]:
         """Write journal lines under the event's id instead of the test's while the block runs."""
-        journal = self.journal
-        test, journal.test = journal.test, event.id
-        TestOpen(event.id, kind.title, {}, self.expected, event=True).write_to(journal.write)
-        try:
+        with writing_for(self.journal, event.id):
+            TestOpen(event.id, kind.title, {}, self.expected, event=True).write_to(self.journal.write)
             yield
-        finally:
-            journal.test = test
 
     def run(self, objectives: Objectives, *, keep_going: bool = False) -> Scenario:
         """Create the scenario of the current test or event, with these objectives.
@@ -566,25 +500,26 @@ class Run:
             dead_men=self._dead_men,
             guard=self.guard,
             seed=simulator.seed if simulator else 1,
-            as_before=self._as_before,
-            addresses=self._addresses,
+            as_before=self._states.baseline,
+            addresses=self._states.addresses,
             keep_going=keep_going,
-            shared=self._shared,
+            shared=self._shared_pass,
         )
         return self._scenario
 
     def _look_before_test(self) -> Snapshot:
-        if self._shared is not None:
-            with contextlib.suppress(SiteError), self._shared.open():
-                return once_per_pass(take, partial(take, self.observer))
+        """Return the site's current state. Consecutive readiness tests share one snapshot."""
+        if self._shared_pass is not None:
+            with contextlib.suppress(SiteError), self._shared_pass.open():
+                return shared_snapshot(self.observer)
         return take_with_retries(self.observer)
 
     def finish(self) -> None:
         """Undo the present test's own changes, and finish its scenario if it has one; see ``Scenario.finish``."""
-        touched, self.changes.touched = self.changes.touched, False
-        if not touched:
+        if not self.changes.touched:
             self._finish_scenario()
             return
+        self.changes.touched = False
         try:
             try:
                 self.changes.undo()
@@ -592,55 +527,57 @@ class Run:
                 self._finish_scenario()
             heal_site(self.observer, self.found_by_test, self.declared.model.objectives.settle)
         except HealFailed:
-            self.register.keep()  # the scenario may have closed it
+            self.register.keep()  # the scenario may have closed the register's entry
             raise
         Note("what the test itself changed is undone", undone=True).write_to(self.journal.write)
         self.register.closed()
 
+    def _finish_scenario(self) -> None:
+        scenario = self._scenario
+        if scenario is None:
+            return
+        self._scenario = None
+        try:
+            scenario.finish()
+        finally:
+            if scenario.left_changed:
+                self._gate_results = None  # new checks decide whether further faults are allowed
+                self._states.accept_configuration()
+
     def _heal_after_teardown(self) -> None:
-        """Undo what the last test's fixtures changed after its end."""
+        """Undo the changes that the last test's fixtures made in their teardown."""
         if self.changes.touched:
             try:
                 self.finish()
             except HealFailed as error:
-                self.dirty = True
-                Note(str(error)).write_to(self.journal.write)
-                self.tell("", str(error))
+                self._mark_dirty(error)
 
-    def _finish_scenario(self) -> None:
-        scenario, self._scenario = self._scenario, None
-        if scenario is not None:
-            try:
-                scenario.finish()
-            finally:
-                if scenario.left_changed:
-                    self._gate = None  # the checks decide whether anything more may be broken
-                    found, now = self.found_by_test, configuration.read(self.observer, self.site.nodes.names)
-                    left, at = (
-                        configuration.for_next_test(found.configuration, now),
-                        configuration.present(self.observer),
-                    )
-                    self.found_by_test = replace(found, configuration=left, configured_at=at)
+    def _mark_dirty(self, error: HealFailed) -> None:
+        self.dirty = True
+        Note(str(error)).write_to(self.journal.write)
+        self.tell("", str(error))
 
     def end(self, test: str, outcome: str, error: str | None, reason: str, findings: Sequence[Finding] = ()) -> None:
         """Close the test in the journal, and note whether its error ends the run."""
         if self.journal.test == test:
-            with contextlib.suppress(Unrecorded):  # the run ends for it
+            with contextlib.suppress(Unrecorded):  # a journal that can't be written ends the run anyway
                 TestClose(outcome, error, reason, findings).write_to(self.journal.write)
             self.journal.test = None
         self._permission.declare(Declared())
-        if error in ("HealFailed", "HarmSeen", "WrongMachine"):
-            self._culprit = self._culprit or test
+
         if error == "HealFailed":
             self.dirty = True
-        if error in ("HarmSeen", "StopAsked", "WrongMachine"):
-            self._over = reason
-        self._over = self._over or self.stage.harm_in_short
-        if error == "StopAsked":
-            self._stopped = reason
+            self._culprit = self._culprit or test
+        elif error in ("HarmSeen", "WrongMachine"):
+            self._end_reason = reason
+            self._culprit = self._culprit or test
+        elif error == "StopAsked":
+            self.stop(reason)
+        if not self._end_reason:
+            self._end_reason = self.stage.harm_in_short
 
     def spoilt(self, test: str, error: str, reason: str) -> None:
-        """Record that a finished test failed afterwards, as in its teardown. It then isn't accepted."""
+        """Record that a finished test failed afterwards, as in its teardown. Such a test isn't accepted."""
         with contextlib.suppress(Unrecorded):
             self.journal.write_for(test, TestClose.KIND, TestClose("error", error, reason).to_json())
 
@@ -648,26 +585,12 @@ class Run:
         """Judge that test by its own lines; None if it has none."""
         return self.journal.verdict_of(test)
 
-    def stop_asked(self) -> str | None:
-        """Return why the run is to end now; None while it may go on."""
-        hold = self._hold
-        return (
-            self.unrecorded
-            or self._simulator_fails()
-            or (self._stop_requests.typed() if self.asked.scope == WATCH else self._stop_requests.reason())
-            or (hold.lost() if hold is not None else None)
-        )
-
-    def _simulator_fails(self) -> str | None:
-        trouble = "" if self._embedded is None else self._embedded.trouble
-        return f"a planted defect failed: {trouble}" if trouble else None
-
     # --- closing -----------------------------------------------------------------------------------------------
 
     @property
     def registered(self) -> bool:
         """Whether `pveha heal` has something to do for this run: heal, or complete its record."""
-        return self.folder.resolve() in self._runs.list()
+        return self.folder.resolve() in self._access.open_runs.list()
 
     def close(self, exit_reason: str, not_run: list[str]) -> Verdict:
         """Compare the site with how it was found, complete the journal, and leave the site.
@@ -675,71 +598,81 @@ class Run:
         Raises:
             Unrecorded: the journal ends early. The site was left all the same.
         """
-        journal = self.journal
         with self.observer.tolerating("the site wasn't compared at the end", PvehaError), self.clock.shielded():
-            try:
-                self._heal_after_teardown()
-                in_order = self._as_before is not None and exit_reason == "finished" and not self.over
-                ready, news = self._as_before.checks.at_the_end(patient=in_order) if self._as_before else [yes("")] * 2
-            finally:
-                remains = self._clear_stage()
-            self.steering.when_cleared()
-            if self.declared.updating:
-                UpdatedSoftware(self._read_versions(), software.read(self.observer)).write_to(journal.write)
-            left = take_with_retries(self.observer, settings_too=True)
-            found = self.steering.to_compare(self.found)
-            compared = at_the_end.compare(self.observer, found, left, {one.sid for one in self._open_changes})
-            if self.asked.scope == WATCH:  # all of it is the update's work
-                changes = [*self._updated(), *compared.differences, *compared.by_others]
-                compared = replace(compared, differences=changes, by_others=[])
-            SnapshotLine(
-                "left",
-                left.to_json(),
-                differences=[*compared.differences, *remains, *[ready.saw] * (ready.verdict == "no")],
-                surroundings=[
-                    *(f"by somebody else: {row}" for row in compared.by_others),
-                    *compared.unexplained,
-                    *(self._addresses.changes if self._addresses else ()),
-                ],
-                ready=Readiness(news.verdict, news.saw, news.found(NOT_AS_READY, "")) if in_order else None,
-                by_others=compared.by_others,
-                unwatched_ends=self._unwatched_ends() or None,
-            ).write_to(journal.write)
+            self._restore_and_compare(exit_reason)
         self._stop_listening()
-        waited, watched, why = self.observer.waited, self.observer.watched, ""
         try:
-            if exit_reason in ("finished", "stopped") and (why := self._stopped or self._simulator_fails() or ""):
-                exit_reason = "stopped"
-            RunClose(exit_reason, not_run, waited, watched, why).write_to(journal.write)
-            journal.close()
-            if journal.unrecorded:
-                raise Unrecorded(journal.unrecorded)
-            verdict = journal.judged()
-            if self._listed:
-                self._list(verdict.verdict, digest(self.folder / "journal.jsonl"))
-            if exit_reason == "finished" and self._change_log is not None:
-                self._change_log.ask_other_bmcs()
-            return verdict
+            return self._close_journal(exit_reason, not_run)
         finally:  # also if nothing more can be written
-            self._leave(stop_site=not self._runs.list())
+            self._leave(stop_simulator=not self._access.open_runs.list())
 
-    def _unwatched_ends(self) -> list[str]:
-        running = {sid for sid, place in self.found.guests.items() if Placement.of(place).state == "running"}
-        return sorted(running & self.observer.unwatched_ends.until_now())
+    def _restore_and_compare(self, exit_reason: str) -> None:
+        """Undo the run's changes, and record how the site then differs from the state as found."""
+        try:
+            self._heal_after_teardown()
+            ended_normally = exit_reason == "finished" and not self.over
+            checks = final_checks(self._states.baseline, ended_normally=ended_normally)
+        finally:
+            leftovers = self._clear_stage()
+        self.steering.when_cleared()
+        if self.declared.updating:
+            UpdatedSoftware(read_versions(self.site), software.read(self.observer)).write_to(self.journal.write)
 
-    def _updated(self) -> list[str]:
-        """Return which software differs since the run began, on the nodes that told theirs both times."""
-        _, opened = next(of_kind(self.journal.lines, RunOpen))
-        versions, installed = self._read_versions(), software.read(self.observer)
-        told = installed.keys() & (opened.software or {}).keys()
-        known = {name for name, version in versions.items() if "unknown" not in (version, opened.pve.get(name))}
-        before, after = (
-            software_of({"pve": {name: pve[name] for name in known}, "software": {name: parts[name] for name in told}})
-            for pve, parts in ((opened.pve, opened.software or {}), (versions, installed))
-        )
-        return updates(before, after)
+        left = take_with_retries(self.observer, settings_too=True)
+        found = self.steering.to_compare(self.found)
+        unrestored_guests = {change.sid for change in self._open_changes}
+        comparison = at_the_end.compare(self.observer, found, left, unrestored_guests)
+        if self.asked.scope == WATCH:  # every change is the work of the watched update
+            changes = [*software_changes(self.observer, self.journal), *comparison.differences, *comparison.by_others]
+            comparison = replace(comparison, differences=changes, by_others=[])
+        left_line(self.observer, self._states, left, comparison, leftovers, checks).write_to(self.journal.write)
 
-    def _leave(self, *, stop_site: bool) -> None:
+    def _clear_stage(self) -> list[str]:
+        """Try every undo, however the run ends. Return a description of each change or leftover that remains."""
+        if not self._open_changes:
+            return []
+        with self.observer.undeterred():
+            leftovers = self.stage.clear(dirty=self.dirty)
+            try:
+                if not awaited_node(self._open_changes.lines):
+                    require_undone(self._open_changes)
+                if not self.dirty and not self._open_changes:
+                    heal_site(self.observer, self.found, self.declared.model.objectives.settle)
+                    self.register.closed()
+            except HealFailed as error:
+                self._mark_dirty(error)
+        still_open = []
+        for change in self._open_changes.lines:
+            still_open.append(change.told(self.clock.now().utc / SECOND))
+        return still_open + leftovers
+
+    def _close_journal(self, exit_reason: str, not_run: list[str]) -> Verdict:
+        """Write the journal's last line, judge the run, and enter the verdict in the cluster's list of runs."""
+        stop_reason = ""
+        if exit_reason in ("finished", "stopped"):
+            stop_reason = self._stop_reason or self._access.simulator_failure() or ""
+        if stop_reason:
+            exit_reason = "stopped"
+        closing = RunClose(exit_reason, not_run, self.observer.waited, self.observer.watched, stop_reason)
+        closing.write_to(self.journal.write)
+        self.journal.close()
+        if self.unrecorded:
+            raise Unrecorded(self.unrecorded)
+
+        verdict = self.journal.judged()
+        if self._is_listed:
+            self._list_on_cluster(verdict.verdict, digest(self.folder / "journal.jsonl"))
+        if exit_reason == "finished" and self._change_log is not None:
+            self._change_log.ask_other_bmcs()
+        return verdict
+
+    def _stop_listening(self) -> None:
+        if self._alerts is not None:
+            with contextlib.suppress(PvehaError), self.clock.shielded():
+                self._alerts.stop()
+
+    def _leave(self, *, stop_simulator: bool) -> None:
+        """Release everything that the run holds, however far ``open`` has come."""
         self._guarded.close()
         self._stop_listening()
         if self._register is not None:
@@ -749,24 +682,4 @@ class Run:
         if self._change_log is not None:
             for warning in self._change_log.close():
                 self.tell("", warning)
-        if hasattr(self, "site"):
-            self.site.close()
-        if self._embedded is not None:
-            clock = getattr(self, "clock", None)
-            with contextlib.suppress(PvehaError):
-                if clock is not None:
-                    clock.close()
-            others = clock is None and self._embedded.found  # another run is on the simulated site
-            if stop_site and not self._embedded.paced and not others:
-                self._embedded.stop()
-        self._lease.give_back()
-
-
-def _proven_restores(inventory: InventoryFile, history: History) -> list[LastRestore] | None:
-    """Return a row for each guest that needs a backup; None unless the inventory asks for complete restores."""
-    backup = inventory.model.backup
-    if backup is None or backup.restore is None or not (backup.restore.budget or backup.restore.whole_tiers):
-        return None
-    known = {row.guest: row for row in last_restores(history, GuestRestored.kind)}
-    due = (guest.id for guest in inventory.model.ha_guests if not backup.tiers or guest.tier in backup.tiers)
-    return [known.get(sid, LastRestore(sid)) for sid in due]
+        self._access.leave(stop_simulator=stop_simulator)

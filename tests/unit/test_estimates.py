@@ -9,7 +9,7 @@ import pytest
 
 from pytest_pveha.inventory import load
 from pytest_pveha.run.planning.consent_block import _window
-from pytest_pveha.run.planning.preview import Estimate
+from pytest_pveha.run.planning.estimate import Estimate
 
 
 def test_the_range_is_rounded_outwards_to_minutes() -> None:

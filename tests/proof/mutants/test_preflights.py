@@ -567,7 +567,7 @@ ELSEWHERE = {
     "cluster_hold.py: its nodes remember run": f"{DOOR}::test_after_one_that_left_something_none_begins",
     "run.py: left something that is not healed": f"{DOOR}::test_a_run_is_refused_at_the_door",
     "run.py: wrong endpoint, or wrong inventory": f"{DOOR}::test_a_run_is_refused_at_the_door",
-    "preview.py: wrong endpoint, or wrong": "tests/simulated/cli/commands/test_plan.py"
+    "survey.py: wrong endpoint, or wrong": "tests/simulated/cli/commands/test_plan.py"
     "::test_another_cluster_is_not_planned_for",
     "cluster_lease.py: this cluster is held by": f"{SAFETY}::test_one_run_a_cluster",
     "cluster_lease.py: this cluster is no longer ours": f"{SAFETY}::test_one_run_a_cluster",

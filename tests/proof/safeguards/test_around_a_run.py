@@ -23,6 +23,7 @@ from pytest_pveha.run.plan import PlanScene
 from pytest_pveha.run.planning.decision import DecisionFacts
 from pytest_pveha.run.run import Run
 from pytest_pveha.run.selection.hazards import UNSAFE_AFTER, EarlierResult
+from pytest_pveha.run.site_access import SiteAccess
 from pytest_pveha.run.stop_requests import WINDOW_END, StopRequests
 from tests.support.fake_site import fake
 from tests.support.provision_kit import Played
@@ -45,7 +46,7 @@ def test_a_second_controller_gets_the_cluster_only_after_the_first() -> None:
 def test_no_run_opens_while_an_earlier_one_is_unhealed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     state = {"PVEHA_STATE": str(tmp_path / "state")}
     monkeypatch.setenv("PVEHA_STATE", state["PVEHA_STATE"])
-    monkeypatch.setattr(Run, "_enter", lambda self: pytest.fail("the run goes on to the site"))
+    monkeypatch.setattr(SiteAccess, "enter", lambda *_: pytest.fail("the run goes on to the site"))
     inventory, killed = load(INVENTORY), tmp_path / "20260102T030405Z-0a1b2c3d"
     killed.mkdir()
     open_runs(inventory.key, state).add(killed)

@@ -17,7 +17,7 @@ from pytest_pveha.hooks.conclusion import conclude
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.record.journal import read
-from pytest_pveha.run.planning.preview import Estimate
+from pytest_pveha.run.planning.estimate import Estimate
 from pytest_pveha.run.run import Run
 from tests.simulated.plugin.plugin_kit import CALM, ROOT, SITE, Bench, Result
 from tests.support.warm_start import COLD

@@ -9,7 +9,7 @@ import pytest
 
 from pytest_pveha.judge.coverage import Cell, Proof
 from pytest_pveha.results.history import History
-from pytest_pveha.run.planning.preview import first_loss_notice
+from pytest_pveha.run.planning.notices import first_loss_notice
 from pytest_pveha.scenario.destructive_marker import Declared
 from tests.unit.run.selection.stand_ins import stand_in
 

@@ -10,8 +10,8 @@ import pytest
 from pytest_pveha.hooks import session  # noqa: F401  (it defines the codes)
 from pytest_pveha.judge.coverage import Cell, Proof
 from pytest_pveha.results.history import History, HistoryEntry, PastRun
+from pytest_pveha.run.planning.estimate import seconds_of
 from pytest_pveha.run.planning.pace import Pace
-from pytest_pveha.run.planning.preview import seconds_of
 from pytest_pveha.run.selection.covering import repeated, surplus
 from pytest_pveha.run.selection.hazards import EarlierResult, restore_unproven, to_repeat
 from pytest_pveha.run.selection.order import in_order, nights

@@ -16,8 +16,8 @@ from pytest_pveha.handles.network import nic_load
 from pytest_pveha.handles.network.ring_cards import RingWiring
 from pytest_pveha.handles.storage.replication import Job
 from pytest_pveha.observe.site_facts import boots
+from pytest_pveha.run.planning.estimate import seconds_of
 from pytest_pveha.run.planning.pace import Pace, migration_time, read_pace
-from pytest_pveha.run.planning.preview import seconds_of
 from pytest_pveha.run.selection.suite_test import Pin
 from pytest_pveha.scenario.destructive_marker import Declared
 from tests.support.api_kit import FIRST, THIRD, observer_of

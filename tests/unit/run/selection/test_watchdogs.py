@@ -12,7 +12,7 @@ from pytest_pveha.judge.coverage import Cell, Proof
 from pytest_pveha.results.history import History, HistoryEntry, PastRun
 from pytest_pveha.run.plan import PlacedGuest, PlanScene
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
-from pytest_pveha.run.planning.preview import also_approved
+from pytest_pveha.run.planning.notices import also_approved
 from pytest_pveha.run.planning.watchdogs import counted_on, to_come_first, untried
 from pytest_pveha.run.selection.covering import WATCHDOG
 from pytest_pveha.run.selection.granted import grants_more_tests

@@ -1,0 +1,113 @@
+"""Build the lines with which a run's journal begins."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from pytest_pveha import __version__
+from pytest_pveha.build import build
+from pytest_pveha.errors import SiteError
+from pytest_pveha.faults.backup_restore import GuestRestored
+from pytest_pveha.handles.site import Site
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.cluster_state import ClusterState
+from pytest_pveha.observe.state import software
+from pytest_pveha.passes import one_pass
+from pytest_pveha.record.kinds import (
+    Draw,
+    EarlierRuns,
+    HistoryLine,
+    LastRestore,
+    ListedTest,
+    Provable,
+    RecordedApproval,
+    RunOpen,
+)
+from pytest_pveha.results.history import History
+from pytest_pveha.results.history.restores import last_restores
+from pytest_pveha.run.assignment import Plan
+from pytest_pveha.run.forecast.outlook import outlook
+from pytest_pveha.run.run_journal import RunJournal
+from pytest_pveha.scenario.objectives import Objectives, as_json
+from pytest_pveha.terms.found_guests import found_to_json
+
+
+def read_versions(site: Site) -> dict[str, str]:
+    """Return each node's version of Proxmox VE; ``unknown`` for a node that reports none."""
+    versions = site.versions()
+    return {node: versions.get(node, "unknown") for node in site.nodes.names}
+
+
+def opening_line(
+    observer: Observer,
+    inventory: InventoryFile,
+    plan: Plan,
+    *,
+    run_id: str,
+    cluster: str,
+    versions: dict[str, str],
+    approval: Mapping[str, str] | None,
+) -> RunOpen:
+    """Return the journal's first line: the site, its software, and the selected tests."""
+    return RunOpen(
+        run=run_id,
+        site=inventory.name,
+        simulated=inventory.simulated,
+        proxmox=observer.site.cluster.proxmox,
+        cluster=cluster,
+        pveha=__version__,
+        build=build(),
+        pve=versions,
+        software=software.read(observer),
+        inventory_sha256=inventory.sha256,
+        scope=plan.scope,
+        partial=bool(plan.not_selected),
+        selected=ListedTest.each(plan.selected),
+        not_selected=ListedTest.each(plan.not_selected),
+        not_applicable=ListedTest.each(plan.not_applicable),
+        waived=ListedTest.each(plan.waived),
+        unprovable=ListedTest.each(plan.unprovable),
+        not_asked=ListedTest.each([*plan.not_asked, *plan.not_granted]),
+        without_turn=plan.staging.without_turn,
+        objectives=as_json(inventory),
+        guests=found_to_json(inventory.found),
+        guests_before=found_to_json(plan.history.guests(when_tested=True)),
+        levels=inventory.levels.to_json(),
+        approval=None if approval is None else RecordedApproval.from_json(approval),
+        campaign=None if plan.draw is None else Draw.from_json(plan.draw),
+    )
+
+
+def history_line(inventory: InventoryFile, plan: Plan, history: History) -> HistoryLine:
+    """Return the line with the results of earlier runs, so that the judge needs only this journal."""
+    earlier_runs = EarlierRuns.from_json(history.to_json())
+    return HistoryLine(earlier_runs, Provable.each(plan.wanted), _last_restores(inventory, history))
+
+
+def _last_restores(inventory: InventoryFile, history: History) -> list[LastRestore] | None:
+    """Return a row for each guest that needs a backup; None unless the inventory asks for complete restores."""
+    backup = inventory.model.backup
+    if backup is None or backup.restore is None:
+        return None
+    if not backup.restore.budget and not backup.restore.whole_tiers:
+        return None
+    restore_of_guest = {restore.guest: restore for restore in last_restores(history, GuestRestored.kind)}
+    rows = []
+    for guest in inventory.model.ha_guests:
+        if not backup.tiers or guest.tier in backup.tiers:
+            never_restored = LastRestore(guest.id)
+            rows.append(restore_of_guest.get(guest.id, never_restored))
+    return rows
+
+
+def write_outlook(
+    journal: RunJournal, observer: Observer, inventory: InventoryFile, plan: Plan, history: History
+) -> None:
+    """Record the forecast for the loss of a node. If the site doesn't respond, the run goes on without one."""
+    site = observer.site
+    rto = Objectives(inventory, "power_loss_of_one_node").rto
+    rto_of_guest = {guest.sid: rto.of(guest) for guest in site.guests}
+    storage_of_test_guest = {guest.sid: guest.storage for guest in plan.staging.guests}
+    with observer.tolerating("the run has no outlook", SiteError), one_pass(site.clock):
+        outlook(ClusterState(site), rto_of_guest, storage_of_test_guest, history.times).write_to(journal.write)

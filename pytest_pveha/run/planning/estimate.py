@@ -1,0 +1,114 @@
+"""Estimate how long the destructive tests of a run take."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Literal
+
+from pytest_pveha.results.history import plain
+from pytest_pveha.run.plan import Document, PlanScene, usual_time
+from pytest_pveha.run.planning.pace import Pace
+from pytest_pveha.run.planning.planned_tests import event_of, has_work, injecting_tests, targets_by_test
+from pytest_pveha.run.selection.suite_test import SuiteTest
+from pytest_pveha.terms.durations import length
+from pytest_pveha.terms.estimates import as_range
+
+
+@dataclass(frozen=True, slots=True)
+class Estimate:
+    """How long the destructive tests of a run will take, in the site's time."""
+
+    seconds: float = 0.0
+    tests: int = 0
+    learned: int = 0
+    """The number of tests whose time is known from an earlier run on this site."""
+    silent: int = 0
+    """The number of tests without an estimate."""
+    usual: int = 0
+    """The number of tests whose marks name only faults: the time that such faults usually take counts."""
+    added: float = 0.0
+    """How many of the seconds are for this site's boots and transfers."""
+    each: Mapping[str, float] = field(default_factory=dict)
+    """Test, or the event that several tests judge → its seconds. The first also has those for test guests."""
+
+    def __str__(self) -> str:
+        if not self.tests:
+            return ""
+        text = as_range(self.seconds)
+        if self.learned == self.tests:
+            text += ", from earlier runs on this site"
+        elif self.learned:
+            text += ", partly from earlier runs on this site"
+        if self.added >= self.seconds / 10 > 0:
+            text += f"; slow boots and transfers take about {length(self.added)} of that"
+        if self.silent:
+            text += "; tests that declare no time come on top"
+        return text
+
+
+def seconds_of(test: SuiteTest, known: Mapping[str, float], pace: Pace, among: Sequence[str] = ()) -> float:
+    """Return how long the test takes, or the event that it judges; 0 if that is unknown.
+
+    Args:
+        known: test or event → seconds, from earlier runs.
+        among: the nodes that the test may hit; by default the slowest node.
+    """
+    if test.declared is None:
+        return 0.0
+    nominal = test.declared.expected or usual_time(test.declared)
+    node_pace = pace.emptied() if test.pin.emptied else pace
+    predicted = nominal + node_pace.added(test.footprint, nominal, among)
+    evacuation = pace.evacuation(test.pin.moves, test.pin.stops, test.pin.routes)
+    return known.get(plain(event_of(test)), predicted) + evacuation
+
+
+def estimate(
+    tests: Iterable[SuiteTest],
+    known: Mapping[str, float],
+    pace: Pace,
+    scene: PlanScene,
+    document: Document | None = None,
+) -> Estimate:
+    """Estimate the tests' time from earlier runs on this site, or else from their marks and the site's pace.
+
+    Args:
+        known: test → seconds, from earlier runs.
+        scene: where the guests are now. Tests that will find nothing to do there take no time.
+        document: their plan, which names their nodes. Without it, each test hits the slowest node.
+    """
+    destructive = [test for test in tests if has_work(test, scene)]
+    targets = targets_by_test(document) if document else {}
+    seconds = {}
+    nominal_seconds = []
+    for test in injecting_tests(destructive, scene):
+        nodes = targets.get(test.id, ()) if test.role else ()
+        seconds[event_of(test)] = seconds_of(test, known, pace, nodes)
+        nominal_seconds.append(seconds_of(test, known, Pace()))
+    nominal_total = sum(nominal_seconds)
+    if destructive:  # the first test also creates the test guests
+        seconds[event_of(destructive[0])] += pace.setup
+        nominal_total += pace.setup
+
+    total = sum(seconds.values())
+    sources = Counter(_source_of_time(test, known) for test in destructive)
+    return Estimate(
+        total,
+        tests=len(destructive),
+        learned=sources["history"],
+        silent=sources["none"],
+        usual=sources["faults"],
+        added=total - nominal_total,
+        each=seconds,
+    )
+
+
+def _source_of_time(test: SuiteTest, known: Mapping[str, float]) -> Literal["history", "mark", "faults", "none"]:
+    """Return where the estimate of a destructive test comes from."""
+    assert test.declared is not None
+    if plain(event_of(test)) in known:
+        return "history"
+    if test.declared.expected:
+        return "mark"
+    return "faults" if usual_time(test.declared) else "none"

@@ -1,0 +1,145 @@
+"""Ask the live site for the facts that decide whether a test may run. Plan and run ask in the same way."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from functools import cache
+from itertools import islice
+
+from pytest_pveha.errors import SiteError
+from pytest_pveha.faults.safety.dry_run import DryRun
+from pytest_pveha.faults.safety.objections.survey import Terms
+from pytest_pveha.handles.site import Site
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.observe.ceph_facts.ceph_clients import guests_on_ceph, has_one_network
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.passes import one_pass
+from pytest_pveha.readiness.checks import blocking_checks
+from pytest_pveha.readiness.silent import each_node_asked
+from pytest_pveha.results.history import History
+from pytest_pveha.run.gate import Gate, site_terms
+from pytest_pveha.run.plan import PlanScene, found_scene, live_scene, plan
+from pytest_pveha.run.planning.coming_guests import lacked, remaining, scene_with
+from pytest_pveha.run.planning.decision import Decision, DecisionFacts
+from pytest_pveha.run.planning.estimate import Estimate, estimate
+from pytest_pveha.run.planning.pace import Pace
+from pytest_pveha.run.planning.planned_tests import decide_all, running_tests, subjects_of
+from pytest_pveha.run.planning.preflights import Preflights
+from pytest_pveha.run.planning.targets import sharing_a_storage
+from pytest_pveha.run.read_only import visited
+from pytest_pveha.run.run import Run
+from pytest_pveha.run.selection.suite_test import SuiteTest
+from pytest_pveha.scenario.ceph import osds_on, outlook, read_osd_map
+from pytest_pveha.scenario.target_needs import TargetSurvey
+from pytest_pveha.staging.provision.layout import OwnGuest
+
+
+def unrecorded_observer(site: Site) -> Observer:
+    """Return an observer that writes no journal."""
+    return Observer(site, lambda kind, data: None)
+
+
+def with_ceph(scene: PlanScene, observer: Observer, tests: Iterable[SuiteTest]) -> PlanScene:
+    """Return the scene with Ceph's facts: its guests, its networks, and whether it survives the loss of two hosts."""
+    site = observer.site
+    destructive = [test for test in tests if test.declared is not None]
+    if not site.has_ceph or not destructive:
+        return scene
+    with one_pass(site.clock), suppress(SiteError):  # the readiness checks say why Ceph doesn't respond
+        homes = {guest.id: guest.node for guest in scene.guests if guest.node}
+        scene = replace(scene, on_ceph=guests_on_ceph(site, homes))
+        scene = replace(scene, one_ceph_network=has_one_network(read_osd_map(observer)))
+        if any(test.footprint.losses > 1 for test in destructive):
+            two_nodes = islice(site.nodes, 2)
+            prediction = outlook(observer, *two_nodes).told
+            scene = replace(scene, spares_two=prediction.serves is not False)
+    return scene
+
+
+def live_facts(
+    inventory: InventoryFile,
+    history: History,
+    observer: Observer,
+    scene: PlanScene,
+    gate: Gate,
+    terms: Terms | None = None,
+    coming_guests: Sequence[OwnGuest] = (),
+) -> DecisionFacts:
+    """Return facts that ask the site each question once. ``coming_guests`` are test guests that don't exist yet."""
+    objections = DryRun(observer, terms or site_terms(inventory, gate)).objections
+    survey = TargetSurvey(inventory.model, observer)
+    preflights = Preflights(observer, objections)
+    return DecisionFacts(
+        inventory,
+        history,
+        scene,
+        gate,
+        objections,
+        osds_on=cache(lambda node: _osds(observer, node)),
+        predicts=cache(lambda prediction: prediction.findings(inventory, observer)),
+        lacks=cache(lambda need, target: lacked(survey, coming_guests, need, target)),
+        preflights=lambda test, target: remaining(preflights.refusals(test, target), scene, coming_guests, target),
+        sharing=cache(lambda guest: sharing_a_storage(observer.site, guest)),
+    )
+
+
+def _osds(observer: Observer, node: str) -> list[int]:
+    """Return the node's OSDs that are up and in."""
+    try:
+        if not observer.site.has_ceph:
+            return []
+        return [osd.id for osd in osds_on(observer, observer.site.nodes[node])]
+    except SiteError:  # the interlock objects to a Ceph that doesn't respond
+        return []
+
+
+@contextmanager
+def studied(
+    inventory: InventoryFile, history: History, test_guests: Sequence[OwnGuest]
+) -> Iterator[tuple[Site, DecisionFacts]]:
+    """Connect read-only, and yield the site with its facts as they will be once the test guests exist."""
+    with visited(inventory) as site:
+        observer = unrecorded_observer(site)
+        scene = scene_with(live_scene(site), test_guests)
+        with each_node_asked(observer):
+            gate = Gate.of(blocking_checks(observer), inventory)
+            yield site, live_facts(inventory, history, observer, scene, gate, coming_guests=test_guests)
+
+
+def _side_observer(run: Run) -> Observer:
+    """Return an observer that writes no journal, and doesn't wait again for a Ceph that the run has seen settle."""
+    observer = unrecorded_observer(run.site)
+    observer.ceph_memory = run.observer.ceph_memory
+    return observer
+
+
+def before_a_test(run: Run) -> DecisionFacts:
+    """Return the facts that decide about the run's next test. They predict no failures: the test will show those."""
+    observer = _side_observer(run)
+    scene = found_scene(run.declared, run.found_by_test)
+    facts = live_facts(run.declared, run.asked.history, observer, scene, run.guard.gate, run.guard.terms)
+    return replace(facts, predicts=lambda prediction: (), running=True)
+
+
+def foresee(
+    run: Run, tests: Sequence[SuiteTest], pace: Pace, *, keep_going: bool
+) -> tuple[dict[str, Decision], Estimate]:
+    """Return a decision for each test and their estimated time, as a plan would now. The run's gate must have run.
+
+    Raises:
+        SiteError: the site doesn't respond.
+    """
+    history = run.asked.history
+    observer = _side_observer(run)
+    # a node that an earlier update has left in maintenance gets its test guests only after its reboot
+    coming_guests = [guest for guest in run.asked.staging.guests if guest.node == run.site.kept_out]
+    scene = scene_with(live_scene(run.site), coming_guests)
+    scene = with_ceph(scene, observer, tests)
+    facts = live_facts(run.declared, history, observer, scene, run.guard.gate, coming_guests=coming_guests)
+    facts = replace(facts, keep_going=keep_going)
+    with run.deciding.open():
+        document = plan(run.declared, scene, run.asked.scope, subjects_of(tests, facts))
+        decisions = decide_all(facts, document, tests)
+    return decisions, estimate(running_tests(tests, decisions), history.seconds, pace, scene, document)

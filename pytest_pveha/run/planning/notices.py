@@ -1,0 +1,220 @@
+"""The sentences with which a plan warns of side effects."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+import pytest
+
+from pytest_pveha.clock import LiveClock
+from pytest_pveha.errors import SiteError
+from pytest_pveha.faults.catalogue import by_kind
+from pytest_pveha.faults.fault import Effect
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.results.history import History
+from pytest_pveha.run.assignment import Plan
+from pytest_pveha.run.backup_jobs import due, moment
+from pytest_pveha.run.first_loss import GO_ON, will_ask
+from pytest_pveha.run.plan import Document
+from pytest_pveha.run.planning import watchdogs
+from pytest_pveha.run.planning.consent_block import families_asked
+from pytest_pveha.run.planning.decision import Decision, DecisionFacts
+from pytest_pveha.run.planning.planned_tests import event_of, has_work, targets_by_test
+from pytest_pveha.run.selection import acceptance
+from pytest_pveha.run.selection.suite_test import SuiteTest
+from pytest_pveha.run.stop_requests import WINDOW_END
+from pytest_pveha.scenario.footprint import loses_a_node
+from pytest_pveha.scenario.roles import is_single
+from pytest_pveha.terms.durations import length
+from pytest_pveha.terms.finding import Finding, some
+from pytest_pveha.terms.found_guests import Found, guest_changes
+from pytest_pveha.terms.left_out import (
+    DESELECTED,
+    IN_NO_NIGHT,
+    LATER,
+    NOT_CONTINUED,
+    NOT_DRAWN,
+    OUTSIDE_PRESET,
+    TOO_LONG,
+)
+from pytest_pveha.terms.production import never_crashes
+from pytest_pveha.terms.purposes import NIGHT, UPDATE
+
+DAY = 86400.0
+
+
+def fencing_mails(document: Document, injecting: Iterable[SuiteTest]) -> Iterator[str]:
+    """Yield a line about the e-mails that Proxmox VE will send during these tests.
+
+    HA sends one when it begins to fence a node with services, and one when that has succeeded (pve-ha-manager,
+    HA/NodeStatus.pm, fence_node). By the default shutdown policy it also fences a node that was powered off cleanly.
+    """
+    targets = targets_by_test(document)
+    fences = 0
+    for test in injecting:
+        if not test.footprint.loses_a_node and Effect.POWER_OFF not in test.footprint.on_nodes:
+            continue
+        fenced_nodes = 0
+        for node in targets[test.id]:
+            if any(guest["ha"] for guest in document["down"][node]):
+                fenced_nodes += 1
+        if is_single(test.role):  # the targets are only candidates
+            fenced_nodes = min(fenced_nodes, max(1, test.footprint.losses))
+        fences += fenced_nodes
+    if fences:
+        yield f"expect up to {2 * fences} fencing e-mails: Proxmox VE sends two for each node that HA fences"
+
+
+def first_loss_notice(inventory: InventoryFile, history: History, tests: Sequence[SuiteTest]) -> str | None:
+    """Return a warning if the run will ask whether to go on after the first node loss, and more tests follow.
+
+    Args:
+        tests: the tests that will run, in their order.
+    """
+    first_loss = None
+    later_tests = 0
+    for test in tests:
+        if test.declared is None:
+            continue
+        if first_loss is None and test.footprint.loses_a_node:
+            first_loss = event_of(test)
+        if first_loss is not None and event_of(test) != first_loss:
+            later_tests += 1
+    if not later_tests or not will_ask(inventory, history):
+        return None
+    noun = "test" if later_tests == 1 else "tests"
+    return (
+        f"after this site's first loss of a node the run asks whether to go on. Without a terminal it ends there, "
+        f"{later_tests} {noun} early; {GO_ON}"
+    )
+
+
+def guest_remarks(inventory: InventoryFile, guests_before: Found | None) -> Iterator[str]:
+    """Yield a line if the guests are unknown, and one if they have changed since they were last tested."""
+    if inventory.lacks_guests:
+        yield "the guests that rules select aren't known without a connection or an earlier run"
+    if changes := guest_changes(guests_before, inventory.found):
+        yield f"changed guests: {some(changes, most=8)}"
+
+
+def short_window(config: pytest.Config, inventory: InventoryFile, seconds: float) -> Iterator[str]:
+    """Yield a line if tests of so many seconds don't fit into the consent's window."""
+    consent = inventory.model.consent
+    if consent is None or inventory.simulated:
+        return
+    begin, end = consent.opening(LiveClock().utc())
+    window = (end - begin).total_seconds()
+    usable = max(0.0, window - WINDOW_END)
+    if window <= 0 or seconds <= usable:
+        return
+    if usable < 60:
+        remedy = "ask for a longer window"
+    elif acceptance.is_chosen(config):
+        remedy = "the run then ends between two steps, and --if-due does the rest in the next window"
+    elif inventory.updating:
+        remedy = "the update then ends between two nodes, and --continue goes on in the next window"
+    else:
+        remedy = f'--pveha-within "{usable // 60:.0f} min" distributes them over several runs'
+    yield (
+        f"the window has {length(window)}, of which the last {length(WINDOW_END)} are kept for healing, so the "
+        f"last tests may be refused; {remedy}"
+    )
+
+
+def next_backup(inventory: InventoryFile, observer: Observer) -> Iterator[str]:
+    """Yield a line for the next backup job, if the job begins before the consent ends; without one, within a day."""
+    consent = inventory.model.consent
+    horizon = DAY
+    if consent is not None and not inventory.simulated:
+        now = LiveClock().utc()
+        _, window_end = consent.opening(now)
+        horizon = (window_end - now).total_seconds()
+    try:
+        job = due(observer, horizon)
+    except SiteError as error:
+        yield f"when backup jobs begin isn't known: {error}"
+        return
+    if job is not None:
+        yield f"backup job {job.id} begins at {moment(job.begins)}; tests wait until it ends"
+
+
+def also_granted(
+    inventory: InventoryFile, asked: Plan, document: Document, decisions: Mapping[str, Decision], *, hands_over: bool
+) -> Iterator[str]:
+    """Yield what the proposed consent grants beyond the plan's figures.
+
+    Args:
+        hands_over: whether the consent lets a run make another node CRM master.
+    """
+    if asked.purpose == NIGHT and _is_narrowed(asked):
+        yield "The consent below also grants other tests with these faults. consent.approval binds it to one plan."
+        families = families_asked(document, hands_over=hands_over)
+        crashing = {fault.family for fault in by_kind().values() if loses_a_node(fault)}
+        if families & crashing and not never_crashes(inventory.production):
+            yield "Those tests can CRASH all guests of a node."
+    if asked.purpose == UPDATE:
+        updated = {evacuation.node for evacuation in asked.staging.emptied}
+        others = sorted(inventory.model.nodes.keys() - updated - inventory.never_touch)
+        if others:
+            yield f"With the consent below, a later update may also empty and reboot {', '.join(others)}."
+    if any(decision.refused for decision in decisions.values()):
+        yield "These figures lack the tests that can't run now, which the consent below grants too."
+
+
+def _is_narrowed(asked: Plan) -> bool:
+    """Return whether the plan leaves out tests that a run with other options could select."""
+    codes = {row["finding"]["code"] for row in asked.not_selected}
+    reasons = (DESELECTED, NOT_CONTINUED, NOT_DRAWN, OUTSIDE_PRESET, LATER, TOO_LONG, IN_NO_NIGHT)
+    return any(reason.name in codes for reason in reasons)
+
+
+def also_approved(
+    document: Document, tests: Sequence[SuiteTest], decisions: Mapping[str, Decision], history: History
+) -> Iterator[str]:
+    """Yield what a second signature allows beyond the plan's figures. It covers any selection of the plan's tests."""
+    refused = [test for test in tests if decisions.get(test.id, Decision()).refused]
+    if refused:
+        yield "These figures lack the tests that couldn't run when the plan was made. The approval covers them too."
+    if any(test.footprint.crashes_a_node and not test.pin.emptied for test in refused):
+        yield "Those tests can CRASH all guests of a node."
+    if _roles_reach_further(document, tests):
+        yield "The approval covers roles, so a run may hit other nodes within consent.targets, and their guests."
+    others = [test for test in tests if not test.footprint.tries_watchdog]
+    if len(others) < len(tests) and any(watchdogs.untried(document, others, history)):
+        yield "The approval also covers a run without the watchdog's test, in which HA guests can run twice."
+
+
+def _roles_reach_further(document: Document, tests: Sequence[SuiteTest]) -> bool:
+    """Return whether tests choose their node by role, and the cluster has nodes beyond their present targets."""
+    with_role = {test.id for test in tests if test.role and test.footprint.hits_a_node}
+    if not with_role:
+        return False
+    other_nodes = set(document["nodes"])
+    for test_id, targets in targets_by_test(document).items():
+        if test_id in with_role:
+            other_nodes -= set(targets)
+    return bool(other_nodes)
+
+
+def avoided_nodes(facts: DecisionFacts, document: Document, tests: Sequence[SuiteTest]) -> Iterator[str]:
+    """Yield reason and remedy for each unsafe node that tests avoid in favour of a safe node."""
+    targets = targets_by_test(document)
+    free_to_choose = []
+    for test in tests:
+        if is_single(test.role) and not test.pin.node and has_work(test, facts.scene):
+            free_to_choose.append(test)
+
+    for node in facts.inventory.model.nodes:
+        safe_elsewhere = []
+        for test in free_to_choose:
+            if node in targets[test.id]:
+                continue
+            if not any(facts.unsafe(test, target) for target in targets[test.id]):
+                safe_elsewhere.append(test)
+        reasons: list[Finding] = []
+        for test in safe_elsewhere:
+            reasons += facts.unsafe(test, node)
+        for reason in dict.fromkeys(reasons):  # each reason once
+            yield f"tests take other nodes than {node}: {reason.text}"
+            yield f"  what to do: {reason.remedy}"

@@ -1,0 +1,233 @@
+"""Build the plan's document with its price, and check the papers that a run needs."""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from datetime import datetime
+from itertools import islice
+from pathlib import Path
+
+import pytest
+
+from pytest_pveha.clock import Clock, LiveClock
+from pytest_pveha.errors import UnsafeTarget
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.observe.failover.evacuation import Evacuation
+from pytest_pveha.readiness.organisation import date_of
+from pytest_pveha.results.history import History
+from pytest_pveha.run.approval import Approved, approved, needed
+from pytest_pveha.run.assignment import Plan, Staging
+from pytest_pveha.run.folder import signing_key
+from pytest_pveha.run.forecast.track_record import measured
+from pytest_pveha.run.plan import Document, PlanScene, declared_scene, plan
+from pytest_pveha.run.planning.answer import PreflightAnswer
+from pytest_pveha.run.planning.decision import Decision, DecisionFacts
+from pytest_pveha.run.planning.documents import ask_papers
+from pytest_pveha.run.planning.estimate import seconds_of
+from pytest_pveha.run.planning.pace import Pace
+from pytest_pveha.run.planning.planned_tests import (
+    any_destructive,
+    injecting_tests,
+    judging_with,
+    running_tests,
+    subject_of,
+    subjects_of,
+)
+from pytest_pveha.run.planning.price import Rates, price
+from pytest_pveha.run.planning.strikes import Strikes
+from pytest_pveha.run.selection.suite_test import SuiteTest
+from pytest_pveha.terms.estimates import longest
+from pytest_pveha.terms.production import empties_nodes
+from pytest_pveha.terms.shutdown_policies import POLICIES
+from pytest_pveha.terms.updates import USUAL_COMMAND
+
+
+def only_plans(config: pytest.Config) -> bool:
+    """Return whether pytest shall only plan the run (``--pveha-plan``)."""
+    return bool(config.getoption("--pveha-plan"))
+
+
+class Planner:
+    """The part of planning that ``pveha plan`` and a real run share."""
+
+    def __init__(self, config: pytest.Config, inventory: InventoryFile) -> None:
+        self._config = config
+        self._inventory = inventory
+
+    def document(
+        self, asked: Plan, tests: Sequence[SuiteTest], scene: PlanScene, known: DecisionFacts | None = None
+    ) -> Document:
+        """Return the plan of these tests for a site in that state.
+
+        Args:
+            known: says which nodes suit the tests. By default only the inventory and the scene do.
+        """
+        facts = known or DecisionFacts(self._inventory, asked.history, scene)
+        return plan(
+            self._inventory,
+            scene,
+            asked.scope,
+            subjects_of(tests, facts),
+            not_selected=asked.not_selected,
+            not_applicable=asked.not_applicable,
+            waived=asked.waived,
+            unprovable=asked.unprovable,
+            not_granted=asked.not_granted,
+            **_staging_keys(self._inventory, asked.staging),
+        )
+
+    def priced(
+        self,
+        document: Document,
+        tests: Sequence[SuiteTest],
+        known: DecisionFacts,
+        pace: Pace,
+        decisions: Mapping[str, Decision],
+        staging: Staging,
+    ) -> Document:
+        """Return the plan with its price: the crashes, moves and downtime that the running tests cost each guest.
+
+        A plan that empties nodes gets no price without a connection, because only the site knows the moves.
+        """
+        if empties_nodes(self._inventory.production) and not known.scene.connected:
+            return document
+        injecting = injecting_tests(running_tests(tests, decisions), known.scene)
+        tests_with_subjects = []
+        for test in injecting:
+            fit = known.fits(judging_with(test, tests))
+            tests_with_subjects.append((test, subject_of(test, fit)))
+
+        production = tuple(guest for guest in known.scene.guests if guest.id not in self._inventory.own_ids)
+        scene = replace(known.scene, guests=production)
+        new_consent = only_plans(self._config) and self._config.getoption("--pveha-plan-consent")
+        strikes = Strikes(self._inventory, scene, new_consent).of(tests_with_subjects)
+        rates = _rates(scene, pace, known.history)
+        evacuations = _evacuation_times(staging, injecting, known.history.seconds, pace)
+        priced = {**document, "price": price(strikes, rates, evacuations)}
+        if new_consent and staging.later_turns:
+            longest_turn = max((seconds for _, seconds in evacuations), default=0.0)
+            priced["later_turns"] = [_later_turn(turn, longest_turn, rates) for turn in staging.later_turns]
+        return priced
+
+    def approval(self, asked: Plan, tests: Sequence[SuiteTest]) -> Approved | None:
+        """Return the second person's signature for these tests; None if they need no signature.
+
+        Raises:
+            UnsafeTarget: the signature is missing, or doesn't cover these tests.
+        """
+        if not needed(self._inventory) or not any_destructive(tests):
+            return None
+        document = self.document(asked, tests, declared_scene(self._inventory))
+        return self._approval(document, LiveClock().utc())
+
+    def approval_problem(self, document: Document) -> str | None:
+        """Return what is wrong with the second signature; empty if it is valid, None if none is needed.
+
+        People sign before the window opens, so the signature counts as it will then.
+        """
+        consent = self._inventory.model.consent
+        if consent is None or not needed(self._inventory):
+            return None
+        try:
+            self._approval(document, max(LiveClock().utc(), consent.not_before))
+        except UnsafeTarget as error:
+            return str(error)
+        return ""
+
+    def _approval(self, document: Document, now: datetime) -> Approved:
+        with tempfile.TemporaryDirectory(prefix="pveha-") as place:
+            return approved(
+                self._inventory,
+                document["tests"],
+                now=now,
+                sealing_key=lambda: self._signing_key(Path(place)),
+            )
+
+    def missing(self, tests: Iterable[SuiteTest], clock: Clock) -> list[PreflightAnswer]:
+        """Return what the sealed report will lack: a signing key, a runbook, an objective for restores.
+
+        A run without destructive tests needs only the key.
+        """
+        answers: Iterable[PreflightAnswer] = ask_papers(
+            self._inventory, date_of(clock), self._signing_key, unnamed=True
+        )
+        if not any_destructive(tests):
+            answers = islice(answers, 1)  # the first answer is about the key
+        return [answer for answer in answers if answer.verdict != "yes"]
+
+    def _signing_key(self, place: Path) -> Path | None:
+        return signing_key(self._config, self._inventory, place)
+
+
+def _staging_keys(inventory: InventoryFile, staging: Staging) -> Document:
+    """Return the plan's keys about test guests and production; none without test guests."""
+    if not staging.guests:
+        return {}
+    keys: Document = {"production": inventory.production, "test_guests": [], "emptied": [], "trials": []}
+    for guest in staging.guests:
+        keys["test_guests"].append({"id": guest.sid, "node": guest.node, "storage": guest.storage})
+    for evacuation in staging.emptied:
+        keys["emptied"].append(_evacuation_row(evacuation))
+    for trial in staging.trials:
+        keys["trials"].append({"id": trial.step(), "consent": trial.consent, "lines": trial.announcement})
+    if staging.update:
+        keys["update"] = list(staging.update)
+    return keys
+
+
+def _evacuation_row(evacuation: Evacuation) -> Document:
+    row: Document = {"node": evacuation.node, "moves": dict(evacuation.moves), "stops": evacuation.stops}
+    if evacuation.kept:
+        row["kept"] = list(evacuation.kept)
+    if evacuation.crowded:
+        row["crowded"] = list(evacuation.crowded)
+    return row
+
+
+def _rates(scene: PlanScene, pace: Pace, history: History) -> Rates:
+    """Return the rates for a price: each guest's slowest measured boot, and the shutdown policies that may apply."""
+    guest_boots = {}
+    for sid, (_, slowest) in measured(history).boots.items():
+        guest_boots[sid] = slowest
+    policies = [pace.policy] if scene.connected else POLICIES
+    return Rates(scene, policies, pace.boots, guest_boots)
+
+
+def _later_turn(evacuation: Evacuation, seconds: float, rates: Rates) -> Document:
+    """Return the row for a later run's evacuation of that length, with the downtime of each guest that stops."""
+    downtime = {}
+    for guest in rates.scene.guests:
+        if guest.id in evacuation.stops:
+            downtime[guest.id] = rates.of_evacuation(guest, evacuation, seconds).downtime
+    return {**_evacuation_row(evacuation), "downtime": downtime}
+
+
+def _evacuation_times(
+    staging: Staging, tests: Sequence[SuiteTest], known: Mapping[str, float], pace: Pace
+) -> list[tuple[Evacuation, float]]:
+    """Return each evacuation that the tests cause, in order, with the most seconds until its guests return."""
+    evacuation_of = {evacuation.node: evacuation for evacuation in staging.emptied}
+    evacuations: list[Evacuation] = []
+    seconds: list[float] = []
+    current = None
+    for test in tests:
+        if test.pin.all_at_home:
+            current = None
+        if test.pin.node:  # any other test leaves the current evacuation in force
+            wanted = evacuation_of.get(test.pin.node) if test.pin.emptied else None
+            if wanted is not None and wanted is not current:
+                evacuations.append(wanted)
+                seconds.append(_update_seconds(staging, wanted.node))
+            current = wanted
+        if current is not None:
+            seconds[-1] += longest(seconds_of(test, known, pace))
+    return list(zip(evacuations, seconds, strict=True))
+
+
+def _update_seconds(staging: Staging, node: str) -> float:
+    """Return the most seconds that an update's command and trials add to the node's tests."""
+    if not staging.update:
+        return 0.0
+    return USUAL_COMMAND + longest(staging.proof_seconds(node))

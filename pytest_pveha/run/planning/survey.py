@@ -1,0 +1,206 @@
+"""Ask the site, for a plan, everything that a run would ask before each test. Nothing is changed."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+import pytest
+
+from pytest_pveha.clock import LiveClock
+from pytest_pveha.errors import UnsafeTarget
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.renewals import renewals
+from pytest_pveha.readiness.checks import blocking_checks
+from pytest_pveha.readiness.silent import each_node_asked
+from pytest_pveha.run.assignment import Plan
+from pytest_pveha.run.gate import Gate
+from pytest_pveha.run.plan import Document, PlanScene, declared_scene, live_scene
+from pytest_pveha.run.planning.answer import PreflightAnswer
+from pytest_pveha.run.planning.coming_guests import armed_watchdogs, scene_with
+from pytest_pveha.run.planning.decision import Decision, DecisionFacts
+from pytest_pveha.run.planning.gaps import foreseen_gaps
+from pytest_pveha.run.planning.live_facts import live_facts, unrecorded_observer, with_ceph
+from pytest_pveha.run.planning.losses import with_failovers
+from pytest_pveha.run.planning.notices import avoided_nodes, next_backup
+from pytest_pveha.run.planning.onboot import changed_by_a_boot
+from pytest_pveha.run.planning.other_runs import ask_others
+from pytest_pveha.run.planning.pace import Pace, read_pace
+from pytest_pveha.run.planning.planned_tests import any_destructive, decide_all, subjects_of
+from pytest_pveha.run.planning.planner import Planner
+from pytest_pveha.run.planning.prerequisites import ask_trials
+from pytest_pveha.run.planning.readiness import ask_configuration, risks_of_versions
+from pytest_pveha.run.planning.rights import ask_rights
+from pytest_pveha.run.planning.room import room_for_drill
+from pytest_pveha.run.planning.trials import risks_of
+from pytest_pveha.run.read_only import visited
+from pytest_pveha.run.selection import acceptance
+from pytest_pveha.run.selection.suite_test import SuiteTest
+from pytest_pveha.staging.moves.liveness import unseen
+from pytest_pveha.terms.finding import Finding
+
+UNSTAGED = "Only the site tells where test guests run and what spares production, so this plan shows neither."
+RUN_LIST = "one file stays on the cluster: pveha-runs, beside the lease, lists the last runs and verdicts"
+
+
+@dataclass(slots=True)
+class PlanFindings:
+    """The plan's document, and everything else that a survey has found out."""
+
+    scene: PlanScene
+    document: Document = field(default_factory=dict)
+    decisions: Mapping[str, Decision] = field(default_factory=dict)
+    troubles: list[PreflightAnswer] = field(default_factory=list)
+    """Answers about other runs, our rights and missing papers that aren't yes."""
+    warnings: Sequence[Finding] = ()
+    notices: list[str] = field(default_factory=list)
+    pace: Pace = field(default_factory=Pace)
+    hands_over: bool = True
+    """Whether a run may have to make another node CRM master."""
+    risks: list[str] = field(default_factory=list)
+    """Sentences about harm to production, which the plan prints first."""
+    remarks: list[str] = field(default_factory=list)
+    """Notices that a full screen can do without."""
+    gaps: Mapping[str, Finding] | None = None
+    """Of a whole acceptance: the requirements that its tests won't reach."""
+
+    @property
+    def hindered(self) -> bool:
+        """Whether the site is expected to refuse or fail a test, or the whole run."""
+        for decision in self.decisions.values():
+            if decision.refused or decision.doubts or decision.predicted:
+                return True
+        return any(answer.blocks or answer.rejects for answer in self.troubles)
+
+
+class PlanSurvey:
+    """Collects the ``PlanFindings`` for one selection of tests."""
+
+    def __init__(
+        self, config: pytest.Config, inventory: InventoryFile, asked: Plan, tests: Sequence[SuiteTest]
+    ) -> None:
+        self._config = config
+        self._inventory = inventory
+        self._asked = asked
+        self._staging = asked.staging
+        self._tests = tests
+        self._planner = Planner(config, inventory)
+
+    def from_inventory(self) -> PlanFindings:
+        """Plan without a connection to the site."""
+        scene = declared_scene(self._inventory)
+        document = self._planner.document(self._asked, self._tests, scene)
+        facts = DecisionFacts(self._inventory, self._asked.history, scene)
+        decisions = decide_all(facts, document, self._tests)
+        document = self._planner.priced(document, self._tests, facts, Pace(), decisions, self._staging)
+        missing_papers = self._planner.missing(self._tests, LiveClock())
+        risks = [UNSTAGED] if self._inventory.model.test_guests else []
+        return PlanFindings(scene, document, decisions, missing_papers, risks=risks)
+
+    def from_site(self) -> PlanFindings:
+        """Plan with the live site's answers. Raises SiteError, and UnsafeTarget if the site is another cluster."""
+        with visited(self._inventory) as site:
+            findings = PlanFindings(scene_with(live_scene(site), self._staging.guests))
+            self._refuse_other_cluster(findings.scene)
+            missing_papers = self._planner.missing(self._tests, site.clock)
+            if any_destructive(self._tests):
+                observer = unrecorded_observer(site)
+                with each_node_asked(observer):
+                    self._add_side_effects(findings, observer)
+                    self._add_prerequisites(findings, observer)
+                    gate = self._add_readiness(findings, observer)
+                    self._add_tests(findings, observer, gate)
+            else:
+                findings.document = self._planner.document(self._asked, self._tests, findings.scene)
+            findings.troubles += missing_papers
+            return findings
+
+    def _refuse_other_cluster(self, scene: PlanScene) -> None:
+        declared = self._inventory.model.cluster.name
+        if scene.cluster != declared:
+            raise UnsafeTarget(
+                f"the site answers for cluster {scene.cluster!r}, the inventory is for {declared!r}: "
+                "wrong endpoint, or wrong inventory"
+            )
+
+    def _add_side_effects(self, findings: PlanFindings, observer: Observer) -> None:
+        """Add upcoming backups and expiries, and the risks of boots, test guests, moves and a standby's drill."""
+        site = observer.site
+        findings.notices += next_backup(self._inventory, observer)
+        findings.notices += renewals(self._inventory, site)
+        if any(test.footprint.may_boot for test in self._tests):
+            boot = changed_by_a_boot(site)
+            if boot.risk:
+                findings.risks.append(boot.risk)
+            if boot.remark:
+                findings.remarks.append(boot.remark)
+        findings.risks += armed_watchdogs(site, findings.scene, self._staging.guests)
+        findings.risks += unseen(observer, self._staging.emptied)
+        findings.risks += risks_of(site, self._staging)
+        if any("standby_drill" in test.params for test in self._tests):
+            findings.risks += room_for_drill(self._inventory, site)
+        if not self._inventory.simulated:
+            findings.remarks.append(RUN_LIST)
+
+    def _add_prerequisites(self, findings: PlanFindings, observer: Observer) -> None:
+        """Add problems with other runs, with our privileges, and with the needs of the trials."""
+        answers = [ask_others(self._inventory, observer.site, self._staging.continued_run)]
+        answers += ask_rights(self._inventory, observer)
+        answers += ask_trials(self._inventory, observer.site, self._staging.guests, self._staging.trials)
+        for answer in answers:
+            if answer.verdict in ("no", "cant_tell"):
+                findings.troubles.append(answer)
+
+    def _add_readiness(self, findings: PlanFindings, observer: Observer) -> Gate:
+        """Add the results of the readiness checks, and return the gate that a run would meet."""
+        gate = Gate.of(blocking_checks(observer), self._inventory)
+        findings.scene, gate = with_failovers(findings.scene, gate, self._inventory, observer)
+        findings.warnings = gate.warnings
+        answers = list(ask_configuration(self._inventory, observer))
+        for answer in answers:
+            if answer.rejects:
+                findings.troubles.append(answer)
+        if not self._inventory.updating:
+            findings.risks += risks_of_versions(answers)
+        return gate
+
+    def _add_tests(self, findings: PlanFindings, observer: Observer, gate: Gate) -> None:
+        """Add the priced document, and a decision about each test."""
+        tests = self._tests
+        scene = with_ceph(findings.scene, observer, tests)
+        facts = live_facts(
+            self._inventory, self._asked.history, observer, scene, gate, coming_guests=self._staging.guests
+        )
+        document = self._planner.document(self._asked, tests, findings.scene, facts)
+        findings.scene = scene
+        findings.hands_over = self._may_change_master(facts)
+        findings.remarks += avoided_nodes(facts, document, tests)
+        self._add_untested_nodes(findings)
+
+        findings.decisions = decide_all(facts, document, tests)
+        findings.pace = read_pace(observer.site, self._staging.guests, self._staging.trial_seconds)
+        findings.document = self._planner.priced(
+            document, tests, facts, findings.pace, findings.decisions, self._staging
+        )
+        if acceptance.is_whole(self._config):
+            findings.gaps = foreseen_gaps(observer, facts, self._asked, tests, findings.decisions)
+
+    def _may_change_master(self, facts: DecisionFacts) -> bool:
+        """Return whether a run may have to make another node CRM master.
+
+        That can happen if some nodes suit a test better than others, or if a preset gives the master its turn.
+        """
+        for subject in subjects_of(self._tests, facts):
+            fits = {subject.fit(node) for node in self._inventory.model.nodes}
+            if len(fits) > 1:
+                return True
+        return bool(self._config.getoption("--pveha-preset"))
+
+    def _add_untested_nodes(self, findings: PlanFindings) -> None:
+        reasons = self._staging.without_turn
+        if reasons:
+            findings.notices.append(f"No run can empty {len(reasons)} of the other nodes, so those stay untested.")
+        for reason in reasons:
+            findings.remarks.append(f"a node gets no turn: {reason.text}")
+            findings.remarks.append(f"  what to do: {reason.remedy}")

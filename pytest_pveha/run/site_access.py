@@ -1,0 +1,59 @@
+"""A run's access to its site: the lease on this controller, the connections, and the simulator if there is one."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+
+from pytest_pveha.clock import Clock, LiveClock
+from pytest_pveha.errors import PvehaError
+from pytest_pveha.handles.connect import connect
+from pytest_pveha.handles.sim_client.process import Embedded, start_or_attach
+from pytest_pveha.handles.site import Site
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.observe.watchers.agents import by_process_without_agent
+from pytest_pveha.record.lease import Lease
+from pytest_pveha.record.open_runs import OpenRuns, open_runs
+
+
+class SiteAccess:
+    """Enters and leaves a site. ``leave`` also works after an ``enter`` that has failed halfway."""
+
+    def __init__(self, inventory: InventoryFile) -> None:
+        self.lease = Lease(inventory.key)
+        self.open_runs: OpenRuns = open_runs(inventory.key, os.environ)
+        self._simulator: Embedded | None = None
+        self._clock: Clock | None = None
+        self._site: Site | None = None
+
+    def enter(self, inventory: InventoryFile) -> Site:
+        """Return the site's handles. For a simulated site, first start the simulator or attach to it."""
+        if inventory.simulated:
+            self._simulator = start_or_attach(inventory)
+            self._clock = self._simulator.clock()
+            inventory = self._simulator.inventory
+        else:
+            self._clock = LiveClock()
+        self._site = connect(inventory, self._clock)
+        self._site = by_process_without_agent(self._site)
+        return self._site
+
+    def simulator_failure(self) -> str | None:
+        """Return a message if a planted defect has failed in the simulator."""
+        if self._simulator is None:
+            return None
+        trouble = self._simulator.trouble
+        return f"a planted defect failed: {trouble}" if trouble else None
+
+    def leave(self, *, stop_simulator: bool) -> None:
+        """Close the connections, and give the lease back."""
+        if self._site is not None:
+            self._site.close()
+        if self._simulator is not None:
+            if self._clock is not None:
+                with contextlib.suppress(PvehaError):
+                    self._clock.close()
+            used_by_another_run = self._clock is None and self._simulator.found
+            if stop_simulator and not self._simulator.paced and not used_by_another_run:
+                self._simulator.stop()
+        self.lease.give_back()
