@@ -44,11 +44,12 @@ _KEYS: Final = frozenset({"data", "kind", "mono", "prev", "schema", "seq", "sum"
 _HEX: Final = re.compile(r"[0-9a-f]{64}\Z", re.ASCII)
 
 
-def _no_constant(name: str) -> NoReturn:
+def _reject_constant(name: str) -> NoReturn:
+    """Reject NaN and the infinities, which Python's decoder would otherwise accept."""
     raise ValueError(f"{name} is not JSON")
 
 
-_DECODER: Final = json.JSONDecoder(parse_constant=_no_constant)
+_DECODER: Final = json.JSONDecoder(parse_constant=_reject_constant)
 _ENCODER: Final = json.JSONEncoder(sort_keys=True, separators=(",", ":"), ensure_ascii=False, allow_nan=False)
 _UTC: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z\Z", re.ASCII)
 
@@ -67,7 +68,7 @@ class Line:
     data: dict[str, Any]
 
     def encode(self) -> bytes:
-        """Return the line as the file has it, without its newline."""
+        """Return the line's bytes in the file, with the checksum and without the newline."""
         plain = {
             "data": self.data,
             "kind": self.kind,
@@ -83,8 +84,10 @@ class Line:
 
 
 def of_kind(lines: Iterable[Line], model: type[D]) -> Iterator[tuple[Line, D]]:
-    """Yield the lines of the model's kind, each with what can be read of its data."""
-    return ((line, model.from_json(line.data)) for line in lines if line.kind == model.KIND)
+    """Yield each line of the model's kind, together with the readable part of the line's data."""
+    for line in lines:
+        if line.kind == model.KIND:
+            yield line, model.from_json(line.data)
 
 
 def canonical_json(value: object) -> bytes:
@@ -97,7 +100,7 @@ def canonical_json(value: object) -> bytes:
 
 
 def _with_sum(line: bytes, checksum: str) -> bytes:
-    """Return the canonical line with its ``sum``, which stands before ``test``."""
+    """Insert the key ``sum`` into an encoded line, at its sorted position before ``test``."""
     # the last such key is the line's own: ``data`` comes first, and quotes within strings are escaped
     head, key, tail = line.rpartition(b',"test":')
     return b"".join((head, b',"sum":"', checksum.encode(), b'"', key, tail))
@@ -124,10 +127,11 @@ class Journal:
             ) from None
         except OSError as error:
             raise Unrecorded(f"{path}: cannot create the journal: {error.strerror}") from error
-        self._begin(path, clock, by, descriptor)
+        self._take_file(path, clock, by, descriptor)
         _sync_directory(path.parent)
 
-    def _begin(self, path: Path, clock: Clock, by: str | None, descriptor: int) -> None:
+    def _take_file(self, path: Path, clock: Clock, by: str | None, descriptor: int) -> None:
+        """Initialise the writer for an open file, and lock the file. Raises SiteBusy if there is another writer."""
         self.path = path
         self.by = by
         self._clock = clock
@@ -136,7 +140,7 @@ class Journal:
         self._size = 0
         self._last: Line | None = None
         self._prev = FIRST
-        self._shift = 0
+        self._mono_offset = 0
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
@@ -149,7 +153,7 @@ class Journal:
     def reopen(cls, path: Path, clock: Clock, *, by: str | None = None, after: Line | None = None) -> Journal:
         """Verify the journal of an earlier process and open it for further lines.
 
-        If its writer was killed and left half a line, that is moved to ``<name>.torn-N`` beside it, and a note says so.
+        A killed writer may have left half a line. That fragment is moved to ``<name>.torn-N``, and a note says so.
 
         Args:
             after: the last line of another file, whose chain this one continues.
@@ -159,7 +163,7 @@ class Journal:
         except OSError as error:
             raise EvidenceError(f"{path}: cannot open the journal: {error.strerror}") from error
         journal = cls.__new__(cls)
-        journal._begin(path, clock, by, descriptor)
+        journal._take_file(path, clock, by, descriptor)
         try:
             journal._resume(after)
         except BaseException:
@@ -168,41 +172,54 @@ class Journal:
         return journal
 
     def _resume(self, after: Line | None) -> None:
-        assert self._descriptor is not None
-        content = _content(self.path)
-        whole, torn = _split_tail(content)
-        lines = _parse(self.path, whole, after)
+        """Verify the existing lines, and continue their chain and their clock. Each repair gets a note."""
+        whole, torn = _split_tail(_read_bytes(self.path))
+        lines = _parse_chain(self.path, whole, after)
         self._size = len(whole)
         self._last = lines[-1] if lines else after
         if self._last is not None:
             self._prev = digest(self._last.encode())
+
         notes = []
         if torn:
-            try:
-                kept = self._set_aside(torn)
-                os.ftruncate(self._descriptor, self._size)
-                os.fsync(self._descriptor)
-            except OSError as error:
-                raise EvidenceError(
-                    f"{self.path}: its incomplete last line cannot be moved away: {error.strerror}"
-                ) from error
-            notes.append(f"the last line was incomplete ({len(torn)} bytes) and was moved to {kept}")
-        notes += self._carry_on_time()
+            file_name = self._remove_torn_line(torn)
+            notes.append(f"the last line was incomplete ({len(torn)} bytes) and was moved to {file_name}")
+        self._mono_offset = self._offset_after_reboot()
+        if self._mono_offset:
+            notes.append(
+                "the monotonic clock started again, since this machine was restarted; times continue by the UTC clock"
+            )
         for text in notes:
             Note(text).write_to(self.write)
 
-    def _carry_on_time(self) -> list[str]:
-        # A reboot of this machine restarts its monotonic clock. The journal's clock continues by the difference in UTC.
+    def _offset_after_reboot(self) -> int:
+        """Return the nanoseconds to add to the monotonic clock if a reboot has set that clock back; otherwise 0.
+
+        The journal's times then continue from the last line, by the time that has passed in UTC.
+        """
         if self._last is None:
-            return []
+            return 0
         now = self._clock.now()
         if now.mono >= self._last.mono:
-            return []
-        passed = max(0, now.utc - _utc_ns(self._last.utc))
-        self._shift = self._last.mono + passed - now.mono
-        return ["the monotonic clock started again, since this machine was restarted; times continue by the UTC clock"]
+            return 0
+        elapsed = max(0, now.utc - _utc_ns(self._last.utc))
+        return self._last.mono + elapsed - now.mono
+
+    def _remove_torn_line(self, torn: bytes) -> str:
+        """Move the incomplete last line from the journal to a new file, and return that file's name."""
+        assert self._descriptor is not None
+        try:
+            file_name = self._set_aside(torn)
+            os.ftruncate(self._descriptor, self._size)
+            os.fsync(self._descriptor)
+        except OSError as error:
+            raise EvidenceError(
+                f"{self.path}: its incomplete last line cannot be moved away: {error.strerror}"
+            ) from error
+        return file_name
 
     def _set_aside(self, torn: bytes) -> str:
+        """Write the bytes to the first unused ``<name>.torn-N``, sync that file, and return the file's name."""
         number = 1
         while True:
             aside = self.path.with_name(f"{self.path.name}.torn-{number}")
@@ -219,22 +236,27 @@ class Journal:
             return aside.name
 
     def write(self, kind: str, data: Mapping[str, Any], test: str | None = None) -> Line:
-        """Append a line and return it. If its kind is a control kind, it has reached the disk."""
+        """Append a line, and return the line. A line of a control kind is synced to the disk first."""
         if kind not in KINDS:
             raise EvidenceError(f"{self.path}: {kind!r} is not a kind of journal line")
         with self._lock:
             if self._descriptor is None:
                 raise EvidenceError(f"{self.path}: the journal is closed; {kind} cannot be written")
             now = self._clock.now()
+            seq = 0
+            earliest_mono = 0
+            if self._last is not None:
+                seq = self._last.seq + 1
+                earliest_mono = self._last.mono
             line = Line(
                 schema=SCHEMA,
-                seq=0 if self._last is None else self._last.seq + 1,
+                seq=seq,
                 prev=self._prev,
-                mono=max(now.mono + self._shift, 0 if self._last is None else self._last.mono),
+                mono=max(now.mono + self._mono_offset, earliest_mono),
                 utc=now.iso(),
                 kind=kind,
                 test=test,
-                data=self._plain(kind, data),
+                data=self._line_data(kind, data),
             )
             encoded = line.encode()
             self._append(encoded + b"\n", sync=KINDS[kind].CONTROL)
@@ -242,9 +264,14 @@ class Journal:
             self._prev = digest(encoded)
             return line
 
-    def _plain(self, kind: str, data: Mapping[str, Any]) -> dict[str, Any]:
-        # Through JSON and back, so that the caller can't change the line later, and tuples become lists.
-        marked = dict(data) if self.by is None else {**data, "by": self.by}
+    def _line_data(self, kind: str, data: Mapping[str, Any]) -> dict[str, Any]:
+        """Return a copy of the data, with the writer's name, and with the rules' version in the opening line.
+
+        The copy goes through JSON, so that the caller can't change the line later, and tuples become lists.
+        """
+        marked = dict(data)
+        if self.by is not None:
+            marked["by"] = self.by
         if kind == RunOpen.KIND:
             marked["rules"] = RULES
         try:
@@ -255,11 +282,13 @@ class Journal:
         return plain
 
     def _append(self, content: bytes, *, sync: bool) -> None:
+        """Append all the bytes. On failure, cut the file back to its old size, and raise Unrecorded."""
         assert self._descriptor is not None
         try:
-            left = memoryview(content)
-            while left:
-                left = left[os.write(self._descriptor, left) :]
+            remaining = memoryview(content)
+            while remaining:
+                written = os.write(self._descriptor, remaining)
+                remaining = remaining[written:]
             if sync:
                 os.fsync(self._descriptor)
         except OSError as error:
@@ -304,13 +333,13 @@ def read(path: Path, *, tolerant_tail: bool = False, after: Line | None = None) 
     Raises:
         EvidenceError: ``file:line: what is wrong``. The file is empty or missing, or a line was changed.
     """
-    return parse(path, _content(path), tolerant_tail=tolerant_tail, after=after)
+    return parse(path, _read_bytes(path), tolerant_tail=tolerant_tail, after=after)
 
 
 def parse(path: Path, content: bytes, *, tolerant_tail: bool = False, after: Line | None = None) -> list[Line]:
-    """Do what ``read`` does, with the file's content."""
+    """Like ``read``, for content that is already in memory. ``path`` only appears in error messages."""
     whole, torn = _split_tail(content)
-    lines = _parse(path, whole, after)
+    lines = _parse_chain(path, whole, after)
     if torn and not tolerant_tail:
         _refuse(path, len(lines) + 1, "the line is incomplete: its end is missing")
     if not lines and not tolerant_tail:
@@ -330,7 +359,7 @@ def being_written(path: Path) -> bool:
     return False
 
 
-def _content(path: Path) -> bytes:
+def _read_bytes(path: Path) -> bytes:
     try:
         return path.read_bytes()
     except OSError as error:
@@ -338,15 +367,17 @@ def _content(path: Path) -> bytes:
 
 
 def _split_tail(content: bytes) -> tuple[bytes, bytes]:
+    """Split the content into the complete lines and the bytes after the last newline."""
     end = content.rfind(b"\n") + 1
     return content[:end], content[end:]
 
 
-def _parse(path: Path, whole: bytes, last: Line | None) -> list[Line]:
+def _parse_chain(path: Path, whole: bytes, last: Line | None) -> list[Line]:
+    """Parse complete lines that follow ``last``, and verify their sequence, hash chain and order in time."""
     lines: list[Line] = []
     prev = FIRST if last is None else digest(last.encode())
     for number, encoded in enumerate(whole.split(b"\n")[:-1], start=1):
-        line = _line(path, number, encoded)
+        line = _parse_line(path, number, encoded)
         expected = 0 if last is None else last.seq + 1
         if line.seq != expected:
             _refuse(path, number, f"seq is {line.seq}, expected {expected}: lines are missing or out of order")
@@ -359,7 +390,8 @@ def _parse(path: Path, whole: bytes, last: Line | None) -> list[Line]:
     return lines
 
 
-def _line(path: Path, number: int, encoded: bytes) -> Line:
+def _parse_line(path: Path, number: int, encoded: bytes) -> Line:
+    """Parse the line with this number, and verify its keys, types, checksum and canonical form."""
     try:
         value = _DECODER.decode(encoded.decode("utf-8"))
     except (UnicodeDecodeError, ValueError, RecursionError) as error:
@@ -368,26 +400,22 @@ def _line(path: Path, number: int, encoded: bytes) -> Line:
         _refuse(path, number, "does not have the keys of a journal line")
     if value["schema"] != SCHEMA or type(value["schema"]) is not int:
         _refuse(path, number, f"schema {value['schema']!r} is unknown; this version reads schema {SCHEMA}")
-    wrong = _wrong_type(value)
-    if wrong:
-        _refuse(path, number, f"{wrong} has a value that no journal line has")
+    invalid_key = _first_invalid_key(value)
+    if invalid_key:
+        _refuse(path, number, f"{invalid_key} has a value that no journal line has")
     checksum = value.pop("sum")
-    again = _again(path, number, value)
-    if checksum != digest(again):
+    try:
+        canonical = canonical_json(value)
+    except (ValueError, RecursionError) as error:
+        _refuse(path, number, f"has no canonical form: {error}")
+    if checksum != digest(canonical):
         _refuse(path, number, "the line was changed: it does not match its checksum")
-    if encoded != _with_sum(again, checksum):
+    if encoded != _with_sum(canonical, checksum):
         _refuse(path, number, "the line is not in canonical form")
     return Line(**value)
 
 
-def _again(path: Path, number: int, value: object) -> bytes:
-    try:
-        return canonical_json(value)
-    except (ValueError, RecursionError) as error:
-        _refuse(path, number, f"has no canonical form: {error}")
-
-
-def _wrong_type(value: dict[str, Any]) -> str | None:
+def _first_invalid_key(value: dict[str, Any]) -> str | None:
     """Return the first key with an invalid value; None if all are valid."""
     for key in ("seq", "mono"):
         if type(value[key]) is not int or value[key] < 0:
@@ -396,7 +424,7 @@ def _wrong_type(value: dict[str, Any]) -> str | None:
         return "prev"
     if not (isinstance(value["utc"], str) and _is_utc(value["utc"])):
         return "utc"
-    if value["kind"] not in KINDS if isinstance(value["kind"], str) else True:
+    if not (isinstance(value["kind"], str) and value["kind"] in KINDS):
         return "kind"
     if not (value["test"] is None or isinstance(value["test"], str)):
         return "test"
@@ -406,15 +434,21 @@ def _wrong_type(value: dict[str, Any]) -> str | None:
 
 
 def _is_utc(text: str) -> bool:
+    """Return whether the text has the journal's time format, and is a date that exists."""
+    if not _UTC.match(text):
+        return False
     try:
-        return _UTC.match(text) is not None and datetime.fromisoformat(text) is not None
+        datetime.fromisoformat(text)
     except ValueError:
         return False
+    return True
 
 
 def _utc_ns(text: str) -> int:
+    """Convert a line's UTC time to epoch nanoseconds, without the rounding error of a float."""
     moment = datetime.fromisoformat(text)
-    return int(moment.replace(microsecond=0).timestamp()) * 1_000_000_000 + moment.microsecond * 1000
+    whole_seconds = int(moment.replace(microsecond=0).timestamp())
+    return whole_seconds * 1_000_000_000 + moment.microsecond * 1000
 
 
 def _refuse(path: Path, number: int, what: str) -> NoReturn:
