@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from pytest_pveha.errors import Inconclusive, NothingToMeasure
 from pytest_pveha.judge.measured import Comparison, Measured, compare
-from pytest_pveha.judge.measures.durations import judge_downtime
+from pytest_pveha.judge.measures.downtimes import judge_downtime
 from pytest_pveha.judge.outages import TIMES_AWAY, only_its_process_returned
 from pytest_pveha.judge.records import TestFacts, text
 from pytest_pveha.judge.registry import MEASURES, UNWATCHED
@@ -64,9 +63,9 @@ class ClaimVerdict:
     objective: float | None
     verdict: Comparison
     findings: tuple[Finding, ...] = ()
-    """Why it isn't accepted."""
+    """Why the claim isn't accepted."""
     statement: str = ""
-    """The value and its objective in words, if it is accepted."""
+    """The value and its objective in words, if the claim is accepted."""
     downtime: Measured | None = None
     """How long the guest was down for its users, if the claim's own time counts from another moment."""
     test_guest: bool = False
@@ -74,83 +73,158 @@ class ClaimVerdict:
 
     def to_json(self) -> dict[str, Any]:
         """Return the claim's object in verdict.json."""
-        measured, down = self.measured, self.downtime
-        felt = down and {"value": down.value, "low": down.low, "high": down.high, "censored": down.censored}
-        return {
+        row: dict[str, Any] = {
             "measure": self.measure,
             "subject": self.subject,
-            "value": None if measured is None else measured.value,
-            "low": None if measured is None else measured.low,
-            "high": None if measured is None else measured.high,
+            "value": None,
+            "low": None,
+            "high": None,
             "unit": self.unit,
-            "censored": measured is not None and measured.censored,
+            "censored": False,
             "op": self.op,
             "objective": self.objective,
             "verdict": self.verdict,
-            **({"downtime": felt} if felt else {}),
-            **({"test_guest": True} if self.test_guest else {}),
         }
+        if self.measured is not None:
+            row.update(_value_and_bounds(self.measured))
+        if self.downtime is not None:
+            row["downtime"] = _value_and_bounds(self.downtime)
+        if self.test_guest:
+            row["test_guest"] = True
+        return row
+
+
+def _value_and_bounds(measured: Measured) -> dict[str, Any]:
+    return {"value": measured.value, "low": measured.low, "high": measured.high, "censored": measured.censored}
 
 
 def evaluate(test: TestFacts, claim: ClaimLine) -> ClaimVerdict:
-    """Judge the claim. What can't be measured is inconclusive, with the reason. Never raises."""
-    measure, subject = claim.measure, claim.subject
-    op, objective, params = claim.op, claim.objective, claim.params
-    unmeasured = ClaimVerdict(measure, subject, None, claim.unit, op, objective, "not proven")
-    if nobody := text(params.get(UNWATCHED)):
-        return replace(unmeasured, findings=(NOT_WATCHED(subject, measure=measure, why=nobody),))
-    if subject in left_down(test):
-        return replace(unmeasured, findings=(LEFT_DOWN(subject, measure=measure),))
-    definition = MEASURES.get(measure)
-    code = Code(measure, "", "") if definition is None else definition.code(measure, op)
-    title = (definition and definition.title) or measure.replace("_", " ") or "a claim"
-    named = title if subject in ("", EVERYBODY) else f"{title} of {subject}"
-    if op == "none" and objective is None:
-        unmeasured = replace(unmeasured, objective=0)
+    """Measure the claim's value, and judge the claim. A failed measurement is inconclusive. Never raises."""
+    not_proven = ClaimVerdict(claim.measure, claim.subject, None, claim.unit, claim.op, claim.objective, "not proven")
+    why_unwatched = text(claim.params.get(UNWATCHED))
+    if why_unwatched:
+        return replace(not_proven, findings=(NOT_WATCHED(claim.subject, measure=claim.measure, why=why_unwatched),))
+    if claim.subject in left_down(test):
+        return replace(not_proven, findings=(LEFT_DOWN(claim.subject, measure=claim.measure),))
+    if claim.op == "none" and claim.objective is None:
+        not_proven = replace(not_proven, objective=0)
+
     try:
-        if definition is None:
-            raise Inconclusive(f"this version does not know the measure {measure!r}")
-        measured = definition.judge(test, subject, params)
+        measured = _measure(test, claim)
     except Inconclusive as error:
-        if claim.reported or isinstance(error, NothingToMeasure):
-            return replace(unmeasured, findings=(NOT_WATCHED(subject, measure=measure, why=str(error)),))
-        unknown = code.unknown(f"{named} could not be measured", subject, str(error), measure=measure)
-        return replace(unmeasured, verdict="inconclusive", findings=(unknown.advising(UNMEASURED),))
-    verdict: Comparison = "accepted" if claim.reported and objective is None else compare(measured, op, objective)
-    judged = replace(
-        unmeasured, measured=measured, unit=measured.unit, verdict=verdict, downtime=_felt(test, claim, measured)
-    )
-    details = "; ".join(filter(None, [definition.remark and definition.remark(test, params), measured.about]))
-    if judged.verdict == "accepted" and measure in TIMES_AWAY and only_its_process_returned(test, subject):
-        return replace(judged, findings=(BOOT_UNSEEN(subject),))
-    if judged.verdict == "accepted":
-        statement = f"{named} is {figures.statement(judged.to_json())}"
-        return replace(judged, statement=f"{statement} ({details})" if details else statement)
-    return replace(judged, findings=measured.findings or (_missed(judged, code, named, params, details),))
+        return _explain_unmeasured(claim, not_proven, error)
+
+    is_only_reported = claim.reported and claim.objective is None
+    verdict: Comparison = "accepted" if is_only_reported else compare(measured, claim.op, claim.objective)
+    downtime = _downtime_for_users(test, claim, measured)
+    result = replace(not_proven, measured=measured, unit=measured.unit, verdict=verdict, downtime=downtime)
+    return _explain_measured(test, claim, result, measured)
 
 
-def _felt(test: TestFacts, claim: ClaimLine, measured: Measured) -> Measured | None:
+def _measure(test: TestFacts, claim: ClaimLine) -> Measured:
+    """Return the value of the claim's measure. Raises Inconclusive if the test's facts don't give a value."""
+    definition = MEASURES.get(claim.measure)
+    if definition is None:
+        raise Inconclusive(f"this version does not know the measure {claim.measure!r}")
+    return definition.judge(test, claim.subject, claim.params)
+
+
+def _explain_unmeasured(claim: ClaimLine, not_proven: ClaimVerdict, error: Inconclusive) -> ClaimVerdict:
+    """Add the reason why there is no value. The claim becomes inconclusive, unless no value was required."""
+    if claim.reported or isinstance(error, NothingToMeasure):
+        return replace(not_proven, findings=(NOT_WATCHED(claim.subject, measure=claim.measure, why=str(error)),))
+    headline = f"{_title(claim)} could not be measured"
+    unknown = _finding_code(claim).unknown(headline, claim.subject, str(error), measure=claim.measure)
+    return replace(not_proven, verdict="inconclusive", findings=(unknown.advising(UNMEASURED),))
+
+
+def _explain_measured(test: TestFacts, claim: ClaimLine, result: ClaimVerdict, measured: Measured) -> ClaimVerdict:
+    """Add the words to a judged claim: a statement or a warning if the claim is accepted, and otherwise findings."""
+    details = _details(test, claim, measured)
+    if result.verdict == "accepted":
+        if claim.measure in TIMES_AWAY and only_its_process_returned(test, claim.subject):
+            return replace(result, findings=(BOOT_UNSEEN(claim.subject),))
+        statement = f"{_title(claim)} is {figures.statement(result.to_json())}"
+        return replace(result, statement=_with_details(statement, details))
+    if measured.findings:
+        return replace(result, findings=measured.findings)
+    if result.verdict == "rejected":
+        return replace(result, findings=(_missed_objective(claim, result, details),))
+    return replace(result, findings=(_too_close_to_tell(claim, result, details),))
+
+
+def _downtime_for_users(test: TestFacts, claim: ClaimLine, measured: Measured) -> Measured | None:
+    """Return the guest's downtime, to show beside another measure of the same outage; None if there is none to show."""
     if claim.measure not in TIMES_AWAY or claim.measure == "downtime":
         return None
     try:
-        down = judge_downtime(test, claim.subject, {})
+        downtime = judge_downtime(test, claim.subject, {})
     except Inconclusive:
         return None
-    # the downtime leaves out what people may have caused, which must not hide that the guest never came back
-    return None if measured.high is None and down.high is not None else down
+    never_came_back = measured.high is None
+    if never_came_back and downtime.high is not None:
+        return None  # the downtime omits outages that people may have caused, and would suggest a recovery
+    return downtime
 
 
-def _missed(claim: ClaimVerdict, code: Code, named: str, params: Mapping[str, Any], details: str) -> Finding:
-    """Return the finding of a measured value that isn't accepted."""
-    row = claim.to_json()
-    fields = {**params, **{key: value for key, value in row.items() if key not in ("subject", "verdict")}}
-    if claim.verdict != "rejected":  # its middle may look as if it met the objective, or missed it
-        headline = f"we can't tell whether the {named} meets its objective"
-        statement = f"it is {figures.statement({**row, 'value': None})}"
-        unknown = code.unknown(headline, claim.subject, f"{statement} ({details})" if details else statement, **fields)
-        return unknown.advising(_TOO_CLOSE)
-    shown = {"value": figures.figure(row), "objective": figures.objective(row)}
+def _missed_objective(claim: ClaimLine, result: ClaimVerdict, details: str) -> Finding:
+    """Return the finding of a rejected claim. A headline that names neither subject nor value gets both in front."""
+    row = result.to_json()
+    code = _finding_code(claim)
     if "{subject}" not in code.headline and "{value}" not in code.headline:
-        meaning = code.headline and f": {code.headline}"
-        code = replace(code, headline=literal(f"{named} is {figures.statement(row)}") + meaning)
-    return code.shown_as(shown, claim.subject, details, fields)
+        headline = literal(f"{_title(claim)} is {figures.statement(row)}")
+        if code.headline:
+            headline += f": {code.headline}"
+        code = replace(code, headline=headline)
+    formatted = {"value": figures.figure(row), "objective": figures.objective(row)}
+    return code.shown_as(formatted, claim.subject, details, _finding_fields(claim, result))
+
+
+def _too_close_to_tell(claim: ClaimLine, result: ClaimVerdict, details: str) -> Finding:
+    """Return the finding of a claim whose objective lies within the measured range."""
+    range_only = result.to_json()
+    range_only["value"] = None  # the middle of the range would look like a pass or a failure
+    headline = f"we can't tell whether the {_title(claim)} meets its objective"
+    statement = _with_details(f"it is {figures.statement(range_only)}", details)
+    unknown = _finding_code(claim).unknown(headline, claim.subject, statement, **_finding_fields(claim, result))
+    return unknown.advising(_TOO_CLOSE)
+
+
+def _finding_code(claim: ClaimLine) -> Code:
+    """Return the code for findings about the claim. An unknown measure gets a code without headline or remedy."""
+    definition = MEASURES.get(claim.measure)
+    if definition is None:
+        return Code(claim.measure, "", "")
+    return definition.code(claim.measure, claim.op)
+
+
+def _finding_fields(claim: ClaimLine, result: ClaimVerdict) -> dict[str, Any]:
+    """Return the claim's parameters and figures, as the fields of a finding."""
+    row = result.to_json()
+    del row["subject"], row["verdict"]  # a finding has its own
+    return {**claim.params, **row}
+
+
+def _title(claim: ClaimLine) -> str:
+    """Return the claim's name in sentences, such as "recovery time of vm:101"."""
+    definition = MEASURES.get(claim.measure)
+    if definition is not None and definition.title:
+        title = definition.title
+    else:
+        title = claim.measure.replace("_", " ") or "a claim"
+    if claim.subject in ("", EVERYBODY):
+        return title
+    return f"{title} of {claim.subject}"
+
+
+def _details(test: TestFacts, claim: ClaimLine, measured: Measured) -> str:
+    """Join the measure's remark about the test and the note on the measured value. Either may be missing."""
+    definition = MEASURES[claim.measure]
+    remark = definition.remark(test, claim.params) if definition.remark else ""
+    if remark and measured.about:
+        return f"{remark}; {measured.about}"
+    return remark or measured.about
+
+
+def _with_details(statement: str, details: str) -> str:
+    return f"{statement} ({details})" if details else statement

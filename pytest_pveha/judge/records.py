@@ -1,17 +1,18 @@
-"""The journal's lines grouped by test and by fault. Lines with invalid data are named, and nothing is guessed."""
+"""The journal's facts, grouped by run, test and fault. ``judge.gathering`` fills these records.
+
+A *streak* (``Samples``) is a series of equal answers of one probe.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any, Final, TypeVar
 
-from pytest_pveha.judge import old_plans
 from pytest_pveha.judge.blind_spots import BlindSpots
 from pytest_pveha.record import kinds
-from pytest_pveha.record.journal import Line, of_kind
+from pytest_pveha.record.journal import Line
 from pytest_pveha.record.kinds import (
-    KINDS,
     AnswerLine,
     AuditLine,
     BackupLine,
@@ -19,12 +20,9 @@ from pytest_pveha.record.kinds import (
     Echo,
     ExpectLine,
     FaultFired,
-    FaultLine,
-    FaultPlan,
     GateCheck,
     HistoryLine,
     LedgerLine,
-    LineData,
     PathLine,
     RunClose,
     RunOpen,
@@ -38,7 +36,6 @@ from pytest_pveha.record.kinds import (
     Took,
     WatchLine,
 )
-from pytest_pveha.record.open_runs import open_changes
 from pytest_pveha.terms.placement import on_any_node
 
 T = TypeVar("T")
@@ -50,10 +47,6 @@ PROCESSES: Final = "processes:"
 """The begin of the probes' names that say when each node's process table was read."""
 
 
-_COUNT_IF_DAMAGED: Final = (kinds.TestOpen, kinds.EventLine, ExpectLine, ClaimLine, AuditLine, TestClose, SceneLine)
-"""What is left of such a line may still fail its test. Nothing is measured from a damaged observation."""
-
-
 @dataclass(slots=True)
 class FaultRecord:
     """Everything that the journal says about one fault."""
@@ -63,28 +56,30 @@ class FaultRecord:
     params: Mapping[str, Any]
     test: str | None
     proves: str = ""
-    """The kind of fault of which a test with it proves something."""
+    """The kind of fault that a test with this fault counts for."""
     of: tuple[str, ...] = ()
-    """What it hits, and what that is proven of: nodes, guests, a storage or a switch."""
+    """The fault's targets, for which the proof counts: nodes, guests, a storage or a switch."""
     down: tuple[str, ...] = ()
-    """The nodes and guests that it is meant to take down."""
+    """The nodes and guests that the fault is meant to take down."""
     hung: tuple[str, ...] = ()
     """The nodes and guests that run on, and need not answer meanwhile."""
     left_down: tuple[str, ...] = ()
-    """The guests that stay down until it is healed, with the consent's leave."""
+    """The guests that stay down until the heal, as the consent allows."""
     bites_when_seen: bool = False
-    """It bites some time within or after the act that asks for it, and its effect was looked for itself. Every other
-    one bites by the act: what shows it, such as a new membership after a cut, comes seconds later."""
+    """Whether the fault may take effect after its command, so that the effect is timed by observation. Any other fault
+    takes effect during its command, although the evidence, such as a new membership, comes seconds later."""
     ends_feeding: bool = False
-    """Its victim feeds no watchdog any more once it has taken effect."""
+    """Whether the victim stops feeding its watchdog when the fault takes effect."""
     means: str = ""
     """What took the victim's power, or ``isolation``; empty for other faults."""
     restores: str = ""
-    """The guest of which it restores a backup."""
+    """The guest whose backup the fault restores."""
     alert: kinds.AlertTarget | None = None
     armed_at: int | None = None
     before: int | None = None
+    """When the injection began (mono ns)."""
     after: int | None = None
+    """When the injection returned (mono ns)."""
     effect: str | None = None
     effect_saw: str = ""
     effect_low: int | None = None
@@ -98,9 +93,9 @@ class FaultRecord:
     healed_at: int | None = None
     """When the fault was seen to be undone (mono ns)."""
     fired: list[FaultFired] = field(default_factory=list)
-    """Nodes whose dead-men undid it, though they weren't meant to."""
+    """The dead-men that fired, although they weren't meant to."""
     unattended: bool = False
-    """Whether the nodes were meant to undo it by themselves."""
+    """Whether the nodes were meant to undo the fault by themselves."""
     kinds: set[str] = field(default_factory=set)
 
     @property
@@ -111,52 +106,74 @@ class FaultRecord:
 
     @property
     def tried_at(self) -> int | None:
-        """From when on it may have acted. An injection that a signal or an error ends leaves no line, but may work."""
+        """The earliest time at which the fault may have acted. An interrupted injection has no line, but may work."""
         return self.armed_at if self.before is None else self.before
 
     @property
     def bounds(self) -> tuple[int, int] | None:
-        """The moments between which users of the site felt it take effect; None if nobody saw that."""
+        """The earliest and latest time (mono ns) at which the fault took effect; None if no effect was observed."""
         if self.effect != "yes" or self.before is None or self.effect_high is None:
             return None
-        if not self.bites_when_seen and self.after is not None:
+        if not self.bites_when_seen and self.after is not None:  # the fault took effect during the injection
             return self.before, max(self.before, self.after)
-        low = self.before if self.effect_low is None else max(self.before, self.effect_low)
-        return min(low, self.effect_high), self.effect_high
+        earliest = self.before
+        if self.effect_low is not None:
+            earliest = max(earliest, self.effect_low)
+        return min(earliest, self.effect_high), self.effect_high
 
 
 class _Index:
     """One test's records by name. Without it, judging a thousand guests would read all records a thousand times."""
 
     def __init__(self, test: TestFacts) -> None:
-        self.of = _state(test)
-        self.seen: dict[str, list[Seen]] = {}
-        for seen in test.seen:
-            self.seen.setdefault(seen.what, []).append(seen)
-            if anywhere := on_any_node(seen.what):
-                self.seen.setdefault(anywhere, []).append(seen)
-        recorded: dict[str, list[Samples]] = {}
-        names = {(watch.subject, probe) for probe, watch in test.watched.items()}
-        for run in test.runs:
-            recorded.setdefault(run.probe, []).append(run)
-            names.add((run.subject, run.probe))
-        blind_spots = BlindSpots(test.faults, test.watched, recorded, self.seen)
+        self.fingerprint = _fingerprint(test)
+        self.seen = _observations_by_name(test)
+        self.probes = _probe_names_by_subject(test)
+
+        recorded_streaks: dict[str, list[Samples]] = {}
+        for streak in test.runs:
+            recorded_streaks.setdefault(streak.probe, []).append(streak)
+        blind_spots = BlindSpots(test.faults, test.watched, recorded_streaks, self.seen)
         self.without_network = blind_spots.without_network()
-        self.runs = blind_spots.corrected(self.without_network)
-        self.probes: dict[str, list[str]] = {}
-        for subject, probe in sorted(names):
-            self.probes.setdefault(subject, []).append(probe)
-        self.took: dict[str, list[Took]] = {}
+        self.streaks = blind_spots.corrected(self.without_network)
+
+        self.response_times: dict[str, list[Took]] = {}
         for took in test.took:
-            self.took.setdefault(took.probe, []).append(took)
-        self.known: dict[tuple[object, ...], Any] = {}
+            self.response_times.setdefault(took.probe, []).append(took)
+        self.cache: dict[tuple[object, ...], Any] = {}
 
 
-def _state(test: TestFacts) -> tuple[int, ...]:
-    """Return a value that changes with the records from which an index is made."""
-    ends = (id(test.seen[-1]) if test.seen else 0, id(test.runs[-1]) if test.runs else 0)
+def _observations_by_name(test: TestFacts) -> dict[str, list[Seen]]:
+    """Group the test's observations by name. A name such as ``x@pve1`` is also listed under ``x@``, for any node."""
+    by_name: dict[str, list[Seen]] = {}
+    for seen in test.seen:
+        by_name.setdefault(seen.what, []).append(seen)
+        name_for_any_node = on_any_node(seen.what)
+        if name_for_any_node:
+            by_name.setdefault(name_for_any_node, []).append(seen)
+    return by_name
+
+
+def _probe_names_by_subject(test: TestFacts) -> dict[str, list[str]]:
+    """Return the sorted names of each subject's probes: all that were announced, or that have samples."""
+    pairs = set()
+    for probe, watch in test.watched.items():
+        pairs.add((watch.subject, probe))
+    for streak in test.runs:
+        pairs.add((streak.subject, streak.probe))
+
+    by_subject: dict[str, list[str]] = {}
+    for subject, probe in sorted(pairs):
+        by_subject.setdefault(subject, []).append(probe)
+    return by_subject
+
+
+def _fingerprint(test: TestFacts) -> tuple[int, ...]:
+    """Return a cheap value that changes when the test's records do, so that a stale index is noticed."""
+    last_observation = id(test.seen[-1]) if test.seen else 0
+    last_streak = id(test.runs[-1]) if test.runs else 0
     lengths = len(test.seen), len(test.runs), len(test.watched), len(test.took), len(test.ledger)
-    return id(test.seen), id(test.runs), *lengths, *ends
+    return id(test.seen), id(test.runs), *lengths, last_observation, last_streak
 
 
 @dataclass(slots=True)
@@ -182,6 +199,7 @@ class TestFacts:
     played_at: int | None = None
     """When the event's script had ended (mono ns)."""
     runs: list[Samples] = field(default_factory=list)
+    """The streaks of all probes."""
     watched: dict[str, WatchLine] = field(default_factory=dict)
     """Each probe, with the longest period that it had."""
     took: list[Took] = field(default_factory=list)
@@ -225,21 +243,22 @@ class TestFacts:
     """What the run put right after the test, since the cluster didn't."""
     closes: list[TestClose] = field(default_factory=list)
     spoilt: list[str] = field(default_factory=list)
+    """A description of each damaged or missing record."""
     _indexed: _Index | None = field(default=None, repr=False, compare=False)
 
     @property
     def _index(self) -> _Index:
-        if self._indexed is None or self._indexed.of != _state(self):
+        if self._indexed is None or self._indexed.fingerprint != _fingerprint(self):
             self._indexed = _Index(self)
         return self._indexed
 
     def told(self, what: str) -> Sequence[Seen]:
-        """Return what was seen of ``what``, in the journal's order. A name that ends in ``@`` stands for any node."""
+        """Return the observations with this name, in the journal's order. A final ``@`` stands for any node."""
         return self._index.seen.get(what, ())
 
     def sampled(self, probe: str) -> Sequence[Samples]:
-        """Return the probe's streaks in order of sending. They are unknown where we couldn't ask."""
-        return self._index.runs.get(probe, ())
+        """Return the probe's streaks in order of sending. A streak is "unknown" where we couldn't ask."""
+        return self._index.streaks.get(probe, ())
 
     @property
     def without_network(self) -> Sequence[tuple[int, int]]:
@@ -248,19 +267,19 @@ class TestFacts:
 
     def lengths(self, probe: str) -> Sequence[Took]:
         """Return how long the probe's answers took, in the journal's order."""
-        return self._index.took.get(probe, ())
+        return self._index.response_times.get(probe, ())
 
     def probes(self, subject: str) -> dict[str, list[Samples]]:
         """Return the subject's probes, each with its streaks in order of sending."""
         index = self._index
-        return {name: index.runs.get(name, []) for name in index.probes.get(subject, ())}
+        return {name: index.streaks.get(name, []) for name in index.probes.get(subject, ())}
 
     def once(self, key: tuple[object, ...], compute: Callable[[], T]) -> T:
-        """Return what ``compute`` returned first for this key. It caches what claims about many guests share."""
-        known = self._index.known
-        if key not in known:
-            known[key] = compute()
-        value: T = known[key]
+        """Return the result of ``compute``, cached under ``key``, so that claims about many guests share the work."""
+        cache = self._index.cache
+        if key not in cache:
+            cache[key] = compute()
+        value: T = cache[key]
         return value
 
     def limit(self, probe: str) -> int:
@@ -268,21 +287,29 @@ class TestFacts:
         return 2 * max(self.watch(probe).period_ms * 1_000_000, SLOWEST_PERIOD)
 
     def watch(self, probe: str) -> WatchLine:
-        """Return how the probe was announced; an empty line if it wasn't."""
+        """Return the line that announced the probe, or an empty line if there is none."""
         return self.watched.get(probe) or WatchLine()
 
     def fault(self) -> FaultRecord | None:
-        """Return the fault that the test is about: the first one that was injected, or else planned."""
-        meant = [fault for fault in self.faults if not fault.trial]
-        injected = [fault for fault in meant if fault.before is not None or fault.effect == "yes"]
-        return next(iter(injected or meant or self.faults), None)
+        """Return the test's main fault: the first injected one, or else the first planned one. Trials come last."""
+        main_faults = [fault for fault in self.faults if not fault.trial]
+        for fault in main_faults:
+            was_injected = fault.before is not None or fault.effect == "yes"
+            if was_injected:
+                return fault
+        if main_faults:
+            return main_faults[0]
+        return self.faults[0] if self.faults else None
 
     def tried_since(self) -> int | None:
-        """Return when the main fault's trial began (mono ns); None without a trial, or if it takes anything down."""
-        fault = self.fault()
-        if fault is None or fault.down:
+        """Return when the main fault's trial began (mono ns); None without one, or if the fault takes anything down."""
+        main_fault = self.fault()
+        if main_fault is None or main_fault.down:
             return None
-        return next((trial.before for trial in self.faults if trial.fault == f"{fault.fault}-trial"), None)
+        for record in self.faults:
+            if record.fault == f"{main_fault.fault}-trial":
+                return record.before
+        return None
 
 
 @dataclass(slots=True)
@@ -297,21 +324,6 @@ class AlertFacts:
     ended: dict[int, int] = field(default_factory=dict)
     """Number → when it was no longer listed (mono ns)."""
     damaged: bool = False
-
-    def take(self, model: type[kinds.AboutAlerts], line: Line) -> None:
-        data = None if model.missing(line.data) else model.intact(line.data)
-        if data is None or not data.is_sound:
-            self.damaged, data = True, model() if model is kinds.AlertsOpen else None
-        match data:
-            case kinds.AlertsOpen():
-                self.open = self.open or data
-            case kinds.AlertsRead():
-                self.readings[data.first] = data
-            case kinds.AlertLine():
-                self.alerts[data.number] = data
-                self.ended.pop(data.number, None)
-            case kinds.AlertEnd():
-                self.ended[data.number] = data.high
 
 
 @dataclass(slots=True)
@@ -357,7 +369,10 @@ class RunFacts:
     @property
     def trials(self) -> list[kinds.Trial]:
         """The results of all trials, in order."""
-        return [result for test in self.tests.values() for result in test.trials]
+        results = []
+        for test in self.tests.values():
+            results.extend(test.trials)
+        return results
 
     @property
     def finished(self) -> str | None:
@@ -366,276 +381,18 @@ class RunFacts:
         return None if last is None else last.utc
 
 
-_OF_THE_RUN = (
-    RunOpen,
-    RunClose,
-    SnapshotLine,
-    HistoryLine,
-    kinds.GateLine,
-    kinds.ProductionLine,
-    kinds.OutlookLine,
-    kinds.StageLine,
-    kinds.NodeUpdate,
-    kinds.NodeBefore,
-    kinds.UpdateBaseline,
-    kinds.UpdatedSoftware,
-)
-
-
-def gather(lines: Sequence[Line]) -> RunFacts:
-    """Return the journal's lines as records. Never raises, whatever the lines contain."""
-    facts = RunFacts(first=lines[0] if lines else None, last=lines[-1] if lines else None)
-    facts.changes = open_changes(lines)
-    for line, change in of_kind(lines, kinds.ChangeLine):
-        if change.guest:
-            facts.changed_guests.setdefault(change.guest, []).append(line.mono)
-    by_name: dict[str, FaultRecord] = {}
-    for line in lines:
-        model = KINDS.get(line.kind)
-        if model is None or model is kinds.ChangeLine:
-            continue
-        if issubclass(model, FaultLine):
-            _take_of_fault(facts, by_name, line, model.from_json(line.data))
-        elif issubclass(model, kinds.AboutAlerts):
-            facts.alerts.take(model, line)
-        elif model in _OF_THE_RUN:
-            _take_of_run(facts, line, model.from_json(line.data))
-        else:
-            _take_of_test(facts, line, model)
-    for test in facts.tests.values():
-        test.runs.sort(key=lambda run: (run.first, run.last, run.probe))
-    _share_events(facts)
-    return facts
-
-
-def _share_events(facts: RunFacts) -> None:
-    """Move the events from the tests to ``facts.events``, and give every test the records of its event."""
-    facts.events = {name: test for name, test in facts.tests.items() if test.is_event}
-    for name in facts.events:
-        del facts.tests[name]
-    for name, test in facts.tests.items():
-        if test.event:
-            facts.tests[name] = _with_event(test, facts.events.get(test.event))
-
-
-def _with_event(test: TestFacts, event: TestFacts | None) -> TestFacts:
-    """Return the test with what was seen during its event.
-
-    What the site did after the event's script had ended belongs to its restoration by the run.
-    """
-    if test.closes and all(close.outcome == "skipped" for close in test.closes):
-        return test  # it judges nothing
-    if event is None:
-        return replace(test, spoilt=[*test.spoilt, f"record of {test.event} is missing"])
-    return replace(
-        event,
-        id=test.id,
-        title=test.title,
-        roles=test.roles or event.roles,
-        opened=test.opened and event.opened,
-        is_event=False,
-        event=test.event,
-        expects=[*event.expects, *test.expects],
-        claims=test.claims,
-        claimed_at=event.played_at,
-        claimed_until=event.played_at,
-        audits=[*event.audits, *test.audits],
-        faults=[*event.faults, *test.faults],
-        forecasts=[*event.forecasts, *test.forecasts],
-        closes=[*event.closes, *test.closes] if event.closes and test.closes else [],
-        spoilt=[*event.spoilt, *test.spoilt],
-    )
-
-
-def _test(facts: RunFacts, name: str) -> TestFacts:
-    if name not in facts.tests:
-        facts.tests[name] = TestFacts(name)
-    return facts.tests[name]
-
-
-def _take_of_run(facts: RunFacts, line: Line, data: LineData) -> None:
-    match data:
-        case RunOpen():
-            facts.open = facts.open or data
-        case RunClose():
-            facts.close, facts.closing = data, line
-        case SnapshotLine(as_="left"):
-            facts.left = data
-        case SnapshotLine(as_="found"):
-            facts.found = data.site
-        case HistoryLine():
-            facts.history = facts.history or data
-        case kinds.ProductionLine():
-            facts.production = data
-        case kinds.OutlookLine():
-            facts.outlook = data
-        case kinds.NodeUpdate():
-            facts.updated_nodes[data.node] = data
-        case kinds.UpdateBaseline():
-            facts.update_baseline = data
-        case kinds.UpdatedSoftware():
-            facts.updated_software = data
-        case kinds.StageLine():
-            facts.stage = data
-        case kinds.GateLine():
-            facts.gates += data.checks or [GateCheck("?", "an empty gate", "?")]
-            facts.other_checks += data.others
-
-
-def _take_of_fault(facts: RunFacts, by_name: dict[str, FaultRecord], line: Line, data: FaultLine) -> None:
-    if isinstance(data, FaultPlan) or data.fault not in by_name:
-        # Lines of a fault that was never planned are kept too: they can only make the verdict worse.
-        by_name[data.fault] = _planned(data if isinstance(data, FaultPlan) else FaultPlan(data.fault), line.test)
-        facts.faults.append(by_name[data.fault])
-        if line.test:
-            test = _test(facts, line.test)
-            beside = isinstance(data, FaultPlan) and data.about is not None and data.about.background
-            (test.background if beside else test.faults).append(by_name[data.fault])
-    fault = by_name[data.fault]
-    fault.kinds.add(line.kind)
-    match data:
-        case kinds.FaultArm():
-            fault.armed_at = line.mono
-        case kinds.FaultInject():
-            fault.before, fault.after = data.before, data.after
-        case kinds.FaultEffect():
-            fault.effect, fault.effect_saw = data.answer, data.saw
-            fault.effect_low, fault.effect_high = data.low, data.high
-        case kinds.FaultHeal() if fault.heal_at is None:
-            fault.heal_at = line.mono
-        case kinds.FaultHealed():
-            fault.healed, fault.healed_saw = data.answer, data.saw
-            if fault.healed == "yes" and fault.healed_at is None:
-                fault.healed_at = line.mono
-        case FaultFired() if not fault.unattended:
-            fault.fired.append(replace(data, nodes=data.nodes or ["?"]))
-        case kinds.FaultClose():
-            fault.outcome = data.outcome
-
-
-def _planned(plan: FaultPlan, test: str | None) -> FaultRecord:
-    about = plan.about or old_plans.about(plan)
-    return FaultRecord(
-        plan.fault,
-        plan.type or "fault",
-        plan.params,
-        test,
-        proves=about.proves,
-        of=tuple(about.of) or ("the site",),
-        down=tuple(about.of if about.down is None else about.down),
-        hung=tuple(about.hung),
-        left_down=tuple(plan.left_down or ()),
-        bites_when_seen=about.bites_when_seen,
-        ends_feeding=about.ends_feeding,
-        means=about.means,
-        restores=about.restores or "",
-        alert=about.alert,
-        trial=plan.trial,
-        unattended=plan.unattended,
-    )
-
-
-def _take_of_test(facts: RunFacts, line: Line, model: type[LineData]) -> None:
-    """Add the line to its test's facts. Any damage is noted there, and makes the test inconclusive at best."""
-    name = line.test
-    if name is None and model is kinds.TestOpen:
-        name = kinds.TestOpen.from_json(line.data).id
-    if not name:
-        return
-    test = _test(facts, name)
-    if lacking := model.missing(line.data):
-        test.spoilt.append(f"line {line.seq + 1} ({line.kind}) lacks {', '.join(lacking)}")
-        return
-    data = model.intact(line.data)
-    if data is None or not data.is_sound:
-        test.spoilt.append(f"line {line.seq + 1} ({line.kind}) has invalid data")
-        if model in _COUNT_IF_DAMAGED:
-            _take_step(test, model.from_json(line.data), line.mono)
-    elif not _take_observation(test, data):
-        _take_step(test, data, line.mono)
-
-
-def _take_observation(test: TestFacts, data: LineData) -> bool:
-    """Add what was observed on the site. Return False if the line is no observation."""
-    match data:
-        case Seen():
-            test.seen.append(data)
-        case LedgerLine():
-            test.ledger.append(data)
-        case Took():
-            test.took.append(data)
-        case Samples():
-            test.runs.append(data)
-        case WatchLine():
-            test.watched[data.probe] = replace(data, period_ms=max(data.period_ms, test.watch(data.probe).period_ms))
-        case PathLine():
-            test.paths.append(data)
-        case Echo():
-            test.echoes.append(data)
-        case kinds.RingLine():
-            test.rings.append(data)
-        case kinds.NicLoad():
-            test.nic_loads.append(data)
-        case kinds.LoadLine():
-            test.load = data
-        case kinds.LoadWindow():
-            test.load_windows.append(data)
-        case BackupLine():
-            test.backups.append(data)
-        case TakeoverTurn():
-            test.turns.append(data)
-        case kinds.TasksLine():
-            test.tasks, test.failed_tasks = list(data.tasks), list(data.failed)
-            test.failed_migrations = list(data.failed_migrations)
-        case _:
-            return False
-    return True
-
-
-def _take_step(test: TestFacts, data: LineData, mono: int) -> None:
-    """Add what the test did at that moment."""
-    match data:
-        case kinds.TestOpen():
-            test.opened, test.opened_at = True, mono if test.opened_at is None else test.opened_at
-            test.title, test.roles, test.is_event = data.title or test.title, data.roles, data.event
-            test.moves, test.is_trial = data.moves, data.trial
-        case kinds.Trial():
-            test.trials.append(data)
-        case kinds.EventLine():
-            test.event = data.event
-        case kinds.UpdateLine():
-            test.update = data
-        case kinds.Played():
-            test.played_at = mono
-        case SceneLine() if test.scene == SceneLine():
-            test.scene = data
-        case kinds.ForecastLine():
-            test.forecasts.append(data)
-        case ExpectLine():
-            test.expects.append(data)
-        case ClaimLine():
-            test.claims.append(data)
-            test.claimed_at, test.claimed_until = mono if test.claimed_at is None else test.claimed_at, mono
-        case AuditLine():
-            test.audits.append(data)
-        case kinds.AskLine():
-            test.asks.setdefault(data.step, mono)
-        case AnswerLine():
-            test.answers[data.step] = data
-        case kinds.Note(repaired=True):
-            test.repairs.append(data.text)
-        case TestClose():
-            test.closes.append(data)
-
-
 def integer(value: object) -> int | None:
     """Return the value if it is an integer of at most 64 bits, else None."""
-    return value if isinstance(value, int) and not isinstance(value, bool) and abs(value) < 1 << 63 else None
+    if isinstance(value, bool) or not isinstance(value, int):
+        return None
+    return value if abs(value) < 2**63 else None
 
 
 def real(value: object) -> float | None:
     """Return the value if it is a number below 1e18, else None."""
-    return value if isinstance(value, int | float) and not isinstance(value, bool) and abs(value) < 1e18 else None
+    if isinstance(value, bool) or not isinstance(value, int | float):
+        return None
+    return value if abs(value) < 1e18 else None
 
 
 def text(value: object) -> str:
@@ -650,14 +407,18 @@ def mapping(value: object) -> dict[str, Any]:
 
 def dicts(value: object) -> list[dict[str, Any]]:
     """Return the dicts in the value if it is a list, else nothing."""
-    return [item for item in value if isinstance(item, dict)] if isinstance(value, list) else []
+    if not isinstance(value, list):
+        return []
+    return [item for item in value if isinstance(item, dict)]
 
 
 def strings(value: object) -> list[str]:
     """Return the strings in the value if it is a list, else nothing."""
-    return [item for item in value if isinstance(item, str)] if isinstance(value, list) else []
+    if not isinstance(value, list):
+        return []
+    return [item for item in value if isinstance(item, str)]
 
 
-def known(runs: Iterable[Samples]) -> list[Samples]:
+def known(streaks: Iterable[Samples]) -> list[Samples]:
     """Return the streaks without those whose answer is unknown."""
-    return [run for run in runs if run.answer != "unknown"]
+    return [streak for streak in streaks if streak.answer != "unknown"]

@@ -6,10 +6,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import zip_longest
 
+from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.outages import observed
 from pytest_pveha.judge.phases import phases, zero_of
 from pytest_pveha.judge.rebuild_timeline import RebuildTimeline, rebuild_timeline
-from pytest_pveha.judge.records import PROCESSES, TestFacts, gather
+from pytest_pveha.judge.records import PROCESSES, TestFacts
 from pytest_pveha.record.journal import Line
 from pytest_pveha.record.kinds import ExpectLine, PathLine, Samples
 

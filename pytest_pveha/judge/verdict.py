@@ -16,11 +16,13 @@ from pytest_pveha.judge.alerts import QUESTION, Alerted, alerted
 from pytest_pveha.judge.ceph_stalls import ceph_stalls
 from pytest_pveha.judge.come_back import ComeBack
 from pytest_pveha.judge.coverage import Coverage, coverage
+from pytest_pveha.judge.gate import causes_of, guests_then_and_now, judge_final_checks, judge_gate, why_not_ready
+from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.guest_outages import guest_outages
 from pytest_pveha.judge.guest_stops import guest_stops
 from pytest_pveha.judge.one_test import ABSENT, TestVerdict, judged
 from pytest_pveha.judge.recorded import NOT_THERE
-from pytest_pveha.judge.records import RunFacts, gather
+from pytest_pveha.judge.records import RunFacts
 from pytest_pveha.judge.requirements import Answered, answers
 from pytest_pveha.judge.restores import restores
 from pytest_pveha.judge.tested_nodes import NO_TURN, node_verdicts
@@ -30,35 +32,36 @@ from pytest_pveha.record.kinds import Draw, GateCheck, NodeUpdate, RecordedAppro
 from pytest_pveha.record.rules import UNNUMBERED
 from pytest_pveha.terms import verdicts
 from pytest_pveha.terms.finding import Code, Finding, define, in_words
-from pytest_pveha.terms.found_guests import Found, found_from_json, guest_changes, left_ha
+from pytest_pveha.terms.found_guests import guest_changes
 from pytest_pveha.terms.left_out import RULED_OUT
 from pytest_pveha.terms.levels import Levels
 from pytest_pveha.terms.updates import WATCH
-from pytest_pveha.terms.verdicts import ALERTS, END, GATE, RUN, UNCOUNTED
+from pytest_pveha.terms.verdicts import ALERTS, GATE, RUN, UNCOUNTED
 
 SCHEMA: Final = 1
 
+_LEFT_OUT_VERDICTS: Final = {"not_applicable": "not applicable", "waived": "waived", "unprovable": "not proven"}
+"""A list of tests in the run's opening line → the verdict of those tests."""
 
-def _unproven(name: str, headline: str, remedy: str) -> Code:
+
+def _not_proven_code(name: str, headline: str, remedy: str) -> Code:
+    """Define the code of a finding that leads to the verdict "not proven"."""
     return define(name, headline, remedy, "unknown", verdict="not proven")
 
 
-NOT_OPENED: Final = _unproven(
+NOT_OPENED: Final = _not_proven_code(
     "run-not-opened", "the journal does not begin with the opening of a run, so it does not name its site", "Run again"
 )
-CUT_OFF: Final = _unproven(
+CUT_OFF: Final = _not_proven_code(
     "run-cut-off",
     "the run was cut off, so its later results are missing",
     "Run “pveha heal”, then run again",
 )
-UNFINISHED: Final = _unproven("run-unfinished", "the run did not finish: {why}", "Run again")
-EMPTY: Final = _unproven("run-empty", "no test was judged, and an empty run proves nothing", "Select tests that apply")
-UNCHECKED: Final = _unproven(
-    "site-not-checked", "faults were planned before anybody had checked that the site was healthy", "Run again"
+UNFINISHED: Final = _not_proven_code("run-unfinished", "the run did not finish: {why}", "Run again")
+EMPTY: Final = _not_proven_code(
+    "run-empty", "no test was judged, and an empty run proves nothing", "Select tests that apply"
 )
-NOT_RUN: Final = _unproven("did-not-run", "the test didn't run, because {why}", "Run again")
-
-_AS_READY: Final = "The site is as ready as before when the run ends"
+NOT_RUN: Final = _not_proven_code("did-not-run", "the test didn't run, because {why}", "Run again")
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,16 +73,18 @@ class SiteAtEnd:
     surroundings: tuple[str, ...] = ()
     """Other changes on the nodes, which the run need not have caused."""
     by_others: tuple[str, ...] = ()
-    """Those of them that other people made."""
+    """The changes in ``surroundings`` that other people made."""
 
     def to_json(self) -> dict[str, Any]:
         """Return the comparison's object in verdict.json."""
-        return {
+        content = {
             "compared": self.compared,
             "differences": list(self.differences),
             "surroundings": list(self.surroundings),
-            **({"by_others": list(self.by_others)} if self.by_others else {}),
         }
+        if self.by_others:
+            content["by_others"] = list(self.by_others)
+        return content
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,7 +140,12 @@ class Verdict:
     @property
     def warnings(self) -> list[Finding]:
         """The warnings of all tests."""
-        return [finding for test in self.tests for finding in test.findings if not finding.counts]
+        warnings = []
+        for test in self.tests:
+            for finding in test.findings:
+                if not finding.counts:
+                    warnings.append(finding)
+        return warnings
 
     @property
     def not_proven(self) -> tuple[tuple[str, str], ...]:
@@ -144,6 +154,9 @@ class Verdict:
 
     def to_json(self) -> dict[str, Any]:
         """Return the content of verdict.json, schema 1."""
+        not_proven = []
+        for name, finding in self.unproven:
+            not_proven.append({"id": name, "reason": finding.text, "finding": finding.to_json()})
         return {
             "schema": SCHEMA,
             "run": self.run,
@@ -154,28 +167,42 @@ class Verdict:
             "verdict": self.verdict,
             "scope": self.scope,
             "gate": {"verdict": self.gate, "checks": [check.to_json() for check in self.checks]},
-            "not_proven": [{"id": name, "reason": why.text, "finding": why.to_json()} for name, why in self.unproven],
+            "not_proven": not_proven,
             "tests": [test.to_json() for test in self.tests],
             "requirements": [requirement.to_json() for requirement in self.requirements],
             "coverage": self.coverage.to_json(),
             "nodes": self.nodes,
-            **({} if self.restores is None else {"restores": self.restores}),
-            **({"downtime": list(self.downtime)} if self.downtime else {}),
-            **({"stalls": list(self.stalls)} if self.stalls else {}),
-            **({"stops": list(self.stops)} if self.stops else {}),
-            **({"production": self.production} if self.production else {}),
-            **({"guest_changes": list(self.guest_changes)} if self.guest_changes else {}),
-            **({"come_back": self.come_back} if self.come_back else {}),
             "left": self.left.to_json(),
             "levels": self.levels.to_json(),
             "time": None if self.spent is None else self.spent.to_json(),
             "campaign": self.campaign,
             "approval": None if self.approval is None else self.approval.to_json(),
-            **({"update": self.update} if self.update else {}),
-            **({"updated_nodes": [row.to_json() for row in self.updated_nodes]} if self.updated_nodes else {}),
-            **({"updated_software": self.updated_software.to_json()} if self.updated_software else {}),
-            **({} if self.alerts is None else {"alerts": self.alerts.to_json()}),
+            **self._optional_sections(),
         }
+
+    def _optional_sections(self) -> dict[str, Any]:
+        """Return the parts of verdict.json that only some runs have."""
+        unless_empty = {
+            "downtime": list(self.downtime),
+            "stalls": list(self.stalls),
+            "stops": list(self.stops),
+            "production": self.production,
+            "guest_changes": list(self.guest_changes),
+            "come_back": self.come_back,
+            "update": self.update,
+            "updated_nodes": [node.to_json() for node in self.updated_nodes],
+        }
+        sections: dict[str, Any] = {}
+        for key, content in unless_empty.items():
+            if content:
+                sections[key] = content
+        if self.restores is not None:
+            sections["restores"] = self.restores
+        if self.updated_software is not None:
+            sections["updated_software"] = self.updated_software.to_json()
+        if self.alerts is not None:
+            sections["alerts"] = self.alerts.to_json()
+        return sections
 
     @property
     def exit_code(self) -> int:
@@ -201,51 +228,40 @@ def judge(lines: Sequence[Line]) -> Verdict:
     facts = gather(lines)
     opened = facts.opened
     levels = Levels.from_json(opened.levels)
-    gate = _gate(facts, levels)
-    tests = _tests(facts, gate, levels)
+
+    gate = judge_gate(facts, levels)
+    tests = _judge_tests(facts, gate, levels)
     alerts = alerted(facts, levels)
     if alerts is not None and alerts.findings:
         tests.append(TestVerdict.of(ALERTS, QUESTION, alerts.findings, f"with a warning: {in_words(alerts.findings)}"))
-    overall = [*_overall(facts, tests), *(one for one in levels.of(updated_versions.findings(facts)) if one.counts)]
+    run_findings = _run_findings(facts, tests, levels)
     come_back = ComeBack(facts, tests)
     tests += come_back.entries(levels)
-    counted = [test.verdict for test in tests if test.verdict not in UNCOUNTED]
-    worst = verdicts.worst([*counted, *(finding.verdict for finding in overall)], "not proven")
-    left_out = [
-        (name, replace(why, headline=f"not selected: {why.headline}"))
-        for name, _, why in recorded.left_out(opened, "not_selected")
-    ]
-    unwatched = {
-        claim.measure: claim.findings[0] for test in tests for claim in test.claims if claim.verdict == "not proven"
-    }
-    unproven = [
-        *((RUN, finding) for finding in overall),
-        *((test.id, _cause(test)) for test in tests if test.verdict == "not proven"),
-        *unwatched.items(),
-        *(alerts.unproven if alerts else ()),
-        *((GATE, finding) for finding in recorded.untold(recorded.of_checks(facts.other_checks, levels))),
-        *_not_there(facts),
-        *trials.ungranted(opened),
-        *((NO_TURN, why) for why in opened.without_turn),
-        *left_out,
-    ]
+
+    unselected = _unselected_tests(facts)
+    unproven = _unproven_parts(facts, tests, run_findings, alerts, levels) + unselected
+    verdict = _worst_verdict(tests, run_findings)
+    if verdict == "accepted":
+        verdict = _qualified_acceptance(facts, is_partial=bool(opened.partial or unselected))
+
+    only_watched = opened.scope == WATCH
     return Verdict(
         run=opened.run,
         site=opened.site,
         simulated=opened.simulated,
         started=None if facts.first is None else facts.first.utc,
         finished=facts.finished,
-        verdict=_spelled(worst, partial=bool(opened.partial or left_out), facts=facts),
+        verdict=verdict,
         scope=opened.scope,
         gate="not applicable" if gate is None else gate.verdict,
         checks=(*facts.gates, *facts.other_checks),
         unproven=tuple(unproven),
         tests=tuple(tests),
-        left=_left(facts.left),
+        left=_site_at_end(facts.left),
         spent=spent(facts),
         approval=_approval(opened.approval),
         campaign=_campaign(opened.campaign),
-        requirements=() if opened.scope == WATCH else (*answers(tests, facts), *_alerts_answered(alerts)),
+        requirements=() if only_watched else _requirements(facts, tests, alerts),
         update=watched_update.as_json(facts),
         updated_software=facts.updated_software,
         updated_nodes=tuple(facts.updated_nodes.values()),
@@ -253,163 +269,243 @@ def judge(lines: Sequence[Line]) -> Verdict:
         downtime=guest_outages(facts),
         stalls=ceph_stalls(facts),
         stops=guest_stops(facts),
-        guest_changes=guest_changes(*_guests_then_and_now(facts)),
+        guest_changes=guest_changes(*guests_then_and_now(facts)),
         production=production.as_json(facts),
         come_back=come_back.to_json(),
         coverage=coverage(tests, facts),
         nodes=node_verdicts(tests, facts),
-        restores=None if opened.scope == WATCH else restores(tests, facts),
+        restores=None if only_watched else restores(tests, facts),
         levels=levels,
     )
 
 
-def _alerts_answered(alerts: Alerted | None) -> list[Answered]:
-    """Return the statement about alerts. Only a site that names its monitoring has it."""
-    if alerts is None:
-        return []
-    verdict, reason = alerts.answer
-    return [Answered(ALERTS, QUESTION, verdict, reason, ((ALERTS, "accepted" if verdict == "warning" else verdict),))]
+def _worst_verdict(tests: Sequence[TestVerdict], run_findings: Sequence[Finding]) -> str:
+    """Return the worst verdict of the tests that count and of the run's own findings; "not proven" without any."""
+    candidates = []
+    for test in tests:
+        if test.verdict not in UNCOUNTED:
+            candidates.append(test.verdict)
+    for finding in run_findings:
+        candidates.append(finding.verdict)
+    return verdicts.worst(candidates, "not proven")
 
 
-def _cause(test: TestVerdict) -> Finding:
-    return next(finding for finding in test.findings if finding.counts and finding.verdict == test.verdict)
+def _requirements(facts: RunFacts, tests: Sequence[TestVerdict], alerts: Alerted | None) -> tuple[Answered, ...]:
+    """Judge the statements about the site. Only a site that names its monitoring has a statement about alerts."""
+    statements = list(answers(tests, facts))
+    if alerts is not None:
+        verdict, reason = alerts.answer
+        test_verdict = "accepted" if verdict == "warning" else verdict
+        statements.append(Answered(ALERTS, QUESTION, verdict, reason, ((ALERTS, test_verdict),)))
+    return tuple(statements)
 
 
-def _not_there(facts: RunFacts) -> list[tuple[str, Finding]]:
+def _unselected_tests(facts: RunFacts) -> list[tuple[str, Finding]]:
+    """Return the id of each test that wasn't selected for this run, with the reason."""
+    unselected = []
+    for test_id, _title, reason in recorded.left_out(facts.opened, "not_selected"):
+        unselected.append((test_id, replace(reason, headline=f"not selected: {reason.headline}")))
+    return unselected
+
+
+def _unproven_parts(
+    facts: RunFacts,
+    tests: Sequence[TestVerdict],
+    run_findings: Sequence[Finding],
+    alerts: Alerted | None,
+    levels: Levels,
+) -> list[tuple[str, Finding]]:
+    """Return the name of each unproven part, such as the whole run, a test, a measure or a check, with the reason."""
+    unproven: list[tuple[str, Finding]] = []
+    for finding in run_findings:
+        unproven.append((RUN, finding))
+    for test in tests:
+        if test.verdict == "not proven":
+            first_cause = causes_of(test.verdict, test.findings)[0]
+            unproven.append((test.id, first_cause))
+    unproven.extend(_unproven_measures(tests).items())
+    if alerts is not None:
+        unproven.extend(alerts.unproven)
+    for finding in recorded.untold(recorded.of_checks(facts.other_checks, levels)):
+        unproven.append((GATE, finding))
+    unproven.extend(_absent_parts(facts))
+    unproven.extend(trials.ungranted(facts.opened))
+    for finding in facts.opened.without_turn:
+        unproven.append((NO_TURN, finding))
+    return unproven
+
+
+def _unproven_measures(tests: Sequence[TestVerdict]) -> dict[str, Finding]:
+    """Return each measure that has an unproven claim, with the reason of the last such claim."""
+    reasons = {}
+    for test in tests:
+        for claim in test.claims:
+            if claim.verdict == "not proven":
+                reasons[claim.measure] = claim.findings[0]
+    return reasons
+
+
+def _absent_parts(facts: RunFacts) -> list[tuple[str, Finding]]:
     """Return checks and expectations about parts that the site doesn't have, each once."""
-    absent = [check for check in facts.gates if check.answer == NOT_THERE]
-    checks = [(row.title, row.saw) for row in absent]
-    waits = [
-        (row.condition, row.saw) for test in facts.tests.values() for row in test.expects if row.outcome == NOT_THERE
-    ]
-    return [(name, ABSENT(why=saw)) for name, saw in dict.fromkeys([*checks, *waits])]
+    absent = []
+    for check in facts.gates:
+        if check.answer == NOT_THERE:
+            absent.append((check.title, check.saw))
+    for test in facts.tests.values():
+        for expectation in test.expects:
+            if expectation.outcome == NOT_THERE:
+                absent.append((expectation.condition, expectation.saw))
+    return [(name, ABSENT(why=reason)) for name, reason in dict.fromkeys(absent)]
 
 
-def _approval(said: RecordedApproval | None) -> RecordedApproval | None:
-    """Return the approval in the opening line; None if it is incomplete."""
-    return said if said and said.approved_by and said.key and said.plan_digest else None
+def _approval(approval: RecordedApproval | None) -> RecordedApproval | None:
+    """Return the opening line's approval if approver, key and plan are all named; otherwise None."""
+    if approval and approval.approved_by and approval.key and approval.plan_digest:
+        return approval
+    return None
 
 
 def _campaign(draw: Draw | None) -> dict[str, Any] | None:
     """Return the seed and steps in the opening line; None if nothing was drawn."""
     if draw is None or draw.seed is None or draw.scenarios is None:
         return None
-    return replace(draw, steps=[row for row in draw.steps if row.step is not None]).to_json()
+    numbered_steps = [drawn for drawn in draw.steps if drawn.step is not None]
+    return replace(draw, steps=numbered_steps).to_json()
 
 
-def _left(left: SnapshotLine | None) -> SiteAtEnd:
-    if left is None or left.differences is None:
+def _site_at_end(snapshot: SnapshotLine | None) -> SiteAtEnd:
+    """Return the differences that the run's final snapshot lists."""
+    if snapshot is None or snapshot.differences is None:
         return SiteAtEnd(compared=False)
-    by_others = old_lines.by_others(left) if left.by_others is None else left.by_others
-    return SiteAtEnd(True, tuple(left.differences), tuple(left.surroundings or ()), tuple(by_others))
-
-
-def _spelled(worst: str, *, partial: bool, facts: RunFacts) -> str:
-    opened = facts.opened
-    if worst != "accepted":
-        return worst
-    words = (
-        ["partial"] * partial
-        + ["covering"] * (opened.scope == "covering" and not partial)
-        + ["watched"] * (opened.scope == WATCH)
-        + ["test guests"] * production.on_test_guests(facts)
-        + ["simulated"] * opened.simulated
+    by_others = snapshot.by_others
+    if by_others is None:  # journals of earlier versions lack the field
+        by_others = old_lines.by_others(snapshot)
+    return SiteAtEnd(
+        compared=True,
+        differences=tuple(snapshot.differences),
+        surroundings=tuple(snapshot.surroundings or ()),
+        by_others=tuple(by_others),
     )
-    words += ["without Proxmox"] * (not opened.proxmox)
-    return f"accepted ({', '.join(words)})" if words else "accepted"
 
 
-def _overall(facts: RunFacts, tests: Sequence[TestVerdict]) -> list[Finding]:
+def _qualified_acceptance(facts: RunFacts, *, is_partial: bool) -> str:
+    """Return "accepted" with the limits of this run's proof, such as "accepted (partial, simulated)"."""
+    opened = facts.opened
+    qualifiers = []
+    if is_partial:
+        qualifiers.append("partial")
+    elif opened.scope == "covering":
+        qualifiers.append("covering")
+    if opened.scope == WATCH:
+        qualifiers.append("watched")
+    if production.on_test_guests(facts):
+        qualifiers.append("test guests")
+    if opened.simulated:
+        qualifiers.append("simulated")
+    if not opened.proxmox:
+        qualifiers.append("without Proxmox")
+    if not qualifiers:
+        return "accepted"
+    return f"accepted ({', '.join(qualifiers)})"
+
+
+def _run_findings(facts: RunFacts, tests: Sequence[TestVerdict], levels: Levels) -> list[Finding]:
     """Return the findings against the run as a whole."""
-    findings = [NOT_OPENED()] if facts.open is None else []
+    findings = []
+    if facts.open is None:
+        findings.append(NOT_OPENED())
     if facts.close is None:
         findings.append(CUT_OFF())
-    elif (how := facts.close.exit_reason) != "finished":
-        findings.append(UNFINISHED(why=facts.close.why or how or "the reason is unknown"))
-    # the readiness checks are the whole result if they were asked, and the live site then ruled the tests out
-    ruled_out = any(one.code == RULED_OUT.name for test in tests if test.id in facts.tests for one in test.findings)
-    steps = {name for name, test in facts.tests.items() if test.moves or test.is_trial}
-    beside = steps.union([] if ruled_out else [GATE])
-    if not any(test.id not in beside and test.verdict not in UNCOUNTED for test in tests):
+    elif facts.close.exit_reason != "finished":
+        findings.append(UNFINISHED(why=facts.close.why or facts.close.exit_reason or "the reason is unknown"))
+    if not _has_result(facts, tests):
         findings.append(EMPTY())
     findings += production.findings(facts)
-    return findings + [one for fault in facts.faults if fault.test is None for one in fault_findings.of_heal(fault)]
+    for fault in facts.faults:
+        if fault.test is None:
+            findings += fault_findings.of_heal(fault)
+    for finding in levels.of(updated_versions.findings(facts)):
+        if finding.counts:
+            findings.append(finding)
+    return findings
 
 
-def _guests_then_and_now(facts: RunFacts) -> tuple[Found | None, Found | None]:
-    return found_from_json(facts.opened.guests_before), found_from_json(facts.opened.guests)
+def _has_result(facts: RunFacts, tests: Sequence[TestVerdict]) -> bool:
+    """Return whether any verdict counts, apart from the preparations: moves, trials and the gate.
 
-
-def _gate(facts: RunFacts, levels: Levels) -> TestVerdict | None:
-    """Judge the readiness checks before the first fault; None if the run needed none.
-
-    If a check that refuses no fault can't tell, that leaves only the statement about the configuration open.
+    If the live site has ruled tests out, the gate does count, because its checks may then be the whole result.
     """
-    title, checks = "The site is healthy before anything is broken", facts.gates
-    if not checks:
-        return TestVerdict.of(GATE, title, [UNCHECKED()]) if facts.faults else None
-    asked = [check for check in checks if check.answer != NOT_THERE] or checks
-    rest = f"; {len(checks) - len(asked)} are about parts that it does not have" if len(asked) < len(checks) else ""
-    others = recorded.of_checks(facts.other_checks, levels)
-    untold = recorded.untold(others)
-    findings = [*recorded.of_checks(asked, levels), *(finding for finding in others if finding not in untold)]
-    findings += levels.of(left_ha(*_guests_then_and_now(facts)))
-    count = len(asked) + len(facts.other_checks)
-    fine = f"none of {count} checks failed" if untold else f"all {count} readiness checks found the site ready"
-    gate = TestVerdict.of(GATE, title, findings, f"{fine}{rest}")
-    if gate.verdict == "accepted":
-        return gate
-    start = "the site is not ready" if gate.verdict == "rejected" else "we can't tell whether the site is ready"
-    if facts.faults:  # it refused only the faults that concern some guests or nodes
-        start = "part of the site is not ready" if gate.verdict == "rejected" else "part of the site may not be ready"
-    causes = [finding for finding in findings if finding.counts and finding.verdict == gate.verdict]
-    return replace(gate, reason=f"{start}: {in_words(causes, len(causes))}")
+    preparations = set()
+    for test_id, test_facts in facts.tests.items():
+        if test_facts.moves or test_facts.is_trial:
+            preparations.add(test_id)
+    if not _site_ruled_out_a_test(facts, tests):
+        preparations.add(GATE)
+    return any(test.id not in preparations and test.verdict not in UNCOUNTED for test in tests)
 
 
-def _tests(facts: RunFacts, gate: TestVerdict | None, levels: Levels) -> list[TestVerdict]:
-    """Return the verdicts on the gate, on tests that ran or didn't, and on those that are out of scope or waived."""
-    opened = facts.opened
-    version = opened.rules or UNNUMBERED
-    result = [
-        *([gate] if gate else []),
-        *(judged(test, version, levels, production.own(facts)) for test in facts.tests.values()),
-        *_end(facts, levels),
-    ]
-    known = set(facts.tests)
-    not_run = _not_run(facts, gate, levels)
-    selected = [(row.id, row.title) for row in opened.selected]
-    for name, title in [*selected, *((name, "") for name in (facts.close.not_run if facts.close else ()))]:
-        if name and name not in known:
-            known.add(name)
-            result.append(TestVerdict.of(name, title, [not_run]))
-    for key, verdict in (("not_applicable", "not applicable"), ("waived", "waived"), ("unprovable", "not proven")):
-        for name, title, why in recorded.left_out(opened, key):
-            if name not in known:
-                known.add(name)
-                result.append(TestVerdict.left_out(name, title, verdict, replace(why, level="unknown")))
-    return result
+def _site_ruled_out_a_test(facts: RunFacts, tests: Sequence[TestVerdict]) -> bool:
+    """Return whether a test began, and then found that the site isn't designed for the test's fault."""
+    for test in tests:
+        if test.id not in facts.tests:
+            continue
+        for finding in test.findings:
+            if finding.code == RULED_OUT.name:
+                return True
+    return False
 
 
-def _end(facts: RunFacts, levels: Levels) -> list[TestVerdict]:
-    """Return the verdict on the readiness checks at the end of the run, unless they all passed."""
-    ready = facts.left.ready if facts.left else None
-    if ready is None or ready.answer == "yes":
-        return []
-    check = GateCheck("ready", _AS_READY, ready.answer, ready.saw, findings=ready.findings)
-    findings = levels.of(recorded.of_check(check))
-    return [TestVerdict.of(END, _AS_READY, findings, f"with a warning: {in_words(findings)}")]
+def _judge_tests(facts: RunFacts, gate: TestVerdict | None, levels: Levels) -> list[TestVerdict]:
+    """Return the verdicts on the gate, the tests that ran, the final checks, and the tests that didn't run."""
+    rules_version = facts.opened.rules or UNNUMBERED
+    test_guests = production.own(facts)
+    results = []
+    if gate is not None:
+        results.append(gate)
+    for test in facts.tests.values():
+        results.append(judged(test, rules_version, levels, test_guests))
+    final_checks = judge_final_checks(facts, levels)
+    if final_checks is not None:
+        results.append(final_checks)
+    return results + _tests_not_run(facts, _why_not_run(facts, gate, levels))
 
 
-def _not_run(facts: RunFacts, gate: TestVerdict | None, levels: Levels) -> Finding:
+def _tests_not_run(facts: RunFacts, why_not_run: Finding) -> list[TestVerdict]:
+    """Return one verdict for each test without journal lines: first the selected tests, then those left out."""
+    selected = [(test.id, test.title) for test in facts.opened.selected]
+    if facts.close is not None:
+        for test_id in facts.close.not_run:
+            selected.append((test_id, ""))
+
+    results = []
+    already_judged = set(facts.tests)
+    for test_id, title in selected:
+        if test_id and test_id not in already_judged:
+            already_judged.add(test_id)
+            results.append(TestVerdict.of(test_id, title, [why_not_run]))
+    for key, verdict in _LEFT_OUT_VERDICTS.items():
+        for test_id, title, reason in recorded.left_out(facts.opened, key):
+            if test_id not in already_judged:
+                already_judged.add(test_id)
+                results.append(TestVerdict.left_out(test_id, title, verdict, replace(reason, level="unknown")))
+    return results
+
+
+def _why_not_run(facts: RunFacts, gate: TestVerdict | None, levels: Levels) -> Finding:
     """Return why selected tests didn't run."""
-    refuses = any(finding.counts for finding in recorded.of_checks(facts.gates, levels))
-    if gate is not None and gate.verdict in ("rejected", "inconclusive") and refuses and not facts.faults:
-        why = "the site is not ready" if gate.verdict == "rejected" else "we can't tell whether the site is ready"
-        causes = [finding for finding in gate.findings if finding.counts and finding.verdict == gate.verdict]
-        return NOT_RUN("", in_words(causes, len(causes)), why=why)
+    if gate is not None and _gate_refused_all_faults(facts, gate, levels):
+        causes = causes_of(gate.verdict, gate.findings)
+        return NOT_RUN("", in_words(causes, len(causes)), why=why_not_ready(gate, facts))
     if facts.close is None:
         return NOT_RUN(why="the run was cut off")
-    how = facts.close.exit_reason
-    if how in ("interrupted", "stopped"):
-        return NOT_RUN(why=f"the run was {how}")
-    return NOT_RUN(why=f"the run ended before it ({how or 'the reason is unknown'})")
+    exit_reason = facts.close.exit_reason
+    if exit_reason in ("interrupted", "stopped"):
+        return NOT_RUN(why=f"the run was {exit_reason}")
+    return NOT_RUN(why=f"the run ended before it ({exit_reason or 'the reason is unknown'})")
+
+
+def _gate_refused_all_faults(facts: RunFacts, gate: TestVerdict, levels: Levels) -> bool:
+    """Return whether the run has no fault, and a check that can refuse faults didn't pass."""
+    if facts.faults or gate.verdict not in ("rejected", "inconclusive"):
+        return False
+    return any(finding.counts for finding in recorded.of_checks(facts.gates, levels))

@@ -21,12 +21,14 @@ from pytest_pveha.handles.guests.clustered_service import ClusteredService
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.inventory.workload import Probe
 from pytest_pveha.judge.claims import ClaimVerdict
+from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.intervals import Span
 from pytest_pveha.judge.measured import Measured
-from pytest_pveha.judge.measures.durations import judge_downtime, judge_recovery_time
+from pytest_pveha.judge.measures.downtimes import judge_downtime
+from pytest_pveha.judge.measures.durations import judge_recovery_time
 from pytest_pveha.judge.measures.services import judge_service_downtime
 from pytest_pveha.judge.outages import observed
-from pytest_pveha.judge.records import TestFacts, gather
+from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.rules import RULES
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.record.kinds import SceneLine, SceneService

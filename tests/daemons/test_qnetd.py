@@ -14,8 +14,8 @@ from pytest_pveha.faults.network import Partition, QdeviceLoss
 from pytest_pveha.handles.cluster import corosync
 from pytest_pveha.handles.cluster.corosync import Quorum, Ring
 from pytest_pveha.handles.guests.guest import Nodes
+from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.measures import quorum as quorum_measures
-from pytest_pveha.judge.records import gather
 from pytest_pveha.observe import quorum
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.watchers.witness import Witness

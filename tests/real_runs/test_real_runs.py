@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from pytest_pveha.judge import caveats, classic
-from pytest_pveha.judge.records import gather
+from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.requirements import REQUIREMENTS, answers
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.record.journal import Line, read

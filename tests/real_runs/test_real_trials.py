@@ -1,6 +1,6 @@
 """Runs of the unattended job on Proxmox VE 9.2.11 with Ceph 18.2.7."""
 
-from pytest_pveha.judge.records import gather
+from pytest_pveha.judge.gathering import gather
 from pytest_pveha.results.report.summary import summarise
 from pytest_pveha.staging.provision.batches import BatchState
 from tests.real_runs.test_real_ceph import HERE, journal, verdict

@@ -1,46 +1,31 @@
-"""How long guests took to recover, and how long they were away, from samples and the bounds of the fault's effect.
+"""The measure ``recovery_time``: from a fault's effect to a guest's first lasting good answer.
 
-Method: docs/explanation/method.md.
+A *streak* (``Samples``) is a series of equal answers of one probe. Method: docs/explanation/method.md.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from itertools import pairwise
-from typing import Any, Final
+from typing import Any
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.blind_spots import THROUGH_ITS_NODE
-from pytest_pveha.judge.guest_history import causes, ways_home
 from pytest_pveha.judge.incident import begin_of, effect_of
-from pytest_pveha.judge.intervals import touches
-from pytest_pveha.judge.measured import Measured, at_least, outage_between, seconds_down, seconds_up
+from pytest_pveha.judge.measured import Measured, at_least, outage_between, seconds_up
 from pytest_pveha.judge.outages import (
     LASTING,
-    OBSERVES,
-    Outage,
     asked_by,
-    covered_time,
-    downtime_probes,
-    hidden,
-    is_secondary,
     kept_asking,
-    longest_gap,
     outages,
-    readdressed,
     timing_probes,
 )
-from pytest_pveha.judge.records import SECOND, TestFacts, known
+from pytest_pveha.judge.records import TestFacts, known
 from pytest_pveha.judge.registry import Definition, HasSid, Measure
 from pytest_pveha.record.kinds import SWITCHED_POWER, Samples
-from pytest_pveha.terms.changes import OTHERS
 from pytest_pveha.terms.finding import Premise
 from pytest_pveha.terms.placement import Placement, seen_name
-from pytest_pveha.terms.tasks import ASK_TO_MOVE, ChangeKind
-
-STOPS: Final = 90 * SECOND
-"""Time (ns) in which HA stops a guest on request: two rounds, and a minute for its shutdown."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,34 +40,41 @@ def judge_recovery_time(test: TestFacts, subject: str, params: Mapping[str, Any]
     """Return the seconds from the fault taking effect to the first lasting good answer of all timing probes.
 
     Raises:
-        Inconclusive: not watched before the fault, no outage seen, or a gap of two periods at an end of it.
+        Inconclusive: the guest wasn't watched before the fault, no outage was seen, or a probe has a gap of two
+            periods at either end of the outage.
     """
     del params
-    _, low, high = effect_of(test)
+    _, effect_low, effect_high = effect_of(test)
     recovered = recovery(test, subject)
+    shortest = max(0, recovered.low - effect_high)
     if recovered.high is None:
-        return at_least(max(0, recovered.low - high))
-    return outage_between(max(0, recovered.low - high), max(0, recovered.high - _earliest_effect(test, subject, low)))
+        return at_least(shortest)
+    longest = max(0, recovered.high - _earliest_effect(test, subject, effect_low))
+    return outage_between(shortest, longest)
 
 
-def _earliest_effect(test: TestFacts, subject: str, low: int) -> int:
-    """Return the effect's lower bound (mono ns); an earlier one if the subject or its node was surely down by then.
+def _earliest_effect(test: TestFacts, subject: str, effect_low: int) -> int:
+    """Return ``effect_low`` (mono ns), or an earlier time if the guest or its node was certainly down by then.
 
     Older journals have that bound from the BMC, which may say "on" for a while after its machine has stopped.
     """
-    begin = begin_of(test)
-    probes = dict(_probes(test, subject))
+    injected_at = begin_of(test)
+    probes = dict(usable_probes(test, subject))
     fault, _, _ = effect_of(test)
     if fault.means in SWITCHED_POWER:
         for node in fault.of:
-            if samples := test.sampled(f"node:{node}"):
-                probes[f"node:{node}"] = list(samples)
-    starts = []
-    for name, runs in probes.items():
-        for outage in outages(runs, test.limit(name)):
-            if outage.start_high < low <= outage.end_low:
-                starts.append(max(begin, outage.start_low or begin))
-    return min([low, *starts])
+            node_streaks = test.sampled(f"node:{node}")
+            if node_streaks:
+                probes[f"node:{node}"] = list(node_streaks)
+
+    earliest = effect_low
+    for probe, streaks in probes.items():
+        for outage in outages(streaks, test.limit(probe)):
+            was_already_down = outage.start_high < effect_low <= outage.end_low
+            if was_already_down:
+                outage_start = max(injected_at, outage.start_low or injected_at)
+                earliest = min(earliest, outage_start)
+    return earliest
 
 
 @Definition(
@@ -99,67 +91,92 @@ def recovery_time(guests: Iterable[HasSid]) -> Measure:
 
 def recovery(test: TestFacts, subject: str) -> RecoveryBounds:
     """Return when all probes that time the subject gave lasting good answers again."""
-    fault, low, high = effect_of(test)
-    begin = begin_of(test)
-    probes = _probes(test, subject)
-    shown = max(high, fault.effect_high or high, _fenced(test, subject, begin))
-    recoveries = [_probe_recovery(test, name, runs, (begin, low, shown)) for name, runs in probes.items()]
-    ends = [recovered.high for recovered in recoveries]
-    return RecoveryBounds(
-        low=max(recovered.low for recovered in recoveries),
-        high=None if any(end is None for end in ends) else max(end for end in ends if end is not None),
-    )
+    fault, _, effect_high = effect_of(test)
+    probes = usable_probes(test, subject)
+    confirmed_at = fault.effect_high or effect_high
+    surely_down_at = max(effect_high, confirmed_at, _fencing_began(test, subject))
+
+    lower_bounds = []
+    upper_bounds = []
+    for probe, streaks in probes.items():
+        recovered = _probe_recovery(test, probe, streaks, surely_down_at)
+        lower_bounds.append(recovered.low)
+        if recovered.high is not None:
+            upper_bounds.append(recovered.high)
+    have_all_recovered = len(upper_bounds) == len(probes)
+    return RecoveryBounds(low=max(lower_bounds), high=max(upper_bounds) if have_all_recovered else None)
 
 
-def _fenced(test: TestFacts, subject: str, begin: int) -> int:
-    """Return when the HA manager first waited for the guest's node to be fenced (mono ns); 0 if nobody saw that.
+def _fencing_began(test: TestFacts, subject: str) -> int:
+    """Return when the HA manager first waited for the guest's node to be fenced (mono ns); 0 if that wasn't seen.
 
-    A node that is cut off may run its guests for another minute. A guest that misses a question meanwhile, and answers
-    the next one, has not recovered.
+    A node that is cut off may run its guests for another minute. A guest that misses one probe meanwhile, and answers
+    the next probe, has not recovered.
     """
-    waits = [
-        seen.high
-        for seen in test.told(f"service/{subject}")
-        if seen.high >= begin and seen.old is not None and Placement.of(seen.new).state in ("fence", "recovery")
-    ]
-    return min(waits, default=0)
+    injected_at = begin_of(test)
+    times = []
+    for change in test.told(f"service/{subject}"):
+        is_first_reading = change.old is None
+        if is_first_reading or change.high < injected_at:
+            continue
+        if Placement.of(change.new).state in ("fence", "recovery"):
+            times.append(change.high)
+    return min(times, default=0)
 
 
-def _probes(test: TestFacts, subject: str) -> dict[str, list[Samples]]:
+def usable_probes(test: TestFacts, subject: str) -> dict[str, list[Samples]]:
+    """Return the guest's timing probes with their streaks. Raises Inconclusive without any, or if one has no answer."""
     probes = timing_probes(test, subject)
     if not probes:
         raise Inconclusive(f"{subject} was not watched")
-    for name, runs in probes.items():
-        if not known(runs):
-            raise Inconclusive(f"probe {name} gave no usable response")
+    for probe, streaks in probes.items():
+        if not known(streaks):
+            raise Inconclusive(f"probe {probe} gave no usable response")
     return probes
 
 
-def _probe_recovery(
-    test: TestFacts, probe: str, runs: Sequence[Samples], effect: tuple[int, int, int]
-) -> RecoveryBounds:
-    begin, low, high = effect
-    answers, limit = known(runs), test.limit(probe)
-    _good_before(probe, answers, begin, limit)
-    first_bad = next((at for at, run in enumerate(answers) if run.answer == "bad" and run.last >= begin), None)
-    if first_bad is None:
-        return _between_two_questions(test, probe, answers)
-    bad, stretch = _lasting_stretch(answers, first_bad, high)
-    if not stretch:
-        return RecoveryBounds(bad.last, None)
-    if not kept_asking(runs, bad, stretch[0], limit):
-        gap = stretch[0].first - bad.last_end
+def _probe_recovery(test: TestFacts, probe: str, streaks: Sequence[Samples], surely_down_at: int) -> RecoveryBounds:
+    """Return when one probe recovered: between the last bad answer and the first lasting good answer.
+
+    Args:
+        surely_down_at: by when the fault had certainly hit the guest (mono ns).
+    """
+    injected_at = begin_of(test)
+    _, effect_low, _ = effect_of(test)
+    answers = known(streaks)
+    max_gap = test.limit(probe)
+    _require_good_before_fault(probe, answers, injected_at, max_gap)
+
+    since_outage = _from_first_failure(answers, injected_at)
+    if not since_outage:
+        return _recovery_between_probes(test, probe, answers)
+    last_bad, good_streaks = _find_lasting_recovery(since_outage, surely_down_at)
+    not_recovered = RecoveryBounds(last_bad.last, None)
+    if not good_streaks:
+        return not_recovered
+    if not kept_asking(streaks, last_bad, good_streaks[0], max_gap):
+        gap = good_streaks[0].first - last_bad.last_end
         raise Inconclusive(f"probe {probe} was not asked for {seconds_up(gap):.1f} s just when it recovered")
-    start = _surely_good(probe, stretch, limit)
-    if start.first_end < low:
+
+    first_good = _first_without_gap(probe, good_streaks, max_gap)
+    if first_good.first_end < effect_low:
         raise Inconclusive(f"probe {probe} saw no outage after the fault took effect, only before")
-    lost = stretch[-1] is not answers[-1] or _unseen(test, answers[-1], limit)
-    if lost and stretch[-1].last - start.first < LASTING:  # it was away again, or out of sight, before it had lasted
-        return RecoveryBounds(bad.last, None)
-    return RecoveryBounds(bad.last, start.first_end)
+    has_lasted = good_streaks[-1].last - first_good.first >= LASTING
+    failed_again = good_streaks[-1] is not answers[-1]
+    if not has_lasted and (failed_again or gap_before_claim(test, answers[-1], max_gap)):
+        return not_recovered
+    return RecoveryBounds(last_bad.last, first_good.first_end)
 
 
-def _between_two_questions(test: TestFacts, probe: str, answers: Sequence[Samples]) -> RecoveryBounds:
+def _from_first_failure(streaks: Sequence[Samples], injected_at: int) -> Sequence[Samples]:
+    """Return the first streak with a bad answer after the injection, and all later streaks; none without a failure."""
+    for index, streak in enumerate(streaks):
+        if streak.answer == "bad" and streak.last >= injected_at:
+            return streaks[index:]
+    return ()
+
+
+def _recovery_between_probes(test: TestFacts, probe: str, answers: Sequence[Samples]) -> RecoveryBounds:
     """Return when a killed guest recovered, if HA restarted it before its probe noticed the outage.
 
     Only a probe through the guest's node certainly asks that guest. Another machine may answer at an address.
@@ -167,201 +184,97 @@ def _between_two_questions(test: TestFacts, probe: str, answers: Sequence[Sample
     subject = answers[0].subject
     fault, effect_low, _ = effect_of(test)
     was_killed = fault.proves == "guest-killed" and subject in fault.of  # a live migration starts a process too
-    starts = [seen for seen in test.told(seen_name("process_start", subject)) if seen.high >= effect_low]
-    if not was_killed or not starts or asked_by(test, probe) not in THROUGH_ITS_NODE:
+    restarts = []
+    for process_start in test.told(seen_name("process_start", subject)):
+        if process_start.high >= effect_low:
+            restarts.append(process_start)
+    if not was_killed or not restarts or asked_by(test, probe) not in THROUGH_ITS_NODE:
         raise Inconclusive(f"probe {probe} saw no outage after the fault: it does not watch what was broken")
-    started = max(starts, key=lambda seen: seen.high)
-    since = [run for run in answers if run.last >= started.high]
-    if not since:
+
+    earliest_restart = min(restart.low for restart in restarts)
+    latest_restart = max(restart.high for restart in restarts)
+    after_restart = [streak for streak in answers if streak.last >= latest_restart]
+    if not after_restart:
         raise Inconclusive(f"probe {probe} was not asked after the guest's restart")
-    good = _surely_good(probe, since, test.limit(probe))
+    first_good = _first_without_gap(probe, after_restart, test.limit(probe))
     # The probe asked again at most one gap after the start, and the guest responded at most one gap later.
-    answered = min(good.last_end, started.high + 2 * good.worst_gap)
-    return RecoveryBounds(min(seen.low for seen in starts), max(good.first_end, answered))
+    responded_by = min(first_good.last_end, latest_restart + 2 * first_good.worst_gap)
+    return RecoveryBounds(earliest_restart, max(first_good.first_end, responded_by))
 
 
-def _good_before(probe: str, answers: Sequence[Samples], begin: int, limit: int) -> None:
-    """Return if the probe gave good answers until the fault, else raise Inconclusive.
+def _require_good_before_fault(probe: str, streaks: Sequence[Samples], injected_at: int, max_gap: int) -> None:
+    """Raise Inconclusive unless the probe gave good answers until at most ``max_gap`` (ns) before the fault.
 
-    A question that was still open at the fault isn't a bad answer before it: the fault may have cut it short.
-    After the fault nobody can ask an agent for some seconds: the API waits for the node until the cluster misses it.
+    A failed request that was still open at the injection doesn't count, because the fault may have cut it short.
+    After the fault nobody can ask an agent for some seconds: the API waits until the cluster misses the node.
     """
-    asked = [run for run in answers if run.first < begin]
-    cut_short = [run for run in asked if run.answer == "bad" and run.first_end >= begin]
-    before = [run for run in asked if run not in cut_short]
-    if not before:
-        raise Inconclusive(f"probe {probe} was not asked before the fault")
-    last = before[-1]
-    if last.answer != "good":
-        raise Inconclusive(f"probe {probe} did not respond before the fault already ({last.saw})")
-    if (silent := min([begin, *(run.first for run in cut_short)]) - last.last_end) > limit:
-        raise Inconclusive(f"probe {probe} was not asked in the last {seconds_up(silent):.1f} s before the fault")
-
-
-def _lasting_stretch(answers: Sequence[Samples], first_bad: int, effect_high: int) -> tuple[Samples, list[Samples]]:
-    """Return the last bad streak before the lasting recovery, and the good streaks of that; none if it never came.
-
-    Good answers that began before the fault surely took effect, and didn't last to the end, don't count: they may be
-    from before the fault.
-    """
-    bad = answers[first_bad]
-    stretch: list[Samples] = []
-    for run in answers[first_bad + 1 :]:
-        if run.answer == "good":
-            stretch.append(run)
+    last_before = None
+    needed_until = injected_at
+    for streak in streaks:
+        if streak.first >= injected_at:
             continue
-        if stretch and stretch[0].first > effect_high and stretch[-1].last - stretch[0].first >= LASTING:
-            return bad, stretch
-        bad, stretch = run, []
-    return bad, stretch
+        was_cut_short = streak.answer == "bad" and streak.first_end >= injected_at
+        if was_cut_short:
+            needed_until = min(needed_until, streak.first)
+        else:
+            last_before = streak
+
+    if last_before is None:
+        raise Inconclusive(f"probe {probe} was not asked before the fault")
+    if last_before.answer != "good":
+        raise Inconclusive(f"probe {probe} did not respond before the fault already ({last_before.saw})")
+    gap = needed_until - last_before.last_end
+    if gap > max_gap:
+        raise Inconclusive(f"probe {probe} was not asked in the last {seconds_up(gap):.1f} s before the fault")
 
 
-def _surely_good(probe: str, stretch: Sequence[Samples], limit: int) -> Samples:
-    """Return the first good streak that no gap follows for ten seconds, or until the answers end."""
-    start = stretch[0]
-    for left, right in pairwise(stretch):
-        if left.last - start.first < LASTING and right.first - left.last_end > limit:
-            start = right
-    for run in stretch:
-        if start.first <= run.first < start.first + LASTING and run.worst_gap > limit:
-            raise Inconclusive(
-                f"probe {probe} was not asked for {seconds_up(run.worst_gap):.1f} s at a time after it recovered"
-            )
-    return start
+def _find_lasting_recovery(streaks: Sequence[Samples], surely_down_at: int) -> tuple[Samples, list[Samples]]:
+    """Return the last bad streak before the recovery, and the recovery's good streaks; none without a recovery.
+
+    ``streaks`` begins with a bad streak. Good answers that another failure follows are a recovery only if they lasted
+    ten seconds and began after ``surely_down_at``. Earlier good answers may come from before the fault's effect.
+    """
+    last_bad = streaks[0]
+    good_streaks: list[Samples] = []
+    for streak in streaks[1:]:
+        if streak.answer == "good":
+            good_streaks.append(streak)
+            continue
+        if good_streaks:
+            good_since = good_streaks[0].first
+            has_lasted = good_streaks[-1].last - good_since >= LASTING
+            if has_lasted and good_since > surely_down_at:
+                break
+        last_bad = streak
+        good_streaks = []
+    return last_bad, good_streaks
 
 
-def judge_downtime(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
-    """Return for how many seconds any timing probe had no good answer, from the fault to the last claim.
-
-    Beside a ping, an agent adds only its outages of five seconds or more.
-    While a fault holds up the guest's disks, its application may wait for them, so its port times it if it has one.
-    Later outages don't count: the run moves guests back after the heal, and a container is away meanwhile.
-    If HA's failback does that before the claim, the longer of the two counts: the failover, or the way home.
-    During an update every outage counts, because all of it is people's work.
+def _first_without_gap(probe: str, good_streaks: Sequence[Samples], max_gap: int) -> Samples:
+    """Return the first good streak from which the probe ran without a gap for ten seconds, or to the last answer.
 
     Raises:
-        Inconclusive: not watched, or a gap of two periods at an end of an outage; or the guest was away, and has also
-            rebooted from inside meanwhile.
+        Inconclusive: a streak in those ten seconds has a gap inside.
     """
-    del params
-    if test.update or test.moves or not (home := ways_home(test, subject)):
-        return _downtime(test, subject, lambda outage: True)
+    candidate = good_streaks[0]
+    for earlier, later in pairwise(good_streaks):
+        has_lasted = earlier.last - candidate.first >= LASTING
+        gap = later.first - earlier.last_end
+        if gap > max_gap and not has_lasted:
+            candidate = later
 
-    def homewards(outage: Outage) -> bool:
-        return outage.start_low is not None and touches((outage.start_low, outage.start_high), home)
-
-    parts = _downtime(test, subject, homewards), _downtime(test, subject, lambda outage: not homewards(outage))
-    low, highs = max(part.low for part in parts), [part.high for part in parts if part.high is not None]
-    worse = max(parts, key=lambda part: (part.censored, part.high is None, part.low))
-    return replace(worse, low=low, high=max(highs) if len(highs) == len(parts) else None)
-
-
-def _downtime(test: TestFacts, subject: str, counts: Callable[[Outage], bool]) -> Measured:
-    fault = test.fault()
-    begin = None if fault is None else test.tried_since() or fault.before
-    low = high = 0
-    spans: list[tuple[int, int]] = []
-    worst_gap = 0
-    blind = ""
-    claimed = test.claimed_until
-    until = None if begin is None or claimed is None or claimed < begin else claimed
-    if until is not None:
-        until = max(until, *(fault.healed_at or until for fault in test.faults))
-    probes = _probes(test, subject)
-    ports = {name: runs for name, runs in probes.items() if OBSERVES.get(asked_by(test, name)) == "port"}
-    if ports and any(subject in fault.hung for fault in test.faults):
-        probes = {name: runs for name, runs in probes.items() if OBSERVES.get(asked_by(test, name)) != "application"}
-    counted = downtime_probes(test, probes)
-    for name, runs in probes.items():
-        limit = test.limit(name)
-        answers = known(runs)
-        if begin is not None and answers[0].first >= begin:
-            raise Inconclusive(f"probe {name} was not asked before the fault")
-        away = [outage for outage in counted.get(name, ()) if begin is None or outage.end_low >= begin]
-        away = [outage for outage in away if until is None or outage.start_low is None or outage.start_low < until]
-        if test.update and answers[0].answer == "bad":
-            raise Inconclusive(f"probe {name} did not respond before the update already ({answers[0].saw})")
-        away = [outage for outage in away if test.update or test.moves or not _by_people(test, subject, outage)]
-        away = list(filter(counts, away))
-        if asked_by(test, name) not in THROUGH_ITS_NODE:
-            away = [outage for outage in away if not readdressed(test, subject, (outage.start_high, outage.end_low))]
-        elif is_secondary(test, name, probes) and not away:
-            continue
-        if away and test.told(f"reboots/{subject}") and not test.update:
-            raise Inconclusive("the guest rebooted from inside meanwhile, so nobody knows which outage was its own")
-        if any(outage.end_high is None for outage in away):
-            return at_least(sum(outage.low for outage in away))
-        if silent := _unseen(test, answers[-1], limit):
-            blind = f"probe {name} was not asked for the last {seconds_up(silent):.1f} s before the claim"
-        low = max(low, sum(_covered(name, outage).low for outage in away))
-        spans += [
-            (outage.start_low, outage.end_high) for outage in away if outage.start_low is not None and outage.end_high
-        ]
-        unseen = [span for span in hidden(runs, limit) if begin is None or span[1] >= begin]
-        spans += [span for span in unseen if until is None or span[0] < until]
-        worst_gap = max(worst_gap, longest_gap(runs))
-    if blind:
-        return Measured(None, seconds_down(low), None, "s", about=blind)
-    high = covered_time(spans)
-    if not spans:  # an outage shorter than the gap between two answers would not have been seen
-        return Measured(0, 0, seconds_up(worst_gap), "s")
-    return outage_between(low, high)
+    for streak in good_streaks:
+        is_in_first_seconds = candidate.first <= streak.first < candidate.first + LASTING
+        if is_in_first_seconds and streak.worst_gap > max_gap:
+            raise Inconclusive(
+                f"probe {probe} was not asked for {seconds_up(streak.worst_gap):.1f} s at a time after it recovered"
+            )
+    return candidate
 
 
-def _by_people(test: TestFacts, sid: str, outage: Outage) -> bool:
-    """Return whether the outage lies within people's task for the guest, or began when they shut it down.
-
-    Not if it may have begun with a fault, or before the task. A container that people move must return within its RTO.
-    A backup job for a whole node explains nothing: it may run for hours.
-    """
-    if outage.start_low is None:
-        return False
-    if any(fault.before is not None and abs(fault.before - outage.start_high) < LASTING for fault in test.faults):
-        return False
-    stops = [seen for seen in test.told(f"service/{sid}") if Placement.of(seen.new).state == "request_stop"]
-    stays = test.tasks is not None and outage.end_high is None
-    if stays and any(seen.low <= outage.start_high <= seen.high + STOPS for seen in stops):
-        return True  # the audit `configuration` asks who changed its HA state
-    rto = test.scene.guest(sid).rto or 0
-    in_time = outage.end_high is not None and outage.end_high - outage.start_low <= rto * SECOND
-    for cause, task in causes(test, sid, ChangeKind.INTERRUPTED):
-        if cause.by not in OTHERS or not task.id or outage.start_high < task.begin:
-            continue
-        if cause.asked_ha:
-            explained = outage.start_low <= task.end + STOPS and (in_time or task.type != ASK_TO_MOVE)
-        elif cause.by == "guest":
-            explained = outage.start_low <= task.end
-        else:
-            explained = outage.end_high is not None and outage.end_low <= task.end
-        if explained:
-            return True
-    return False
-
-
-@Definition(
-    judge_downtime,
-    "s",
-    above="{subject} was down for {value} (objective: {objective})",
-    below="{subject} was down for only {value}, so the fault didn't reach it, or something undid it (expected: "
-    "{objective})",
-    without_proxmox=True,
-    remedy="Find the outage in the test's timeline, and read the guest's tasks and its node's journal for that time",
-    disproves=Premise.NOTHING,
-)
-def downtime(guests: Iterable[HasSid]) -> Measure:
-    """How long each guest was away in all since the fault, in seconds."""
-    chosen = tuple(guests)
-    return Measure(guests=chosen, applies=bool(chosen))
-
-
-def _unseen(test: TestFacts, last: Samples, limit: int) -> int:
-    """Return for how long (ns) the subject had no answer before the last claim; 0 if that is within the limit."""
-    silent = 0 if test.claimed_until is None else test.claimed_until - last.last_end
-    return silent if silent > limit else 0
-
-
-def _covered(probe: str, outage: Outage) -> Outage:
-    if not (outage.covered_start and outage.covered_end):
-        end = "start" if not outage.covered_start else "end"
-        raise Inconclusive(f"probe {probe} was not asked for more than two periods at the {end} of an outage")
-    return outage
+def gap_before_claim(test: TestFacts, last_streak: Samples, max_gap: int) -> int:
+    """Return the nanoseconds from a probe's last answer to the test's last claim; 0 if that is within ``max_gap``."""
+    if test.claimed_until is None:
+        return 0
+    gap = test.claimed_until - last_streak.last_end
+    return gap if gap > max_gap else 0

@@ -10,7 +10,8 @@ from typing import Any
 from pytest_pveha.clock import SECOND
 from pytest_pveha.judge import recovery_times
 from pytest_pveha.judge.coverage import Cell, Proof, proofs
-from pytest_pveha.judge.records import RunFacts, TestFacts, dicts, gather, integer, mapping, strings, text
+from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.records import RunFacts, TestFacts, dicts, integer, mapping, strings, text
 from pytest_pveha.judge.tested_nodes import node_verdicts
 from pytest_pveha.record.journal import Line, of_kind
 from pytest_pveha.record.kinds import EventLine, Note, RecoveryTimes, TestClose, TestOpen

@@ -18,9 +18,10 @@ from pytest_pveha.faults.slow_network import SlowNetwork, excess, impairment
 from pytest_pveha.handles.cluster.ring_stats import LinkStats, Timeouts
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.inventory.people import Consent, NeverTouch
+from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.measured import compare
 from pytest_pveha.judge.measures import ring_margin
-from pytest_pveha.judge.records import TestFacts, gather
+from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.record.kinds import RingLine
 from tests.support.fake_site import fake_node
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained

@@ -9,8 +9,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pytest_pveha.judge import classic, one_test
-from pytest_pveha.judge.measures.durations import judge_downtime, judge_recovery_time
-from pytest_pveha.judge.records import TestFacts, gather
+from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.measures.downtimes import judge_downtime
+from pytest_pveha.judge.measures.durations import judge_recovery_time
+from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.record.rules import RULES
 from pytest_pveha.terms import figures
 from pytest_pveha.terms.levels import Levels

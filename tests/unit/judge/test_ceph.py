@@ -10,9 +10,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pytest_pveha.errors import Inconclusive
+from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.measured import Measured
 from pytest_pveha.judge.measures import ceph
-from pytest_pveha.judge.records import TestFacts, gather
+from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.registry import MEASURES
 from tests.support.journal_builder import TEST, Entry, S, accepted_run, chained, claim, fault, ns, samples, seen
 

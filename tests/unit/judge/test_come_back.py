@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from jsonschema import validate
 
-from pytest_pveha.judge.records import gather
+from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.recovery_times import measured, updated
 from pytest_pveha.judge.schema import verdict_schema
 from pytest_pveha.judge.verdict import judge

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pytest_pveha.judge import guest_history as history
-from pytest_pveha.judge.records import gather
+from pytest_pveha.judge.gathering import gather
 from tests.support.journal_builder import TEST, accepted_run, chained, changed, runs, task
 
 GUESTS = {"vm:103": {"was": "running@pve2", "ha": True}, "vm:107": {"was": "running@pve2", "ha": False}}

@@ -5,9 +5,10 @@ from __future__ import annotations
 import pytest
 
 from pytest_pveha.judge import fault_findings
+from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.measures.durations import judge_recovery_time
 from pytest_pveha.judge.measures.resets import judge_power_spread
-from pytest_pveha.judge.records import TestFacts, gather
+from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.record.kinds import FaultFired
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, ns, samples, seen, without
 

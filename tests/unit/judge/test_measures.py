@@ -12,11 +12,13 @@ from hypothesis import strategies as st
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge import collateral_resets, downtime, lost_writes, not_before_death, recovery_time, violations
+from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.measured import Measured, at_least, between, compare, counted
-from pytest_pveha.judge.measures.durations import judge_downtime, judge_recovery_time
+from pytest_pveha.judge.measures.downtimes import judge_downtime
+from pytest_pveha.judge.measures.durations import judge_recovery_time
 from pytest_pveha.judge.outages import hidden, outages
 from pytest_pveha.judge.phases import phases
-from pytest_pveha.judge.records import TestFacts, gather
+from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.registry import Definition
 from pytest_pveha.record.kinds import Samples
 from tests.support.journal_builder import TEST, Entry, S, accepted_run, chained, changed, fault, ns, samples, seen

@@ -11,9 +11,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pytest_pveha.judge.claims import ClaimVerdict, evaluate
+from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.measures.rebuilds import BEFORE, REBUILDING, Writes
 from pytest_pveha.judge.one_test import TestVerdict, judged
-from pytest_pveha.judge.records import RunFacts, TestFacts, gather
+from pytest_pveha.judge.records import RunFacts, TestFacts
 from pytest_pveha.judge.requirements import REQUIREMENTS, answers
 from pytest_pveha.record import latency
 from pytest_pveha.record.kinds import ClaimLine, ExpectLine, LoadLine, LoadWindow, RunOpen

@@ -9,9 +9,10 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.judge.measures import durations
-from pytest_pveha.judge.measures.durations import judge_downtime
-from pytest_pveha.judge.records import SECOND, gather
+from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.measures import downtimes
+from pytest_pveha.judge.measures.downtimes import judge_downtime
+from pytest_pveha.judge.records import SECOND
 from pytest_pveha.judge.rules import RULES, SINCE, WATCHERS
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.observe.watchers.registry import named
@@ -682,4 +683,4 @@ def test_a_container_that_a_colleague_moves_must_return_within_its_rto(seconds: 
     )
     begin, end = 110 * SECOND, (110 + seconds) * SECOND
     outage = SimpleNamespace(start_low=begin, start_high=begin, end_low=end, end_high=end)
-    assert durations._by_people(facts, "ct:104", outage) is excused
+    assert downtimes._by_people(facts, "ct:104", outage) is excused

@@ -6,8 +6,9 @@ from collections.abc import Iterator
 from typing import TypeVar
 
 from pytest_pveha.judge import claims
+from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.phases import phases
-from pytest_pveha.judge.records import TestFacts, gather
+from pytest_pveha.judge.records import TestFacts
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, claim, samples, seen
 
 T = TypeVar("T")

@@ -12,10 +12,11 @@ from hypothesis import strategies as st
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge import claims
 from pytest_pveha.judge.deaths import death_of
+from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.measured import Measured, compare
 from pytest_pveha.judge.measures import durations, process_overlaps, quorum, resets, takeovers
 from pytest_pveha.judge.phases import phases
-from pytest_pveha.judge.records import TestFacts, gather
+from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.registry import MEASURES
 from pytest_pveha.record.kinds import AuditLine, ClaimLine
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, fault, ns, samples, seen

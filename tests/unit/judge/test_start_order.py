@@ -5,8 +5,9 @@ from __future__ import annotations
 import pytest
 
 from pytest_pveha.errors import Inconclusive
+from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.measures import start_order
-from pytest_pveha.judge.records import TestFacts, gather
+from pytest_pveha.judge.records import TestFacts
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, samples, seen
 
 PARAMS = {"node": "pve1", "guests": ["vm:101", "vm:102", "vm:103", "vm:104"]}

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.judge.records import gather
+from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.stops_by_others import stopped_by_others
 from pytest_pveha.results.report import downtime
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, ns, runs, task

@@ -8,7 +8,8 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pytest_pveha.judge.records import SECOND, gather
+from pytest_pveha.judge.gathering import gather
+from pytest_pveha.judge.records import SECOND
 from pytest_pveha.observe.watchers.streaks import Streaks
 from pytest_pveha.record.kinds import KINDS
 from tests.support.journal_builder import TEST, Entry, chained

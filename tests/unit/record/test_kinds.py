@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.judge.records import gather
+from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.record.journal import canonical_json
 from pytest_pveha.record.kinds import (

@@ -1,0 +1,97 @@
+"""Judge the readiness checks: the gate before a run's first fault, and the same checks at the run's end."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Final
+
+from pytest_pveha.judge import recorded
+from pytest_pveha.judge.one_test import TestVerdict
+from pytest_pveha.judge.recorded import NOT_THERE
+from pytest_pveha.judge.records import RunFacts
+from pytest_pveha.record.kinds import GateCheck
+from pytest_pveha.terms.finding import Finding, define, in_words
+from pytest_pveha.terms.found_guests import Found, found_from_json, left_ha
+from pytest_pveha.terms.levels import Levels
+from pytest_pveha.terms.verdicts import END, GATE
+
+UNCHECKED: Final = define(
+    "site-not-checked",
+    "faults were planned before anybody had checked that the site was healthy",
+    "Run again",
+    "unknown",
+    verdict="not proven",
+)
+
+_GATE_TITLE: Final = "The site is healthy before anything is broken"
+_END_TITLE: Final = "The site is as ready as before when the run ends"
+
+
+def judge_gate(facts: RunFacts, levels: Levels) -> TestVerdict | None:
+    """Judge the readiness checks before the first fault; None if the run needed none.
+
+    ``facts.other_checks`` refuse no fault. If one of those checks can't tell, the gate still passes, and only the
+    statement about the configuration stays open.
+    """
+    if not facts.gates:
+        return TestVerdict.of(GATE, _GATE_TITLE, [UNCHECKED()]) if facts.faults else None
+    applicable = [check for check in facts.gates if check.answer != NOT_THERE]
+    if not applicable:  # a gate that has checked nothing must not pass
+        applicable = facts.gates
+
+    findings = list(recorded.of_checks(applicable, levels))
+    other_findings = recorded.of_checks(facts.other_checks, levels)
+    undecided = recorded.untold(other_findings)
+    for finding in other_findings:
+        if finding not in undecided:
+            findings.append(finding)
+    findings += levels.of(left_ha(*guests_then_and_now(facts)))
+
+    summary = _summary_of_pass(facts, len(applicable), has_undecided=bool(undecided))
+    gate = TestVerdict.of(GATE, _GATE_TITLE, findings, summary)
+    if gate.verdict == "accepted":
+        return gate
+    causes = causes_of(gate.verdict, findings)
+    return replace(gate, reason=f"{why_not_ready(gate, facts)}: {in_words(causes, len(causes))}")
+
+
+def _summary_of_pass(facts: RunFacts, applicable_count: int, *, has_undecided: bool) -> str:
+    """Return the sentence for a gate that passes, with the number of checks."""
+    count = applicable_count + len(facts.other_checks)
+    if has_undecided:
+        summary = f"none of {count} checks failed"
+    else:
+        summary = f"all {count} readiness checks found the site ready"
+    inapplicable_count = len(facts.gates) - applicable_count
+    if inapplicable_count:
+        summary += f"; {inapplicable_count} are about parts that it does not have"
+    return summary
+
+
+def why_not_ready(gate: TestVerdict, facts: RunFacts) -> str:
+    """Return the headline for a gate that didn't pass."""
+    is_rejected = gate.verdict == "rejected"
+    if facts.faults:  # the gate refused only the faults that concern some guests or nodes
+        return "part of the site is not ready" if is_rejected else "part of the site may not be ready"
+    return "the site is not ready" if is_rejected else "we can't tell whether the site is ready"
+
+
+def causes_of(verdict: str, findings: Sequence[Finding]) -> list[Finding]:
+    """Return the findings that lead to this verdict. Warnings never do."""
+    return [finding for finding in findings if finding.counts and finding.verdict == verdict]
+
+
+def guests_then_and_now(facts: RunFacts) -> tuple[Found | None, Found | None]:
+    """Return the guests that were found at the site's last test, and those found by this run; None where unknown."""
+    return found_from_json(facts.opened.guests_before), found_from_json(facts.opened.guests)
+
+
+def judge_final_checks(facts: RunFacts, levels: Levels) -> TestVerdict | None:
+    """Judge the readiness checks at the end of the run; None if all passed, or if none ran."""
+    ready = facts.left.ready if facts.left else None
+    if ready is None or ready.answer == "yes":
+        return None
+    check = GateCheck("ready", _END_TITLE, ready.answer, ready.saw, findings=ready.findings)
+    findings = levels.of(recorded.of_check(check))
+    return TestVerdict.of(END, _END_TITLE, findings, f"with a warning: {in_words(findings)}")

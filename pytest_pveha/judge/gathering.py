@@ -1,0 +1,360 @@
+"""Sort the journal's lines into the records of ``judge.records``. Invalid lines are reported; nothing is guessed."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Final
+
+from pytest_pveha.judge import old_plans
+from pytest_pveha.judge.records import AlertFacts, FaultRecord, RunFacts, TestFacts
+from pytest_pveha.record import kinds
+from pytest_pveha.record.journal import Line, of_kind
+from pytest_pveha.record.kinds import (
+    KINDS,
+    AnswerLine,
+    AuditLine,
+    BackupLine,
+    ClaimLine,
+    Echo,
+    ExpectLine,
+    FaultFired,
+    FaultLine,
+    FaultPlan,
+    GateCheck,
+    HistoryLine,
+    LedgerLine,
+    LineData,
+    PathLine,
+    RunClose,
+    RunOpen,
+    Samples,
+    SceneLine,
+    Seen,
+    SnapshotLine,
+    TakeoverTurn,
+    TestClose,
+    Took,
+    WatchLine,
+)
+from pytest_pveha.record.open_runs import open_changes
+
+_COUNT_IF_DAMAGED: Final = (kinds.TestOpen, kinds.EventLine, ExpectLine, ClaimLine, AuditLine, TestClose, SceneLine)
+"""The readable rest of such a line may still fail its test. Nothing is measured from a damaged observation."""
+
+_RUN_LINES = (
+    RunOpen,
+    RunClose,
+    SnapshotLine,
+    HistoryLine,
+    kinds.GateLine,
+    kinds.ProductionLine,
+    kinds.OutlookLine,
+    kinds.StageLine,
+    kinds.NodeUpdate,
+    kinds.NodeBefore,
+    kinds.UpdateBaseline,
+    kinds.UpdatedSoftware,
+)
+
+
+def gather(lines: Sequence[Line]) -> RunFacts:
+    """Return the journal's lines as records. Never raises, whatever the lines contain."""
+    facts = RunFacts()
+    if lines:
+        facts.first = lines[0]
+        facts.last = lines[-1]
+    facts.changes = open_changes(lines)
+    for line, change in of_kind(lines, kinds.ChangeLine):
+        if change.guest:
+            facts.changed_guests.setdefault(change.guest, []).append(line.mono)
+    faults_by_name: dict[str, FaultRecord] = {}
+    for line in lines:
+        model = KINDS.get(line.kind)
+        if model is None or model is kinds.ChangeLine:
+            continue
+        if issubclass(model, FaultLine):
+            _add_fault_line(facts, faults_by_name, line, model.from_json(line.data))
+        elif issubclass(model, kinds.AboutAlerts):
+            _add_alert_line(facts.alerts, line, model)
+        elif model in _RUN_LINES:
+            _add_run_line(facts, line, model.from_json(line.data))
+        else:
+            _add_test_line(facts, line, model)
+    for test in facts.tests.values():
+        test.runs.sort(key=lambda streak: (streak.first, streak.last, streak.probe))
+    _share_events(facts)
+    return facts
+
+
+def _share_events(facts: RunFacts) -> None:
+    """Move the events from the tests to ``facts.events``, and give every test the records of its event."""
+    for name, test in list(facts.tests.items()):
+        if test.is_event:
+            facts.events[name] = facts.tests.pop(name)
+    for name, test in facts.tests.items():
+        if test.event:
+            facts.tests[name] = _with_event(test, facts.events.get(test.event))
+
+
+def _with_event(test: TestFacts, event: TestFacts | None) -> TestFacts:
+    """Return the event's observations merged with the test's own identity and claims.
+
+    The claims count as made when the event's script ended, because later observations belong to the site's restoration.
+    """
+    if test.closes and all(close.outcome == "skipped" for close in test.closes):
+        return test  # a skipped test judges nothing
+    if event is None:
+        return replace(test, spoilt=[*test.spoilt, f"record of {test.event} is missing"])
+    closes = []
+    if event.closes and test.closes:  # the test is finished only if the event is, too
+        closes = [*event.closes, *test.closes]
+    return replace(
+        event,
+        id=test.id,
+        title=test.title,
+        roles=test.roles or event.roles,
+        opened=test.opened and event.opened,
+        is_event=False,
+        event=test.event,
+        expects=[*event.expects, *test.expects],
+        claims=test.claims,
+        claimed_at=event.played_at,
+        claimed_until=event.played_at,
+        audits=[*event.audits, *test.audits],
+        faults=[*event.faults, *test.faults],
+        forecasts=[*event.forecasts, *test.forecasts],
+        closes=closes,
+        spoilt=[*event.spoilt, *test.spoilt],
+    )
+
+
+def _get_or_add_test(facts: RunFacts, name: str) -> TestFacts:
+    if name not in facts.tests:
+        facts.tests[name] = TestFacts(name)
+    return facts.tests[name]
+
+
+def _add_run_line(facts: RunFacts, line: Line, data: LineData) -> None:
+    """Store a line about the whole run. Of several opening or history lines, the first counts."""
+    match data:
+        case RunOpen():
+            facts.open = facts.open or data
+        case RunClose():
+            facts.close, facts.closing = data, line
+        case SnapshotLine(as_="left"):
+            facts.left = data
+        case SnapshotLine(as_="found"):
+            facts.found = data.site
+        case HistoryLine():
+            facts.history = facts.history or data
+        case kinds.ProductionLine():
+            facts.production = data
+        case kinds.OutlookLine():
+            facts.outlook = data
+        case kinds.NodeUpdate():
+            facts.updated_nodes[data.node] = data
+        case kinds.UpdateBaseline():
+            facts.update_baseline = data
+        case kinds.UpdatedSoftware():
+            facts.updated_software = data
+        case kinds.StageLine():
+            facts.stage = data
+        case kinds.GateLine():
+            facts.gates += data.checks or [GateCheck("?", "an empty gate", "?")]
+            facts.other_checks += data.others
+
+
+def _add_fault_line(facts: RunFacts, faults_by_name: dict[str, FaultRecord], line: Line, data: FaultLine) -> None:
+    """Add the line to its fault's record. A plan starts a new record."""
+    if isinstance(data, FaultPlan):
+        faults_by_name[data.fault] = _add_fault(facts, data, line.test)
+    elif data.fault not in faults_by_name:
+        # lines of a fault that was never planned are kept too: they can only make the verdict worse
+        faults_by_name[data.fault] = _add_fault(facts, FaultPlan(data.fault), line.test)
+
+    fault = faults_by_name[data.fault]
+    fault.kinds.add(line.kind)
+    match data:
+        case kinds.FaultArm():
+            fault.armed_at = line.mono
+        case kinds.FaultInject():
+            fault.before = data.before
+            fault.after = data.after
+        case kinds.FaultEffect():
+            fault.effect = data.answer
+            fault.effect_saw = data.saw
+            fault.effect_low = data.low
+            fault.effect_high = data.high
+        case kinds.FaultHeal() if fault.heal_at is None:
+            fault.heal_at = line.mono
+        case kinds.FaultHealed():
+            fault.healed = data.answer
+            fault.healed_saw = data.saw
+            if fault.healed == "yes" and fault.healed_at is None:
+                fault.healed_at = line.mono
+        case FaultFired() if not fault.unattended:
+            fault.fired.append(replace(data, nodes=data.nodes or ["?"]))
+        case kinds.FaultClose():
+            fault.outcome = data.outcome
+
+
+def _add_fault(facts: RunFacts, plan: FaultPlan, test_id: str | None) -> FaultRecord:
+    """Create a fault's record, add the record to the run and to the fault's test, and return the record."""
+    fault = _record_from_plan(plan, test_id)
+    facts.faults.append(fault)
+    if test_id:
+        test = _get_or_add_test(facts, test_id)
+        if plan.about is not None and plan.about.background:
+            test.background.append(fault)
+        else:
+            test.faults.append(fault)
+    return fault
+
+
+def _record_from_plan(plan: FaultPlan, test: str | None) -> FaultRecord:
+    """Return a new record for the planned fault. ``old_plans`` supplies the facts that older journals lack."""
+    about = plan.about or old_plans.about(plan)
+    return FaultRecord(
+        plan.fault,
+        plan.type or "fault",
+        plan.params,
+        test,
+        proves=about.proves,
+        of=tuple(about.of) or ("the site",),
+        down=tuple(about.of if about.down is None else about.down),
+        hung=tuple(about.hung),
+        left_down=tuple(plan.left_down or ()),
+        bites_when_seen=about.bites_when_seen,
+        ends_feeding=about.ends_feeding,
+        means=about.means,
+        restores=about.restores or "",
+        alert=about.alert,
+        trial=plan.trial,
+        unattended=plan.unattended,
+    )
+
+
+def _add_test_line(facts: RunFacts, line: Line, model: type[LineData]) -> None:
+    """Add the line to its test's facts. Any damage is noted there, and makes the test inconclusive at best."""
+    name = line.test
+    if name is None and model is kinds.TestOpen:
+        name = kinds.TestOpen.from_json(line.data).id
+    if not name:
+        return
+    test = _get_or_add_test(facts, name)
+    missing_keys = model.missing(line.data)
+    if missing_keys:
+        test.spoilt.append(f"line {line.seq + 1} ({line.kind}) lacks {', '.join(missing_keys)}")
+        return
+    data = model.intact(line.data)
+    if data is None or not data.is_sound:
+        test.spoilt.append(f"line {line.seq + 1} ({line.kind}) has invalid data")
+        if model in _COUNT_IF_DAMAGED:
+            _add_step(test, model.from_json(line.data), line.mono)
+        return
+    was_observation = _add_observation(test, data)
+    if not was_observation:
+        _add_step(test, data, line.mono)
+
+
+def _add_observation(test: TestFacts, data: LineData) -> bool:
+    """Add an observation of the site to the test's facts. Return False if the line is no observation."""
+    match data:
+        case Seen():
+            test.seen.append(data)
+        case LedgerLine():
+            test.ledger.append(data)
+        case Took():
+            test.took.append(data)
+        case Samples():
+            test.runs.append(data)
+        case WatchLine():
+            longest_period = max(data.period_ms, test.watch(data.probe).period_ms)
+            test.watched[data.probe] = replace(data, period_ms=longest_period)
+        case PathLine():
+            test.paths.append(data)
+        case Echo():
+            test.echoes.append(data)
+        case kinds.RingLine():
+            test.rings.append(data)
+        case kinds.NicLoad():
+            test.nic_loads.append(data)
+        case kinds.LoadLine():
+            test.load = data
+        case kinds.LoadWindow():
+            test.load_windows.append(data)
+        case BackupLine():
+            test.backups.append(data)
+        case TakeoverTurn():
+            test.turns.append(data)
+        case kinds.TasksLine():
+            test.tasks, test.failed_tasks = list(data.tasks), list(data.failed)
+            test.failed_migrations = list(data.failed_migrations)
+        case _:
+            return False
+    return True
+
+
+def _add_step(test: TestFacts, data: LineData, mono: int) -> None:
+    """Add one of the test's own steps, such as an expectation or a claim, which was recorded at ``mono``."""
+    match data:
+        case kinds.TestOpen():
+            test.opened = True
+            if test.opened_at is None:
+                test.opened_at = mono
+            test.title = data.title or test.title
+            test.roles = data.roles
+            test.is_event = data.event
+            test.moves = data.moves
+            test.is_trial = data.trial
+        case kinds.Trial():
+            test.trials.append(data)
+        case kinds.EventLine():
+            test.event = data.event
+        case kinds.UpdateLine():
+            test.update = data
+        case kinds.Played():
+            test.played_at = mono
+        case SceneLine() if test.scene == SceneLine():
+            test.scene = data
+        case kinds.ForecastLine():
+            test.forecasts.append(data)
+        case ExpectLine():
+            test.expects.append(data)
+        case ClaimLine():
+            test.claims.append(data)
+            if test.claimed_at is None:
+                test.claimed_at = mono
+            test.claimed_until = mono
+        case AuditLine():
+            test.audits.append(data)
+        case kinds.AskLine():
+            test.asks.setdefault(data.step, mono)
+        case AnswerLine():
+            test.answers[data.step] = data
+        case kinds.Note(repaired=True):
+            test.repairs.append(data.text)
+        case TestClose():
+            test.closes.append(data)
+
+
+def _add_alert_line(alerts: AlertFacts, line: Line, model: type[kinds.AboutAlerts]) -> None:
+    """Add a line about the site's alerts. An invalid line marks the facts as damaged."""
+    data = None if model.missing(line.data) else model.intact(line.data)
+    if data is None or not data.is_sound:
+        alerts.damaged = True
+        if model is kinds.AlertsOpen and alerts.open is None:
+            alerts.open = kinds.AlertsOpen()  # even a damaged opening shows that the run checked alerts
+        return
+
+    match data:
+        case kinds.AlertsOpen():
+            alerts.open = alerts.open or data
+        case kinds.AlertsRead():
+            alerts.readings[data.first] = data
+        case kinds.AlertLine():
+            alerts.alerts[data.number] = data
+            alerts.ended.pop(data.number, None)
+        case kinds.AlertEnd():
+            alerts.ended[data.number] = data.high
