@@ -7,7 +7,7 @@ names the request and the place, and never counts as an answer.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final, TypeVar
 
@@ -163,7 +163,12 @@ def some_rows(value: object, where: str) -> list[JsonObject]:
     return [JsonObject(f"{where} [{index}]", row) for index, row in enumerate(value)]
 
 
-def once(pairs: Iterator[tuple[str, _T]], where: str) -> dict[str, _T]:
+def of_type(rows: Iterable[JsonObject], *types: str) -> list[JsonObject]:
+    """Return the rows whose ``type`` is one of these."""
+    return [row for row in rows if row.values.get("type") in types]
+
+
+def once(pairs: Iterable[tuple[str, _T]], where: str) -> dict[str, _T]:
     """Return the pairs as a dictionary. ProtocolError if a key occurs twice, because one value would be lost."""
     values: dict[str, _T] = {}
     for key, item in pairs:

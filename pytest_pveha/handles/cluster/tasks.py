@@ -1,0 +1,96 @@
+"""Tasks and backup jobs, as the API lists them."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+
+from pytest_pveha.handles.json_reply import JsonObject
+
+_ENDED_WELL = re.compile(r"|OK|RUNNING|WARNINGS: \d+")
+"""A task's status if it hasn't failed (pve-common, UPID.pm, status_is_error)."""
+
+
+@dataclass(frozen=True, slots=True)
+class BackupJob:
+    """A backup job of the cluster."""
+
+    id: str
+    begins: float
+    """When it runs next (epoch s)."""
+    storage: str = field(default="", compare=False)
+    """Empty for the nodes' default."""
+    all: bool = False
+    """Whether it takes all guests but the ``excluded`` numbers."""
+    excluded: tuple[str, ...] = ()
+    node: str = ""
+    """The only node on which it runs; empty for all."""
+
+    def __str__(self) -> str:
+        return f"{self.id} at {datetime.fromtimestamp(self.begins, UTC):%H:%M} UTC"
+
+
+@dataclass(frozen=True, slots=True)
+class RunningTask:
+    """A task that hasn't ended."""
+
+    type: str
+    id: str
+    node: str
+
+
+@dataclass(frozen=True, slots=True)
+class RecentTask:
+    """A task, and who began it."""
+
+    type: str
+    id: str
+    user: str
+    took: int | None = None
+    """Seconds from its begin to its end; None if it still runs."""
+    node: str = ""
+    began: int = 0
+    """Epoch seconds of its node's clock."""
+    error: str = ""
+    """How it failed; empty if it didn't, or still runs."""
+    upid: str = ""
+
+
+def parse_backup_job(row: JsonObject) -> BackupJob:
+    """Parse a row of GET /cluster/backup."""
+    excluded_vmids = re.findall(r"[0-9]+", str(row.values.get("exclude", "")))
+    return BackupJob(
+        id=row.word("id"),
+        begins=row.number("next-run", 0),
+        storage=row.word("storage", ""),
+        all=row.truth("all", False),
+        excluded=tuple(excluded_vmids),
+        node=row.word("node", ""),
+    )
+
+
+def parse_task(row: JsonObject) -> RecentTask:
+    """Parse a row of the cluster's or a node's list of tasks."""
+    return RecentTask(
+        type=row.word("type"),
+        id=row.word("id", ""),
+        user=row.word("user", ""),
+        took=_duration(row),
+        node=row.word("node", ""),
+        began=row.count("starttime", 0),
+        error=_error(row),
+        upid=row.word("upid", ""),
+    )
+
+
+def _error(task: JsonObject) -> str:
+    status = task.word("status", "")
+    return "" if _ENDED_WELL.fullmatch(status) else status
+
+
+def _duration(task: JsonObject) -> int | None:
+    """Return the seconds that a task took; None if the task still runs, or its times are missing."""
+    begin = task.count("starttime", 0)
+    end = task.count("endtime", 0)
+    return end - begin if 0 < begin <= end else None
