@@ -220,7 +220,8 @@ def _classic(record: Record, row: ClassicRow) -> list[str]:
         measured = _lines(f"{claim.figure} ({claim.error})" if claim.error else claim.figure, about)
     if claim and claim.measure == "time_after_return" and row.felt:
         measured = _lines(f"down for {row.felt.figure}", f"back {claim.figure} after its node")
-    measured = _lines(measured, "with test guests" if row.test_guests else "")
+    if row.test_guests or (claim and claim.of_test_guest):
+        measured = _lines(measured, "with test guests")
     result = _lines(word_of_classic(record, row), words.short(row.note or row.checked))
     return [row.name, result, objective, measured, _when(row)]
 
@@ -243,6 +244,8 @@ def _worst_time(worst_first: Sequence[ProofRow]) -> str:
     if proof.claim is None or proof.claim.measure == "both_quorate":
         return "not timed"
     remarks = ["as CRM master" if proof.as_master else "", "only isolated" if "isolation" in proof.faults else ""]
+    if proof.claim.of_test_guest:
+        remarks.append("test guest")
     whole_reboot = proof.claim.felt if proof.claim.measure == "time_after_return" else None
     return _lines((whole_reboot or proof.claim).figure, *remarks)
 

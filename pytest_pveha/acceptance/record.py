@@ -137,12 +137,15 @@ def _proofs(status: Status) -> Iterator[rows.ProofRow]:
 
 
 def _titles(site: Evidence) -> dict[str, str]:
-    """Return what each test promises. A step such as ``return[pve1]`` names its node, so it keeps its whole id."""
+    """Return what each test promises. A step such as ``return[pve1]`` names its node, so it keeps its whole id.
+
+    So does a test whose title says that a test guest stood in for an application.
+    """
     titles: dict[str, str] = {}
     for run in site.runs:
         titles |= run.titles
     for result in (*site.tests.earlier, *site.tests.counted):
-        if "::" not in result.id:
+        if "::" not in result.id or result.is_stand_in:
             titles[result.id] = result.title
     return titles
 

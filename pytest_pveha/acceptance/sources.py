@@ -352,6 +352,11 @@ class Result:
         return roles == {RecoveryTimes.MASTER}
 
     @property
+    def is_stand_in(self) -> bool:
+        """Whether it is a site's own test that measured a test guest instead of an application."""
+        return bool(self.stored.get("stand_in"))
+
+    @property
     def on_test_guests(self) -> bool:
         """Whether test guests stood in for production. The restore of a production guest needs none."""
         return self.run.spared and bool(self.targets) and self.targets.isdisjoint(self.run.production)

@@ -25,9 +25,9 @@ UNMEASURED: Final = (
 )
 """The remedy if a measure or a rule lacks observations."""
 _TOO_CLOSE: Final = (
-    "Repeat the test. If the objective lies within the measured range again, improve the site, or allow more in "
-    "`objectives`"
+    "Repeat the test. If the objective lies within the measured range again, improve the site, or allow more in {place}"
 )
+_LIMIT_IN_TEST: Final = "limit_in_test"
 
 NOT_WATCHED: Final = define(
     "not-watched",
@@ -187,7 +187,12 @@ def _too_close_to_tell(claim: ClaimLine, result: ClaimVerdict, details: str) -> 
     headline = f"we can't tell whether the {_title(claim)} meets its objective"
     statement = _with_details(f"it is {figures.statement(range_only)}", details)
     unknown = _finding_code(claim).unknown(headline, claim.subject, statement, **_finding_fields(claim, result))
-    return unknown.advising(_TOO_CLOSE)
+    return unknown.advising(_TOO_CLOSE.format(place=place_of_limit(unknown)))
+
+
+def place_of_limit(finding: Finding) -> str:
+    """Return where the reader can change the limit that the finding is about."""
+    return "the test's `run.claim`" if finding.fields.get(_LIMIT_IN_TEST) else "`objectives`"
 
 
 def _finding_code(claim: ClaimLine) -> Code:
@@ -202,6 +207,8 @@ def _finding_fields(claim: ClaimLine, result: ClaimVerdict) -> dict[str, Any]:
     """Return the claim's parameters and figures, as the fields of a finding."""
     row = result.to_json()
     del row["subject"], row["verdict"]  # a finding has its own
+    if claim.limit_in_test:
+        row[_LIMIT_IN_TEST] = True
     return {**claim.params, **row}
 
 

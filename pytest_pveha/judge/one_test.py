@@ -14,6 +14,7 @@ from pytest_pveha.judge import (
     recorded,
     rules,
     slow_phase,
+    stand_ins,
     trials,
     watched_update,
 )
@@ -78,6 +79,8 @@ class TestVerdict:
     content_checks: tuple[str, ...] = ()
     """What those checks saw."""
     takeovers: tuple[TakeoverTurn, ...] = ()
+    stand_in: bool = False
+    """Whether it is a site's own test that measured a test guest instead of an application."""
 
     @classmethod
     def of(cls, test: str, title: str, findings: Sequence[Finding], accepted: str = "") -> TestVerdict:
@@ -109,6 +112,7 @@ class TestVerdict:
             ],
             "repaired": list(self.repaired),
             **({"means": list(self.means)} if self.means else {}),
+            **({"stand_in": True} if self.stand_in else {}),
             **({"content_checked": True} if self.content_checked else {}),
             **({"content_checks": list(self.content_checks)} if self.content_checks else {}),
             **({"takeovers": [turn.to_json() for turn in self.takeovers]} if self.takeovers else {}),
@@ -138,9 +142,9 @@ def judged(test: TestFacts, version: int, levels: Levels, test_guests: Collectio
     met = some([claim.statement for claim in claims if claim.verdict == "accepted"])
     warnings = in_words(finding for finding in findings if not finding.counts)
     accepted = f"with a warning: {warnings}" if warnings else f"every claim holds: {met}"
-    return replace(
+    verdict = replace(
         TestVerdict.of(test.id, test.title, _with_failed_tasks(test, findings), accepted),
-        claims=tuple(replace(claim, test_guest=claim.subject in test_guests) for claim in (*claims, *always_claimed)),
+        claims=(*claims, *always_claimed),
         phases=tuple(phases(test)),
         repaired=tuple(dict.fromkeys(test.repairs)),
         means=tuple(sorted({fault.means for fault in test.faults if fault.means and fault.effect == "yes"})),
@@ -149,6 +153,21 @@ def judged(test: TestFacts, version: int, levels: Levels, test_guests: Collectio
         content_checks=content_checks(test),
         takeovers=tuple(test.turns),
     )
+    return _with_test_guests_marked(verdict, test, test_guests)
+
+
+def _with_test_guests_marked(verdict: TestVerdict, test: TestFacts, test_guests: Collection[str]) -> TestVerdict:
+    """Return the verdict with "test guest" in each claim, headline and reason that is about a test guest."""
+    claims = [replace(claim, test_guest=claim.subject in test_guests) for claim in verdict.claims]
+    findings = []
+    for finding in verdict.findings:
+        headline = stand_ins.labelled(finding.headline, test_guests)
+        findings.append(replace(finding, headline=headline))
+    reason = stand_ins.labelled(verdict.reason, test_guests)
+    verdict = replace(verdict, claims=tuple(claims), findings=tuple(findings), reason=reason)
+    if stand_ins.needs_note(test, test_guests):
+        verdict = replace(verdict, title=f"{verdict.title} ({stand_ins.NOTE})", stand_in=True)
+    return verdict
 
 
 def _not_applicable(test: TestFacts, why: Finding) -> TestVerdict:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import wraps
+from inspect import signature
 from typing import Any, Final, ParamSpec, Protocol
 
 from pytest_pveha.judge.measured import Measured
@@ -99,9 +100,12 @@ class Definition:
             raise ValueError(f"two measures have the name {name}")
         MEASURES[name], MODULES[name] = self, claimed.__module__
         CODES.append(self.code(name))
+        takes_guests = list(signature(claimed).parameters)[:1] == ["guests"]
 
         @wraps(claimed)
-        def named(*args: P.args, **kwargs: P.kwargs) -> Measure:
+        def named(*args: Any, **kwargs: Any) -> Measure:
+            if takes_guests and args and hasattr(args[0], "sid"):  # one guest, as run.watch accepts it
+                args = ([args[0]], *args[1:])
             return replace(claimed(*args, **kwargs), measure=name, unit=self.unit)
 
         return named

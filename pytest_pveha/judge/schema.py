@@ -296,6 +296,7 @@ def _test() -> dict[str, Any]:
             },
             "repaired": {"type": "array", "items": _TEXT},
             "means": {"type": "array", "items": _TEXT},
+            "stand_in": {"type": "boolean"},
             "content_checked": {"type": "boolean"},
             "content_checks": _TEXTS,
             "forecasts": {"type": "array", "items": _forecast()},
@@ -306,7 +307,7 @@ def _test() -> dict[str, Any]:
                 ),
             },
         },
-        optional=("repaired", "findings", "means", "forecasts", "content_checked", "content_checks"),
+        optional=("repaired", "findings", "means", "forecasts", "content_checked", "content_checks", "stand_in"),
     )
 
 

@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Final
 
 from pytest_pveha.errors import Inconclusive
+from pytest_pveha.judge.claims import place_of_limit
 from pytest_pveha.judge.incident import begin_of, effect_of
 from pytest_pveha.judge.measures.durations import recovery
 from pytest_pveha.judge.phases import first_start, reassigned
@@ -28,9 +29,9 @@ _REMEDIES: Final = {
     START: "The slow phase is the start: the new node took {took} to start {guest}. Read its start task, and check the "
     "storage and `max_workers`",
     BOOT: "The slow phase is the guest's boot: {guest} took {took} from its start to a lasting response. Speed that "
-    "up, or allow more in `objectives`. If its own log shows a quick boot, check the network to its node",
+    "up, or allow more in {place}. If its own log shows a quick boot, check the network to its node",
     NONE: "No phase was unusually slow: fencing alone took {took}, and HA's timers can't be changed. Allow more in "
-    "`objectives`, or run the service in two guests",
+    "{place}, or run the service in two guests",
 }
 
 
@@ -42,7 +43,9 @@ def explained(test: TestFacts, finding: Finding) -> Finding:
         phase, seconds = _slowest(test, finding)
     except Inconclusive:
         return finding
-    remedy = _REMEDIES[phase].format(guest=finding.subject, took=durations.length(seconds))
+    remedy = _REMEDIES[phase].format(
+        guest=finding.subject, took=durations.length(seconds), place=place_of_limit(finding)
+    )
     return replace(finding, remedy=remedy, fields={**finding.fields, FIELD: phase})
 
 

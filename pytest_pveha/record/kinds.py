@@ -467,6 +467,8 @@ class ClaimLine(LineData):
     package: Omitted[str] = ""
     """The package and version of a site's own measure; without a package, ``module`` names it."""
     module: Omitted[str] = ""
+    limit_in_test: Omitted[bool] = False
+    """Whether the objective is written in the test, so that the inventory can't change it."""
 
 
 @model

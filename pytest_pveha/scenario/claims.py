@@ -9,6 +9,7 @@ from math import isfinite
 from pytest_pveha.errors import NoProxmox, UsageError
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.judge import Measure
+from pytest_pveha.judge.outages import TIMES_AWAY
 from pytest_pveha.judge.own_measures import origin
 from pytest_pveha.judge.registry import MEASURES, UNWATCHED
 from pytest_pveha.observe.audits import CLUSTER
@@ -40,20 +41,21 @@ class Claims:
         if none:
             self._claim(measure, "none", 0.0)
         elif at_least is not None:
-            self._claim(measure, "at_least", _limit(measure, "at_least", at_least))
+            self._claim(measure, "at_least", at_least)
         else:
-            self._claim(measure, "at_most", _limit(measure, "at_most", at_most))
+            self._claim(measure, "at_most", at_most)
 
-    def _claim(self, measure: Measure, op: str, objective: Objective | float | None) -> None:
+    def _claim(self, measure: Measure, op: str, limit: Objective | float | str | None) -> None:
         """Write a claim for each guest of the measure, or one if it is about none.
 
         Args:
             op: ``at_most``, ``at_least`` or ``none``.
-            objective: a number, or an objective of which each guest's tier has its own.
+            limit: a number, a duration, or an objective of which each guest's tier has its own.
 
         Raises:
             UsageError: there is no objective, or the measure has no guest whose tier could have it.
         """
+        objective = _limit(measure, op, limit)
         if not self._begun:
             self._begin()
         self._begun = True
@@ -63,9 +65,9 @@ class Claims:
             Note(f"{measure.measure} is not claimed: out of the inventory's scope").write_to(self._observer.write)
             return
         for part, part_op, value in self._provable(measure, op, objective):
-            self._write(part, part_op, value)
+            self._write(part, part_op, value, in_test=_is_written_in_test(measure, limit))
 
-    def _write(self, measure: Measure, op: str, objective: Objective | float) -> None:
+    def _write(self, measure: Measure, op: str, objective: Objective | float, *, in_test: bool) -> None:
         defined = origin(measure.measure)
         for guest in measure.guests or (None,):
             value: Objective | float | None = objective
@@ -86,6 +88,7 @@ class Claims:
                 reported=isinstance(value, Unset),
                 package=defined.get("package", ""),
                 module=defined.get("module", ""),
+                limit_in_test=in_test,
             ).write_to(self._observer.write)
 
     def _provable(
@@ -107,6 +110,18 @@ class Claims:
                 left = [name for name in audits if name not in lacking]
                 measure = replace(measure, params={**measure.params, "audits": left})
         yield measure, op, objective
+
+
+def _is_written_in_test(measure: Measure, limit: object) -> bool:
+    """Return whether the limit is a time or another quantity that doesn't come from the inventory.
+
+    The inventory's limits are floats. Those for a guest's outage are never plain floats, because they depend on a tier.
+    """
+    if measure.unit == "count" or limit == 0:
+        return False
+    if type(limit) is float:
+        return measure.measure in TIMES_AWAY
+    return isinstance(limit, str | int)
 
 
 def _limit(measure: Measure, argument: str, given: object) -> Objective | float | None:

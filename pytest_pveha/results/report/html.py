@@ -120,6 +120,8 @@ class _Page:
                 claim["observed"] = observed.get(claim["subject"], "")
         self._environment = environment
         self._names: dict[str, str] = dict(environment.get("guests") or {})
+        for sid in (verdict.get("production") or {}).get("test_guests", ()):
+            self._names[sid] = f"test guest {sid}"
 
     def context(self) -> dict[str, Any]:
         verdict = self._verdict

@@ -16,13 +16,12 @@ RESULT, MEASURED, NOTE = "pveha.result", "pveha.measured", "pveha.note"
 def properties(test: Mapping[str, Any], *, simulated: bool) -> list[tuple[str, str]]:
     """Return a test case's properties: its verdict, whether the site was simulated, its values and findings."""
     test = words.clean(test)
-    values = [
-        (
-            f"pveha.{claim['measure']}.{claim['subject']}",
-            f"{figures.statement(claim, exact=True)}: {claim['verdict']}",
-        )
-        for claim in test["claims"]
-    ]
+    values = []
+    for claim in test["claims"]:
+        statement = figures.statement(claim, exact=True)
+        if claim.get("test_guest"):
+            statement += ", for a test guest"
+        values.append((f"pveha.{claim['measure']}.{claim['subject']}", f"{statement}: {claim['verdict']}"))
     values += [(f"pveha.{finding['level']}.{finding['code']}", words.told(finding)) for finding in test["findings"]]
     result = results.of_test(test)
     values += [(RESULT, result.word), (MEASURED, result.figure), (NOTE, result.note)]

@@ -15,7 +15,6 @@ _STAGES: Final = {
     "running": "Guests start on other nodes",
 }
 """The phase with which a stage ends → its name."""
-_RESPONSE: Final = "Guests respond again"
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,12 +61,13 @@ def timeline(row: ClassicTest) -> LossTimeline | None:
     for name, at in ends.items():
         stages.append(TimelineBar(name, durations.length(at), begin, at / width))
         begin = at / width
+    response = "A test guest responds again" if claim and claim.of_test_guest else "Guests respond again"
     if claim is None or responded is None:
-        stages.append(TimelineBar(_RESPONSE, "not seen", 0.0, 0.0))
+        stages.append(TimelineBar(response, "not seen", 0.0, 0.0))
     elif claim.high is None:
-        stages.append(TimelineBar(_RESPONSE, f"not within {durations.length(responded)}", begin, 1.0, claim.outcome))
+        stages.append(TimelineBar(response, f"not within {durations.length(responded)}", begin, 1.0, claim.outcome))
     else:
-        stages.append(TimelineBar(_RESPONSE, claim.figure, begin, responded / width, claim.outcome))
+        stages.append(TimelineBar(response, claim.figure, begin, responded / width, claim.outcome))
     if rto:
         stages.append(TimelineBar("Time allowed (RTO)", durations.limit(rto), 0.0, rto / width, "allowed"))
     title = "After a node was isolated" if row.isolated else "After a node lost power"

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from pytest_pveha.judge import caveats, classic
+from pytest_pveha.judge import caveats, classic, stand_ins
 from pytest_pveha.judge.registry import MEASURES
 from pytest_pveha.judge.requirements import is_named
 from pytest_pveha.results.report import words
@@ -150,7 +150,8 @@ def of_test(test: Json) -> ResultRow:
     """Return the result of a test or step in verdict.json."""
     lacking, claim = caveat(test), main_claim(test)
     felt = classic.longest_downtime([test], claim) if claim and claim["measure"] == "time_after_return" else None
-    return _result(with_target(test["id"]), word_of(test["verdict"], lacking), claim, felt, lacking)
+    note = words.joined(lacking, stand_ins.NOTE if test.get("stand_in") else "")
+    return _result(with_target(test["id"]), word_of(test["verdict"], lacking), claim, felt, note)
 
 
 def word_of_classic(row: ClassicTest) -> str:
@@ -177,7 +178,8 @@ def _result(title: str, said: str, claim: Json | None, felt: Json | None, note: 
         return ResultRow(title, said, note=note)
     objective = "" if claim["objective"] is None else figures.objective(claim)
     if claim["measure"] == "time_after_return" and felt:  # users feel the whole reboot, which has no objective
-        after = f"Guests responded {figures.figure(claim)} after their node was back"
+        guests = "Test guests" if claim.get("test_guest") else "Guests"
+        after = f"{guests} responded {figures.figure(claim)} after their node was back"
         after += f" (objective: {objective})." if objective else "."
         return ResultRow(title, said, _figure(felt), note=words.joined(note, after))
     return ResultRow(title, said, _figure(claim), objective, note, claim)

@@ -299,7 +299,7 @@ def _each_kind(repairs: Sequence[str]) -> str:
 
 
 def _claim(claim: Mapping[str, Any]) -> str:
-    return f"{words.measure(claim['measure'])} of {claim['subject']} {figures.statement(claim)}"
+    return f"{words.measure(claim['measure'])} of {words.subject(claim, {})} {figures.statement(claim)}"
 
 
 def _added(spent: Mapping[str, Any]) -> str:

@@ -72,6 +72,10 @@ class Claim:
         return dict(self.stored)
 
     @property
+    def of_test_guest(self) -> bool:
+        return bool(self.stored.get("test_guest"))
+
+    @property
     def value(self) -> float | None:
         return self.stored.get("value")
 

@@ -128,10 +128,13 @@ def named(text: str, names: Mapping[str, str] | None, *, with_ids: bool = True) 
     """
 
     def name(found: re.Match[str]) -> str:
-        known = (names or {}).get(found[0])
-        return found[0] if not known else f"{known} ({found[0]})" if with_ids else known
+        sid = found["sid"]
+        known = (names or {}).get(sid)
+        if not known:
+            return found[0]
+        return f"{known} ({sid})" if with_ids and sid not in known else known
 
-    return re.sub(f"`[^`]*`|“[^”]*”|{GUEST.pattern}", name, text)
+    return re.sub(f"`[^`]*`|“[^”]*”|([Tt]est guest )?(?P<sid>{GUEST.pattern})", name, text)
 
 
 def told(finding: Mapping[str, Any]) -> str:

@@ -285,6 +285,15 @@ def test_a_record_that_proves_nothing_is_never_accepted(lab: Lab) -> None:
     assert (status.verdict, [needed.id for needed in status.due]) == ("not proven", [ANYTHING])
 
 
+def test_a_nodes_time_says_if_it_is_a_test_guests(lab: Lab) -> None:
+    for node, of_test_guest in (("pve1", True), ("pve2", False)):
+        judged = passed(POWER, "recovery_time", 163)
+        judged["tests"][0]["claims"][0]["test_guest"] = of_test_guest
+        turn(lab, node, judged=judged, role="other-1")
+    (table,) = (table for table in document(lab.combined(), grouped=True).tables if table.title == NODE_TIMES)
+    assert [row[2] for row in table.rows] == ["2 min 43 s\ntest guest", "2 min 43 s"]
+
+
 def test_the_record_has_the_worst_time_and_each_nodes(lab: Lab) -> None:
     for node, seconds in (("pve2", 186), ("pve1", 163)):
         judged = passed(POWER, "recovery_time", seconds)

@@ -9,14 +9,32 @@ from pytest_pveha.judge import recovery_time
 from pytest_pveha.scenario.claims import Claims
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.footprint import footprint_of
+from pytest_pveha.scenario.objectives import Default, Objective
 
 
-def claimed_limit(**limit):
+def claim_line(**limit):
     written = []
     site = SimpleNamespace(cluster=SimpleNamespace(proxmox=True))
     observer = SimpleNamespace(site=site, write=lambda kind, data: written.append(data))
     Claims(observer).claim(recovery_time([SimpleNamespace(sid="vm:101", tier="gold")]), **limit)
-    return written[0]["objective"]
+    return written[0]
+
+
+def claimed_limit(**limit):
+    return claim_line(**limit)["objective"]
+
+
+@pytest.mark.parametrize(
+    ("limit", "in_test"),
+    [("3 min", True), (180, True), (180.0, True), (Objective("rto", {"gold": 180.0}), False), (Default(180), False)],
+)
+def test_the_journal_says_where_a_limit_is_written(limit, in_test):
+    assert claim_line(at_most=limit).get("limit_in_test", False) is in_test
+
+
+def test_a_measure_takes_one_guest_like_a_list():
+    shop = SimpleNamespace(sid="vm:101", tier="gold")
+    assert recovery_time(shop).guests == (shop,)
 
 
 @pytest.mark.parametrize("argument", ["at_most", "at_least"])

@@ -126,6 +126,15 @@ def test_the_timeline_goes_from_the_power_cut_to_the_rto(*, rejected: bool, resp
     assert (allowed.end, stages[-1].end > timeline.rto) == (timeline.rto, rejected)
 
 
+@pytest.mark.parametrize("of_test_guest", [False, True])
+def test_the_timeline_says_if_a_test_guest_responded(*, of_test_guest: bool) -> None:
+    verdict = quick_run()
+    for test in verdict["tests"]:
+        for claim in test["claims"]:
+            claim["test_guest"] = of_test_guest
+    assert ("test guest" in summary(verdict).timeline.stages[-2].name) is of_test_guest
+
+
 def test_a_timeline_without_a_measured_response_does_not_invent_one() -> None:
     verdict = quick_run(rejected=True)
     failed(verdict["tests"][1], "rejected", "HA gave up")
