@@ -9,12 +9,13 @@ from pytest_pveha.acceptance.model import Requirement, Status
 from pytest_pveha.results.history.software import PROXMOX
 from pytest_pveha.results.report import words
 from pytest_pveha.terms.completeness import Kind, State
+from pytest_pveha.terms.lists import listed
 
 
 def attestation(status: Status) -> str:
     cluster, versions = cluster_of(status.evidence), _versions(status)
     if failed := [requirement.label for requirement in status.having(State.FAILED)]:
-        return f"I attest that {cluster} is not accepted. {versions} What failed: {words.listed(failed, 8)}."
+        return f"I attest that {cluster} is not accepted. {versions} What failed: {listed(failed, 8)}."
     if status.is_complete:
         return words.joined(f"I attest that {cluster} is accepted.", versions, *_shown(status), *closing(status))
     return words.joined(f"I attest that the acceptance of {cluster} is not complete.", versions, *_shown(status))
@@ -28,7 +29,7 @@ def cluster_of(site: Evidence) -> str:
 def closing(status: Status) -> Iterator[str]:
     """Yield the last sentences of a complete acceptance."""
     if excepted := [requirement.label for requirement in status.having(State.EXCEPTED)]:
-        yield f"I accept {words.listed(excepted, len(excepted))} without proof."
+        yield f"I accept {listed(excepted, len(excepted))} without proof."
     yield f"This holds until {status.until}."
     yield "It ends earlier if a node is updated, added or removed, or if a tested setting changes."
 
@@ -52,7 +53,7 @@ def _shown(status: Status) -> Iterator[str]:
     elif guests:
         yield "No HA guest is proven to return within the RTO."
     if limited := [guest.label for guest in proven if guest.why]:
-        yield f"It holds for {words.listed(limited, 8)} only until the guest agent responds."
+        yield f"It holds for {listed(limited, 8)} only until the guest agent responds."
 
 
 def _share(requirements: Sequence[Requirement], noun: str) -> str:

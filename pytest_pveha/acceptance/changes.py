@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
@@ -13,6 +12,7 @@ from pytest_pveha.results.comparison.changes import updates
 from pytest_pveha.results.history.software import software_of
 from pytest_pveha.terms.ha_defaults import same_setting
 from pytest_pveha.terms.requests import GROUP, POOL, RESOURCE, RULE
+from pytest_pveha.terms.versions import version_numbers
 
 _FILES: Final = ("corosync.conf", "ceph.conf", "datacenter.cfg", "storage.cfg", "replication.cfg")
 
@@ -74,5 +74,5 @@ def _known(by_node: Mapping[str, Any], nodes: Iterable[str]) -> dict[str, Any]:
 
 def is_older(version: str, than: str) -> bool:
     """Return whether the version is known, and older."""
-    numbers = list(map(int, re.findall(r"\d+", version)))
-    return bool(numbers) and numbers < list(map(int, re.findall(r"\d+", than)))
+    numbers = version_numbers(version)
+    return bool(numbers) and numbers < version_numbers(than)

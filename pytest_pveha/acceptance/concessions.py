@@ -9,13 +9,13 @@ from typing import Any, Final
 
 from pytest_pveha.acceptance.rows import Lowered, Relaxed, stamp
 from pytest_pveha.acceptance.sources import Result, SourceRun
-from pytest_pveha.acceptance.stored import function
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.records import dicts, mapping
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.values import Claim, Outcome
 from pytest_pveha.scenario.objectives import as_json, tier_of_test_guest
 from pytest_pveha.terms.levels import chosen_by_site
+from pytest_pveha.terms.pytest_ids import without_target
 
 _FLOORS: Final = ("fence_margin", "migrate_before_reboot")
 """The objectives that ask less when their value falls."""
@@ -59,7 +59,7 @@ def tightened(result: Result, objectives: Mapping[str, Any]) -> list[str]:
     for change in (*_changes(before, objectives), *_of_test_guests(result, before, objectives)):
         if change.old is None or change.new is None or change.relaxes:
             continue
-        if change.scenario and not function(result.id).endswith(f"::test_{change.scenario}"):
+        if change.scenario and not without_target(result.id).endswith(f"::test_{change.scenario}"):
             continue
         met = [claim for claim in result.claims if claim.outcome is Outcome.ACCEPTED and claim.objective == change.old]
         if any(claim.may_miss(change.new) for claim in met if change.guests is None or claim.subject in change.guests):
@@ -76,7 +76,7 @@ def other_drills(result: Result, objectives: Mapping[str, Any]) -> list[str]:
 
 def _of_test_guests(result: Result, before: Mapping[str, Any], after: Mapping[str, Any]) -> list[ObjectiveChange]:
     """Return how the objectives of test guests differ. They stand for the strictest tier, which may be another now."""
-    guests, scenario = result.run.test_guests, function(result.id).rpartition("::test_")[2]
+    guests, scenario = result.run.test_guests, without_target(result.id).rpartition("::test_")[2]
     if not guests:
         return []
     changes = []
@@ -159,7 +159,7 @@ def _relaxed_claims(runs: Sequence[SourceRun]) -> Iterator[Relaxed]:
         for result in sorted(run.results, key=lambda result: not result.is_accepted):
             for claim in result.claims:
                 if claim.objective is not None and claim.low is not None:
-                    claims[function(result.id), claim.measure, claim.subject, claim.is_minimum] = claim
+                    claims[without_target(result.id), claim.measure, claim.subject, claim.is_minimum] = claim
         for key, claim in claims.items():
             if key in last and _is_relaxed(last[key], claim):
                 name = f"{words.measure(claim.measure)} of {claim.subject} in the test “{words.scenario(key[0])}”"

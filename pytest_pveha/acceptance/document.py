@@ -11,7 +11,7 @@ from typing import Any, Final
 from pytest_pveha.acceptance import standby
 from pytest_pveha.acceptance.page_one import limit, page_one, word, word_of_classic
 from pytest_pveha.acceptance.rows import ClassicRow, Incident, OfRun, ProofRow, Record, ResultRow, RunRow
-from pytest_pveha.acceptance.stored import Json, function, same_id
+from pytest_pveha.acceptance.stored import Json, same_id
 from pytest_pveha.results.history.software import PACKAGE, PROXMOX
 from pytest_pveha.results.report import badges, come_back, results, stalls, words
 from pytest_pveha.results.report.summary import Summary
@@ -19,6 +19,8 @@ from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms.come_back import QUESTION
 from pytest_pveha.terms.completeness import Completeness, Kind, NextStep, State
 from pytest_pveha.terms.durations import length
+from pytest_pveha.terms.lists import abridged
+from pytest_pveha.terms.pytest_ids import without_target
 from pytest_pveha.terms.verdicts import is_test
 
 RESULT: Final = "Result"
@@ -105,8 +107,8 @@ def _without_proof(progress: Completeness) -> RecordTable:
 def _about(record: Record) -> RecordTable:
     software = record.software
     versions = ", ".join(f"{part.removeprefix(PACKAGE)} {software[part]}" for part in _SOFTWARE if part in software)
-    unselected = {function(test.id) for test in record.never_tested}
-    unselected -= set(map(function, [*record.unfinished_tests, *(row.id for row in record.results)]))
+    unselected = {without_target(test.id) for test in record.never_tested}
+    unselected -= set(map(without_target, [*record.unfinished_tests, *(row.id for row in record.results)]))
     facts = {
         "Nodes": _some([node for node in record.nodes if node not in record.unseen_nodes], 32),
         "Versions": f"{versions or 'unknown'} (read on {record.software_read[:10]})",
@@ -292,7 +294,7 @@ def _groups(rows: Sequence[ResultRow], grouped: bool, alike: Callable[[ResultRow
     """Return the rows in groups of one test, each with its newest row first."""
     groups: dict[object, list[ResultRow]] = {}
     for number, row in enumerate(rows):
-        test = function(row.id) if "::" in row.id else results.name(row.id)
+        test = without_target(row.id) if "::" in row.id else results.name(row.id)
         groups.setdefault((test, alike(row)) if grouped else number, []).append(row)
     return [sorted(group, key=lambda row: row.at or "", reverse=True) for group in groups.values()]
 
@@ -303,7 +305,7 @@ def _tests(record: Record, rows: Sequence[ResultRow]) -> str:
 
 def _test(record: Record, test: str, targets: Sequence[str] = ()) -> str:
     """Return what a test promises, and its targets."""
-    title = record.titles.get(test) or record.titles.get(function(same_id(test))) or results.name(test)
+    title = record.titles.get(test) or record.titles.get(without_target(same_id(test))) or results.name(test)
     named = _some(filter(None, targets or [_role(test)]))
     return _lines(title, f"For {named}." if named else "")
 
@@ -331,8 +333,7 @@ def _since(row: OfRun) -> str:
 
 
 def _some(names: Iterable[str], most: int = _MOST_NAMED) -> str:
-    every = list(dict.fromkeys(names))
-    return ", ".join(every[:most]) + (f" and {len(every) - most} more" if len(every) > most else "")
+    return abridged(dict.fromkeys(names), most)
 
 
 def _lines(*lines: str) -> str:

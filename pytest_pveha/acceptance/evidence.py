@@ -14,7 +14,7 @@ from typing import Final
 from pytest_pveha.acceptance.changes import Versions, is_older
 from pytest_pveha.acceptance.concessions import other_drills, tightened
 from pytest_pveha.acceptance.sources import MissingRun, Result, SourceRun
-from pytest_pveha.acceptance.stored import Json, Setting, Topic, function, settings_of, short_id
+from pytest_pveha.acceptance.stored import Json, Setting, Topic, settings_of
 from pytest_pveha.faults.safety.objections import backups, data, guests, ourselves, votes
 from pytest_pveha.faults.safety.objections.codes import CAUSES, ObjectionKind
 from pytest_pveha.inventory import InventoryFile
@@ -28,7 +28,7 @@ from pytest_pveha.record.kinds import GuestOutlook
 from pytest_pveha.results.comparison.changes import digests_differ
 from pytest_pveha.results.overview.site import DeclaredSite
 from pytest_pveha.results.report.values import Forecast, InTime, Outcome
-from pytest_pveha.results.report.words import is_readiness_check, role
+from pytest_pveha.results.report.words import is_readiness_check
 from pytest_pveha.run.interlock_check import INTERLOCK
 from pytest_pveha.run.present import CheckAnswer, PresentSite
 from pytest_pveha.run.selection.needs import outdated_reasons
@@ -37,6 +37,7 @@ from pytest_pveha.scenario import objectives
 from pytest_pveha.terms import left_out, refusals
 from pytest_pveha.terms.boot_settings import changed_settings
 from pytest_pveha.terms.finding import Code, Finding
+from pytest_pveha.terms.pytest_ids import target_of, without_file, without_target
 from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, GATE
 
 EARLY: Final = 0.9
@@ -182,7 +183,7 @@ class Evidence:
                 found.left_out[name] = Result.implied(self.runs[-1], name, Outcome.WAIVED, waiver.reason)
                 why = f"waived until {waiver.expires}"
             elif self._is_retired(name):
-                why = f"{role(name)} is no longer in the inventory"
+                why = f"{target_of(name)} is no longer in the inventory"
             elif name in history.excused:
                 reason = history.excused[name]
                 found.left_out[name] = Result.implied(self.runs[-1], name, Outcome.NOT_APPLICABLE, reason)
@@ -251,9 +252,10 @@ class Evidence:
     def _is_retired(self, test: str) -> bool:
         standby = self.inventory.model.standby
         if standby is not None and "test_standby" in test:
-            has_successor = f"{function(test)}[{ALL_TIERS}]" in self._history.results  # each tier once had a drill
-            return role(test) != ALL_TIERS and (has_successor or role(test) not in standby.tiers)
-        return role(test) in self._former_targets
+            # each tier once had a drill
+            has_successor = f"{without_target(test)}[{ALL_TIERS}]" in self._history.results
+            return target_of(test) != ALL_TIERS and (has_successor or target_of(test) not in standby.tiers)
+        return target_of(test) in self._former_targets
 
     # --- 3 and 4: a pass goes stale with time, or if something changes that it depends on
 
@@ -570,7 +572,7 @@ class Evidence:
         newest: dict[tuple[str, frozenset[str], bool], Result] = {}
         for counted in self.tests.counted:
             for result in self._history.results.get(counted.id, ()):
-                key = function(result.id), result.targets, result.hit_master
+                key = without_target(result.id), result.targets, result.hit_master
                 if result.targets and (key not in newest or result.run.folder >= newest[key].run.folder):
                     newest[key] = result
         passed = [result for result in newest.values() if result.is_accepted and not self.why_stale(result)]
@@ -580,8 +582,8 @@ class Evidence:
     def classics(self) -> list[ClassicResult]:
         fresh = list(dict.fromkeys(map(self._most_complete, self.fresh)))
         # a target that is waived or doesn't apply is no excuse for the untested ones
-        untested = set(map(function, self.tests.never)) - {function(result.id) for result in fresh}
-        excused = [result for name, result in self.tests.left_out.items() if function(name) not in untested]
+        untested = set(map(without_target, self.tests.never)) - {without_target(result.id) for result in fresh}
+        excused = [result for name, result in self.tests.left_out.items() if without_target(name) not in untested]
         origin = {id(result.stored): result for result in (*fresh, *self.stale)}
         of_fresh = classic.results(result.stored for result in (*fresh, *excused))
         of_stale = classic.results(result.stored for result in self.stale)
@@ -602,7 +604,7 @@ class Evidence:
         """Prefer a pass that has shown more, such as a real power cut, to one that could only isolate its node."""
         if result.caveat in _SHOWN_ONCE:
             for other in self.passes:
-                if function(other.id) == function(result.id) and not other.caveat:
+                if without_target(other.id) == without_target(result.id) and not other.caveat:
                     return other
         return result
 
@@ -699,12 +701,12 @@ class _TestHistory:
                 self.absent[test.id] = test.reason
         outside = {test.id: test.reason for test in run.not_applicable}
         # a test for which the inventory has no target is listed with a placeholder
-        whole = {function(name): why for name, why in outside.items() if role(name) in ("", "NOTSET")}
+        whole = {without_target(name): why for name, why in outside.items() if target_of(name) in ("", "NOTSET")}
         for name in (*self.results, *self.absent):
-            if function(name) in whole:
-                outside[name] = whole[function(name)]
-        applying = {function(test.id) for test in run.applicable}
-        self.excused = {name: why for name, why in self.excused.items() if function(name) not in applying}
+            if without_target(name) in whole:
+                outside[name] = whole[without_target(name)]
+        applying = {without_target(test.id) for test in run.applicable}
+        self.excused = {name: why for name, why in self.excused.items() if without_target(name) not in applying}
         for name, why in outside.items():
             if not (run.spared and name in self.results):
                 self.excused[name] = why
@@ -720,7 +722,11 @@ class _TestHistory:
     def _take_from_former_file(self, result: Result) -> list[Result]:
         """Return the results that a test of the site had before it moved to another file."""
         for name in self.results:
-            if short_id(name) == short_id(result.id) and not result.run.has_test(name) and not classic.named_like(name):
+            if (
+                without_file(name) == without_file(result.id)
+                and not result.run.has_test(name)
+                and not classic.named_like(name)
+            ):
                 self.absent.pop(name, None)
                 return self.results.pop(name)
         return []
@@ -743,13 +749,13 @@ class _TestHistory:
         """Return the later passes and failures of that test, for any target."""
         later = []
         for name, results in self.results.items():
-            if function(name) == function(test):
+            if without_target(name) == without_target(test):
                 later += [result for result in results if result.run.folder > run.folder]
         return [result for result in later if result.is_accepted or result.outcome.is_failure or result.takeovers]
 
     def later_trial(self, trial: Result) -> Result | None:
         """Return the later trial of all nodes that replaces this one of a single node. It must have left no doubt."""
-        for later in self.results.get(f"{function(trial.id)}[all]", ()):
+        for later in self.results.get(f"{without_target(trial.id)}[all]", ()):
             if trial.is_step and later.run.folder > trial.run.folder and later.is_accepted and not later.findings:
                 return later
         return None
@@ -803,7 +809,7 @@ def _is_caused_by_cluster(finding: Finding) -> bool:
 
 def _is_in_a_look(test: str) -> bool:
     """Return whether each look at the site repeats the checks of that test."""
-    return test == GATE or function(test) == "suites/readiness/test_readiness.py::test_standby_is_ready"
+    return test == GATE or without_target(test) == "suites/readiness/test_readiness.py::test_standby_is_ready"
 
 
 def _is_obstacle(finding: Finding) -> bool:

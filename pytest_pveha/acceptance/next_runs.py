@@ -12,7 +12,6 @@ from typing import Final
 from pytest_pveha.acceptance.evidence import Evidence
 from pytest_pveha.acceptance.model import QUICK, READINESS, READY, ProvingRun, Requirement, Status
 from pytest_pveha.acceptance.requirements import ACCEPT
-from pytest_pveha.acceptance.stored import short_id
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.inventory.consent import consent_refusal, purpose_refusal
 from pytest_pveha.results.report import words
@@ -20,7 +19,9 @@ from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.run.selection.preset import RESTORE_ALL
 from pytest_pveha.terms import purposes
 from pytest_pveha.terms.completeness import Kind, NextStep, State
+from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.production import exceeds, never_crashes
+from pytest_pveha.terms.pytest_ids import without_file
 
 _FAMILIES: Final = {"reboot": "maintenance", "network-loss": "network", "osd-failure": "storage", "restore": "restore"}
 """The kind of fault that a consent must grant for a classic test. The others may cut the power or the network."""
@@ -154,7 +155,7 @@ def _is_for_one_run(site: Evidence, way: ProvingRun) -> bool:
     is_wanted = consent.purpose == purposes.ACCEPTANCE if consent else not site.inventory.simulated
     if not is_wanted or way.production or way.scope:
         return False
-    return not way.test or any(run.is_preset and way.test in map(short_id, run.selected) for run in site.runs)
+    return not way.test or any(run.is_preset and way.test in map(without_file, run.selected) for run in site.runs)
 
 
 def _only_lacks_a_run(requirement: Requirement) -> bool:
@@ -263,7 +264,7 @@ def _handle(requirement: Requirement, every: Sequence[Requirement]) -> str:
 
 
 def _names(requirements: Sequence[Requirement]) -> str:
-    return words.listed([requirement.label for requirement in requirements], _MOST_NAMED - 1)
+    return listed([requirement.label for requirement in requirements], _MOST_NAMED - 1)
 
 
 def _covered(requirements: Sequence[Requirement]) -> str:
@@ -272,4 +273,4 @@ def _covered(requirements: Sequence[Requirement]) -> str:
     for kind, plural in plurals.items():
         alike = [requirement.label for requirement in requirements if requirement.kind is kind]
         parts += alike if len(alike) < _MOST_NAMED else [f"{len(alike)} {plural}"]
-    return words.listed(parts, len(parts))
+    return listed(parts, len(parts))

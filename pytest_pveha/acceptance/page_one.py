@@ -15,6 +15,7 @@ from pytest_pveha.results.report.compared import day
 from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms import durations
 from pytest_pveha.terms.completeness import Completeness, Kind, NextStep, State
+from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.verdicts import QUALIFIERS, is_test
 
 
@@ -41,7 +42,7 @@ def page_one(record: Record) -> summary.Summary:
         facts={
             "Cluster": record.cluster,
             "Tested": " to ".join(dict.fromkeys(day(run.at or "") for run in (record.runs[0], record.runs[-1]))),
-            "Change ticket": words.listed(record.tickets) if record.tickets else "none",
+            "Change ticket": listed(record.tickets) if record.tickets else "none",
             "Seal": f"signed by {record.signer}" if record.key else "NOT SIGNED: only checksums",
         },
         is_interim=is_accepted and not progress.is_complete,
@@ -103,7 +104,7 @@ def _scope(record: Record, classics: int, names: GuestNames) -> Iterator[scope.F
     for fact in scope.facts(tests, classics, record.completeness.requirements, record.to_json(), names.guests):
         yield fact
         if fact.label == scope.NODES and record.lost_as_master:
-            yield scope.Fact("Lost as CRM master", words.listed(record.lost_as_master))
+            yield scope.Fact("Lost as CRM master", listed(record.lost_as_master))
         elif fact.label == scope.NODES:
             yield scope.Fact("Lost as CRM master", "no node", "That failover is the slowest, and wasn't measured.")
 
@@ -123,7 +124,7 @@ def _sentence(record: Record, found: Sequence[VerdictReason]) -> str:
     if any((open_.kind, open_.id) == (Kind.OTHER, READY) for open_ in progress.open):
         return "The site is not ready for a failure." if record.outcome.is_failure else "The site may not be ready."
     if failed := [open_.name for open_ in progress.open if open_.state is State.FAILED]:
-        return f"As the site is now, {words.listed(failed)} would not come back as promised."
+        return f"As the site is now, {listed(failed)} would not come back as promised."
     if record.standby:
         return words.joined(standby.headline(record), _how_complete(progress))
     if record.outcome is Outcome.ACCEPTED:
@@ -147,7 +148,7 @@ def _how_complete(progress: Completeness) -> str:
     if not progress.is_complete:
         return "The acceptance is not complete yet."
     if excepted := [requirement.name for requirement in progress.open]:
-        return f"The acceptance is complete, and the signer accepts {words.listed(excepted)} without proof."
+        return f"The acceptance is complete, and the signer accepts {listed(excepted)} without proof."
     return "The acceptance is complete."
 
 
@@ -160,11 +161,11 @@ def _notes(record: Record, names: GuestNames) -> Iterator[str]:
     for requirement in record.completeness.requirements:
         if requirement.state in (State.UNPROVABLE, State.EXCEPTED):
             unprovable.setdefault(requirement.why, []).append(requirement.name)
-    yield from [f"{words.listed(which)}: {why}" for why, which in unprovable.items()][: summary.MOST_CAUSES]
+    yield from [f"{listed(which)}: {why}" for why, which in unprovable.items()][: summary.MOST_CAUSES]
     if stale := [row.node for row in record.tested_nodes if row.stale]:
-        yield f"The last test of {words.listed(stale)} no longer counts."
+        yield f"The last test of {listed(stale)} no longer counts."
     if record.unseen_nodes:
-        yield f"No run has seen {words.listed(record.unseen_nodes)}."
+        yield f"No run has seen {listed(record.unseen_nodes)}."
     yield from _history(record)
     exceptions = (record.earlier_rejections, record.relaxed, record.lowered, record.waivers, record.unusable)
     if not any(exceptions) and record.completeness.is_complete:
@@ -188,7 +189,7 @@ def _history(record: Record) -> Iterator[str]:
     }
     for title, items in named.items():
         if items:
-            yield f"{title}: {words.listed(list(dict.fromkeys(items)), 2)}."
+            yield f"{title}: {listed(list(dict.fromkeys(items)), 2)}."
     extended = [run for run in record.runs if run.lines_after_seal]
     counted = {
         "Failures that the inventory lowers to warnings": len(record.lowered),

@@ -14,13 +14,14 @@ from pytest_pveha.acceptance.model import QUICK, READY, Requirement, Status
 from pytest_pveha.acceptance.requirements import restore_test
 from pytest_pveha.acceptance.sources import Result, SourceRun
 from pytest_pveha.acceptance.status import read_status
-from pytest_pveha.acceptance.stored import function, same_id
+from pytest_pveha.acceptance.stored import same_id
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.results.report.values import Outcome
-from pytest_pveha.results.report.words import joined, role, scenario
+from pytest_pveha.results.report.words import joined, scenario
 from pytest_pveha.run.present import PresentSite
 from pytest_pveha.terms.completeness import Kind, State
+from pytest_pveha.terms.pytest_ids import target_of, without_target
 from pytest_pveha.terms.refusals import TOO_LATE
 from pytest_pveha.terms.verdicts import is_test
 
@@ -93,13 +94,15 @@ def due_steps(status: Status, tests: Sequence[str], losses: Sequence[str], nodes
     only = {reason.restore for reason in reasons if reason.restore}
 
     for result in status.evidence.fresh:
-        if not result.is_accepted and result.id in job.selected and function(result.id) in due_tests:
+        if not result.is_accepted and result.id in job.selected and without_target(result.id) in due_tests:
             only.add(result.id)
             if job.selected[result.id] in losses:
                 due_nodes |= result.targets.intersection(nodes)
     for name, test in job.selected.items():
-        one_suffices = test in losses or function(name) == function(restore_test(""))
-        if function(name) in due_tests and not (one_suffices and function(name) in map(function, only)):
+        one_suffices = test in losses or without_target(name) == without_target(restore_test(""))
+        if without_target(name) in due_tests and not (
+            one_suffices and without_target(name) in map(without_target, only)
+        ):
             only.add(name)
     if not due_nodes and any(not (reason.test or reason.restore) for reason in reasons):  # any node's turn will do
         only.update(map(same_id, losses[:1]))
@@ -154,10 +157,10 @@ class _Job:
     @cached_property
     def _attempts(self) -> dict[str, list[SourceRun]]:
         """Each selected test without its target → the runs that selected it, and disturbed the site."""
-        attempts: dict[str, list[SourceRun]] = {name: [] for name in sorted(map(function, self.selected))}
+        attempts: dict[str, list[SourceRun]] = {name: [] for name in sorted(map(without_target, self.selected))}
         for run in self.site.runs:
             if run.has_disturbed:
-                for name in attempts.keys() & map(function, _attempted(run)):
+                for name in attempts.keys() & map(without_target, _attempted(run)):
                     attempts[name].append(run)
         return attempts
 
@@ -192,25 +195,29 @@ class _Job:
 
     def _only_restore(self, name: str) -> str:
         """Return the id of that test if it restores a single guest; empty if it does anything else."""
-        selected = [test for test in self.selected if function(test) == name]
-        return selected[0] if name == function(restore_test("")) and len(selected) == 1 else ""
+        selected = [test for test in self.selected if without_target(test) == name]
+        return selected[0] if name == without_target(restore_test("")) and len(selected) == 1 else ""
 
     def _has_proven(self, run: SourceRun, name: str) -> bool:
         if run.outcome not in (Outcome.ACCEPTED, Outcome.NOT_PROVEN):
             return False
-        results = [result for result in run.results if function(result.id) == name and result.id in run.selected]
+        results = [result for result in run.results if without_target(result.id) == name and result.id in run.selected]
         return all(result.is_pass and not self.site.why_stale(result) for result in results)
 
     def _why_repeat(self, name: str) -> str:
         """Return why a test must run; empty if it needn't. Its targets take turns, so the newest one counts."""
-        counted = [result for result in self.site.tests.counted if function(result.id) == name]
+        counted = [result for result in self.site.tests.counted if without_target(result.id) == name]
         classic = self._classic_of(name)
         if not counted:
             return "" if self._is_ruled_out(name) else "Some of the selected tests have no result yet."
         run = max((result.run for result in counted), key=lambda run: run.folder)
         for result in self.site.fresh:
             is_open = result.run is run and result.outcome not in (Outcome.ACCEPTED, Outcome.NOT_PROVEN)
-            if is_open and (function(result.id) == name or not is_test(result.id)) and not self.status.is_complete:
+            if (
+                is_open
+                and (without_target(result.id) == name or not is_test(result.id))
+                and not self.status.is_complete
+            ):
                 return f"Run {run.id} was {result.outcome}."
         if classic is None:
             return self._why_renew([result for result in counted if result.run is run])
@@ -246,7 +253,7 @@ class _Job:
         return ""
 
     def _is_ruled_out(self, name: str) -> bool:
-        selected = [test for test in self.selected if function(test) == name]
+        selected = [test for test in self.selected if without_target(test) == name]
         return all(test in self.site.tests.left_out or self.site.obstacle(test.__eq__) for test in selected)
 
     def steps(self) -> Iterator[_Reason]:
@@ -260,7 +267,7 @@ class _Job:
                 yield _Reason(
                     f"{step.id} was {step.outcome} in run {step.run.id}.",
                     is_given_up=failures >= TRIES,
-                    node=role(step.id),
+                    node=target_of(step.id),
                 )
 
     # --- nodes and guests

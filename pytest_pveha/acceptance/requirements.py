@@ -24,7 +24,7 @@ from pytest_pveha.acceptance.evidence import (
 )
 from pytest_pveha.acceptance.model import QUICK, READINESS, READY, Proof, ProvingRun, Requirement, Status, as_sentence
 from pytest_pveha.acceptance.sources import Result, SourceRun
-from pytest_pveha.acceptance.stored import Setting, Topic, function, short_id
+from pytest_pveha.acceptance.stored import Setting, Topic
 from pytest_pveha.errors import UsageError
 from pytest_pveha.inventory.power import controls, means_of
 from pytest_pveha.judge import caveats
@@ -43,7 +43,9 @@ from pytest_pveha.terms.durations import length, limit
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.found_guests import WITHOUT_HA
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.production import never_crashes
+from pytest_pveha.terms.pytest_ids import target_of, without_file, without_target
 
 ACCEPT: Final = "--accept"
 ANYTHING: Final = "classic"
@@ -155,7 +157,7 @@ def _passed_classic(
     newest = {}
     for source in sorted(result.sources, key=lambda source: source.run.folder):
         if classic.is_in_preset(source.id):
-            newest[function(source.id)] = source.run
+            newest[without_target(source.id)] = source.run
     since = _oldest(newest.values())
     again = _run_of_classic(site, classic)
     if classic.id == "restore" and (error := site.why_backups_are_unseen(since)):
@@ -444,7 +446,7 @@ class _Guest:
     def _by_measurements(self, answer: GuestAnswer) -> Requirement:
         forecast = answer.forecast
         if self._changed_since_boot:
-            return self._untimed(f"Its boot was timed before a change of its {words.listed(self._changed_since_boot)}.")
+            return self._untimed(f"Its boot was timed before a change of its {listed(self._changed_since_boot)}.")
         if why := self._why_untried(forecast):
             return self._guest.missing(why, self._timing) if self._can_be_restored else self._needs_a_run(why)
         if forecast.boot is None:
@@ -455,7 +457,7 @@ class _Guest:
         if forecast.in_time is InTime.UNKNOWN or failover is None:
             return self._after_a_turn("No run that counts has measured a failover.", "Prove a node first.")
         if forecast.unseen:
-            needs, nodes = words.listed(forecast.unseen), " and ".join(forecast.nodes)
+            needs, nodes = listed(forecast.unseen), " and ".join(forecast.nodes)
             why = f"No run saw its {needs} work on {nodes}, where HA would start it."
             if not answer.run.tested_nodes:
                 return self._guest.missing(why, QUICK)
@@ -470,7 +472,7 @@ class _Guest:
         if untried := self.site.untried(forecast):
             return f"It didn't use {' and '.join(untried)} in the last run."
         if changed := self.site.changed_hardware(self.sid, forecast.settings):
-            return f"The last run was before a change of its {words.listed(changed)}."
+            return f"The last run was before a change of its {listed(changed)}."
         return ""
 
     @cached_property
@@ -684,7 +686,7 @@ def _other_tests(site: Evidence) -> Iterator[Requirement]:
         name = words.capital(words.scenario(result.id))
         if result.targets:
             name = f"{name} ({', '.join(sorted(result.targets))})"
-        test = Requirement(Kind.OTHER, short_id(result.id), name)
+        test = Requirement(Kind.OTHER, without_file(result.id), name)
         why = words.joined(as_sentence(result.reason), site.tests.counted[result])
         if result.outcome is Outcome.NOT_PROVEN:  # only a lack of redundancy makes that a result
             yield test.unprovable(why, as_sentence(left_out.UNPROVABLE.remedy))
@@ -698,7 +700,7 @@ def _other_tests(site: Evidence) -> Iterator[Requirement]:
 
 def repetition(site: Evidence, result: Result) -> ProvingRun:
     """Return the run whose result would replace this one. It must hit the same node, and measure the same guests."""
-    role, model, run = words.role(result.id), site.inventory.model, result.run
+    role, model, run = target_of(result.id), site.inventory.model, result.run
     if "::" not in result.id:  # a step or a check of the whole run, such as return[pve1]
         return ProvingRun(node=role if role in model.nodes else "")
     if not run.checks or words.is_readiness_check(result.id):
@@ -715,7 +717,9 @@ def repetition(site: Evidence, result: Result) -> ProvingRun:
     if role in ("", "other-1") and (run.is_preset or any(classic.is_in_preset(result.id) for classic in CLASSICS)):
         return ProvingRun(node=node, production=harder)
     needs_scope = run.scope in ("all", "one-per-room") and not node and role not in run.production
-    return ProvingRun(node=node, test=short_id(result.id), scope=run.scope if needs_scope else "", production=harder)
+    return ProvingRun(
+        node=node, test=without_file(result.id), scope=run.scope if needs_scope else "", production=harder
+    )
 
 
 # --- 7 and 8: the signer accepts only what no run can prove, and never everything

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from pytest_pveha.acceptance.changes import SiteState
-from pytest_pveha.acceptance.stored import Json, ListedTest, Setting, function, same_id, settings_of
+from pytest_pveha.acceptance.stored import Json, ListedTest, Setting, same_id, settings_of
 from pytest_pveha.errors import EvidenceError
 from pytest_pveha.judge.caveats import caveat
 from pytest_pveha.judge.classic import lacks_its_fault, named_like
@@ -29,12 +29,13 @@ from pytest_pveha.results.history.runs import Tell
 from pytest_pveha.results.history.store import HistoryStore
 from pytest_pveha.results.overview.site import DeclaredSite
 from pytest_pveha.results.report.values import Claim, Forecast, Outcome, forecasts_of
-from pytest_pveha.results.report.words import role, word
+from pytest_pveha.results.report.words import word
 from pytest_pveha.run.present import CheckAnswer
 from pytest_pveha.run.run_list import ListedRun
 from pytest_pveha.terms.finding import Code, Finding
 from pytest_pveha.terms.left_out import OUTSIDE_PRESET
 from pytest_pveha.terms.production import never_crashes
+from pytest_pveha.terms.pytest_ids import file_of, target_of, without_target
 from pytest_pveha.terms.updates import FINISHED, WATCH
 from pytest_pveha.terms.verdicts import GATE
 
@@ -177,11 +178,11 @@ class SourceRun:
     @cached_property
     def titles(self) -> dict[str, str]:
         """Id without its target → title of every test that existed for this run, selected or not."""
-        return {function(test.id): test.title for test in (*self.applicable, *self.not_applicable)}
+        return {without_target(test.id): test.title for test in (*self.applicable, *self.not_applicable)}
 
     def has_test(self, test: str) -> bool:
         """Return whether the test may still have existed. A file is listed if it couldn't be collected."""
-        return function(test) in self.titles or test.partition("::")[0] in self.titles
+        return without_target(test) in self.titles or file_of(test) in self.titles
 
     @property
     def is_preset(self) -> bool:
@@ -235,7 +236,7 @@ class SourceRun:
 
     @cached_property
     def _emptied(self) -> set[str]:
-        evacuated = [role(result.id) for result in self.results if function(result.id) == "evacuation"]
+        evacuated = [target_of(result.id) for result in self.results if without_target(result.id) == "evacuation"]
         return {*self.entry.not_emptied, *evacuated}
 
     @cached_property
@@ -335,7 +336,7 @@ class Result:
 
     @cached_property
     def _proven_cells(self) -> list[Cell]:
-        test, proofs = function(self.stored["id"]), self.run.entry.proofs
+        test, proofs = without_target(self.stored["id"]), self.run.entry.proofs
         return [proof.cell for proof in proofs if proof.test == test and proof.cell.subject in self.targets]
 
     @cached_property
@@ -348,7 +349,7 @@ class Result:
         """Whether its fault hit the node that was the CRM master at that moment."""
         roles = {cell.role for cell in self._proven_cells}
         if len(roles) > 1:  # the run hit this node in both roles
-            return role(self.id).startswith(RecoveryTimes.MASTER)
+            return target_of(self.id).startswith(RecoveryTimes.MASTER)
         return roles == {RecoveryTimes.MASTER}
 
     @property

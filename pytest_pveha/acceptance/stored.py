@@ -24,16 +24,6 @@ def same_id(test: str) -> str:
     return plain(test).removeprefix(PACKAGE)
 
 
-def function(test: str) -> str:
-    """Return a test's id without its target."""
-    return test.partition("[")[0]
-
-
-def short_id(test: str) -> str:
-    """Return a test's id without its file."""
-    return test.rpartition("::")[2]
-
-
 class ListedTest(NamedTuple):
     """A test in one of the lists with which a journal begins."""
 

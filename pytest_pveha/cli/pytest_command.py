@@ -8,6 +8,8 @@ from collections.abc import Iterable, Sequence
 from importlib import metadata
 from pathlib import Path
 
+from pytest_pveha.terms.pytest_ids import file_of
+
 
 def pytest_command(arguments: Sequence[str], *, own_tests: bool = True) -> list[str]:
     """Return pytest's command line, up to the user's own arguments.
@@ -47,6 +49,6 @@ def with_paths(words: Iterable[str]) -> list[str]:
 def _is_here(word: str) -> bool:
     """Return whether the argument names an existing file or folder, or a test in one."""
     try:
-        return Path(word.partition("::")[0]).exists()
+        return Path(file_of(word)).exists()
     except (OSError, ValueError):  # a long expression for -k is no file name
         return False

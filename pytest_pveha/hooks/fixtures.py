@@ -48,6 +48,7 @@ from pytest_pveha.scenario.target_needs import ha_guests
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.left_out import MASTER_NOT_MOVED
+from pytest_pveha.terms.pytest_ids import without_target
 
 Value = TypeVar("Value")
 
@@ -144,9 +145,7 @@ def protected(guest: Guest, site: Site, objectives: Objectives, request: pytest.
     unlimited = whole.asked.scope == "all" or request.config.getoption(RESTORE_ALL)
     if terms is not None and terms.budget is not None and not unlimited:
         budgets = request.config.stash.setdefault(_BUDGETS, {})
-        budget = budgets.setdefault(
-            request.node.nodeid.partition("[")[0], restores.Budget(whole.observer, terms.budget)
-        )
+        budget = budgets.setdefault(without_target(request.node.nodeid), restores.Budget(whole.observer, terms.budget))
         request.addfinalizer(budget.begin())  # noqa: PT021  only sites with a budget need one
     return guest
 

@@ -14,6 +14,7 @@ from pytest_pveha.record.kinds import Samples, WatchLine
 from pytest_pveha.run.run import Run
 from pytest_pveha.scenario.objectives import Objectives
 from pytest_pveha.terms.durations import length
+from pytest_pveha.terms.pytest_ids import function_of
 
 
 @dataclass(slots=True)
@@ -82,7 +83,7 @@ class Outages:
         return list(self._outages.values())
 
     def _objectives(self, run: Run) -> Objectives:
-        function = (self._test or "").partition("[")[0].rpartition("::")[2]
+        function = function_of(self._test or "")
         return Objectives(run.declared, function.removeprefix("test_"))
 
 

@@ -53,6 +53,7 @@ from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.production import empties_nodes
 from pytest_pveha.terms.purposes import ACCEPTANCE, NIGHT, QUICK, SCOPES, UPDATE, Purpose
+from pytest_pveha.terms.pytest_ids import file_of, without_target
 from pytest_pveha.terms.system import System
 
 _Heading = Literal["not applicable", "waived", "unprovable", "covered", "not granted", "not selected", "not collected"]
@@ -158,7 +159,7 @@ class SelectedTests:
 
     def _guests(self, function: pytest.Function, suits: Suits) -> list[str]:
         """Return the guests whose turn it is, of those that the consent grants and that suit."""
-        inventory, test = self._inventory, function.nodeid.partition("[")[0]
+        inventory, test = self._inventory, without_target(function.nodeid)
         assert inventory is not None
         typed = self._typed(function)
         history = History() if self._only_lists else self._history
@@ -292,7 +293,7 @@ class SelectedTests:
         functions: dict[str, list[SuiteTest]] = {}
         for test in suite_tests(items):
             if not test.only_looks and "guest" in test.params and any(need.of == "guest" for need in test.needs):
-                functions.setdefault(test.id.partition("[")[0], []).append(test)
+                functions.setdefault(without_target(test.id), []).append(test)
         inventory = self._inventory
         if inventory is None or self.scope == "all" or not self._may_ask:
             return
@@ -691,7 +692,7 @@ class SelectedTests:
         today = LiveClock().utc().date()
         if not without_test(inventory, known, today):
             return
-        files = [waiver.test.partition("::")[0] for waiver in inventory.model.waivers]
+        files = [file_of(waiver.test) for waiver in inventory.model.waivers]
         self._every_target = True
         try:
             more = every_test(session, [session.config.rootpath / file for file in files])

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 from pytest_pveha.judge.records import TestFacts, strings
 from pytest_pveha.terms.come_back import NOTHING_UNDER_HA
+from pytest_pveha.terms.pytest_ids import function_of
 from pytest_pveha.terms.verdicts import COME_BACK
 
 IN_PART: Final = "shown in part"
@@ -51,7 +52,7 @@ def caveat(test: Mapping[str, Any]) -> str:
         return ""
     if test["id"] == COME_BACK and test["findings"]:
         return NO_HA if test["findings"][0]["code"] == NOTHING_UNDER_HA.name else MAYBE_LATE
-    name = test["id"].partition("[")[0].rpartition("::")[2]
+    name = function_of(test["id"])
 
     def claims(*measures: str) -> list[Mapping[str, Any]]:
         return [claim for claim in test["claims"] if claim["measure"] in measures]

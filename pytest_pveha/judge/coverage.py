@@ -14,6 +14,7 @@ from typing import Any, Final, Protocol
 from pytest_pveha.judge.records import FaultRecord, RunFacts, TestFacts, mapping
 from pytest_pveha.judge.watched_update import reboots
 from pytest_pveha.record.kinds import EarlierProof, HistoryLine
+from pytest_pveha.terms.pytest_ids import without_target
 from pytest_pveha.terms.updates import CLEAN
 from pytest_pveha.terms.verdicts import WORST_FIRST
 
@@ -122,7 +123,7 @@ def proofs(tests: Sequence[CoveringTest], facts: RunFacts) -> list[Proof]:
     """Return what the accepted tests of this run prove."""
     run = facts.opened.run
     at = facts.finished or ""
-    cells = {(cell, test.id.partition("[")[0]) for cell, test in _tried(tests, facts) if test.verdict == "accepted"}
+    cells = {(cell, without_target(test.id)) for cell, test in _tried(tests, facts) if test.verdict == "accepted"}
     return [Proof(cell, at, run, test) for cell, test in sorted(cells)]
 
 

@@ -25,6 +25,7 @@ from pytest_pveha.terms import verdicts
 from pytest_pveha.terms.finding import Finding, in_words, some
 from pytest_pveha.terms.left_out import COVERED, RULED_OUT
 from pytest_pveha.terms.levels import Levels
+from pytest_pveha.terms.pytest_ids import without_file, without_target
 from pytest_pveha.terms.verdicts import END, GATE
 
 NOT_PROVEN: Final = "not proven"
@@ -315,7 +316,7 @@ def answers(
 @lru_cache(maxsize=1 << 16)
 def is_named(path: str, test: str) -> bool:
     """Return whether a test's id belongs to that path below ``suites/``, wherever that folder is."""
-    file, _, name = test.partition("[")[0].partition("::")
+    file, _, name = without_target(test).partition("::")
     wanted, _, only = path.partition("::")
     return f"/{file}".endswith(f"/suites/{wanted}") and only in ("", name)
 
@@ -433,12 +434,12 @@ def _missed(
 
     If the path needs a result for each node or guest, ``_without_result`` names those that a test left out.
     """
-    began = {name.partition("[")[0] for name in ran}
+    began = {without_target(name) for name in ran}
     for name, why in left_out.items():
         named = [path for path in requirement.tests if is_named(path, name)]
         if name in ran or not any(is_named(path, test) for path in named for test in ran):
             continue
-        if name.partition("[")[0] not in began or not set(named) <= set(requirement.of_each):
+        if without_target(name) not in began or not set(named) <= set(requirement.of_each):
             yield name, why.text
 
 
@@ -471,7 +472,7 @@ def _without_result(
         known = {subject for name in here if name in facts.tests for subject in _tried(facts.tests[name])}
         known |= {proof.cell.subject for proof in earlier if is_named(path, proof.test)}
         if here and (lacking := sorted(everybody - known)):
-            yield f"{path.rpartition('::')[2]}: no result for {', '.join(lacking)}, in this run or an earlier one"
+            yield f"{without_file(path)}: no result for {', '.join(lacking)}, in this run or an earlier one"
 
 
 def _unmeasured(requirement: Requirement, ran: Mapping[str, Judged], facts: RunFacts) -> Iterator[str]:

@@ -20,6 +20,7 @@ from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.watchers.polling import EVERY, NodePoller
 from pytest_pveha.observe.watchers.streaks import Streaks
 from pytest_pveha.terms import ha_timers
+from pytest_pveha.terms.lists import or_nobody
 from pytest_pveha.terms.placement import seen_name
 
 MON_TIMEOUT = 4.0
@@ -70,7 +71,7 @@ def agree(one: Nodes, other: Nodes, mons: Nodes) -> Condition:
         observer.look()
         quorate = _those([*one, *other], lambda node: corosync.quorum(node).quorate)
         inside = _those(mons, lambda node: shell.mon_in_quorum(node))
-        saw = f"corosync: {_list(quorate)} quorate; Ceph: the mons of {_list(inside)} in quorum"
+        saw = f"corosync: {or_nobody(quorate)} quorate; Ceph: the mons of {or_nobody(inside)} in quorum"
         if not (quorate == set(one.names) or quorate == set(other.names)):
             return no(saw)
         return yes(saw) if inside and inside <= quorate else no(saw)
@@ -103,7 +104,7 @@ def data_served(nodes: Nodes, mons: Nodes) -> Condition:
             return no(f"{len(idle)} of {len(pgs)} placement groups are not active")
         hosts = {places[osd].host for pg in pgs for osd in pg.acting if osd in places}
         rooms = {node.room for node in nodes if node.name in hosts}
-        saw = f"{len(pgs)} placement groups are active, on OSDs of {_list(hosts)}"
+        saw = f"{len(pgs)} placement groups are active, on OSDs of {or_nobody(hosts)}"
         return yes(saw) if rooms == {teller.room} else no(saw)
 
     return Condition("Ceph serves all data from one room", ask, limit=ceph.PEERS)
@@ -124,21 +125,17 @@ def undisturbed(mons: Nodes) -> Condition:
         deadline = observer.site.clock.deadline
         inside = _those(mons, lambda node: shell.mon_in_quorum(node))
         if outside := {*mons.names} - inside:
-            return no(f"the mons of {_list(outside)} are not in quorum")
+            return no(f"the mons of {or_nobody(outside)} are not in quorum")
         teller = next(iter(mons))
         pgs = shell.pgs(teller, deadline(ASK))
         if not pgs:
             return cant_tell(f"{teller.name} told of no placement group")
         if idle := [pg.id for pg in pgs if not serves(pg.state)]:
             return no(f"{len(idle)} of {len(pgs)} placement groups are not active")
-        return yes(f"{len(pgs)} placement groups are active, and the mons of {_list(inside)} in quorum")
+        return yes(f"{len(pgs)} placement groups are active, and the mons of {or_nobody(inside)} in quorum")
 
     return Condition("Ceph serves all data, and all its mons agree", ask, limit=limits.ASKING)
 
 
 def _those(nodes: Iterable[Node], ask: Callable[[Node], bool]) -> set[str]:
     return {node.name for node in nodes if ask(node)}
-
-
-def _list(names: set[str]) -> str:
-    return ", ".join(sorted(names)) or "nobody"

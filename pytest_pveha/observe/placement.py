@@ -14,6 +14,7 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.terms.counts import guests_are
 from pytest_pveha.terms.finding import Premise
+from pytest_pveha.terms.sizes import gib
 
 
 @expectation(
@@ -77,7 +78,7 @@ def within_memory(nodes: Nodes) -> Condition:
         if unknown := [name for name in nodes.names if name not in memory.nodes]:
             return cant_tell(f"the memory of {', '.join(unknown)} is not told")
         sizes = {
-            name: f"{name} has {_gib(memory.nodes[name][0])}, and its guests have {_gib(memory.promised(name))}"
+            name: f"{name} has {gib(memory.nodes[name][0])}, and its guests have {gib(memory.promised(name))}"
             for name in nodes.names
         }
         overfull = {text: memory.is_overfull(name) for name, text in sizes.items()}
@@ -88,7 +89,3 @@ def within_memory(nodes: Nodes) -> Condition:
         return yes("; ".join(overfull))
 
     return Condition(f"the guests on {', '.join(nodes.names)} fit into memory", ask, limit=limits.ASKING)
-
-
-def _gib(size: int) -> str:
-    return f"{size / 2**30:.1f} GiB"

@@ -10,7 +10,8 @@ from pytest_pveha.observe.answer import Answer, cant_tell, not_there, unless, ye
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check
 from pytest_pveha.terms.finding import Finding, define
-from pytest_pveha.terms.identity import SINCE, keeps_identity, numbers, one_way
+from pytest_pveha.terms.identity import SINCE, keeps_identity, one_way
+from pytest_pveha.terms.versions import version_numbers
 
 NEWEST = "9.3"
 """The newest release whose sources we have read."""
@@ -31,8 +32,8 @@ OUTSIDE = define(
 
 def warnings_of(versions: Mapping[str, str]) -> Iterator[Finding]:
     """Yield the warnings about nodes with these versions of pve-manager."""
-    known = {name: version for name, version in versions.items() if numbers(version)}
-    if numbers(newest := max(known.values(), key=numbers, default=""))[:2] > numbers(NEWEST):
+    known = {name: version for name, version in versions.items() if version_numbers(version)}
+    if version_numbers(newest := max(known.values(), key=version_numbers, default=""))[:2] > version_numbers(NEWEST):
         yield releases.code(version=newest, known=NEWEST)
     newer = sorted(name for name, version in known.items() if keeps_identity(version))
     if newer and (older := sorted(known.keys() - newer)):

@@ -22,6 +22,7 @@ from pytest_pveha.terms.backup_gaps import RPO_UNPROVEN, WEEK
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.sizes import gib
 
 SYNC_STOPPED = define(
     "standby-sync-stopped",
@@ -217,7 +218,7 @@ class _Tier:
         return {sid: takeover.nodes_for(sid) for sid in self._due if not takeover.obstacle(sid)}
 
     def _figures(self, needed: Mapping[str, int], free: int) -> str:
-        return f"it and the guests before it need {_gib(sum(needed.values()))}, and {_gib(free)} are free"
+        return f"it and the guests before it need {gib(sum(needed.values()))}, and {gib(free)} are free"
 
     def has_memory(self, _: Observer) -> Answer:
         places = self._places()
@@ -267,7 +268,3 @@ def _left_over(
         if large > sum(max(0, free) // size for free in room.values()):
             return unplaced(sizes, room, allowed)
     return never_placed(sizes, room, allowed)
-
-
-def _gib(size: int) -> str:
-    return f"{size / 2**30:.1f} GiB"

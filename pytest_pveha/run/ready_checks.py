@@ -25,6 +25,7 @@ from pytest_pveha.readiness.standby import checks_of
 from pytest_pveha.run.interlock_check import interlock_check
 from pytest_pveha.terms.finding import Finding, carried_by
 from pytest_pveha.terms.left_out import WAIVED
+from pytest_pveha.terms.pytest_ids import without_target
 
 _READINESS, _CEPH = "readiness/test_readiness.py::test_", "readiness/test_ceph_readiness.py::test_"
 _INTERLOCK = "readiness/test_interlock.py::test_interlock_allows_the_loss_of_each_node"
@@ -111,7 +112,7 @@ def _answer(check: Check, observer: Observer) -> Answer:
 
 
 def _waived(inventory: InventoryFile, test: str, check: Check) -> Answer | None:
-    today, ids = LiveClock().utc().date(), (f"/suites/{test}", f"/suites/{test.partition('[')[0]}")
+    today, ids = LiveClock().utc().date(), (f"/suites/{test}", f"/suites/{without_target(test)}")
     for waiver in inventory.model.waivers:
         if f"/{waiver.test}".endswith(ids) and today <= waiver.expires:
             why = f"the check “{check.title}” is waived: {waiver.reason}"

@@ -9,7 +9,6 @@ from dataclasses import dataclass, field, replace
 from pytest_pveha.faults.restore_allowed import not_restorable
 from pytest_pveha.faults.safety.objections.backups import NEARFULL, NO_MEMORY, NO_SPACE
 from pytest_pveha.faults.safety.objections.ourselves import AGENT_ASKED, AGENT_USED
-from pytest_pveha.faults.safety.objections.words import gib
 from pytest_pveha.handles.backup.isolation import configured_memory, kept_volumes
 from pytest_pveha.inventory.workload import Objectives
 from pytest_pveha.observe.failover.memory import free_memory
@@ -18,6 +17,7 @@ from pytest_pveha.record.kinds import TakeoverTurn
 from pytest_pveha.terms.finding import Finding, carried_by
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.refusals import COPY_NOT_ISOLATED, RESTORE_DENIED, refusal
+from pytest_pveha.terms.sizes import gib
 from pytest_pveha.terms.startup import start_delay
 
 

@@ -12,6 +12,7 @@ from string import Formatter
 from typing import Any, Final, Literal, TypeVar, get_args
 
 from pytest_pveha.terms.durations import limit
+from pytest_pveha.terms.lists import abridged
 from pytest_pveha.terms.verdicts import UNCOUNTED, WORST_FIRST
 
 Level = Literal["fail", "warning", "unsafe", "unknown"]
@@ -216,8 +217,7 @@ def in_words(findings: Iterable[Finding], most: int = 3) -> str:
 
 def some(texts: Sequence[str], most: int = 3) -> str:
     """Return the first different texts in one sentence, and how many more there are."""
-    texts = list(dict.fromkeys(texts))
-    return "; ".join(texts[:most]) + (f"; and {len(texts) - most} more" if len(texts) > most else "")
+    return abridged(dict.fromkeys(texts), most, clauses=True)
 
 
 def carrying(error: E, *findings: Finding) -> E:

@@ -7,20 +7,16 @@ GuestIdentity.pm; pve-ha-manager, Resources/PVEVM.pm and PVECT.pm, assert_migrat
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
+
+from pytest_pveha.terms.versions import version_numbers
 
 SINCE = "9.2.33"
 """The first pve-manager that keeps identities."""
 
 
-def numbers(version: str) -> tuple[int, ...]:
-    """Return a version's numbers, for comparisons; none if it is unknown."""
-    return tuple(map(int, re.findall(r"\d+", version)))
-
-
 def keeps_identity(version: str) -> bool:
-    return numbers(version) >= numbers(SINCE)
+    return version_numbers(version) >= version_numbers(SINCE)
 
 
 def one_way(versions: Mapping[str, str], home: str, node: str) -> bool:
@@ -29,7 +25,7 @@ def one_way(versions: Mapping[str, str], home: str, node: str) -> bool:
     Args:
         versions: each node's pve-manager, if it is known.
     """
-    releases = {numbers(version)[:2] for version in _known(versions, home, node)}
+    releases = {version_numbers(version)[:2] for version in _known(versions, home, node)}
     return len(releases) > 1 or only_one_keeps_identities(versions, home, node)
 
 
@@ -38,7 +34,7 @@ def only_one_keeps_identities(versions: Mapping[str, str], home: str, node: str)
 
 
 def _known(versions: Mapping[str, str], *nodes: str) -> list[str]:
-    return [versions[name] for name in nodes if numbers(versions.get(name, ""))]
+    return [versions[name] for name in nodes if version_numbers(versions.get(name, ""))]
 
 
 def identity(meta: str) -> tuple[str, float]:

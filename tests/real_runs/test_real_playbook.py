@@ -14,7 +14,7 @@ import pytest
 
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.record.journal import read
-from pytest_pveha.terms.identity import numbers
+from pytest_pveha.terms.versions import version_numbers
 
 HERE = Path(__file__).with_name("playbook")
 GOOD = "e9fd846f"
@@ -51,7 +51,7 @@ def moves(name):
                 source = places.setdefault(vm, node)
                 if vm not in state[source, "guests"].split(","):
                     places[vm] = node
-                    yield vm, numbers(state[source, "qemu-server"]), numbers(state[node, "qemu-server"])
+                    yield vm, version_numbers(state[source, "qemu-server"]), version_numbers(state[node, "qemu-server"])
 
 
 def test_the_update_is_accepted_with_the_versions_that_dpkg_has():

@@ -11,9 +11,10 @@ from typing import Final
 
 from pytest_pveha.cli.assess.outage import OutageFacts
 from pytest_pveha.run.forecast import timing
-from pytest_pveha.run.forecast.words import about, listed
+from pytest_pveha.run.forecast.words import about
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.durations import length
+from pytest_pveha.terms.lists import listed
 
 _SAID: Final = {
     "restarted": ("{guests} runs on {node} again.", "{guests} run on {node} again."),
@@ -201,4 +202,5 @@ def _caution(nodes: dict[str, str], guests: Sequence[GuestNow], *, quorate: bool
         yield "Bring back the missing nodes, the quorum device or their network."
         yield "Never type `pvecm expected` unless the missing nodes are certainly off: guests would run twice."
     elif homes := sorted({one.node for one in guests if not one.ha and nodes.get(one.node) != "online"}):
-        yield f"Start no guest of {listed(homes, 'or')} elsewhere by hand unless that node is certainly off."
+        any_home = listed(homes, conjunction="or")
+        yield f"Start no guest of {any_home} elsewhere by hand unless that node is certainly off."

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from pytest_pveha.cli.runbook.ways_out import WayOut
 from pytest_pveha.results.report.words import moment, short
 from pytest_pveha.terms.counts import counted
+from pytest_pveha.terms.lists import abridged
 
 if TYPE_CHECKING:
     from pytest_pveha.cli.assess.assessment import Assessment
@@ -128,19 +129,14 @@ def _checks(result: Assessment, width: int) -> list[str]:
     untold = list(result.checked.untold.items())
     shown = SHOWN if untold[SHOWN + 1 :] else SHOWN + 1
     for why, names in untold[:shown]:
-        lines += _wrapped("UNKNOWN  ", f"{_some(names)}: {short(why, 300)}", width)
+        lines += _wrapped("UNKNOWN  ", f"{abridged(dict.fromkeys(names), SHOWN)}: {short(why, 300)}", width)
     if rest := [name for _, names in untold[shown:] for name in names]:
-        lines += _wrapped("UNKNOWN  ", f"{_some(rest)}: --html and --json say why", width)
+        lines += _wrapped("UNKNOWN  ", f"{abridged(dict.fromkeys(rest), SHOWN)}: --html and --json say why", width)
     return [*lines, *([""] if lines else []), *_wrapped("", coverage(result), width)]
 
 
 def _untold(result: Assessment) -> int:
     return len({name for names in result.checked.untold.values() for name in names})
-
-
-def _some(names: Sequence[str]) -> str:
-    names = list(dict.fromkeys(names))
-    return ", ".join(names[:SHOWN]) + (f" and {len(names) - SHOWN} more" if names[SHOWN:] else "")
 
 
 def _problem(word: str, findings: Sequence[Finding], width: int) -> Iterator[str]:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from pytest_pveha.cli.output import instructions
 from pytest_pveha.errors import UsageError
+from pytest_pveha.terms.pytest_ids import without_file
 
 if TYPE_CHECKING:
     from pytest_pveha.terms.finding import Code
@@ -47,7 +48,7 @@ def run(options: argparse.Namespace) -> int:
     if (code := every_code().get(name)) is not None:
         lines = list(_of_code(code))
     else:
-        function, bracket, target = name.rpartition("::")[2].partition("[")
+        function, bracket, target = without_file(name).partition("[")
         wanted = f"::test_{function.removeprefix('test_')}"
         tests = [test for test in catalogue.tests() if test.id.endswith(wanted) or scenario(test.id) == function]
         lines = [line for test in tests for line in _of_test(f"{test.id}{bracket}{target}", test.promise)]

@@ -14,9 +14,10 @@ from pytest_pveha.errors import PreflightRefused, RuledOut, SiteError
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.objections import backups, data, guests, manager, ourselves, storages, votes
 from pytest_pveha.faults.safety.objections.codes import ObjectionKind, Objections, objection
-from pytest_pveha.faults.safety.objections.words import listed, target
+from pytest_pveha.faults.safety.objections.words import target
 from pytest_pveha.terms.finding import Finding, carrying, in_words
 from pytest_pveha.terms.left_out import RULED_OUT
+from pytest_pveha.terms.lists import or_nobody
 
 
 class SiteSurvey(
@@ -90,7 +91,7 @@ def losses(survey: SiteSurvey, reach: Reach) -> str | None:
     if not reach.lasting_quorum_loss:
         return None
     lost_guests = ", ".join(guest.sid for guest in guests.hit(survey.guests, reach)) or "no guest"
-    text = f"quorum is taken from all nodes: {listed(reach.nodes)} may be reset, and with them {lost_guests}"
+    text = f"quorum is taken from all nodes: {or_nobody(reach.nodes)} may be reset, and with them {lost_guests}"
     ceph = survey.ceph_without(survey.reach)
     if ceph is None:
         return text

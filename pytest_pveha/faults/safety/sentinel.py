@@ -17,6 +17,7 @@ from pytest_pveha.observe.second_try import Tolerate, with_second_try
 from pytest_pveha.observe.state.traces import read_tasks
 from pytest_pveha.terms.changes import OTHERS, Change, ChangeClues, done_by, who_did
 from pytest_pveha.terms.finding import Finding, carrying, define, in_words
+from pytest_pveha.terms.lists import or_nobody
 from pytest_pveha.terms.tasks import ChangeKind
 
 GUESTS_EVERY = 10 * SECOND
@@ -390,4 +391,4 @@ class Sentinel:
 
 def _names(reaches: Iterable[Reach]) -> str:
     names = {name for reach in reaches for name in reach.nodes | reach.guests.down | reach.guests.hung}
-    return ", ".join(sorted(names)) or "nobody"
+    return or_nobody(names)

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
+
+from pytest_pveha.terms.versions import version_numbers
 
 
 def version(machine: str) -> tuple[int, ...]:
@@ -11,7 +12,7 @@ def version(machine: str) -> tuple[int, ...]:
     _, dash, numbers = machine.rpartition("-")
     if not dash:
         return ()
-    return tuple(map(int, re.findall(r"\d+", numbers)))
+    return version_numbers(numbers)
 
 
 def newest(machines: Iterable[str], *, q35: bool = False) -> str:

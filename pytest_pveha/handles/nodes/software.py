@@ -17,7 +17,7 @@ from pytest_pveha.handles.nodes.watchdog import IDENTITY
 from pytest_pveha.handles.shell import ShellLine, quote
 from pytest_pveha.handles.shell_reading import Reading, printed
 from pytest_pveha.handles.wire import redaction
-from pytest_pveha.terms.identity import numbers
+from pytest_pveha.terms.versions import version_numbers
 from pytest_pveha.terms.watched_packages import PACKAGES
 
 _WEEK: Final = 7 * 86400
@@ -56,7 +56,7 @@ def for_migrations(node: Node) -> list[tuple[int, ...]]:
     replies = node.ask_all(None, _INSTALLED, _KERNEL)
     versions = _packages(replies.of(_INSTALLED))
     packages = [versions.get(name, "") for name in ("pve-qemu-kvm", "qemu-server", "pve-manager")]
-    return [numbers(version) for version in (*packages, replies.of(_KERNEL))]
+    return [version_numbers(version) for version in (*packages, replies.of(_KERNEL))]
 
 
 def read(node: Node, deadline: Deadline | None = None) -> dict[str, Any]:

@@ -11,6 +11,7 @@ from pytest_pveha.judge.records import TestFacts, strings
 from pytest_pveha.judge.registry import Definition, HasName, Measure
 from pytest_pveha.record.kinds import PathLine
 from pytest_pveha.terms.finding import Premise
+from pytest_pveha.terms.lists import abridged
 
 NAMED = 3
 """How many paths a reason names. The journal and the report have all."""
@@ -123,5 +124,4 @@ def _name(path: PathLine) -> str:
 
 
 def _why(reasons: Sequence[str]) -> str:
-    shown = "; ".join(reasons[:NAMED])
-    return shown + (f"; and {len(reasons) - NAMED} more" if len(reasons) > NAMED else "")
+    return abridged(reasons, NAMED, clauses=True)

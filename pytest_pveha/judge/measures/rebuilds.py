@@ -20,6 +20,7 @@ from pytest_pveha.judge.registry import UNWATCHED, Definition, Measure
 from pytest_pveha.record import latency
 from pytest_pveha.record.kinds import LoadWindow, Seen
 from pytest_pveha.terms.finding import Premise
+from pytest_pveha.terms.sizes import gib
 
 BEFORE: Final = "the load before the fault"
 DEGRADED: Final = "the load while the OSD was down"
@@ -136,7 +137,7 @@ def judge_rebuild_time(test: TestFacts, subject: str, params: Mapping[str, Any])
     if rebuild.end is None:
         raise Inconclusive("the end of the rebuild was not seen")
     took = between(max(0, rebuild.end[0] - rebuild.begin[1]), rebuild.end[1] - rebuild.begin[0])
-    return replace(took, about=f"about {_gib(integer(params.get('bytes')) or 0)}")
+    return replace(took, about=f"about {gib(integer(params.get('bytes')) or 0)}")
 
 
 @Definition(
@@ -195,7 +196,7 @@ def judge_estimate(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
     seconds = work / (rate * sharers)
     step = 10 if seconds < 600 else 60 if seconds < 7200 else 600  # more digits would feign precision
     seconds = math.ceil(seconds / step) * step
-    about = f"an estimate: {_gib(work)} to {sharers} OSD{'s' * (sharers > 1)}, at {rate / _MIB:.1f} MiB/s per OSD"
+    about = f"an estimate: {gib(work)} to {sharers} OSD{'s' * (sharers > 1)}, at {rate / _MIB:.1f} MiB/s per OSD"
     if params.get("waits"):
         about += "; Ceph can't rebuild this host elsewhere, so the time begins when the host is replaced"
     return Measured(seconds, seconds, seconds, "s", about=about)
@@ -232,10 +233,6 @@ def estimated_rebuild_time(loss: PredictedLoss) -> Measure:
 def host_rebuild_time(loss: PredictedLoss) -> Measure:
     """An estimate of how long the rebuild of the host with the most data would take."""
     return _estimate(loss, loss.host, f"host {loss.host.name}", waits=not loss.host.by_itself)
-
-
-def _gib(size: int) -> str:
-    return f"{size / 2**30:.1f} GiB"
 
 
 # --- the load --------------------------------------------------------------------------------------------------------

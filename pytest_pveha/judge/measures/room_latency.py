@@ -14,6 +14,7 @@ from pytest_pveha.judge.measured import Measured, number
 from pytest_pveha.judge.records import TestFacts, strings, text
 from pytest_pveha.judge.registry import Definition, Measure
 from pytest_pveha.record.kinds import Echo
+from pytest_pveha.terms.lists import abridged
 
 NAMED: Final = 3
 """How many ways a reason names. The journal has all."""
@@ -162,8 +163,7 @@ def _all(test: TestFacts, params: Mapping[str, Any]) -> list[Echo]:
     echoes = [echo for way in ways for echo in asked.get(way, ())]
     absent += [f"{_name(echo)}: {echo.saw or 'nothing was sent'}" for echo in echoes if not echo.sent]
     if absent:
-        more = f"; and {len(absent) - NAMED} more" if len(absent) > NAMED else ""
-        raise Inconclusive("; ".join(absent[:NAMED]) + more)
+        raise Inconclusive(abridged(absent, NAMED, clauses=True))
     return echoes
 
 

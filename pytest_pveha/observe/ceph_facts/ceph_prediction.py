@@ -14,6 +14,7 @@ from dataclasses import dataclass
 
 from pytest_pveha.handles.ceph.maps import CrushPlace, CrushRule, CrushStep, OsdMap, OsdUsage, Pg, Pool, Take
 from pytest_pveha.handles.ceph.status import serves
+from pytest_pveha.terms.sizes import gib
 
 MIN_IN = 0.75
 """Share of OSDs that are in, below which mons mark no more of them out by themselves (mon_osd_min_in_ratio)."""
@@ -129,7 +130,7 @@ class Prediction:
         """The prediction, for messages."""
         groups = [f"{len(some)} {word}" for word, some in self._groups if some]
         gone = ", ".join(f"osd.{osd}" for osd in sorted(self.osds)) or "nothing"
-        future = "; ".join(self.no_place) if self.no_place else f"{_gib(self.rebuild_bytes)} to rebuild"
+        future = "; ".join(self.no_place) if self.no_place else f"{gib(self.rebuild_bytes)} to rebuild"
         if self.stays_in:
             future += f"; mons would not mark {', '.join(f'osd.{osd}' for osd in sorted(self.stays_in))} out"
         return f"without {gone}: {', '.join(groups) or 'no placement group is hit'}; {future}"
@@ -388,7 +389,3 @@ def _shares(weights: Mapping[str, float], size: int) -> dict[str, float]:
             del open_[name]
         left = max(0.0, size - float(sum(shares.values())))
     return shares
-
-
-def _gib(size: int) -> str:
-    return f"{size / 2**30:.1f} GiB"

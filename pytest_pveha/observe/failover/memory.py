@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.guests.guest_devices import Hardware
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.sizes import gib
 
 MEMORY_SHARE = 0.9
 """Share of a node's memory that guests may use. The hypervisor needs the rest."""
@@ -29,8 +30,8 @@ class Unplaced:
     """The nodes that it may run on → the bytes that they had left at its turn."""
 
     def figures(self, how: str) -> str:
-        left = ", ".join(f"{node} has {size / 2**30:.1f} GiB" for node, size in self.left.items())
-        return f"it needs {self.size / 2**30:.1f} GiB; {how}, {left} left for it"
+        left = ", ".join(f"{node} has {gib(size)}" for node, size in self.left.items())
+        return f"it needs {gib(self.size)}; {how}, {left} left for it"
 
 
 Coming = Mapping[str, Collection[str]]

@@ -18,7 +18,8 @@ from pytest_pveha.observe.answer import Answer, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.kinds import RunOpen
-from pytest_pveha.terms.identity import numbers, one_way
+from pytest_pveha.terms.identity import one_way
+from pytest_pveha.terms.versions import version_numbers
 
 MANAGER: Final = "pve-manager"
 PACKAGES: Final = (MANAGER, "pve-qemu-kvm", "qemu-server", "pve-container")
@@ -34,7 +35,7 @@ Software = Mapping[str, str]
 def software(site: Site, node: str) -> Software:
     """Return the node's versions of the packages that count. Raises SiteError."""
     manager = site.cluster.versions(site.clock.deadline(READ), node)
-    if not numbers(manager) or node not in site.nodes:
+    if not version_numbers(manager) or node not in site.nodes:
         raise SiteError(f"we can't read the versions of {node}")
     return _counting(manager, installed(site.nodes[node]))
 
@@ -47,7 +48,7 @@ def software_at_opening(opening: RunOpen) -> dict[str, Software]:
 
 def age(packages: Software) -> list[tuple[int, ...]]:
     """Return a key that sorts older software first."""
-    return [numbers(packages.get(name, "")) for name in PACKAGES]
+    return [version_numbers(packages.get(name, "")) for name in PACKAGES]
 
 
 def objection(source: str, target: str, now: Mapping[str, Software], found: Mapping[str, Software]) -> str:
@@ -67,7 +68,7 @@ def objection(source: str, target: str, now: Mapping[str, Software], found: Mapp
     if unknown := sorted(here.keys() ^ there.keys()):
         raise SiteError(f"we can't compare the versions of {', '.join(unknown)} on {source} and {target}")
     for name in here:
-        if numbers(there[name]) < numbers(here[name]):
+        if version_numbers(there[name]) < version_numbers(here[name]):
             return f"{target} has older software than {source} ({name} {there[name]} instead of {here[name]})"
     return ""
 

@@ -26,6 +26,7 @@ from pytest_pveha.terms import backup_gaps
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.startup import start_order
+from pytest_pveha.terms.versions import version_numbers
 
 AHEAD = 300.0
 """Seconds by which the first site's clock may be ahead. A backup from further in the future has no known age."""
@@ -208,7 +209,7 @@ class Takeover:
             if volume not in self._once(self._volumes, node, volume.partition(":")[0]):
                 yield f"{purpose} {volume}"
 
-    def _newest_machine(self, node: str) -> list[int]:
+    def _newest_machine(self, node: str) -> tuple[int, ...]:
         if not (machines := self._once(self.site.cluster.machines, node)):
             raise SiteError(f"{node} lists no machine types")
         return max(map(_version, machines))
@@ -286,6 +287,6 @@ def _unknown(sid: str, headline: str, remedy: str) -> Saved:
     return Saved((), (), Contents({}), NO_BACKUP.unknown(headline, sid).advising(remedy))
 
 
-def _version(machine: str) -> list[int]:
+def _version(machine: str) -> tuple[int, ...]:
     """Return QEMU's version in a machine type, such as ``pc-q35-9.2+pve1``."""
-    return [int(number) for number in re.findall(r"\d+", machine.partition("+")[0].rpartition("-")[2])]
+    return version_numbers(machine.partition("+")[0].rpartition("-")[2])

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pytest_pveha.record.kinds import LastRestore
 from pytest_pveha.results.history.history import History
 from pytest_pveha.results.history.samples import RESTORE
+from pytest_pveha.terms.pytest_ids import without_target
 
 
 def last_restores(history: History, fault: str) -> list[LastRestore]:
@@ -14,7 +15,7 @@ def last_restores(history: History, fault: str) -> list[LastRestore]:
         fault: the kind of fault that restores a guest.
     """
     seconds = {
-        (entry.past.run, sample.event.partition("[")[0], sample.subject): sample.value
+        (entry.past.run, without_target(sample.event), sample.subject): sample.value
         for entry in (*history.entries, *history.killed)
         for sample in entry.samples
         if sample.of == RESTORE

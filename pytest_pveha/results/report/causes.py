@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.results.report import results, words
+from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.verdicts import GATE, WORST_FIRST
 
 Json = Mapping[str, Any]
@@ -95,7 +96,7 @@ def _cause(group: Sequence[tuple[Json, Json]], names: GuestNames) -> VerdictReas
     others = sorted({one["subject"] for one in related} - {shown["subject"], ""})
     details = words.joined(
         shown["details"] and words.sentence(words.short(words.capital(shown["details"]), _LONGEST)),
-        f"It also concerns {words.listed(others)}." if others else "",
+        f"It also concerns {listed(others)}." if others else "",
     )
     return VerdictReason(
         first["verdict"],

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
 from pytest_pveha.results.report import words
 from pytest_pveha.terms.figures import quantity
+from pytest_pveha.terms.lists import abridged
 
 _ROWS: Final = 3
 _CHANGES: Final = 4
@@ -38,9 +39,9 @@ def since(comparison: Mapping[str, Any] | None, verdict: str) -> RunComparison |
         (state for state in ("worse", "watch", "better") if any(row["state"] == state for row in rows)), "same"
     )
     shown = [row for row in rows if row["state"] == state]
-    named = _some([row_in_words(row) for row in shown], _ROWS)
+    named = abridged([row_in_words(row) for row in shown], _ROWS, clauses=True)
     compared = [words.measure(row["of"]) for row in rows if row["state"] not in ("new", "missing")]
-    figures = f"{len(compared)} of {len(rows)} figures ({_some(compared, _ROWS)})"
+    figures = f"{len(compared)} of {len(rows)} figures ({abridged(compared, _ROWS, clauses=True)})"
     sentence = {
         "worse": f"Worse than {than}: {named}",
         "watch": f"No worse than {than} in {figures}, except in one event: {named}",
@@ -56,7 +57,9 @@ def since(comparison: Mapping[str, Any] | None, verdict: str) -> RunComparison |
         state, sentence = "same", f"The comparison with {than} covers {figures}, and doesn't explain the verdict"
     changes = [words.short(change, _CHANGE) for change in comparison["changes"]]
     told = (
-        f"Changed since then: {_some(changes, _CHANGES)}" if changes else "Nothing is known to have changed since then"
+        f"Changed since then: {abridged(changes, _CHANGES, clauses=True)}"
+        if changes
+        else "Nothing is known to have changed since then"
     )
     return RunComparison(state, sentence, "" if state == "same" and accepted else told)
 
@@ -98,8 +101,3 @@ def row_in_words(row: Mapping[str, Any]) -> str:
 
 def _value(row: Mapping[str, Any], key: str) -> str:
     return quantity(row[key], row["unit"])
-
-
-def _some(texts: Sequence[str], most: int) -> str:
-    more = [f"{len(texts) - most} more"] if len(texts) > most else []
-    return "; ".join([*texts[:most], *more])

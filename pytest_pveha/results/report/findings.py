@@ -11,10 +11,11 @@ from typing import Any, Final
 from pytest_pveha.judge.endings import HEAL
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.badges import WARNING, Badge, badge
-from pytest_pveha.results.report.scenarios import function
 from pytest_pveha.results.report.warnings import warnings
 from pytest_pveha.terms.finding import some
 from pytest_pveha.terms.left_out import WAIVED
+from pytest_pveha.terms.lists import abridged
+from pytest_pveha.terms.pytest_ids import function_of
 from pytest_pveha.terms.updates import WATCH
 from pytest_pveha.terms.verdicts import GATE, RUN
 
@@ -154,13 +155,12 @@ def _impact(word: str, tests: set[str], verdict: Mapping[str, Any]) -> str:
     text = _IMPACT.get(word, _UNKNOWN)
     if not concerned:
         return text
-    more = len(concerned) - _MOST_STATEMENTS
-    named = "; ".join(concerned[:_MOST_STATEMENTS]) + (f"; and {more} more" if more > 0 else "")
+    named = abridged(concerned, _MOST_STATEMENTS, clauses=True)
     return f"{text} {'Not met' if word == 'rejected' else 'Not proven yet'}: {named}."
 
 
 def _command(tests: Sequence[Mapping[str, Any]], inventory: str) -> str:
-    names = dict.fromkeys(function(test["id"]).rpartition("::")[2] for test in tests)
+    names = dict.fromkeys(function_of(test["id"]) for test in tests)
     if not inventory or not all(name.isidentifier() for name in names) or any("::" not in one["id"] for one in tests):
         return ""
     return shlex.join(["pveha", "run", inventory, "-m", "destructive or readiness", "-k", " or ".join(names)])

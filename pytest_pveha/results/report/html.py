@@ -49,6 +49,7 @@ from pytest_pveha.results.report.summary import COVERS, NEXT, NOTHING_NEXT, summ
 from pytest_pveha.results.report.warnings import warnings
 from pytest_pveha.results.report.watched_update import steps, updated_nodes
 from pytest_pveha.terms import durations
+from pytest_pveha.terms.lists import abridged
 from pytest_pveha.terms.updates import WATCH
 from pytest_pveha.terms.verdicts import GATE, RUN, UNCOUNTED, is_test
 
@@ -219,7 +220,7 @@ class _Page:
                 "verdict": badge(verdict),
                 "reason": words.named(reason, self._names),
                 "number": f"{len(names)} {kind}{'' if len(names) == 1 else 's'}",
-                "names": _some(dict.fromkeys(names)),
+                "names": abridged(dict.fromkeys(names), _MOST_NAMES),
             }
             for (verdict, reason, kind), names in sorted(reasons.items(), key=lambda item: item[0][0] != "not proven")
         ]
@@ -238,7 +239,10 @@ class _Page:
         facts = [
             ("Site", verdict["site"] + (" (simulated)" if verdict["simulated"] else "")),
             ("Cluster", known.get("cluster")),
-            ("Proxmox VE", "; ".join(f"{version} on {_some(nodes)}" for version, nodes in versions.items())),
+            (
+                "Proxmox VE",
+                "; ".join(f"{version} on {abridged(nodes, _MOST_NAMES)}" for version, nodes in versions.items()),
+            ),
             ("Started", words.moment(verdict["started"])),
             ("Finished", words.moment(verdict["finished"])),
             ("Took", durations.duration(took) if took is not None else None),
@@ -281,8 +285,8 @@ class _Page:
                 {
                     "fault": row.fault.replace("-", " "),
                     "role": row.role,
-                    "proven": _some(row.proven),
-                    "never": _some(row.never),
+                    "proven": abridged(row.proven, _MOST_NAMES),
+                    "never": abridged(row.never, _MOST_NAMES),
                 }
                 for row in coverage.rows(coverage_map)
             ],
@@ -330,12 +334,6 @@ def _is_passed_check(test: Mapping[str, Any]) -> bool:
 def _only_warns(check: Mapping[str, Any], warned: set[str]) -> bool:
     codes = {finding.code for finding in GateCheck.from_json(check).findings}
     return bool(codes) and codes <= warned
-
-
-def _some(names: Mapping[str, Any] | Sequence[str]) -> str:
-    """Return the first names, and how many more there are."""
-    shown = list(names)[:_MOST_NAMES]
-    return ", ".join(shown) + (f", and {len(names) - len(shown)} more" if len(names) > len(shown) else "")
 
 
 def _second(approval: Mapping[str, Any] | None) -> str | None:

@@ -13,6 +13,7 @@ from pytest_pveha.results.report import words
 from pytest_pveha.results.report.compared import day
 from pytest_pveha.terms import durations
 from pytest_pveha.terms.figures import figure, objective
+from pytest_pveha.terms.pytest_ids import target_of
 from pytest_pveha.terms.updates import UPDATE, WATCH
 from pytest_pveha.terms.verdicts import UNCOUNTED
 
@@ -65,8 +66,8 @@ def figures(verdict: Mapping[str, Any]) -> dict[str, float]:
 def _measured(
     verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]], names: Mapping[str, str]
 ) -> Iterator[KeyFigure]:
-    others = [test for test in tests if _OTHER_NODE.match(words.role(test["id"]))]
-    master = [test for test in tests if words.role(test["id"]).startswith("crm-master")]
+    others = [test for test in tests if _OTHER_NODE.match(target_of(test["id"]))]
+    master = [test for test in tests if target_of(test["id"]).startswith("crm-master")]
     watched = verdict.get("scope") == WATCH
     if watched:
         yield _slowest("Downtime of a guest", "downtime", tests, names)

@@ -11,12 +11,14 @@ from typing import Any, NamedTuple, Protocol
 
 from pytest_pveha.results.report.one_screen import COLUMNS, Cut, fitted
 from pytest_pveha.results.report.price import production_lines, staging_lines
-from pytest_pveha.results.report.words import listed, short
+from pytest_pveha.results.report.words import short
 from pytest_pveha.results.report.wrapping import wrapped
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.estimates import as_range
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.lists import listed
+from pytest_pveha.terms.pytest_ids import without_file
 
 UNSAID = "does not say what it breaks"
 NAMED = 5
@@ -421,7 +423,7 @@ def _word_for(reason: RunObstacle) -> str:
 
 def _names(tests: Sequence[str]) -> str:
     """Return the tests as ``-k`` takes them: without their files."""
-    return ", ".join(test.rpartition("::")[2] for test in tests)
+    return ", ".join(without_file(test) for test in tests)
 
 
 def _count(tests: int) -> str:

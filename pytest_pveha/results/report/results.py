@@ -18,6 +18,7 @@ from pytest_pveha.results.report import words
 from pytest_pveha.results.report.values import ClassicTest, Outcome
 from pytest_pveha.terms import figures
 from pytest_pveha.terms.completeness import State
+from pytest_pveha.terms.pytest_ids import target_of, without_target
 from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, GATE, is_test
 
 Json = Mapping[str, Any]
@@ -119,8 +120,8 @@ def name(entry: str) -> str:
         return shown.name
     if is_test(entry):
         return "a readiness check" if words.is_readiness_check(entry) else words.scenario(entry)
-    kind = entry.partition("[")[0]
-    return _STEPS.get(kind, kind.replace("_", " ")).replace("{node}", words.role(entry))
+    kind = without_target(entry)
+    return _STEPS.get(kind, kind.replace("_", " ")).replace("{node}", target_of(entry))
 
 
 def _classic_of(test: str) -> classic.Classic | None:
@@ -132,7 +133,7 @@ def _classic_of(test: str) -> classic.Classic | None:
 
 def target(test: str) -> str:
     """Return what tells the runs of one test apart, in words; empty for the usual node."""
-    text = words.role(test)
+    text = target_of(test)
     for role, said in _ROLES.items():
         text = re.sub(role, said, text)
     return text.strip("-")
@@ -140,7 +141,7 @@ def target(test: str) -> str:
 
 def with_target(entry: str) -> str:
     """Return the name of a test or event with its target, or that of a step."""
-    if entry.partition("[")[0] in _STEPS:
+    if without_target(entry) in _STEPS:
         return name(entry)
     which = target(entry)
     return f"{words.scenario(entry)} ({which})" if which else words.scenario(entry)

@@ -20,6 +20,8 @@ from pytest_pveha.results.report import margins, results, svg, words
 from pytest_pveha.results.report.badges import WORST_FIRST, Badge, of_test, worst
 from pytest_pveha.terms import figures
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.lists import abridged
+from pytest_pveha.terms.pytest_ids import without_target
 
 OPTIONS: Final = 60
 """How many nodes, and how many guests, can be chosen in the filter."""
@@ -98,16 +100,11 @@ class ScenarioTable:
     """How many guests can't be chosen, because there are too many."""
 
 
-def function(test: str) -> str:
-    """Return the test's id without its parameters."""
-    return test.partition("[")[0]
-
-
 def by_function(tests: Iterable[Mapping[str, Any]]) -> dict[str, list[Mapping[str, Any]]]:
     """Return the tests of each test function, the worst first."""
     groups: dict[str, list[Mapping[str, Any]]] = {}
     for test in tests:
-        groups.setdefault(function(test["id"]), []).append(test)
+        groups.setdefault(without_target(test["id"]), []).append(test)
     return {name: sorted(group, key=_badness, reverse=True) for name, group in groups.items()}
 
 
@@ -254,9 +251,7 @@ def _badness(test: Mapping[str, Any]) -> tuple[int, tuple[int, float]]:
 
 def _some(names: Iterable[str]) -> str:
     """Return the first names, and how many more there are."""
-    known = [name for name in names if name]
-    more = len(known) - _MOST_NAMES
-    return ", ".join(known[:_MOST_NAMES]) + (f" and {more} more" if more > 0 else "")
+    return abridged(filter(None, names), _MOST_NAMES)
 
 
 def _natural(name: str) -> list[tuple[int, str]]:

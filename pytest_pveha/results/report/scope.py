@@ -9,6 +9,7 @@ from pytest_pveha.results.report import come_back, results, stalls, words
 from pytest_pveha.results.report.downtime import length, middle, our_outages, our_stops
 from pytest_pveha.results.report.values import forecasts_of
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Completeness, Kind, State
+from pytest_pveha.terms.lists import listed
 
 Json = Mapping[str, Any]
 
@@ -47,7 +48,7 @@ def facts(
     without_ha = [guest["name"] for guest in (source.get("come_back") or {}).get("guests", ()) if not guest["ha"]]
     if guests or without_ha:
         proven = sum(one.state == State.PROVEN for one in guests)
-        others = f"HA doesn't restart {words.listed(without_ha)}." if without_ha else ""
+        others = f"HA doesn't restart {listed(without_ha)}." if without_ha else ""
         value = f"{proven} of {len(guests)}" if guests else "no guest is under HA"
         tests_ha = nodes or source.get("come_back")  # a standby's drill measures each guest, and forecasts nothing
         forecast = _FORECAST if proven and tests_ha else ""
@@ -72,7 +73,7 @@ def requirements(verdict: Json, environment: Json) -> Sequence[AcceptanceCriteri
 
 def _not_proven(needs: Sequence[AcceptanceCriterion]) -> str:
     named = {state: [one.name for one in needs if one.state == state] for state in _NOT_PROVEN}
-    return " ".join(f"{state.capitalize()}: {words.listed(names)}." for state, names in named.items() if names)
+    return " ".join(f"{state.capitalize()}: {listed(names)}." for state, names in named.items() if names)
 
 
 def _production(source: Json, names: Mapping[str, str]) -> Fact:
@@ -92,9 +93,9 @@ def _production(source: Json, names: Mapping[str, str]) -> Fact:
     by_others = sorted({row["guest"] for row in stops if row.get("by_others")})
     notes = [
         _longest_outage(our_outages(source)),
-        f"Somebody else stopped {words.listed(by_others)}, which isn't counted here." if by_others else "",
-        f"{words.listed(silenced)} froze or lost the network after a move." if silenced else "",
-        f"We couldn't watch {words.listed(sorted(unwatched))} all the time." if unwatched else "",
+        f"Somebody else stopped {listed(by_others)}, which isn't counted here." if by_others else "",
+        f"{listed(silenced)} froze or lost the network after a move." if silenced else "",
+        f"We couldn't watch {listed(sorted(unwatched))} all the time." if unwatched else "",
         f"These figures lack {words.count(len(uncounted), 'run')} of an earlier version." if uncounted else "",
         stalls.exceptions(source.get("stalls", ())),
     ]

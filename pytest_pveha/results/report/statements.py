@@ -10,6 +10,7 @@ from pytest_pveha.judge.caveats import NO_CONTENT, NO_MIGRATION, STOPPED, caveat
 from pytest_pveha.judge.requirements import NOT_APPLICABLE, NOT_PROVEN, WARNING
 from pytest_pveha.results.report import results, words
 from pytest_pveha.terms.left_out import RULED_OUT
+from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.verdicts import ALERTS, END, GATE
 
 _MOST_NAMES: Final = 3
@@ -50,7 +51,7 @@ def statement(row: Mapping[str, Any], known: Mapping[str, Mapping[str, Any]]) ->
     accepted = [test for test in tests if test["verdict"] == "accepted"]
     passed = [test["id"] for test in accepted if caveat(test) not in (STOPPED, NO_MIGRATION)]
     names = list(dict.fromkeys("readiness checks" if name in (GATE, END) else words.scenario(name) for name in passed))
-    told = [f"Passed: {words.listed(names, _MOST_NAMES)}."] if names else []
+    told = [f"Passed: {listed(names, _MOST_NAMES)}."] if names else []
     told += [NO_CONTENT] * (NO_CONTENT in map(caveat, tests))
     told += ["Its own checks passed in a test where a guest was late."] * ("rejected" in verdicts)
     tested = bool(told) or not verdicts.isdisjoint((NOT_PROVEN, "waived"))

@@ -28,6 +28,7 @@ from pytest_pveha.terms import durations, figures
 from pytest_pveha.terms.finding import some
 from pytest_pveha.terms.levels import chosen_by_site
 from pytest_pveha.terms.pasting import shell_word
+from pytest_pveha.terms.pytest_ids import target_of
 from pytest_pveha.terms.verdicts import GATE, RUN, UNCOUNTED
 
 _COLUMN = 14
@@ -101,7 +102,7 @@ def page_one(summary: Summary) -> list[Styled]:
 def _label(cause: VerdictReason) -> str:
     """The terminal also names a readiness check, so that people can select it."""
     if len(cause.entries) == 1 and words.is_readiness_check(cause.entries[0]):
-        return f"Readiness check {words.role(cause.entries[0]) or words.scenario(cause.entries[0])}: "
+        return f"Readiness check {target_of(cause.entries[0]) or words.scenario(cause.entries[0])}: "
     return cause.label
 
 
@@ -264,7 +265,7 @@ def _simulated(verdict: Mapping[str, Any]) -> str:
 
 
 def _test(test: Mapping[str, Any]) -> Iterator[str]:
-    role = words.role(test["id"])
+    role = target_of(test["id"])
     yield _row(badges.of_test(test).text, f"{test['title']}{f' [{role}]' if role else ''}")
     if lacking := results.caveat(test):
         yield _row("", lacking)

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 from pytest_pveha.errors import printable
 from pytest_pveha.terms.figures import strain
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.pytest_ids import file_of, without_target
 
 if TYPE_CHECKING:
     from pytest_pveha.judge.registry import Definition
@@ -55,12 +56,6 @@ def joined(*sentences: str) -> str:
 def count(number: int, one: str, many: str = "") -> str:
     """Return the number with its noun: ``1 test``, ``2 tests``."""
     return f"{number} {one if number == 1 else many or f'{one}s'}"
-
-
-def listed(names: Sequence[str], most: int = 4) -> str:
-    """Return the names as people list them: ``a, b and c``, or ``a, b, c, d and 5 more``."""
-    *first, last = [*names[:most], f"{len(names) - most} more"] if len(names) > most + 1 else names
-    return f"{', '.join(first)} and {last}" if first else last
 
 
 def worst(claims: Sequence[Mapping[str, Any]]) -> list[tuple[Mapping[str, Any], int]]:
@@ -169,18 +164,13 @@ def without_numbers(text: str) -> str:
 
 def scenario(test_id: str) -> str:
     """Return the test's short name, which is its function's name in words: ``power loss of one node``."""
-    file, _, function = test_id.partition("[")[0].rpartition("::")
+    file, _, function = without_target(test_id).rpartition("::")
     name = " ".join(_SPELLED.get(part, part) for part in function.removeprefix("test_").split("_"))
     return f"guest {name}" if file.endswith("guests/test_each_guest.py") else name
 
 
 def is_readiness_check(test_id: str) -> bool:
-    return "readiness/" in test_id.partition("::")[0]
-
-
-def role(test_id: str) -> str:
-    """Return the id's part in brackets, which tells tests with the same title apart: ``crm-master``."""
-    return test_id.split("[", 1)[1].removesuffix("]") if "[" in test_id else ""
+    return "readiness/" in file_of(test_id)
 
 
 _SPELLED = {"ceph": "Ceph", **{word.lower(): word for word in ("BMC", "DR", "HA", "LRM", "OSD")}}

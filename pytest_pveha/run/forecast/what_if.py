@@ -15,8 +15,9 @@ from pytest_pveha.run.forecast.ceph_loss import CEPH_TYPES, HostLoss, host_losse
 from pytest_pveha.run.forecast.node_loss import TimedOutcome
 from pytest_pveha.run.forecast.timing import MeasuredTimes
 from pytest_pveha.run.forecast.topology import Topology, topology
-from pytest_pveha.run.forecast.words import about, listed, sentences
+from pytest_pveha.run.forecast.words import about, sentences
 from pytest_pveha.terms.durations import length
+from pytest_pveha.terms.lists import listed
 
 Kind = Literal["node", "link", "storage", "ceph-host", "quorum-device"]
 

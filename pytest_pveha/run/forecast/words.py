@@ -7,6 +7,7 @@ from typing import Final
 
 from pytest_pveha.run.forecast.node_loss import TimedOutcome
 from pytest_pveha.terms.durations import length, span
+from pytest_pveha.terms.lists import listed
 
 MOST_NAMES: Final = 5
 MOST_SENTENCES: Final = 4
@@ -27,13 +28,6 @@ _DOWN: Final = {
     "not-ha": ("{guests} stays down ({why}).", "{guests} stay down ({why})."),
 }
 """Fate → its sentence for one guest and for several."""
-
-
-def listed(names: Sequence[str], last: str = "and") -> str:
-    """Return ``a, b and c``, or ``a, b, c, d and 12 more``."""
-    if len(names) > MOST_NAMES:
-        return f"{', '.join(names[: MOST_NAMES - 1])} {last} {len(names) - MOST_NAMES + 1} more"
-    return f" {last} ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))
 
 
 def about(names: Sequence[str], one: str, several: str, **fields: str) -> str:
@@ -63,7 +57,7 @@ def _restarts(outcomes: Sequence[TimedOutcome]) -> Iterator[str]:
     spread = len(groups) > MOST_SENTENCES
     for group in _groups(restarting, lambda outcome: outcome.responds is None) if spread else groups:
         nodes = sorted({node for outcome in group for node in outcome.nodes})
-        where = listed(nodes, "or") if len(nodes) <= MOST_NAMES else f"any of {len(nodes)} nodes"
+        where = listed(nodes, conjunction="or") if len(nodes) <= MOST_NAMES else f"any of {len(nodes)} nodes"
         where = f"{len(nodes)} nodes" if spread and len(nodes) > 1 else where
         times = [time for outcome in group if (time := outcome.responds or outcome.starts)]
         when = span(min(low for low, _ in times), max(high for _, high in times))

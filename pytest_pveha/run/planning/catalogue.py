@@ -15,6 +15,7 @@ from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.footprint import Risk, footprint_of
 from pytest_pveha.scenario.played_events import EVENTS
 from pytest_pveha.terms.durations import length
+from pytest_pveha.terms.pytest_ids import file_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +35,7 @@ class CatalogueTest:
     @property
     def file(self) -> str:
         """Its path from the project's folder."""
-        return self.id.partition("::")[0]
+        return file_of(self.id)
 
     @property
     def takes(self) -> str:

@@ -9,7 +9,6 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.faults.closed_network import ClosedNetwork
 from pytest_pveha.faults.safety.objections.backups import NEARFULL
-from pytest_pveha.faults.safety.objections.words import gib
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.observe.site_facts.standby import Takeover
@@ -23,6 +22,7 @@ from pytest_pveha.staging.provision.ownership import LISTING
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.production import empties_nodes
 from pytest_pveha.terms.purposes import UPDATE
+from pytest_pveha.terms.sizes import gib
 
 EMPTIED = "A node can be emptied for its tests"
 COPIES = "Restored copies have a storage"

@@ -12,6 +12,7 @@ from pytest_pveha.run.plan import Document
 from pytest_pveha.run.selection.covering import WATCHDOG
 from pytest_pveha.run.selection.granted import granted
 from pytest_pveha.run.selection.suite_test import SuiteTest
+from pytest_pveha.terms.pytest_ids import without_target
 
 
 def tried_before(history: History) -> set[str]:
@@ -28,7 +29,7 @@ def _has_lapsed(proof: Proof, history: History) -> bool:
         return True
     for entry in since:
         for test, hit in entry.targets.items():
-            function = test.partition("[")[0]
+            function = without_target(test)
             tries_it = function == proof.test or function.endswith(f"::{WATCHDOG}")
             if tries_it and proof.cell.subject in hit and plain(test) not in entry.accepted:
                 return True

@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.footprint import Risk
+from pytest_pveha.terms.pytest_ids import without_file, without_target
 
 POWER = frozenset({"power-cut", "power-cut-by-peer"})
 """Kinds of fault after which a node has lost power."""
@@ -27,8 +28,8 @@ def repeated(tests: Sequence[SuiteTest]) -> list[SuiteTest]:
     On this site, one of those must inject no other faults than the test itself: a power loss may use a BMC, or cut
     mains power. A test of our suites means others of our suites, and not a user's tests of the same name.
     """
-    every = {test.id.rpartition("::")[2]: test.footprint.kinds for test in tests}
-    ours = {test.id.rpartition("::")[2]: test.footprint.kinds for test in tests if _is_ours(test)}
+    every = {without_file(test.id): test.footprint.kinds for test in tests}
+    ours = {without_file(test.id): test.footprint.kinds for test in tests if _is_ours(test)}
 
     def is_covered(test: SuiteTest) -> bool:
         selected = ours if _is_ours(test) else every | ours
@@ -58,7 +59,7 @@ def surplus(tests: Sequence[SuiteTest], nodes: int, busy: Callable[[], int]) -> 
 
 def takes_every_node(test: SuiteTest) -> bool:
     """Return whether the test's roles are meant to be played by different nodes, the CRM master's too."""
-    return _judges_event(test) or test.item.name.partition("[")[0] == WATCHDOG
+    return _judges_event(test) or without_target(test.item.name) == WATCHDOG
 
 
 def _is_ours(test: SuiteTest) -> bool:

@@ -17,6 +17,7 @@ from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.footprint import Footprint, Risk
 from pytest_pveha.terms.finding import CODES, Finding, Premise, define
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.pytest_ids import without_target
 
 WORDS: Final = {
     Premise.HEALED: "the site being healed",
@@ -210,26 +211,22 @@ def watchdogs_failed(test: SuiteTest, earlier: Sequence[EarlierResult], history:
                     failed |= dict.fromkeys(named or hit, (plain(name), finding))
             if plain(name) in run.accepted:
                 for node in failed.keys() & hit:
-                    if _kills_a_daemon(name) or _function(name) == _function(failed[node][0]):
+                    if _kills_a_daemon(name) or without_target(name) == without_target(failed[node][0]):
                         del failed[node]
     resets = [one for one in earlier if one.test.footprint.tries_watchdog or one.test.footprint.waits_for_watchdog]
     repaired = {node for result in resets if result.verdict == "accepted" for node in result.nodes}
     found = []
     for node in sorted(failed.keys() - repaired):
         name, finding = failed[node]
-        if _kills_a_daemon(name) or _function(name) != _function(test.id):
+        if _kills_a_daemon(name) or without_target(name) != without_target(test.id):
             verdict, words = _in_an_earlier_run(finding), f"the watchdog of {node}"
             why = UNSAFE_AFTER(node, finding.headline, test=name, verdict=verdict, premise=words)
             found.append(why.advising(_TRY_AGAIN.format(node=node)))
     return found
 
 
-def _function(test: str) -> str:
-    return test.partition("[")[0]
-
-
 def _kills_a_daemon(test: str) -> bool:
-    return _function(test).endswith(f"::{WATCHDOG}")
+    return without_target(test).endswith(f"::{WATCHDOG}")
 
 
 def restore_required(inventory: InventoryFile) -> bool:
@@ -254,7 +251,7 @@ def restore_unproven(test: SuiteTest, earlier: Sequence[EarlierResult], history:
     restores = {proof.test for proof in history.proofs if proof.cell.fault == GuestRestored.kind}
     for run in reversed(history.oldest_first):
         for name, findings in run.failed.items():
-            if _function(name) in restores:
+            if without_target(name) in restores:
                 return RESTORE_FAILED(test=name, verdict=_in_an_earlier_run(findings[0]))
         if any(proof.cell.fault == GuestRestored.kind for proof in run.proofs):
             break

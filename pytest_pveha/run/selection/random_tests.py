@@ -12,6 +12,8 @@ from typing import Any
 
 import pytest
 
+from pytest_pveha.terms.pytest_ids import target_of
+
 
 @dataclass(frozen=True, slots=True)
 class DrawRequest:
@@ -61,7 +63,7 @@ class DrawRequest:
 def step_of(item: pytest.Item, step: int) -> pytest.Item:
     """Return a copy of the test as this step of the campaign."""
     assert isinstance(item, pytest.Function)
-    inner = item.name.partition("[")[2].removesuffix("]")
+    inner = target_of(item.name)
     name = f"{item.originalname}[{f'{inner}-' if inner else ''}step-{step}]"
     clone: pytest.Function = type(item).from_parent(
         item.parent, name=name, callobj=item.obj, fixtureinfo=item._fixtureinfo

@@ -10,6 +10,8 @@ from typing import Any
 import pytest
 from _pytest.main import search_pypath
 
+from pytest_pveha.terms.pytest_ids import file_of
+
 _PACKAGE = Path(__file__).parents[2]
 INSTALLED = _PACKAGE / "suites"
 """The folder of the suites in an installed package. In a clone they lie beside the package."""
@@ -82,7 +84,7 @@ def parametrised_again(test: pytest.Function) -> list[pytest.Item]:
 
 def _path_of(config: pytest.Config, argument: str) -> str:
     """Return the path in an argument of pytest. With ``--pyargs`` the argument may name a module."""
-    name = argument.partition("::")[0]
+    name = file_of(argument)
     return (search_pypath(name) if config.option.pyargs else None) or name
 
 

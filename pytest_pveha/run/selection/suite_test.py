@@ -33,6 +33,7 @@ from pytest_pveha.scenario.target_needs import Need
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.production import empties_nodes
+from pytest_pveha.terms.pytest_ids import without_target
 
 FIXTURES = frozenset({"pytest_pveha.hooks.fixtures", "pytest_pveha.hooks.released_fixtures"})
 """The modules of our fixtures. A test that uses one of these fixtures is a suite test."""
@@ -89,13 +90,13 @@ class SuiteTest:
     def place(self) -> str:
         """Its folder, file and function, which are the same in every copy of the suites."""
         path = self.item.path
-        return f"{path.parent.name}/{path.name}::{self.item.name.partition('[')[0]}"
+        return f"{path.parent.name}/{path.name}::{without_target(self.item.name)}"
 
     @cached_property
     def title(self) -> str:
         """What the test promises: the first line of its docstring."""
         text = (
-            getattr(getattr(self.item, "function", None), "__doc__", None) or self.item.name.partition("[")[0]
+            getattr(getattr(self.item, "function", None), "__doc__", None) or without_target(self.item.name)
         ).strip()
         return str(text.splitlines()[0])
 

@@ -10,6 +10,7 @@ from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import InventoryError
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.workload import Waiver
+from pytest_pveha.terms.pytest_ids import without_target
 
 PACKAGE = "pytest_pveha/"
 """The ids of installed suites begin with it, and those of a clone don't."""
@@ -18,7 +19,7 @@ PACKAGE = "pytest_pveha/"
 def waives(waiver: Waiver, test: str) -> bool:
     """Return whether the waiver names that test, with or without the target in brackets."""
     test, name = test.removeprefix(PACKAGE), waiver.test.removeprefix(PACKAGE)
-    return name in (test, test.partition("[")[0])
+    return name in (test, without_target(test))
 
 
 def is_waived(inventory: InventoryFile, test: str) -> bool:
@@ -46,8 +47,8 @@ def without_test(inventory: InventoryFile, tests: Collection[str], today: date) 
 def refusal(inventory: InventoryFile, place: int, tests: Collection[str]) -> InventoryError:
     """Return the error for a waiver that names no test, with the closest one."""
     name = inventory.model.waivers[place].test
-    plain = sorted({test.partition("[")[0] for test in tests})
-    same = [test for test in tests if test.partition("[")[0].endswith(name.partition("[")[0])]
+    plain = sorted({without_target(test) for test in tests})
+    same = [test for test in tests if without_target(test).endswith(without_target(name))]
     known = sorted(same) if "[" in name and same else plain
     closest = next(iter(get_close_matches(name, known, n=1, cutoff=0.0)), "")
     what = f"no test has the id {name}, so this waiver would let its test run; the closest is {closest}"

@@ -17,9 +17,10 @@ from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.run.update.due import NodeSoftware, is_due
 from pytest_pveha.run.update.request import UpdateRequest
 from pytest_pveha.terms.durations import length
-from pytest_pveha.terms.identity import SINCE, keeps_identity, numbers
+from pytest_pveha.terms.identity import SINCE, keeps_identity
 from pytest_pveha.terms.production import GUEST_TRIALS
 from pytest_pveha.terms.updates import DONE, EVERY, FINISHED, FIRST, STEPS, TO_REPAIR
+from pytest_pveha.terms.versions import version_numbers
 
 TESTS: Final = (STEPS, "nodes/test_power_loss.py")
 """The files of the suites that an update runs."""
@@ -186,7 +187,7 @@ def announcement(
     waits = f"It waits {length(wait)} after the first node. " if (wait := wait_after_first(turns, request)) else ""
     yield f"{waits}Your command's time comes on top of the estimate."
     versions = [one.software[routes.MANAGER] for one in present.values() if one.software]
-    if any(numbers(version)[0] < 9 for version in versions):
+    if any(version_numbers(version)[0] < 9 for version in versions):
         yield _ON_BOTH_RELEASES
     elif not all(map(keeps_identity, versions)):
         yield f"If the update brings pve-manager {SINCE} or newer, Proxmox allows guests no way back to an older node."

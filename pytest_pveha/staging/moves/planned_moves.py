@@ -22,6 +22,7 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.second_try import Tolerate, unrecorded
 from pytest_pveha.staging.moves.liveness import LivenessProbes, learn
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.sizes import gib
 from pytest_pveha.terms.startup import start_order
 
 _NIC = re.compile(r"net\d+")
@@ -150,7 +151,7 @@ def without_room(site: Site, batch: Sequence[PlannedMove]) -> dict[str, str]:
             continue
         needed = sum(memory.needs_to_move(rows[sid], held) for sid in sids)
         if needed > room:
-            why = f"{target} now has {room / 2**30:.1f} GiB for guests, but needs {needed / 2**30:.1f} GiB"
+            why = f"{target} now has {gib(room)} for guests, but needs {gib(needed)}"
             lacking |= dict.fromkeys(sids, f"{why} for {', '.join(sids)}")
     return lacking
 

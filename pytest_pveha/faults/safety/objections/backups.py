@@ -10,7 +10,7 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.objections.codes import ObjectionKind, Objections, objection
 from pytest_pveha.faults.safety.objections.survey import FaultSurvey
-from pytest_pveha.faults.safety.objections.words import gib
+from pytest_pveha.terms.sizes import gib
 
 NEARFULL = 0.85
 """Share of a storage above which Ceph calls it nearly full (mon_osd_nearfull_ratio). Other storages get no more."""

@@ -11,7 +11,7 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.objections.codes import ObjectionKind, Objections, objection
 from pytest_pveha.faults.safety.objections.survey import FaultSurvey, Terms
-from pytest_pveha.faults.safety.objections.words import gib, only
+from pytest_pveha.faults.safety.objections.words import only
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ceph.status import serves, whole
 from pytest_pveha.handles.guests.guest import Nodes
@@ -19,6 +19,7 @@ from pytest_pveha.observe.ceph_facts.ceph_map import ASK, STATUS_TIMEOUT, read, 
 from pytest_pveha.observe.ceph_facts.ceph_prediction import CephMap, Prediction, without
 from pytest_pveha.observe.ceph_facts.ceph_routes import CephRoutes, read_routes
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.terms.sizes import gib
 
 STOPPING_FLAGS = frozenset(
     {"noout", "noin", "nodown", "noup", "norecover", "nobackfill", "norebalance", "pause", "pauserd", "pausewr"}

@@ -12,13 +12,14 @@ from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.objections.codes import ObjectionKind, Objections, objection
 from pytest_pveha.faults.safety.objections.guests import hit
 from pytest_pveha.faults.safety.objections.survey import FaultSurvey
-from pytest_pveha.faults.safety.objections.words import listed, only
+from pytest_pveha.faults.safety.objections.words import only
 from pytest_pveha.handles.cluster.access import HOW
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.node import ADDRESSES, VOTES, WAY
 from pytest_pveha.observe.site_facts.identity import own_marks
 from pytest_pveha.terms.finding import literal
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.lists import or_nobody
 
 WHAT_FOR = {
     "Sys.Audit": "to see the cluster",
@@ -129,7 +130,9 @@ def sight(survey: OwnSurvey, reach: Reach) -> Objections:
         return  # all nodes are lost: that is for the votes to judge, and the BMCs still answer
     for protocol, answered in (("API", survey.api_answered), ("SSH", survey.ssh_answered)):
         if not answered - reach.nodes:
-            yield BLIND(only(reach.nodes), f"only {listed(answered)} responded" if answered else "", protocol=protocol)
+            yield BLIND(
+                only(reach.nodes), f"only {or_nobody(answered)} responded" if answered else "", protocol=protocol
+            )
 
 
 ROUTE_UNKNOWN = objection(

@@ -2,13 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-
 from pytest_pveha.faults.fault import Reach
-
-
-def listed(names: frozenset[str] | Mapping[str, object]) -> str:
-    return ", ".join(sorted(names)) or "nobody"
 
 
 def only(names: frozenset[str]) -> str:
@@ -26,7 +20,3 @@ def target(reach: Reach) -> str:
     hung = [f"the storage of {sid}" for sid in sorted(reach.guests.hung)]
     emptied = [f"HA on {node}" for node in sorted(reach.guests.emptied)]
     return ", ".join([*osds, *units, *sorted(reach.guests.down), *device, *hung, *emptied]) or "anything"
-
-
-def gib(size: int) -> str:
-    return f"{size / 2**30:.1f} GiB"
