@@ -149,7 +149,7 @@ def _links(state: ClusterState, links: Mapping[int, Mapping[str, str]]) -> Itera
     for link in links:
         title, others = f"link {link} fails", [str(other) for other in links if other != link]
         if working := [other for other in others if int(other) not in down]:
-            said = f"Corosync continues on link {listed(working, 'or')}, and no guest is affected."
+            said = f"Corosync continues on link {listed(working, conjunction='or')}, and no guest is affected."
             yield FailureRow("link", str(link), title, (said,))
             continue
         cause = f"link {listed(others)} doesn't reach all nodes" if others else "there is no second link"
