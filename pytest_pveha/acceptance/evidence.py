@@ -176,6 +176,7 @@ class Evidence:
     @cached_property
     def tests(self) -> SiteResults:
         history, found = self._history, SiteResults(selected=self._history.selected)
+        found.earlier = dict.fromkeys(history.met_rebalancing, "Ceph only rebalanced, which is no defect")
         waivers = [waiver for waiver in self.inventory.model.waivers if self.today <= waiver.expires]
         for name in sorted({*history.results, *history.excused, *history.absent}):
             results, why = history.results.get(name, []), ""
@@ -366,6 +367,13 @@ class Evidence:
         """Return which settings of the guest's virtual hardware are no longer those of a boot or a forecast."""
         now = self._guest_now(sid)
         return changed_settings(then, now.settings) if now else []
+
+    def waits_too_long(self, forecast: Forecast) -> bool:
+        """Return whether so many more guests would start before this one that it may miss its RTO."""
+        now, rto = self._guest_now(forecast.sid), self.rtos.get(forecast.sid)
+        if now is None or now.waits is None or forecast.waits is None or forecast.latest is None or rto is None:
+            return False
+        return forecast.latest <= rto < forecast.latest + (now.waits - forecast.waits)
 
     def _guest_now(self, sid: str) -> GuestOutlook | Forecast | None:
         guest = (self.present.guests or {}).get(sid)
@@ -661,6 +669,7 @@ class _TestHistory:
         self.absent: dict[str, str] = {}
         """Test → why it last didn't run."""
         self.selected: set[str] = set()
+        self.met_rebalancing: list[Result] = []
         self._ruled_out: dict[str, str] = {}
         """By the live site, which only a run that selects the test asks."""
 
@@ -668,6 +677,7 @@ class _TestHistory:
         outside = self._add_selection(run)
         for result in (*run.results, *self._implied(run)):
             if _only_met_rebalancing(result):
+                self.met_rebalancing.append(result)
                 continue
             name = result.id
             self.selected.add(name)

@@ -366,7 +366,7 @@ class _Job:
             return True
         if self.site.untried(forecast) or self.site.changed_hardware(sid, forecast.settings):
             return False
-        return self.site.rtos.get(sid) in (None, forecast.rto)
+        return not self.site.waits_too_long(forecast) and self.site.rtos.get(sid) in (None, forecast.rto)
 
 
 def _attempted(run: SourceRun) -> Collection[str]:

@@ -473,6 +473,8 @@ class _Guest:
             return f"It didn't use {' and '.join(untried)} in the last run."
         if changed := self.site.changed_hardware(self.sid, forecast.settings):
             return f"The last run was before a change of its {listed(changed)}."
+        if self.site.waits_too_long(forecast):
+            return "More guests would start before it than in the last run, so it may miss its RTO."
         return ""
 
     @cached_property

@@ -63,6 +63,10 @@ class FinalRecord:
     def exit_code(self) -> int:
         return UNRECORDED if self.written is None else exit_code(self.written.status.verdict)
 
+    @property
+    def is_complete(self) -> bool:
+        return self.written is not None and self.written.status.is_complete
+
     def tell(self, progress: Progress) -> None:
         """Print what is left, the record's verdict, and last the path of its PDF."""
         progress.section("acceptance record")

@@ -79,12 +79,15 @@ def conclude(
     estimate: Estimate,
     sealed: list[str],
     environment: Mapping[str, Any],
+    *,
+    with_verdict: bool = True,
 ) -> None:
     """Print what is proven and what is not; with ``-v``, each test too. The last line is the verdict.
 
     Args:
         sealed: how the evidence was sealed.
         environment: environment.json.
+        with_verdict: false if a complete record follows. Only the run is partial then, which would mislead.
     """
     progress.section("proven and not proven")
     summary = _tell_results(progress, verdict, environment)
@@ -110,7 +113,8 @@ def conclude(
             progress.line(text, bold=True)
         else:
             progress.prose(text, style)
-    progress.prose(last.text, last.style, "bold")
+    if with_verdict:
+        progress.prose(last.text, last.style, "bold")
 
 
 def _tell_results(progress: Progress, verdict: Verdict, environment: Mapping[str, Any]) -> Summary:

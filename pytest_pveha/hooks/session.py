@@ -396,7 +396,16 @@ class RunSession:
                     session.exitstatus = record.exit_code or session.exitstatus
             summary = [*self._tell_renewals(), *summary_lines(verdict.to_json(), self._environment)]
             self._notify(run.declared, verdict.verdict, session.exitstatus, summary, run.folder)
-            conclusion.conclude(self._progress, run, verdict, self._outcomes.estimate, sealed, self._environment)
+            is_complete = record is not None and record.is_complete and verdict.exit_code == 0
+            conclusion.conclude(
+                self._progress,
+                run,
+                verdict,
+                self._outcomes.estimate,
+                sealed,
+                self._environment,
+                with_verdict=not is_complete,
+            )
             if record is not None:
                 record.tell(self._progress)
         except Unrecorded as error:

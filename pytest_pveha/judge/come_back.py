@@ -114,7 +114,7 @@ class GuestRecovery:
             "in_time": self.in_time,
             "result": self.result,
             **({"uses": list(guest.uses)} if guest.uses else {}),
-            **({"settings": dict(guest.settings)} if guest.settings else {}),
+            **({"settings": dict(guest.settings), "waits": guest.waits} if guest.settings else {}),
             **({"hosts": list(guest.hosts)} if guest.hosts else {}),
         }
 

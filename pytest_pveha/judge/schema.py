@@ -116,8 +116,9 @@ def _answer() -> dict[str, Any]:
             "uses": _TEXTS,
             "settings": {"type": "object"},
             "hosts": _TEXTS,
+            "waits": _NUMBER,
         },
-        optional=("uses", "settings", "hosts"),
+        optional=("uses", "settings", "hosts", "waits"),
     )
 
 

@@ -144,7 +144,8 @@ class Forecast:
     uses: tuple[str, ...]
     hosts: tuple[str, ...]
     settings: Mapping[str, str]
-    """These three are as in ``GuestOutlook``; each is empty if the run didn't record it."""
+    waits: float | None
+    """These four are as in ``GuestOutlook``; each is empty if the run didn't record it."""
     stored: Json = field(compare=False, repr=False)
     stale: str | None = None
     """In a record: why it no longer holds."""
@@ -169,6 +170,7 @@ class Forecast:
             uses=tuple(row.get("uses", ())),
             hosts=tuple(row.get("hosts", ())),
             settings=row.get("settings", {}),
+            waits=row.get("waits"),
             stored=row,
         )
 

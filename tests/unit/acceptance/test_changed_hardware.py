@@ -80,3 +80,10 @@ def test_a_rule_that_allows_another_node_reopens_the_guest(lab: Lab) -> None:
 def test_a_run_that_recorded_no_hardware_still_counts(lab: Lab) -> None:
     turns(lab)
     assert open_(lab, guests=web_now(settings=NEW, hosts=["pve3"])) == {}
+
+
+def test_a_longer_queue_reopens_only_a_guest_that_may_be_late(lab: Lab) -> None:
+    turns(lab, **answers(web={"waits": 10}))
+    assert open_(lab, guests=web_now(waits=85)) == {}
+    assert open_(lab, guests=web_now(waits=86)) == {"vm:102": State.MISSING}
+    assert due(lab, "pve1", guests=web_now(waits=86)).reasons

@@ -108,6 +108,7 @@ def test_a_gate_that_met_a_rebalancing_ceph_takes_nothing_away(lab: Lab, count: 
     gate = {"id": "gate", "verdict": "rejected", "findings": row["findings"], "claims": []}
     lab.run(test=None, judged={"verdict": "rejected", "tests": [gate], "gate": {"checks": [row]}})
     assert (row["answer"], lab.status().is_complete) == ("no", is_complete)
+    assert bool(lab.combined().earlier_rejections) == is_complete
 
 
 def test_a_complete_record_is_not_partial(lab: Lab) -> None:

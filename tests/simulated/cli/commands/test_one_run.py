@@ -86,6 +86,7 @@ def test_short_windows_add_up_to_a_complete_record_and_repeat_nothing() -> None:
         assert (ended.returncode, gaps_of(site, ended)) == (0, set()), ended.output
         assert (moves(site.truth), crashes(site.truth)) == ({101: 2, 102: 2, 103: 2}, [])
         assert len(lost_masters(site.truth)) == 1
+        assert "PARTIAL" not in ended.output
 
         last = site.latest
         assert (ordered_run(site, "--pveha-if-due").returncode, site.latest) == (0, last)
