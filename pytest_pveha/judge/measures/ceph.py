@@ -123,7 +123,7 @@ def judge_silent_health(test: TestFacts, subject: str, params: Mapping[str, Any]
     disproves=Premise.NOTHING,
 )
 def silent_health() -> Measure:
-    """How long Ceph's health said nothing new while OSDs were down, or placement groups served nothing, in seconds."""
+    """Seconds in which Ceph's health didn't change, although OSDs were down or placement groups inactive."""
     return Measure(subject="Ceph")
 
 
@@ -154,7 +154,7 @@ def judge_unreadable_data(test: TestFacts, subject: str, params: Mapping[str, An
     remedy="Find the placement groups with “ceph health detail”, and repair them before anything else",
 )
 def unreadable_data() -> Measure:
-    """How many placement groups of Ceph were in a state in which data is lost, or not to be relied on."""
+    """How many of Ceph's placement groups had lost or unreliable data."""
     return Measure(subject="Ceph")
 
 
@@ -173,7 +173,7 @@ def judge_full_ratios(test: TestFacts, subject: str, params: Mapping[str, Any]) 
     remedy="Add OSDs or remove data, until Ceph has room to lose its largest host",
 )
 def full_ratios() -> Measure:
-    """How many of Ceph's ratios were passed at which it takes no writes, or stops its rebuild."""
+    """How many of Ceph's fill limits that block writes or a rebuild were exceeded."""
     return Measure(subject="Ceph")
 
 
@@ -203,7 +203,7 @@ def judge_flaps(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Mea
     remedy="Read the OSD's log, and check its disk and Ceph's networks",
 )
 def flaps(meant: Iterable[HasId] = ()) -> Measure:
-    """How often OSDs were lost that were not meant to be, or were lost again after they had come back."""
+    """How often an OSD outside ``meant`` went down, or any OSD went down again after its return."""
     return Measure(params={"osds": sorted(str(osd.id) for osd in meant)}, subject="Ceph")
 
 
@@ -225,7 +225,7 @@ def judge_rebuilt(test: TestFacts, subject: str, params: Mapping[str, Any]) -> M
     remedy="Check with “ceph status” what holds the recovery up: flags, full OSDs or too few hosts",
 )
 def rebuilt(why_not: str) -> Measure:
-    """How many placement groups still lack copies at the end; not proven where that is not waited for, and why."""
+    """How many placement groups lack copies at the end. If the test doesn't wait for that, ``why_not`` says why."""
     return Measure(params={UNWATCHED: why_not} if why_not else {}, subject="Ceph")
 
 

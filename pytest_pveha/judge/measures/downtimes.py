@@ -86,7 +86,7 @@ def judge_downtime(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
     disproves=Premise.NOTHING,
 )
 def downtime(guests: Iterable[HasSid]) -> Measure:
-    """How long each guest was away in all since the fault, in seconds."""
+    """Each guest's total downtime since the fault, in seconds."""
     chosen = tuple(guests)
     return Measure(guests=chosen, applies=bool(chosen))
 

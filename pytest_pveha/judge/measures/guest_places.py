@@ -58,7 +58,7 @@ def judge_not_moved(test: TestFacts, subject: str, params: Params) -> Measured:
     disproves=Premise.NOTHING,
 )
 def not_moved(guests: Iterable[HasSid], victim: HasName, policy: str) -> Measure:
-    """Whether each guest was not seen running elsewhere before its node left: 1, or 0 where it moved in time."""
+    """0 for a guest that was seen running elsewhere before its node left. Otherwise 1."""
     return Measure(guests=tuple(guests), params={"node": victim.name, "policy": policy})
 
 
@@ -188,7 +188,7 @@ def judge_moves(test: TestFacts, subject: str, params: Params) -> Measured:
     disproves=Premise.NOTHING,
 )
 def moves(guests: Iterable[HasSid]) -> Measure:
-    """How often HA had each guest on another node than before since the heal."""
+    """How often HA has moved each guest since the heal."""
     return Measure(guests=tuple(guests))
 
 
@@ -214,7 +214,7 @@ def judge_misplaced(test: TestFacts, subject: str, params: Params) -> Measured:
     disproves=Premise.NOTHING,
 )
 def misplaced(guests: Iterable[HasSid], homes: Mapping[str, Sequence[str]]) -> Measure:
-    """Whether each guest is at last not on one of its homes, or left where it was if it has none: 1, else 0."""
+    """1 for a guest that ends up outside its homes, or that has no home and has moved. Otherwise 0."""
     return Measure(guests=tuple(guests), params={"homes": {sid: sorted(nodes) for sid, nodes in homes.items()}})
 
 
@@ -249,7 +249,7 @@ def judge_parted(test: TestFacts, subject: str, params: Params) -> Measured:
     disproves=Premise.NOTHING,
 )
 def parted(homes: HasGroups) -> Measure:
-    """How many groups of guests that an HA rule keeps on one node were, at last, on several."""
+    """How many groups of guests ended up on several nodes, although an HA rule keeps them together."""
     return Measure(params={"together": sorted(sorted(group) for group in homes.together)})
 
 

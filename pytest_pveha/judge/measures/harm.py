@@ -72,5 +72,5 @@ def judge_violations(test: TestFacts, subject: str, params: Mapping[str, Any]) -
     remedy="Read what each audit found in the test's details",
 )
 def violations(audits: Iterable[HasName]) -> Measure:
-    """How many of these audits found harm."""
+    """How many of these audits failed."""
     return Measure(params={"audits": names(audits)})

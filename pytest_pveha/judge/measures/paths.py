@@ -46,7 +46,7 @@ def judge_fence_path_time(test: TestFacts, subject: str, params: Mapping[str, An
     disproves=Premise.NOTHING,
 )
 def fence_path_time(nodes: Iterable[HasName]) -> Measure:
-    """In which every node's BMC has answered every other node's shell, in seconds."""
+    """The slowest response of a BMC to another node, in seconds."""
     return Measure(params={"nodes": [node.name for node in nodes]})
 
 
@@ -69,7 +69,7 @@ def judge_broken_paths(test: TestFacts, subject: str, params: Mapping[str, Any])
     remedy="Check the route from that node to the BMC, and that the BMC's user may switch power",
 )
 def broken_paths(nodes: Iterable[HasName]) -> Measure:
-    """From how many nodes to how many others' BMCs there is no answer, or no right to switch power."""
+    """How many paths from a node to another's BMC don't respond, or lack the right to switch power."""
     return Measure(params={"nodes": [node.name for node in nodes]})
 
 
@@ -87,7 +87,7 @@ def judge_wrong_machines(test: TestFacts, subject: str, params: Mapping[str, Any
     remedy="Correct the BMC's address in the inventory, or remove the duplicate address from the network",
 )
 def wrong_machines(nodes: Iterable[HasName]) -> Measure:
-    """How many paths to a BMC lead to another machine's."""
+    """How many paths lead to the BMC of another machine than intended."""
     return Measure(params={"nodes": [node.name for node in nodes]})
 
 

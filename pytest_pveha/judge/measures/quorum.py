@@ -47,7 +47,7 @@ def judge_both_quorate(test: TestFacts, subject: str, params: Mapping[str, Any])
     remedy="Compare the votes and timeouts in corosync.conf on all nodes, and remove two_node where it doesn't belong",
 )
 def both_quorate(one: Iterable[HasName], other: Iterable[HasName]) -> Measure:
-    """Seconds in which nodes of both sides of a cut called themselves quorate."""
+    """Seconds in which both sides of a cut reported quorum."""
     return Measure(params={"one": names(one), "other": names(other)})
 
 
@@ -142,7 +142,7 @@ def judge_membership_changes(test: TestFacts, subject: str, params: Mapping[str,
     remedy="Check with “corosync-cfgtool -s” that every link works, and that the links share no NIC or switch",
 )
 def membership_changes(nodes: Iterable[HasName]) -> Measure:
-    """How many of these nodes counted other members than before, or were missed."""
+    """How many of these nodes saw the membership change, or dropped out of it."""
     return Measure(params={"nodes": names(nodes)})
 
 
@@ -191,7 +191,7 @@ def judge_rejoins(test: TestFacts, subject: str, params: Mapping[str, Any]) -> M
     remedy="Check corosync's links for packet loss and for other traffic",
 )
 def rejoins(nodes: Iterable[HasName]) -> Measure:
-    """How often, at the most, one of these nodes regained quorum."""
+    """The most times that one of these nodes regained quorum."""
     return Measure(params={"nodes": names(nodes)})
 
 
@@ -232,7 +232,7 @@ def judge_arbiters_apart(test: TestFacts, subject: str, params: Mapping[str, Any
     remedy="Put the quorum device and Ceph's tiebreaker monitor in the same third location",
 )
 def arbiters_apart(one: Iterable[HasName], other: Iterable[HasName], mons: Iterable[HasName]) -> Measure:
-    """Seconds in which the side of a cut that goes on by corosync had none of these mons in quorum.
+    """Seconds in which the quorate side of a cut had none of these mons in Ceph's quorum.
 
     Without a mon Ceph is out of scope, and nothing is claimed.
     """

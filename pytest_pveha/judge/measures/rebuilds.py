@@ -218,7 +218,7 @@ def _estimate(loss: PredictedLoss, work: RebuildWork, subject: str, **more: bool
     level="warning",
 )
 def estimated_rebuild_time(loss: PredictedLoss) -> Measure:
-    """How long the rebuild of the lost OSD would have taken if it had gone on as it began."""
+    """How long the lost OSD's rebuild would take at its initial rate."""
     return _estimate(loss, loss.told, "one OSD")
 
 
@@ -359,7 +359,7 @@ def judge_load_latency(test: TestFacts, subject: str, params: Mapping[str, Any])
     disproves=Premise.NOTHING,
 )
 def load_latency(*, during: bool) -> Measure:
-    """Within how many milliseconds 99 of 100 writes of the load returned, before the fault or during the rebuild."""
+    """The 99th percentile of the load's write times before the fault or during the rebuild, in ms."""
     return _of_load(during=during)
 
 
@@ -382,5 +382,5 @@ def judge_load_slowdown(test: TestFacts, subject: str, params: Mapping[str, Any]
     disproves=Premise.NOTHING,
 )
 def load_slowdown() -> Measure:
-    """How many times as long a write of the load takes during the rebuild as before the fault."""
+    """The load's write time during the rebuild, divided by that before the fault."""
     return _of_load(during=True)

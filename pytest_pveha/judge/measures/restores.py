@@ -54,7 +54,7 @@ def judge_restore_time(test: TestFacts, subject: str, params: Mapping[str, Any])
     remedy="Check the speed of the backup server, its network and the target storage, or use a live restore",
 )
 def restore_time(guest: HasSid, until: Iterable[HasName]) -> Measure:
-    """From asking for a guest's restore to the last of these marks, in seconds; the others are told with it."""
+    """Seconds from the request for a restore to the last of these marks. The result lists the other marks."""
     return Measure(guests=(guest,), params={"marks": [mark.name for mark in until]})
 
 

@@ -106,7 +106,7 @@ def judge_nic_load(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
     disproves=Premise.NOTHING,
 )
 def nic_load() -> Measure:
-    """The per cent of its speed that each loaded NIC carried at least while its network was filled."""
+    """The lowest load of a filled NIC, in per cent of its speed."""
     return Measure()
 
 

@@ -59,7 +59,7 @@ def judge_round_trip(test: TestFacts, subject: str, params: Mapping[str, Any]) -
     remedy="Give corosync a link of its own, or a shorter path between the rooms",
 )
 def round_trip(ways: Iterable[Way]) -> Measure:
-    """In which 99 of 100 echoes came back on the slowest of these ways, in ms."""
+    """The 99th percentile of the round trips on the slowest of these paths, in ms."""
     return Measure(params=_ways(ways))
 
 
@@ -90,7 +90,7 @@ def judge_jitter(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Me
     remedy="Give corosync a link of its own, or priority on the shared one",
 )
 def jitter(ways: Iterable[Way]) -> Measure:
-    """How much, on average, a round trip differs from the one before it on the most uneven of these ways, in ms."""
+    """The mean difference between successive round trips on the worst of these paths, in ms."""
     return Measure(params=_ways(ways))
 
 
@@ -116,7 +116,7 @@ def judge_packet_loss(test: TestFacts, subject: str, params: Mapping[str, Any]) 
     remedy="Look for errors and drops on the ports between the rooms",
 )
 def packet_loss(ways: Iterable[Way]) -> Measure:
-    """How many of a hundred echoes did not come back on the worst of these ways."""
+    """The percentage of lost pings on the worst of these paths."""
     return Measure(params=_ways(ways))
 
 
@@ -145,7 +145,7 @@ def judge_ring_latency(test: TestFacts, subject: str, params: Mapping[str, Any])
     remedy="Give corosync a link of its own, or a shorter path between the rooms",
 )
 def ring_latency(ways: Iterable[Way]) -> Measure:
-    """The average round trip that corosync itself measured on the slowest of these ways, in ms."""
+    """Corosync's own average round trip on the slowest of these paths, in ms."""
     return Measure(params=_ways(ways))
 
 

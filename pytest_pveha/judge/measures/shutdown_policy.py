@@ -28,6 +28,6 @@ def judge_stopped_by_policy(test: TestFacts, subject: str, params: Mapping[str, 
     level="warning",
 )
 def stopped_by_policy(guests: Iterable[HasSid], victim: HasName, policy: str) -> Measure:
-    """How many of the guests went down with their node, as a policy other than ``migrate`` has it."""
+    """How many guests stopped with their node because the shutdown policy isn't ``migrate``."""
     sids = [guest.sid for guest in guests]
     return Measure(subject=victim.name, params={"node": victim.name, "policy": policy, "guests": sids})

@@ -89,7 +89,7 @@ def judge_answer_slowdown(test: TestFacts, subject: str, params: Mapping[str, An
     disproves=Premise.NOTHING,
 )
 def answer_slowdown(guests: Iterable[HasProbes]) -> Measure:
-    """How many times as long each guest takes to answer after the recovery as before; 10 ms are quick enough."""
+    """Each guest's response time after the recovery, divided by that before. Times below 10 ms count as 10 ms."""
     chosen = tuple(guest for guest in guests if guest.probes)
     if chosen:
         return Measure(guests=chosen)

@@ -107,7 +107,7 @@ def takeover_time(
     after: Iterable[str] = (),
     delay: tuple[HasName, float] | None = None,
 ) -> Measure:
-    """Until a standby has the guest back, in seconds: these steps of people, the test's earlier guests, and its own.
+    """Seconds until a standby has the guest back, including the operator's steps and all earlier guests.
 
     Args:
         guest: one, or several.

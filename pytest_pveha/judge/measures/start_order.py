@@ -51,7 +51,7 @@ def judge_recovery_in_turn(test: TestFacts, subject: str, params: Mapping[str, A
     disproves=Premise.NOTHING,
 )
 def recovery_in_turn(guests: Iterable[HasSid], *victims: HasName) -> Measure:
-    """As ``recovery_time``, and its words tell behind how many others each guest waited to be started."""
+    """Like ``recovery_time``. The result also says how many guests started before each one."""
     guests = tuple(guests)
     nodes = names(victims)
     return Measure(guests=guests, params={"nodes": nodes, "guests": sorted(guest.sid for guest in guests)})

@@ -41,7 +41,7 @@ def judge_unconfirmed_steps(test: TestFacts, subject: str, params: Mapping[str, 
     disproves=Premise.NOTHING,
 )
 def unconfirmed_steps(steps: Iterable[str]) -> Measure:
-    """How many of these steps of a runbook nobody said to have done; its words tell how long each took."""
+    """How many of these runbook steps nobody confirmed. The result lists each step's duration."""
     return Measure(params={"steps": list(steps)})
 
 

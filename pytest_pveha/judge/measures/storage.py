@@ -45,7 +45,7 @@ def judge_lost_span(test: TestFacts, subject: str, params: Params) -> Measured:
     disproves=Premise.NOTHING,
 )
 def lost_span(guests: Iterable[HasSid]) -> Measure:
-    """From the data of the replica that each guest started from until the fault, in seconds."""
+    """The age at the fault of the replica that each guest started from, in seconds."""
     return Measure(guests=tuple(guests))
 
 
@@ -96,7 +96,7 @@ def judge_older_than_told(test: TestFacts, subject: str, params: Params) -> Meas
     disproves=Premise.GUEST,
 )
 def older_than_told(guests: Iterable[HasSid]) -> Measure:
-    """By how many seconds the replica that each guest started from was older than its job said before the fault."""
+    """How many seconds older each guest's replica was than its job reported before the fault."""
     return Measure(guests=tuple(guests))
 
 
@@ -256,7 +256,7 @@ def judge_ha_acts(test: TestFacts, subject: str, params: Params) -> Measured:
     remedy="Read the logs of pve-ha-crm and pve-ha-lrm to see why HA acted",
 )
 def ha_acts(guests: Iterable[HasSid], nodes: Iterable[HasName]) -> Measure:
-    """How often HA called each guest's state or node something else than before, while these nodes were watched."""
+    """How often HA changed each guest's state or node while these nodes were watched."""
     return Measure(guests=tuple(guests), params={"nodes": names(nodes)})
 
 

@@ -159,7 +159,7 @@ def judge_half_alive(test: TestFacts, subject: str, params: Mapping[str, Any]) -
     disproves=Premise.WATCHDOG | Premise.TESTED,
 )
 def half_alive(guests: Iterable[HasSid], victim: HasName) -> Measure:
-    """How many of the victim's guests were started elsewhere while the victim, not reset yet, still lived."""
+    """How many of the victim's guests started elsewhere before the victim was reset."""
     params = {"node": victim.name, "guests": sorted(guest.sid for guest in guests)}
     return Measure(params=params, subject=victim.name)
 
@@ -198,7 +198,7 @@ def judge_fence_margin(test: TestFacts, subject: str, params: Mapping[str, Any])
     remedy="Check the node's watchdog, and that corosync's token and consensus timeouts aren't too long",
 )
 def fence_margin(at: HasHomes) -> Measure:
-    """Seconds left from the death of those guests' nodes until they could be taken over; of the worst node."""
+    """The shortest time from the death of these guests' nodes until HA could take them over, in seconds."""
     return Measure(params={"nodes": sorted(set(at.homes.values()))})
 
 
@@ -232,5 +232,5 @@ def judge_fences(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Me
     remedy="Read the log of pve-ha-crm, and check the corosync links of the fenced node",
 )
 def fences() -> Measure:
-    """How many nodes were seen fenced, or waited for to be; none counts only if no journal tells of one either."""
+    """How many nodes HA fenced or wanted to fence. A result of zero also needs the nodes' logs to show none."""
     return Measure()

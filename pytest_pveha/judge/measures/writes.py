@@ -185,7 +185,7 @@ def judge_lost_writes(test: TestFacts, subject: str, params: Mapping[str, Any]) 
     disproves=Premise.WRITES,
 )
 def lost_writes(guests: Iterable[HasCanary]) -> Measure:
-    """How many writes that were seen durable in each canary are gone."""
+    """How many confirmed writes each canary has lost."""
     return _of_canaries(guests)
 
 
@@ -231,7 +231,7 @@ def judge_data_loss(test: TestFacts, subject: str, params: Mapping[str, Any]) ->
     disproves=Premise.NOTHING,
 )
 def data_loss(guests: Iterable[HasCanary], copy: str | None = None) -> Measure:
-    """Up to how long before the fault the writes of each canary are there again, in seconds.
+    """Seconds from each canary's last surviving write to the fault.
 
     Args:
         copy: of this guest, which was restored or started from a replica, and looked into with ``run.ledger``.
@@ -408,7 +408,7 @@ def judge_double_runs(test: TestFacts, subject: str, params: Mapping[str, Any]) 
     disproves=Premise.WATCHDOG | Premise.TESTED,
 )
 def double_runs(guests: Iterable[HasCanary]) -> Measure:
-    """How many pairs of lives of each canary wrote at the same time."""
+    """How many pairs of a canary's instances wrote at the same time."""
     return _of_canaries(guests)
 
 
@@ -448,7 +448,7 @@ def judge_write_slowdown(test: TestFacts, subject: str, params: Mapping[str, Any
     disproves=Premise.NOTHING,
 )
 def write_slowdown(guests: Iterable[HasCanary]) -> Measure:
-    """How many times as long a write of each canary takes after the recovery as before."""
+    """Each canary's write time after the recovery, divided by that before."""
     return _of_canaries(guests)
 
 
@@ -478,7 +478,7 @@ def judge_rebuild_slowdown(test: TestFacts, subject: str, params: Mapping[str, A
     disproves=Premise.NOTHING,
 )
 def rebuild_slowdown(guests: Iterable[HasCanary], why_not: str = "") -> Measure:
-    """How many times as long a write of each canary takes while Ceph makes copies as before the fault.
+    """Each canary's write time while Ceph rebuilds, divided by that before the fault.
 
     Args:
         why_not: why none are to be made; then it is listed as not proven.
