@@ -2,6 +2,8 @@
 
 import re
 
+import pytest
+
 from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.recovery_times import measured
 from pytest_pveha.judge.verdict import judge
@@ -18,6 +20,7 @@ def true_outages(number: int, judged) -> list[float]:
     ]
 
 
+@pytest.mark.slow
 def test_the_quick_preset_is_accepted_and_has_the_outages_of_an_unlisted_container() -> None:
     judged = verdict(QUICK)
     assert (judged["verdict"], judged["left"]["differences"]) == ("accepted (partial, test guests)", [])

@@ -62,6 +62,7 @@ def test_the_run_counts_for_its_node_with_or_without_the_store(site: Path) -> No
     assert history(reports, name, cluster, simulated=True) == found
 
 
+@pytest.mark.slow
 def test_a_killed_run_is_judged_and_taken_off_the_register(shell: Shell) -> None:
     """Its simulated site is gone, and the fault and the test guests with it."""
     entry = killed(RELEASE, shell.place, Path(shell.environment["PVEHA_STATE"]))

@@ -39,6 +39,7 @@ def test_a_watched_update_is_verified_judged_and_reported(shell: Shell, site: Pa
     assert shell.pveha("report", run).code == 0
 
 
+@pytest.mark.slow
 def test_both_runs_count_for_the_forecast_with_or_without_their_store(site: Path) -> None:
     reports, (name, cluster) = site / "reports", SITES[RELEASE.name]
     found = history(reports, name, cluster, simulated=True)

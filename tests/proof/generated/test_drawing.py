@@ -40,6 +40,7 @@ def test_the_kept_seeds_have_every_command_and_every_mishap() -> None:
     assert {case.mishap.name for case in kept if case.mishap} == MISHAPS.keys()
 
 
+@pytest.mark.slow
 def test_seeds_drop_blocks_and_draw_unusual_designs() -> None:
     designs = [case.design for case in drawn() if case.design]
     assert set().union(*(design.dropped for design in designs)) == {"ceph", "storages", "replication"}

@@ -93,6 +93,7 @@ def test_the_supervisor_heals_it(project: Bench, with_package: dict[str, str]) -
     assert "systemctl start chrony" in of_supervisor
 
 
+@pytest.mark.slow
 def test_a_killed_run_is_healed_where_the_package_is(project: Bench, with_package: dict[str, str]) -> None:
     """Elsewhere nothing is healed, and who tries is told what to install."""
     killed(project, "kill-both", with_package)

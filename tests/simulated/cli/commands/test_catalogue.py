@@ -69,6 +69,7 @@ def test_the_lines_of_explain_change_a_level(capsys: pytest.CaptureFixture[str],
     assert inventory.levels.changed == {code.strip("[]"): (level, "WHY")}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["killed", "test_killed[vm:101]", "suites/guests/test_each_guest.py::test_killed"])
 def test_the_lines_of_explain_waive_a_test(capsys: pytest.CaptureFixture[str], name: str) -> None:
     (waiver,) = with_lines(said(capsys, "explain", name).rpartition("\n\n")[2]).model.waivers

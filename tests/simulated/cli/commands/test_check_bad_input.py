@@ -51,6 +51,7 @@ def refused(done: Done, count: int = 1) -> list[str]:
     return found
 
 
+@pytest.mark.slow
 def test_unreachable_api(realish: Realish, tmp_path: Path) -> None:
     """Nobody at any endpoint: each is named, the readiness checks are not asked, and it cannot be told."""
     described = realish.describe()
@@ -245,6 +246,7 @@ def test_nodes_of_another_cluster(realish: Realish, tmp_path: Path) -> None:
         ("cmd:false", "command false ended with exit status 1"),
     ],
 )
+@pytest.mark.slow
 def test_a_secret_that_cannot_be_had(realish: Realish, tmp_path: Path, reference: str, words: str) -> None:
     """The place of the secret is named, once; exit code 4."""
     described = realish.describe()

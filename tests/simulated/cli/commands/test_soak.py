@@ -44,6 +44,7 @@ def test_it_runs_until_the_time_is_up(project: Shell) -> None:
         (("soak", "1 h", SIMULATED, "no-such-test.py"), 4, "exit code 4"),
     ],
 )
+@pytest.mark.slow
 def test_what_cannot_run_is_not_run_again(project: Shell, words: tuple[object, ...], code: int, told_so: str) -> None:
     """A slip of the pen ends it at once."""
     done = project.pveha(*words)

@@ -63,6 +63,7 @@ def excerpt(rows: Sequence[Row], middle: Row, random: Random) -> str:
     return "".join(exported(own[max(0, place - before) : place + after + 1], random.choice(["json", *STAMPS])))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("words", BAD)
 def test_a_real_excerpt_with_a_bad_line_gets_no_all_clear(words: str, paste: Paste) -> None:
     random = Random(words)
