@@ -30,6 +30,7 @@ def shop():
             (here.folder / "go").touch()
 
 
+@pytest.mark.usefixtures("in_process")
 def test_a_healthy_site_is_updated_and_the_record_has_the_new_versions(shop):
     assert shop.type("update", "--", *TOUCH, "s3cret-word", healthy=True) == 0, shop.output
     assert shop.states == ["done"] * 3
@@ -43,6 +44,7 @@ def test_a_healthy_site_is_updated_and_the_record_has_the_new_versions(shop):
     assert "Updated since" not in json.dumps(record)
 
 
+@pytest.mark.usefixtures("in_process")
 def test_an_update_takes_one_node_and_days_later_only_those_that_are_due(shop):
     (shop.here.folder / "updated-pve3").touch()
     assert shop.type("update", "--node", "pve1", "--wait", "1 min", "--", *TOUCH, healthy=True) == 0, shop.output
@@ -77,6 +79,7 @@ def test_rebalancing_rests_between_two_updates_and_the_one_that_finishes_switche
         assert last_state() == "undone"
 
 
+@pytest.mark.usefixtures("in_process")
 def test_a_bad_update_stops_at_its_first_node_and_continues_after_the_repair(shop):
     assert shop.type("update", "--", *BREAKS) == 1, shop.output
     assert shop.states == ["unproven", "waiting", "waiting"]
@@ -94,6 +97,7 @@ def test_a_bad_update_stops_at_its_first_node_and_continues_after_the_repair(sho
     assert {row["verdict"] for row in record["results"]} == {"accepted"}
 
 
+@pytest.mark.usefixtures("in_process")
 def test_the_node_can_still_be_released_if_the_continuation_never_began(shop):
     assert shop.type("update", "--", "false", "{node}") == 1, shop.output
     assert shop.type("update", "--continue", "--plan") == 0, shop.output
@@ -118,6 +122,7 @@ def test_the_fence_of_a_repaired_node_is_announced_and_happens(in_process):
         assert "the fence" in shop.rows["pve1"]["proof"]
 
 
+@pytest.mark.usefixtures("in_process")
 def test_after_a_failed_command_nothing_reboots_and_continue_skips_what_is_done(shop):
     fails_second = ("sh", "-c", "touch updated-{node}; echo {node} >> calls; test $(wc -l < calls) != 2")
     assert shop.type("update", "--", *fails_second) == 1, shop.output
