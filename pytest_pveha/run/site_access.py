@@ -8,6 +8,7 @@ import os
 from pytest_pveha.clock import Clock, LiveClock
 from pytest_pveha.errors import PvehaError
 from pytest_pveha.handles.connect import connect
+from pytest_pveha.handles.sim_client.clock import SiteClock
 from pytest_pveha.handles.sim_client.process import Embedded, start_or_attach
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
@@ -23,18 +24,19 @@ class SiteAccess:
         self.lease = Lease(inventory.key)
         self.open_runs: OpenRuns = open_runs(inventory.key, os.environ)
         self._simulator: Embedded | None = None
-        self._clock: Clock | None = None
+        self._virtual_clock: SiteClock | None = None
         self._site: Site | None = None
 
     def enter(self, inventory: InventoryFile) -> Site:
         """Return the site's handles. For a simulated site, first start the simulator or attach to it."""
+        clock: Clock
         if inventory.simulated:
             self._simulator = start_or_attach(inventory)
-            self._clock = self._simulator.clock()
+            clock = self._virtual_clock = self._simulator.clock()
             inventory = self._simulator.inventory
         else:
-            self._clock = LiveClock()
-        self._site = connect(inventory, self._clock)
+            clock = LiveClock()
+        self._site = connect(inventory, clock)
         self._site = by_process_without_agent(self._site)
         return self._site
 
@@ -50,10 +52,10 @@ class SiteAccess:
         if self._site is not None:
             self._site.close()
         if self._simulator is not None:
-            if self._clock is not None:
+            if self._virtual_clock is not None:
                 with contextlib.suppress(PvehaError):
-                    self._clock.close()
-            used_by_another_run = self._clock is None and self._simulator.found
+                    self._virtual_clock.close()
+            used_by_another_run = self._virtual_clock is None and self._simulator.found
             if stop_simulator and not self._simulator.paced and not used_by_another_run:
                 self._simulator.stop()
         self.lease.give_back()

@@ -173,11 +173,7 @@ class Cluster:
 
         Names are resolved on the nodes. A name with no address, or with several, is returned as it is.
         """
-        addresses = {}
-        for node, row in self._corosync_nodes(deadline).items():
-            hosts = corosync_links(row).values()
-            addresses[node] = tuple(self._resolve(host, deadline) for host in hosts)
-        return addresses
+        return {node: self._links(row, deadline) for node, row in self._corosync_nodes(deadline).items()}
 
     def links(self, deadline: Deadline | None = None) -> dict[int, dict[str, str]]:
         """Return each corosync link by its number, with each node's address as it is configured."""
@@ -195,6 +191,10 @@ class Cluster:
         for row in self._rows(path, deadline):
             nodes.append((corosync_name(row), row))
         return once(nodes, f"GET {path}")
+
+    def _links(self, row: JsonObject, deadline: Deadline | None) -> tuple[str, ...]:
+        """Return the resolved addresses in a node's row of corosync's configuration."""
+        return tuple(self._resolve(host, deadline) for host in corosync_links(row).values())
 
     def _resolve(self, host: str, deadline: Deadline | None) -> str:
         """Return the host's only address, or else ``host``. The address is cached, because nodes may be down later."""
