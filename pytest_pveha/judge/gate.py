@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
 from pytest_pveha.judge import recorded
-from pytest_pveha.judge.one_test import TestVerdict
+from pytest_pveha.judge.one_test import TestVerdict, causes_of
 from pytest_pveha.judge.recorded import NOT_THERE
 from pytest_pveha.judge.records import RunFacts
 from pytest_pveha.record.kinds import GateCheck
-from pytest_pveha.terms.finding import Finding, define, in_words
+from pytest_pveha.terms.finding import define, in_words
 from pytest_pveha.terms.found_guests import Found, found_from_json, left_ha
 from pytest_pveha.terms.levels import Levels
 from pytest_pveha.terms.verdicts import END, GATE
@@ -75,11 +74,6 @@ def why_not_ready(gate: TestVerdict, facts: RunFacts) -> str:
     if facts.faults:  # the gate refused only the faults that concern some guests or nodes
         return "part of the site is not ready" if is_rejected else "part of the site may not be ready"
     return "the site is not ready" if is_rejected else "we can't tell whether the site is ready"
-
-
-def causes_of(verdict: str, findings: Sequence[Finding]) -> list[Finding]:
-    """Return the findings that lead to this verdict. Warnings never do."""
-    return [finding for finding in findings if finding.counts and finding.verdict == verdict]
 
 
 def guests_then_and_now(facts: RunFacts) -> tuple[Found | None, Found | None]:

@@ -26,7 +26,7 @@ from pytest_pveha.judge.phases import Phase, phases
 from pytest_pveha.judge.recorded import NOT_THERE
 from pytest_pveha.judge.records import TestFacts, text
 from pytest_pveha.judge.rules.harm_found_by_audits import harm_found_by_audits
-from pytest_pveha.record.kinds import AuditLine, ClaimLine, TakeoverTurn
+from pytest_pveha.record.kinds import ClaimLine, TakeoverTurn
 from pytest_pveha.terms.durations import VAGUE
 from pytest_pveha.terms.finding import Finding, define, in_words, some
 from pytest_pveha.terms.left_out import RULED_OUT
@@ -69,13 +69,13 @@ class TestVerdict:
     repaired: tuple[str, ...] = ()
     """What the run put right after the test, since the cluster didn't."""
     findings: tuple[Finding, ...] = ()
-    """All that it found, causes first. ``reason`` tells the first of those that have its verdict."""
+    """The test's findings, causes first. ``reason`` quotes the first findings that have the test's verdict."""
 
     means: tuple[str, ...] = ()
     """How its nodes were lost, if by a power cut or its stand-in: ``bmc``, ``pdu``, ``operator`` or ``isolation``."""
     forecasts: tuple[ForecastCheck, ...] = ()
     content_checked: bool = False
-    """Whether it checked the data of each guest that it restored."""
+    """Whether the test checked the data of each restored guest."""
     content_checks: tuple[str, ...] = ()
     """What those checks saw."""
     takeovers: tuple[TakeoverTurn, ...] = ()
@@ -85,11 +85,11 @@ class TestVerdict:
     @classmethod
     def of(cls, test: str, title: str, findings: Sequence[Finding], accepted: str = "") -> TestVerdict:
         """Return the verdict that these findings give; ``accepted`` is the reason if none of them counts."""
-        counting = [finding for finding in findings if finding.counts]
-        verdict = worst(finding.verdict for finding in counting)
-        reason = in_words(finding for finding in counting if finding.verdict == verdict)
-        if verdict == "dirty" and (also := [finding for finding in counting if finding.verdict == "rejected"]):
-            reason += f" (also found: {in_words(also)})"
+        verdict = _verdict_of(findings)
+        reason = in_words(causes_of(verdict, findings))
+        rejections = causes_of("rejected", findings)
+        if verdict == "dirty" and rejections:
+            reason += f" (also found: {in_words(rejections)})"
         return cls(test, title, verdict, reason or accepted, findings=tuple(findings))
 
     @classmethod
@@ -99,61 +99,102 @@ class TestVerdict:
 
     def to_json(self) -> dict[str, Any]:
         """Return the test's object in verdict.json."""
-        return {
+        content: dict[str, Any] = {
             "id": self.id,
             "title": self.title,
             "verdict": self.verdict,
             "reason": self.reason,
             "findings": [finding.to_json() for finding in self.findings],
             "claims": [claim.to_json() for claim in self.claims],
-            "phases": [
-                {"name": phase.name, "start": phase.start, "low": phase.low, "high": phase.high, "source": phase.source}
-                for phase in self.phases
-            ],
+            "phases": [_phase_to_json(phase) for phase in self.phases],
             "repaired": list(self.repaired),
-            **({"means": list(self.means)} if self.means else {}),
-            **({"stand_in": True} if self.stand_in else {}),
-            **({"content_checked": True} if self.content_checked else {}),
-            **({"content_checks": list(self.content_checks)} if self.content_checks else {}),
-            **({"takeovers": [turn.to_json() for turn in self.takeovers]} if self.takeovers else {}),
-            **({"forecasts": [forecast.to_json() for forecast in self.forecasts]} if self.forecasts else {}),
         }
+        only_if_set = {
+            "means": list(self.means),
+            "stand_in": self.stand_in,
+            "content_checked": self.content_checked,
+            "content_checks": list(self.content_checks),
+            "takeovers": [turn.to_json() for turn in self.takeovers],
+            "forecasts": [forecast.to_json() for forecast in self.forecasts],
+        }
+        for key, value in only_if_set.items():
+            if value:
+                content[key] = value
+        return content
 
 
 def judged(test: TestFacts, version: int, levels: Levels, test_guests: Collection[str] = ()) -> TestVerdict:
-    """Judge the test by its claims, and by the rules for every test that its journal's version has."""
-    if (why := endings.out_of_scope(test)) is not None:
-        return _not_applicable(test, why)
+    """Judge the test by its own claims, and by the rules that every test must meet.
+
+    Args:
+        version: the version of the rules under which the journal was written.
+    """
+    why_inapplicable = endings.out_of_scope(test)
+    if why_inapplicable is not None:
+        return _not_applicable(test, why_inapplicable)
     if test.is_trial:
-        return _of_trial(test, levels)
-    audited = [levels.of(recorded.of_audit(row)) for row in test.audits]
-    test = replace(test, audits=[_as_counted(row, found) for row, found in zip(test.audits, audited, strict=True)])
-    claims = tuple(_at_level(_evaluated(test, claim), version, levels) for claim in test.claims)
-    always_claimed = tuple(_at_level(claim, version, levels) for claim in rules.judged(test, version))
-    findings = _each_once(_findings(test, claims, always_claimed, [finding for found in audited for finding in found]))
+        return _judge_trial(test, levels)
+
+    test, audit_findings = _judge_audits(test, levels)
+    claims = []
+    for claim in test.claims:
+        claims.append(_at_level(_judge_claim(test, claim), version, levels))
+    rule_results = []
+    for result in rules.judged(test, version):
+        rule_results.append(_at_level(result, version, levels))
+
+    findings = _without_duplicates(_collect_findings(test, claims, rule_results, audit_findings))
     findings += ceph_writes.findings(test, test_guests)
     findings += levels.of(fault_findings.of_long_absence(test))
-    if all(claim.verdict == "not proven" for claim in claims) and not any(finding.counts for finding in findings):
-        absent = [row.saw for row in test.expects if row.outcome == NOT_THERE and not test.faults]
-        findings += [ABSENT(why=saw) for saw in dict.fromkeys(absent) if saw] or [NO_CLAIM()]
+    proves_nothing = all(claim.verdict == "not proven" for claim in claims)
+    if proves_nothing and not _counting(findings):
+        findings += _why_nothing_is_proven(test)
     findings = [slow_phase.explained(test, finding) for finding in findings]
     forecasts = checked(test)
-    findings += [finding for forecast in forecasts for finding in forecast.findings]
-    met = some([claim.statement for claim in claims if claim.verdict == "accepted"])
-    warnings = in_words(finding for finding in findings if not finding.counts)
-    accepted = f"with a warning: {warnings}" if warnings else f"every claim holds: {met}"
+    for forecast in forecasts:
+        findings.extend(forecast.findings)
+
     verdict = replace(
-        TestVerdict.of(test.id, test.title, _with_failed_tasks(test, findings), accepted),
-        claims=(*claims, *always_claimed),
+        TestVerdict.of(test.id, test.title, _with_failed_tasks(test, findings), _reason_if_accepted(claims, findings)),
+        claims=(*claims, *rule_results),
         phases=tuple(phases(test)),
         repaired=tuple(dict.fromkeys(test.repairs)),
-        means=tuple(sorted({fault.means for fault in test.faults if fault.means and fault.effect == "yes"})),
+        means=_means_of_power_loss(test),
         forecasts=tuple(forecasts),
         content_checked=content_checked(test),
         content_checks=content_checks(test),
         takeovers=tuple(test.turns),
     )
     return _with_test_guests_marked(verdict, test, test_guests)
+
+
+def _why_nothing_is_proven(test: TestFacts) -> list[Finding]:
+    """Return a finding for each part that a test without faults found absent; otherwise that there is no claim."""
+    if test.faults:
+        return [NO_CLAIM()]
+    absent = {}
+    for expectation in test.expects:
+        if expectation.outcome == NOT_THERE and expectation.saw:
+            absent[expectation.saw] = ABSENT(why=expectation.saw)
+    return list(absent.values()) or [NO_CLAIM()]
+
+
+def _reason_if_accepted(claims: Sequence[ClaimVerdict], findings: Sequence[Finding]) -> str:
+    """Return the sentence for an accepted test: the warnings if there are any, and otherwise the claims that hold."""
+    warnings = in_words(finding for finding in findings if not finding.counts)
+    if warnings:
+        return f"with a warning: {warnings}"
+    statements = [claim.statement for claim in claims if claim.verdict == "accepted"]
+    return f"every claim holds: {some(statements)}"
+
+
+def _means_of_power_loss(test: TestFacts) -> tuple[str, ...]:
+    """Return how the test's effective faults cut the power, such as ``bmc`` or ``pdu``, sorted and each once."""
+    means = set()
+    for fault in test.faults:
+        if fault.means and fault.effect == "yes":
+            means.add(fault.means)
+    return tuple(sorted(means))
 
 
 def _with_test_guests_marked(verdict: TestVerdict, test: TestFacts, test_guests: Collection[str]) -> TestVerdict:
@@ -180,36 +221,55 @@ def _not_applicable(test: TestFacts, why: Finding) -> TestVerdict:
     return replace(verdict, findings=(*verdict.findings, *warnings))
 
 
-def _of_trial(test: TestFacts, levels: Levels) -> TestVerdict:
-    """Judge a trial. One that could show nothing isn't accepted, and doesn't count against the site either."""
-    spoilt = [SPOILT(line=line) for line in test.spoilt]
-    findings = _each_once([*levels.of(trials.findings(test.trials)), *endings.findings(test), *spoilt])
-    shown, warnings = trials.shown(test.trials), in_words(findings)
-    verdict = TestVerdict.of(test.id, test.title, findings, f"with a warning: {warnings}" if warnings else shown)
+def _judge_trial(test: TestFacts, levels: Levels) -> TestVerdict:
+    """Judge a trial. A trial that showed nothing is "not applicable": neither accepted nor held against the site."""
+    findings = levels.of(trials.findings(test.trials))
+    findings += endings.findings(test)
+    findings += _journal_damage(test)
+    findings = _without_duplicates(findings)
+
+    shown = trials.shown(test.trials)
+    warnings = in_words(findings)
+    reason_if_accepted = f"with a warning: {warnings}" if warnings else shown
+    verdict = TestVerdict.of(test.id, test.title, findings, reason_if_accepted)
     if verdict.verdict == "accepted" and not shown:
         return replace(verdict, verdict="not applicable", reason=warnings or "there was nothing to try")
     return verdict
 
 
-def _as_counted(audit: AuditLine, findings: Sequence[Finding]) -> AuditLine:
-    """Return the audit with the answer that measures and rules count: warnings are no harm."""
-    verdict = worst(finding.verdict for finding in findings if finding.counts)
-    return replace(audit, answer={"accepted": "yes", "rejected": "no"}.get(verdict, "cant_tell"))
+def _journal_damage(test: TestFacts) -> list[Finding]:
+    """Return a finding for each of the test's damaged journal lines."""
+    return [SPOILT(line=line) for line in test.spoilt]
 
 
-def _evaluated(test: TestFacts, claim: ClaimLine) -> ClaimVerdict:
-    """Judge the claim. A default is no objective of the site, so a claim against one can only warn.
+def _judge_audits(test: TestFacts, levels: Levels) -> tuple[TestFacts, list[Finding]]:
+    """Apply the site's levels to the audits. Return the test with the resulting answers, and the audits' findings.
 
-    An update's downtime is what it is watched for, so one without a known end counts.
+    An audit that only warns gets the answer "yes", so that measures and rules don't count a warning as harm.
     """
+    answer_by_verdict = {"accepted": "yes", "rejected": "no"}
+    audits = []
+    all_findings = []
+    for audit in test.audits:
+        findings = levels.of(recorded.of_audit(audit))
+        answer = answer_by_verdict.get(_verdict_of(findings), "cant_tell")
+        audits.append(replace(audit, answer=answer))
+        all_findings += findings
+    return replace(test, audits=audits), all_findings
+
+
+def _judge_claim(test: TestFacts, claim: ClaimLine) -> ClaimVerdict:
+    """Judge the claim. A claim against a default limit can only warn, because the site never set that objective."""
     result = ceph_writes.as_proof(test, evaluate(test, claim))
-    if not claim.default or (test.update and (result.measured is None or result.measured.high is None)):
+    if not claim.default:
+        return result
+    has_no_known_end = result.measured is None or result.measured.high is None
+    if test.update and has_no_known_end:  # an update is watched for exactly such an outage, so the claim counts
         return result
     if test.moves and _was_never_seen_down(result):
         why = f"{claim.subject} wasn't seen to be down during its move, but its probes are too rare to time the pause"
-        return replace(
-            result, verdict="not proven", findings=(NOT_WATCHED(claim.subject, measure=claim.measure, why=why),)
-        )
+        not_watched = NOT_WATCHED(claim.subject, measure=claim.measure, why=why)
+        return replace(result, verdict="not proven", findings=(not_watched,))
     return replace(result, findings=tuple(finding.at("warning") for finding in result.findings))
 
 
@@ -222,61 +282,115 @@ def _was_never_seen_down(claim: ClaimVerdict) -> bool:
 
 
 def _at_level(claim: ClaimVerdict, version: int, levels: Levels) -> ClaimVerdict:
-    """Return the claim at the site's levels. Under the rules before there were levels, everything counts."""
+    """Apply the site's choice of "fail" or "warning" to the claim's findings. In old journals every finding fails."""
     if version < WITH_LEVELS:
         return replace(claim, findings=tuple(finding.at("fail") for finding in claim.findings))
     findings = tuple(levels.of(claim.findings))
-    only_warns = findings and not any(finding.counts for finding in findings)
+    only_warns = findings and not _counting(findings)
     return replace(claim, findings=findings, verdict="warning" if only_warns else claim.verdict)
 
 
-def _findings(
-    test: TestFacts, claims: Sequence[ClaimVerdict], always_claimed: Sequence[ClaimVerdict], audited: Sequence[Finding]
+def _collect_findings(
+    test: TestFacts,
+    claims: Sequence[ClaimVerdict],
+    rule_results: Sequence[ClaimVerdict],
+    audit_findings: Sequence[Finding],
 ) -> list[Finding]:
-    """Return what the test found, causes first."""
-    broken = [claim for claim in always_claimed if claim.verdict != "accepted"]
-    missed = [claim for claim in claims if claim.verdict not in ("accepted", "not proven")]
-    if said := {finding.verdict for finding in audited if finding.counts}:  # these say the same, and more
-        broken = [claim for claim in broken if claim.measure != harm_found_by_audits.__name__]
-        missed = [claim for claim in missed if claim.measure != violations.__name__ or claim.verdict not in said]
-    broken = rules.without_echoes(broken)
-    first_of_rule = {claim.measure: claim for claim in reversed(broken) if rules.is_cause(claim)}
-    causes = [claim for claim in broken if claim in first_of_rule.values()]  # more would crowd out what led to them
-    findings = [
-        *_of(causes),
-        *lost_network.findings(test),
-        *endings.findings(test),
-        *watched_update.findings(test),
-        *(finding for fault in (*test.faults, *test.background) for finding in fault_findings.of_heal(fault)),
-        *(finding for fault in test.faults for finding in fault_findings.of_effect(test, fault)),
-        # an expectation about a topic counts only for tests that claim it
-        *(finding for row in test.expects if not row.topic for finding in recorded.of_expectation(row)),
-        *audited,
-        *_of(missed),
-        *(SPOILT(line=line) for line in test.spoilt),
-        *_of(claim for claim in broken if claim not in causes),
-    ]
-    if fired := fault_findings.of_dead_men(test):  # the fault ended too early, so what it missed proves nothing
-        dirty = [finding for finding in findings if finding.verdict == "dirty"]
-        why_it_stopped = endings.findings(test) if endings.was_cut_short(test) else []
-        findings = [*dirty, *why_it_stopped, *audited, *fired]
-    if endings.was_cut_short(test):
-        findings = [finding for finding in findings if finding.verdict not in ("inconclusive", "invalid")]
+    """Return the findings from all parts of the test's record, causes first."""
+    broken_rules = _broken_rules(rule_results, audit_findings)
+    root_causes, other_broken_rules = _split_off_root_causes(broken_rules)
+
+    findings = _findings_of(root_causes)
+    findings += lost_network.findings(test)
+    findings += endings.findings(test)
+    findings += watched_update.findings(test)
+    for fault in (*test.faults, *test.background):
+        findings += fault_findings.of_heal(fault)
+    for fault in test.faults:
+        findings += fault_findings.of_effect(test, fault)
+    for expectation in test.expects:
+        if not expectation.topic:  # an expectation with a topic counts only for the tests that claim the topic
+            findings += recorded.of_expectation(expectation)
+    findings += audit_findings
+    findings += _findings_of(_missed_claims(claims, audit_findings))
+    findings += _journal_damage(test)
+    findings += _findings_of(other_broken_rules)
+
+    findings = _discount_early_end(test, findings, audit_findings)
     return _without_moot(findings, claims)
 
 
+def _broken_rules(rule_results: Sequence[ClaimVerdict], audit_findings: Sequence[Finding]) -> list[ClaimVerdict]:
+    """Return the rules' results that aren't accepted, except those that only repeat an audit or another rule."""
+    audits_found_harm = bool(_counting(audit_findings))
+    broken = []
+    for result in rule_results:
+        repeats_audit = audits_found_harm and result.measure == harm_found_by_audits.__name__
+        if result.verdict != "accepted" and not repeats_audit:
+            broken.append(result)
+    return rules.without_echoes(broken)
+
+
+def _missed_claims(claims: Sequence[ClaimVerdict], audit_findings: Sequence[Finding]) -> list[ClaimVerdict]:
+    """Return the claims that were judged and aren't accepted, except those that only repeat an audit's finding."""
+    audit_verdicts = {finding.verdict for finding in _counting(audit_findings)}
+    missed = []
+    for claim in claims:
+        repeats_audit = claim.measure == violations.__name__ and claim.verdict in audit_verdicts
+        if claim.verdict not in ("accepted", "not proven") and not repeats_audit:
+            missed.append(claim)
+    return missed
+
+
+def _split_off_root_causes(broken_rules: Sequence[ClaimVerdict]) -> tuple[list[ClaimVerdict], list[ClaimVerdict]]:
+    """Return the first result of each rule that names a cause, and then all other results.
+
+    The causes lead the test's findings, where several results of one rule would crowd out everything else.
+    """
+    first_by_rule: dict[str, ClaimVerdict] = {}
+    others = []
+    for result in broken_rules:
+        if rules.is_cause(result) and result.measure not in first_by_rule:
+            first_by_rule[result.measure] = result
+        else:
+            others.append(result)
+    return list(first_by_rule.values()), others
+
+
+def _discount_early_end(test: TestFacts, findings: list[Finding], audit_findings: Sequence[Finding]) -> list[Finding]:
+    """Drop the findings that prove nothing because the fault or the test ended early.
+
+    If a dead-man fired, only a dirty site, the reason for a stop, the audits and the dead-man itself are reported.
+    """
+    was_cut_short = endings.was_cut_short(test)
+    fired_dead_men = fault_findings.of_dead_men(test)
+    if fired_dead_men:
+        dirty = [finding for finding in findings if finding.verdict == "dirty"]
+        stop_reasons = endings.findings(test) if was_cut_short else []
+        findings = [*dirty, *stop_reasons, *audit_findings, *fired_dead_men]
+    if was_cut_short:
+        findings = [finding for finding in findings if finding.verdict not in ("inconclusive", "invalid")]
+    return findings
+
+
 def _without_moot(findings: Sequence[Finding], claims: Sequence[ClaimVerdict]) -> list[Finding]:
-    """Leave out the warning that something couldn't be measured of a guest about which there is worse news."""
-    troubled = {finding.subject for finding in findings if finding.counts}
-    moot = _of(claim for claim in claims if claim.measured is None and claim.subject in troubled)
+    """Drop the warnings about unmeasured claims of guests that already have a finding that counts."""
+    failed_subjects = {finding.subject for finding in _counting(findings)}
+    moot: list[Finding] = []
+    for claim in claims:
+        if claim.measured is None and claim.subject in failed_subjects:
+            moot.extend(claim.findings)
     return [finding for finding in findings if finding.counts or finding not in moot]
 
 
-def _of(claims: Iterable[ClaimVerdict]) -> list[Finding]:
-    return [finding for claim in claims for finding in claim.findings]
+def _findings_of(claims: Iterable[ClaimVerdict]) -> list[Finding]:
+    findings: list[Finding] = []
+    for claim in claims:
+        findings.extend(claim.findings)
+    return findings
 
 
-def _each_once(findings: Iterable[Finding]) -> list[Finding]:
+def _without_duplicates(findings: Iterable[Finding]) -> list[Finding]:
     """Return the findings without repetitions: an event may look twice, and a test's error repeats its expectation."""
     first: dict[tuple[str, ...], Finding] = {}
     for finding in findings:
@@ -286,11 +400,33 @@ def _each_once(findings: Iterable[Finding]) -> list[Finding]:
 
 
 def _with_failed_tasks(test: TestFacts, findings: Sequence[Finding]) -> list[Finding]:
-    """Add to the first failure how the cluster's tasks failed, which often names the cause."""
-    verdict = worst(finding.verdict for finding in findings if finding.level == "fail")
-    first = next((finding for finding in findings if (finding.level, finding.verdict) == ("fail", verdict)), None)
-    tasks = f"these tasks failed meanwhile: {some(test.failed_tasks)}"
-    if first is None or not test.failed_tasks:
+    """Add the errors of the cluster's failed tasks to the first of the worst failures. They often name the cause."""
+    failures = [finding for finding in findings if finding.level == "fail"]
+    worst_failures = causes_of(_verdict_of(failures), failures)
+    if not worst_failures or not test.failed_tasks:
         return list(findings)
-    noted = first.noting(tasks) if first.details else replace(first, details=tasks)  # page one has the headline
-    return [noted if finding is first else finding for finding in findings]
+
+    first = worst_failures[0]
+    note = f"these tasks failed meanwhile: {some(test.failed_tasks)}"
+    # the note goes into the details, because the report's first page prints the headline
+    annotated = first.noting(note) if first.details else replace(first, details=note)
+    return [annotated if finding is first else finding for finding in findings]
+
+
+def _counting(findings: Iterable[Finding]) -> list[Finding]:
+    """Return the findings that count for the verdict, which warnings don't."""
+    return [finding for finding in findings if finding.counts]
+
+
+def _verdict_of(findings: Iterable[Finding]) -> str:
+    """Return the worst verdict of the findings that count; "accepted" if none counts."""
+    return worst(finding.verdict for finding in _counting(findings))
+
+
+def causes_of(verdict: str, findings: Sequence[Finding]) -> list[Finding]:
+    """Return the findings that lead to this verdict. Warnings never do."""
+    return [finding for finding in findings if finding.counts and finding.verdict == verdict]
+
+
+def _phase_to_json(phase: Phase) -> dict[str, Any]:
+    return {"name": phase.name, "start": phase.start, "low": phase.low, "high": phase.high, "source": phase.source}

@@ -16,11 +16,11 @@ from pytest_pveha.judge.alerts import QUESTION, Alerted, alerted
 from pytest_pveha.judge.ceph_stalls import ceph_stalls
 from pytest_pveha.judge.come_back import ComeBack
 from pytest_pveha.judge.coverage import Coverage, coverage
-from pytest_pveha.judge.gate import causes_of, guests_then_and_now, judge_final_checks, judge_gate, why_not_ready
+from pytest_pveha.judge.gate import guests_then_and_now, judge_final_checks, judge_gate, why_not_ready
 from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.guest_outages import guest_outages
 from pytest_pveha.judge.guest_stops import guest_stops
-from pytest_pveha.judge.one_test import ABSENT, TestVerdict, judged
+from pytest_pveha.judge.one_test import ABSENT, TestVerdict, causes_of, judged
 from pytest_pveha.judge.recorded import NOT_THERE
 from pytest_pveha.judge.records import RunFacts
 from pytest_pveha.judge.requirements import Answered, answers

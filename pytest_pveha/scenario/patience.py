@@ -34,11 +34,11 @@ class TimeLimits:
         self._observer = observer
         self._clock = observer.site.clock
         self._rto = rto
-        self._ends: list[int] = []
+        self._fault_deadlines: list[int] = []
         """Until when (mono ns) each fault in force was declared to last."""
         self._down_since: dict[str, int] = {}
         self._work: Work | None = None
-        self._failed = ""
+        self._failed_condition = ""
         self._stranded: list[Guest] = []
         """The guests that were still down when the faults of a failed test were healed."""
 
@@ -46,7 +46,7 @@ class TimeLimits:
         """Return the condition's own limit in seconds.
 
         Raises:
-            UsageError: it has none.
+            UsageError: the condition has no limit, and no guests whose RTO could give one.
         """
         if callable(condition.limit):
             return round(condition.limit(self._observer))
@@ -55,25 +55,37 @@ class TimeLimits:
         if condition.guests is None:
             raise UsageError(f'“{condition.name}” has no time limit of its own; add one, such as within="2 min"')
         # beyond the RTO, so that the report can say by how much it was missed; a fault is healed sooner
-        return max([STALLED, *(2 * self._rto.of(guest) for guest in condition.guests)])
+        seconds = STALLED
+        for guest in condition.guests:
+            seconds = max(seconds, 2 * self._rto.of(guest))
+        return seconds
 
     @contextmanager
     def broken(self, at_most: float) -> Iterator[None]:
-        """While open, a fault is in force, for at most that many seconds."""
-        self._ends.append(self._clock.now().mono + round(at_most * SECOND))
+        """Note that a fault is active during the block, and may last ``at_most`` seconds."""
+        self._fault_deadlines.append(self._clock.now().mono + round(at_most * SECOND))
         try:
             yield
         finally:
-            self._ends.pop()
-            if not self._ends:
-                guests = self._observer.site.guests if self._failed else ()
-                self._stranded = [guest for guest in guests if guest.sid in self._down_since]
-                self._down_since, self._work, self._failed = {}, None, ""
+            self._fault_deadlines.pop()
+            if not self._fault_deadlines:
+                self._after_last_fault()
+
+    def _after_last_fault(self) -> None:
+        """Remember which guests a failed test has left down, and reset the state for the next fault."""
+        self._stranded = []
+        if self._failed_condition:
+            for guest in self._observer.site.guests:
+                if guest.sid in self._down_since:
+                    self._stranded.append(guest)
+        self._down_since = {}
+        self._work = None
+        self._failed_condition = ""
 
     def failed(self, condition: Condition) -> None:
-        """Note that an event goes on although all its tests have failed."""
-        if self._ends:
-            self._failed = self._failed or condition.name
+        """Remember the first condition that fails during a fault. An event continues, but all its tests have failed."""
+        if self._fault_deadlines and not self._failed_condition:
+            self._failed_condition = condition.name
 
     @property
     def stranded(self) -> list[str]:
@@ -82,33 +94,61 @@ class TimeLimits:
         return [guest.sid for guest in self._stranded]
 
     def give_up(self, condition: Condition) -> Answer | None:
-        """Return the answer with which to end the wait now; None to go on.
-
-        A wait ends early if a fault holds guests down, the test has failed, and no guest has moved or started for
-        ``MARGIN``. It fails only if it is about a guest that missed its RTO. Otherwise it didn't have its time.
-        """
-        if not self._ends and not condition.patient and (stranded := self.stranded):
-            return cant_tell(f"not waited for, because the test has failed and {stranded[0]} is still down")
-        if not self._ends or condition.patient:
+        """Return the reason to end the wait for this condition now, or None to keep waiting."""
+        if condition.patient:
             return None
+        if not self._fault_deadlines:
+            stranded = self.stranded
+            if stranded:
+                return cant_tell(f"not waited for, because the test has failed and {stranded[0]} is still down")
+            return None
+
         now = self._clock.now().mono
-        down = [guest for guest in self._observer.awaited(self._observer.site.guests) if self._is_down(guest)]
-        self._down_since = {guest.sid: self._down_since.get(guest.sid, now) for guest in down}
-        late = {guest.sid for guest in down if now - self._down_since[guest.sid] > self._allowed(guest) * SECOND}
-        if late or (down and self._failed):
-            self._work = self._work or Work(migrations, self._observer, EVERY, now)
-            self._work.has_advanced(now)
-            if now - self._work.advanced >= MARGIN * SECOND:
-                if guest := next((one for one in condition.guests or () if one.sid in late), None):
-                    return no(f"{guest.sid} is down for longer than its RTO of {limit(self._rto.of(guest))}")
-                if self._failed:
-                    return cant_tell(f"not waited for, because guests were down and “{self._failed}” had failed")
-        if condition.limit is None and condition.guests and now >= min(self._ends) - MARGIN * SECOND:
+        reason = self._reason_to_heal_now(condition, now)
+        if reason is not None:
+            return reason
+        waits_for_rto = condition.limit is None and condition.guests
+        fault_ends_soon = now >= min(self._fault_deadlines) - MARGIN * SECOND
+        if waits_for_rto and fault_ends_soon:
             return cant_tell("the fault may not last as long as the guests' RTO")
         return None
 
-    def _allowed(self, guest: Guest) -> float:
-        return max(self._rto.of(guest), FAILOVER)
+    def _reason_to_heal_now(self, condition: Condition, now: int) -> Answer | None:
+        """Return a reason if the fault holds guests down, the test has failed, and the recovery has stalled.
+
+        The condition fails only if one of its own guests has missed the RTO. Any other condition didn't get its time.
+        """
+        overdue = self._track_outages(now)
+        has_failed = overdue or self._failed_condition
+        if not self._down_since or not has_failed or not self._has_recovery_stalled(now):
+            return None
+        for guest in condition.guests or ():
+            if guest.sid in overdue:
+                return no(f"{guest.sid} is down for longer than its RTO of {limit(self._rto.of(guest))}")
+        if self._failed_condition:
+            return cant_tell(f"not waited for, because guests were down and “{self._failed_condition}” had failed")
+        return None
+
+    def _track_outages(self, now: int) -> set[str]:
+        """Update since when each guest is down, and return the ids of the guests that are down for too long."""
+        down_since = {}
+        overdue = set()
+        for guest in self._observer.awaited(self._observer.site.guests):
+            if not self._is_down(guest):
+                continue
+            down_since[guest.sid] = self._down_since.get(guest.sid, now)
+            allowed_seconds = max(self._rto.of(guest), FAILOVER)
+            if now - down_since[guest.sid] > allowed_seconds * SECOND:
+                overdue.add(guest.sid)
+        self._down_since = down_since
+        return overdue
+
+    def _has_recovery_stalled(self, now: int) -> bool:
+        """Poll the guests' moves and starts, and return whether none has progressed for ``MARGIN`` seconds."""
+        if self._work is None:
+            self._work = Work(migrations, self._observer, EVERY, now)
+        self._work.has_advanced(now)
+        return now - self._work.advanced >= MARGIN * SECOND
 
     def _is_down(self, guest: Guest) -> bool:
         """Return whether the guest doesn't respond, although HA is to run it."""
