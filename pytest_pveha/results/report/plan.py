@@ -325,13 +325,20 @@ def _down(document: Row, test: Row, name: str) -> Sequence[Row]:
     return rows
 
 
+def _not_selected(document: Row) -> str:
+    """Return the words for tests that weren't selected. The plan of an acceptance lists its gaps separately."""
+    if "stays_unproven" in document:
+        return "not part of the acceptance"
+    return "left out, so the verdict will be partial"
+
+
 def _left_out_in_short(document: Row, cut: Cut) -> Iterator[str]:
     words = {
         "not_applicable": "not applicable",
         "waived": "waived",
         "unprovable": "not proven",
         "not_granted": "not covered",
-        "not_selected": "left out, so the verdict will be partial",
+        "not_selected": _not_selected(document),
     }
     counts = [f"{len(document[key])} {word}" for key, word in words.items() if document.get(key)]
     if counts and not document.get("update"):
@@ -439,7 +446,7 @@ def _left_out(document: Row) -> Iterator[str]:
         for row in document.get(key) or ():
             yield f"{word}: {row['id']}: {row['reason']}"
     if left_out := document.get("not_selected"):
-        yield f"left out, so the verdict will be partial: {', '.join(row['id'] for row in left_out)}"
+        yield f"{_not_selected(document)}: {', '.join(row['id'] for row in left_out)}"
 
 
 def _test(document: Row, number: int, test: Row, seconds: float, refused: Sequence[str] | None) -> Iterator[str]:
