@@ -581,8 +581,8 @@ ELSEWHERE = {
     "lease.py: is using this site": "tests/simulated/cli/commands/test_heal.py::test_a_site_in_use_is_left_alone",
     "dead_man.py: a copy of what must be undone": f"{SAFETY}"
     "::test_an_undo_that_cannot_be_kept_by_a_majority_refuses_the_fault",
-    "dead_man.py: no dead-man would undo": f"{DEAD_MEN}::test_the_remedy_fits_the_reason_why_no_node_is_armed",
-    "dead_man.py: nodes must be able to undo ": f"{DEAD_MEN}::test_one_that_could_is_too_few_while_others_live",
+    "dead_man.py:_require_enough_armed": f"{DEAD_MEN}::test_the_remedy_fits_the_reason_why_no_node_is_armed",
+    "dead_man.py: , so nothing was broken: ": f"{DEAD_MEN}::test_one_that_could_is_too_few_while_others_live",
     "crash.py: no daemon holds the watchdog of": f"{UNIT}::test_an_unguarded_node_is_not_broken",
     "crash.py: would stay dark": f"{UNIT}::test_a_node_without_power_control_is_crashed_only_if_it_returns",
     "isolation.py:preflight": f"{ISOLATED}::test_guests_that_no_watchdog_guards_are_not_isolated",
