@@ -34,6 +34,7 @@ from pytest_pveha.inventory import load
 from pytest_pveha.sim.world.pbs import DAY
 from pytest_pveha.sim.world.world import World
 from tests.support import warm_start, whole_run
+from tests.support.in_process import as_real
 from tests.support.in_process.host import HOST
 from tests.support.in_process.resident import BRANCH
 
@@ -52,6 +53,12 @@ class LastingSite(whole_run.Place):
     def write_inventory(self, inventory: Mapping[str, Any]) -> None:
         """Write site.yml. A change of its block ``simulator`` doesn't reach the running site."""
         (self.folder / SITE).write_text(json.dumps(inventory, indent=1, default=lambda moment: moment.isoformat()))
+
+    def pose_as_real(self) -> Path:
+        """Let inventories without a block ``simulator`` reach the site. Return the folder with its credentials."""
+        self._in_sites_process(as_real.install)
+        (forwards,) = self.folder.glob("run/*/*/forwards")
+        return forwards.parent
 
     def call(self, function: Callable[..., T], *arguments: object) -> T:
         """Return ``function(world, *arguments)``. Its changes stay."""

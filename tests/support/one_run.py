@@ -9,9 +9,17 @@ from typing import Any
 from ruamel.yaml import YAML
 
 from tests import oracle
-from tests.proof.generated.first_nights import LIMIT, signed
+from tests.proof.generated.first_nights import LIMIT, access, signed
 from tests.support.lasting_site import SITE, LastingSite
 from tests.support.warm_start import Ended, run_pytest
+
+
+def init(site: LastingSite) -> dict[str, Any]:
+    """Replace the simulator's inventory by the one that ``pveha init`` writes, and return that."""
+    (site.folder / SITE).unlink()
+    ended = site.type("init", *access(site.pose_as_real()), "--no-questions", "--output", SITE, healthy=True)
+    print(ended.output, (site.folder / SITE).read_text())
+    return YAML(typ="safe").load(site.folder / SITE)
 
 
 def grant(site: LastingSite, inventory: Mapping[str, Any]) -> set[str]:

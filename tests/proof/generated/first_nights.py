@@ -11,6 +11,7 @@ import re
 from collections.abc import Iterator
 from contextlib import chdir
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -18,7 +19,7 @@ from ruamel.yaml import YAML
 
 from pytest_pveha.cli import parsed
 from pytest_pveha.cli.commands.run import command
-from pytest_pveha.handles.sim_client.process import Embedded, start
+from pytest_pveha.handles.sim_client.process import start
 from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.record.journal import Line, read
 from tests import oracle
@@ -65,7 +66,7 @@ def planned(site: Site, here: Place, preset: str) -> Plan:
             patch.setenv(name, here.environment[name])
         running = start(load(played), speed=1)
     try:
-        done = _typed(here, "init", "init", *_access(running), "--no-questions", "--output", REAL)
+        done = _typed(here, "init", "init", *access(running.runtime), "--no-questions", "--output", REAL)
         assert done.returncode == 0, f"init: {done.output}"
         _complete(site, here)
         asking = ("plan", REAL, "--consent", "--site-reset", *_selection(site, preset))
@@ -117,11 +118,12 @@ def _typed(here: Place, step: str, *words: str, module: str = "pytest_pveha") ->
     return done
 
 
-def _access(running: Embedded) -> list[str]:
+def access(runtime: Path) -> list[str]:
+    """Return the arguments with which ``pveha init`` reaches the simulated site that has this runtime folder."""
     files = {"--forwards": "forwards", "--ca-file": "ca.pem", "--token-file": "token", "--ssh-key": "id_ed25519"}
     files["--bmc-password-file"] = "bmc-password"
-    address = (running.runtime / "forwards").read_text().partition(" ")[0]
-    return [f"https://{address}", *(f"{option}={running.runtime / name}" for option, name in files.items())]
+    address = (runtime / "forwards").read_text().partition(" ")[0]
+    return [f"https://{address}", *(f"{option}={runtime / name}" for option, name in files.items())]
 
 
 def _complete(site: Site, here: Place) -> None:
