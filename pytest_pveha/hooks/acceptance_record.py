@@ -39,8 +39,11 @@ def outlook_of(status: Status) -> RecordOutlook:
     for needed in lasting:
         why = f"{needed.why} {REJECTS}" if needed.state is State.FAILED else needed.why
         gaps.append(Gap(needed.id, needed.label, why, needed.remedy))
-    needs_a_run = any(needed.way is not None for needed in status.due)
-    return RecordOutlook(gaps, is_begun=needs_a_run and bool(status.having(State.PROVEN)))
+    return RecordOutlook(gaps, is_begun=_needs_a_run(status) and bool(status.having(State.PROVEN)))
+
+
+def _needs_a_run(status: Status) -> bool:
+    return any(needed.way is not None for needed in status.due)
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +69,10 @@ class FinalRecord:
     @property
     def is_complete(self) -> bool:
         return self.written is not None and self.written.status.is_complete
+
+    @property
+    def asks_for_a_run(self) -> bool:
+        return self.written is not None and _needs_a_run(self.written.status)
 
     def tell(self, progress: Progress) -> None:
         """Print what is left, the record's verdict, and last the path of its PDF."""

@@ -81,6 +81,7 @@ def conclude(
     environment: Mapping[str, Any],
     *,
     with_verdict: bool = True,
+    next_command_follows: bool = False,
 ) -> None:
     """Print what is proven and what is not; with ``-v``, each test too. The last line is the verdict.
 
@@ -88,6 +89,7 @@ def conclude(
         sealed: how the evidence was sealed.
         environment: environment.json.
         with_verdict: false if a complete record follows. Only the run is partial then, which would mislead.
+        next_command_follows: the acceptance record will say what to type next.
     """
     progress.section("proven and not proven")
     summary = _tell_results(progress, verdict, environment)
@@ -107,7 +109,7 @@ def conclude(
     for line in _how_to_finish_update(run, verdict) if run.declared.updating else ():
         progress.line(line, bold=True)
     *steps, last = terminal.ending(summary)
-    is_told = _is_updating(run, verdict) or (progress.quiet and verdict.exit_code == 0)
+    is_told = next_command_follows or _is_updating(run, verdict) or (progress.quiet and verdict.exit_code == 0)
     for text, style, is_command in () if is_told else steps:
         if is_command:
             progress.line(text, bold=True)

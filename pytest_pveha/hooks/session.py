@@ -405,6 +405,7 @@ class RunSession:
                 sealed,
                 self._environment,
                 with_verdict=not is_complete,
+                next_command_follows=record is not None and record.asks_for_a_run,
             )
             if record is not None:
                 record.tell(self._progress)
