@@ -49,8 +49,8 @@ def job() {
             heal()
         }
     }
-    // A run writes the record itself. This also covers a build in which none was due.
-    def recorded = exitCode('pveha acceptance "$INVENTORY" --reports "$REPORTS" --signing-key "$KEY"')
+    // A run writes the record itself. This covers a build without one, for example because none was due.
+    def recorded = exitCode('find "$REPORTS/latest/../acceptance" -name acceptance.pdf -newer junit.xml 2>/dev/null | grep -q . || pveha acceptance "$INVENTORY" --reports "$REPORTS" --signing-key "$KEY"')
     junit(testResults: 'junit.xml', allowEmptyResults: true, skipMarkingBuildUnstable: true)
     dir(env.REPORTS) { archiveArtifacts(artifacts: 'latest/**, */acceptance/**', allowEmptyArchive: true) }
     if (tested == 7) {

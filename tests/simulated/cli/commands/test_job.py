@@ -52,6 +52,15 @@ def test_the_job_runs_once_and_writes_the_record(shell: Shell, log: Path, comman
     assert bool(record["key"]) == (commands is JENKINS)
 
 
+def test_jenkins_writes_no_second_record_in_one_build(shell: Shell, log: Path) -> None:
+    run = f"{RUN} -k test_clean_reboot"
+    records = []
+    for command in (run, RECORD, RECORD, "rm junit.xml", run, RECORD):  # each build begins in an empty folder
+        begin(shell, command, log).wait(BACKSTOP)
+        records.append(len(list(shell.place.glob("kept/*/acceptance/*/acceptance.pdf"))))
+    assert records == [0, 1, 1, 1, 1, 2], log.read_text()
+
+
 def test_an_idle_job_warns_of_a_token_that_expires(shell: Shell, log: Path) -> None:
     run, inventory = f"{RUN} -k test_clean_reboot", shell.place / "site.yml"
     inventory.write_text(inventory.read_text().replace("defects: []", "defects: [./expiry.py]"))
