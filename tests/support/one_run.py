@@ -32,6 +32,14 @@ def grant(site: LastingSite, inventory: Mapping[str, Any]) -> set[str]:
     return {gap["id"] for gap in gaps}
 
 
+def add_to_consent(site: LastingSite, **lines: object) -> dict[str, Any]:
+    """Return the inventory afterwards."""
+    inventory = json.loads((site.folder / SITE).read_text())
+    inventory["consent"] |= lines
+    site.write_inventory(inventory)
+    return inventory
+
+
 def ordered_run(site: LastingSite, *options: str) -> Ended:
     words = ["-p", "no:pytest-ansible", "--inventory", SITE, "-m", "destructive", *options]
     watch = oracle.watch(site.folder)

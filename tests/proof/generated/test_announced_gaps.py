@@ -8,7 +8,7 @@ import pytest
 
 from tests.proof.generated.healthy_site import draw
 from tests.support.lasting_site import lasting_site
-from tests.support.one_run import gaps_of, grant, init, ordered_run
+from tests.support.one_run import add_to_consent, gaps_of, grant, init, ordered_run
 
 
 class Case(NamedTuple):
@@ -47,6 +47,8 @@ def test_the_record_lacks_exactly_what_the_plan_has_named(case: Case) -> None:
         site.write_inventory(inventory)
 
         announced = grant(site, inventory)
+        if case.production != "spare":  # the plan names this line, but doesn't propose it where production crashes
+            add_to_consent(site, after_first_loss="continue")
         assert gaps_of(site, ordered_run(site)) == announced
         if case.is_equipped:
             assert announced == set()

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.support.lasting_site import SITE, LastingSite, lasting_site
-from tests.support.one_run import gaps_of, grant, ordered_run
+from tests.support.one_run import add_to_consent, gaps_of, grant, init, ordered_run
 from tests.support.spared_site import SPARE, crashes, moves
 
 pytestmark = pytest.mark.slow
@@ -81,6 +81,7 @@ def test_short_windows_add_up_to_a_complete_record_and_repeat_nothing() -> None:
         ended = ordered_run(site, f"--pveha-continue={site.latest}", *second)
         assert len(gaps_of(site, ended) & {"pve1", "pve2", "pve3"}) == 1
         assert f"pveha run {SITE} --preset acceptance --if-due" in ended.output
+        assert ended.output.count("\nnext:") == 1
 
         ended = ordered_run(site, "--pveha-if-due")
         assert (ended.returncode, gaps_of(site, ended)) == (0, set()), ended.output
@@ -104,6 +105,25 @@ def test_the_record_lacks_what_the_plan_has_named() -> None:
         assert (ended.returncode, len(lost_masters(site.truth))) == (0, 1)
         last = site.latest
         assert (ordered_run(site, "--pveha-if-due").returncode, site.latest) == (0, last)
+
+
+@pytest.mark.parametrize("remedy", ["without-dead-men", "isolation"])
+def test_each_remedy_for_bmcs_that_the_nodes_cannot_reach_proves_all_nodes(remedy: str) -> None:
+    nodes = {"pve1", "pve2", "pve3"}
+    with lasting_site(small_site(bmcs=[{"node": node, "reached_by_nodes": False} for node in sorted(nodes)])) as site:
+        inventory = init(site)
+        inventory["site"]["probes_per_second"] = 3
+        if remedy == "isolation":
+            for node in inventory["nodes"].values():
+                del node["bmc"]
+            site.write_inventory(inventory)
+        else:
+            assert grant(site, inventory) >= nodes
+            assert "`without_dead_men: true`" in (site.folder / "plan.json").read_text()
+            inventory = add_to_consent(site, without_dead_men=True)
+        announced = grant(site, inventory)
+        assert announced == gaps_of(site, ordered_run(site))
+        assert announced.isdisjoint(nodes)
 
 
 def test_only_the_own_faults_that_the_plan_listed_are_granted() -> None:
