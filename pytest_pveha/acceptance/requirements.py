@@ -391,7 +391,7 @@ def _as_last_seen(site: Evidence) -> dict[str, HaGuest]:
         if answer.forecast.ha:
             names[sid] = answer.forecast.name
     # a run asks a guest's agent only if the inventory leaves the probes to it
-    probed = {guest.id for guest in inventory.written.guests if guest.probes}
+    probed = {guest.id for guest in inventory.listed if guest.probes}
     asked = (inventory.found or {}) if inventory.written.find_guests else {}
     guests = {}
     for sid, name in names.items():
@@ -598,8 +598,8 @@ class _Guest:
         return False
 
     def _may_have_a_new_probe(self, run: SourceRun) -> bool:
-        listed = self.site.inventory.written.guest(self.sid)
-        return listed is not None and bool(listed.probes) and run.entry.inventory != self.site.inventory.sha256
+        is_probed = any(entry.id == self.sid and entry.probes for entry in self.site.inventory.listed)
+        return is_probed and run.entry.inventory != self.site.inventory.sha256
 
     @property
     def _can_be_restored(self) -> bool:

@@ -18,7 +18,7 @@ from pytest_pveha.inventory.document import Document, InventoryFinding, Where, p
 from pytest_pveha.inventory.findings import findings
 from pytest_pveha.inventory.model import Inventory
 from pytest_pveha.inventory.rules import broken_rules
-from pytest_pveha.inventory.selected_guests import applied, selectors
+from pytest_pveha.inventory.selected_guests import applied, listed, selectors
 from pytest_pveha.inventory.workload import Guest
 from pytest_pveha.terms.found_guests import OFF, Found
 from pytest_pveha.terms.levels import OF_UPDATE, Levels
@@ -68,12 +68,17 @@ class InventoryFile:
         return replace(self, model=applied(written, found or {}), found=found, _with_rules=written)
 
     @property
+    def listed(self) -> list[Guest]:
+        """Return the file's entries of ``guests`` that apply at present."""
+        return listed(self.written, self.found or {})
+
+    @property
     def implied(self) -> frozenset[str]:
         """Return the guests that a consent covers without naming them.
 
         Guests that were only found count if the run spares production, so that a new guest never crashes unasked.
         """
-        guests = {guest.id for guest in (*self.own, *self.written.guests)}
+        guests = {guest.id for guest in (*self.own, *self.listed)}
         if self.model.find_guests is not None and never_crashes(self.production):
             guests |= {guest.id for guest in self.model.guests}
             guests |= {sid for sid, guest in (self.found or {}).items() if guest.state == OFF}

@@ -8,7 +8,7 @@ from pytest_pveha.inventory.model import Inventory
 from pytest_pveha.inventory.people import Consent
 from pytest_pveha.inventory.values import is_selector
 from pytest_pveha.inventory.workload import FindGuests, Guest, GuestRule, Probe
-from pytest_pveha.terms.found_guests import UNDER_HA, Found, FoundGuest
+from pytest_pveha.terms.found_guests import UNDER_HA, WITHOUT_HA, Found, FoundGuest
 from pytest_pveha.terms.guest_id import GuestId
 
 _UNSEEN = FoundGuest(UNDER_HA)
@@ -34,6 +34,27 @@ def selected(entries: Iterable[str], found: Found) -> tuple[str, ...]:
         else:
             ids.append(entry)
     return tuple(dict.fromkeys(ids))
+
+
+def listed(written: Inventory, found: Found) -> list[Guest]:
+    """Return the entries of ``guests``, without those whose ``found_as`` no longer holds."""
+    members = _members(written)
+    entries = []
+    for entry in written.guests:
+        is_conditional = entry.found_as and written.find_guests and entry.id not in members
+        if not is_conditional or _is_as_found(entry, found.get(entry.id, _UNSEEN)):
+            entries.append(entry)
+    return entries
+
+
+def _is_as_found(entry: Guest, guest: FoundGuest) -> bool:
+    """A guest whose name the cluster doesn't tell counts as the same one."""
+    has_left_ha = entry.ha and guest.state == WITHOUT_HA
+    return guest.name in ("", entry.found_as) and not has_left_ha
+
+
+def _members(written: Inventory) -> set[str]:
+    return {sid for service in written.services.values() for sid in service.members}
 
 
 def applied(written: Inventory, found: Found) -> Inventory:
@@ -75,13 +96,13 @@ def _guests(written: Inventory, block: FindGuests, found: Found) -> Iterator[Gue
 
     A service keeps all its members, because its promise depends on them.
     """
-    members = {sid for service in written.services.values() for sid in service.members}
-    for entry in written.guests:
+    members, entries = _members(written), listed(written, found)
+    for entry in entries:
         guest = found.get(entry.id, _UNSEEN)
         if guest.in_use or entry.id in members:
             said = {key: getattr(entry, key) for key in entry.model_fields_set}
             yield _by_rules(entry.id, guest, block, ha=True).model_copy(update=said)
-    unlisted = found.keys() - {entry.id for entry in written.guests}
+    unlisted = found.keys() - {entry.id for entry in entries}
     for sid in sorted(unlisted, key=lambda sid: GuestId.of(sid).vmid):
         entry = _by_rules(sid, found[sid], block, ha=found[sid].state == UNDER_HA)
         if found[sid].in_use and entry.ha:

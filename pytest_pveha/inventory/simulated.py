@@ -335,7 +335,7 @@ def simulator_spec(inventory: Inventory, folder: Path = Path()) -> dict[str, Any
             {
                 "vmid": int(number),
                 "kind": kind_,
-                "name": (guest and guest.name) or play.name or f"{kind_}{number}",
+                "name": (guest and guest.name) or play.name or (guest and guest.found_as) or f"{kind_}{number}",
                 "node": play.node or preferred or names[index % len(names)],
                 "ha": play.ha and not play.template and (guest is None or guest.ha),
                 "onboot": play.onboot and not play.template,

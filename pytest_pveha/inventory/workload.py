@@ -127,6 +127,9 @@ class Guest(Block):
     """The id that `ha-manager status` shows."""
     name: Label | None = None
     """Its name in reports."""
+    found_as: Label | None = None
+    """With `find_guests`, the entry applies only while HA runs the guest under this name. `pveha init` writes it,
+    because Proxmox VE gives a retired guest's number to the next one."""
     tier: Slug = ""
     """The objectives that apply, from `objectives.tiers`. Required without `find_guests`."""
     probes: tuple[Probe, ...] = ()

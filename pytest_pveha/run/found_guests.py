@@ -10,7 +10,7 @@ from pytest_pveha.handles.cluster.access import grant
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import Inventory, InventoryFile
-from pytest_pveha.inventory.selected_guests import selected, selectors
+from pytest_pveha.inventory.selected_guests import listed, selected, selectors
 from pytest_pveha.observe.watchers.agents import AGENT_TIMEOUT
 from pytest_pveha.passes import in_parallel, one_pass
 from pytest_pveha.results.history import History
@@ -40,10 +40,14 @@ def as_last_seen(inventory: InventoryFile, history: History) -> InventoryFile:
 
 
 def unmatched(inventory: InventoryFile) -> Iterator[str]:
-    """Yield a line about the selectors that no guest matches, because they may be misspelt."""
+    """Yield lines about the selectors and the entries of ``guests`` that no guest matches."""
     found = inventory.found
     if found is not None and (unused := [one for one in selectors(inventory.written) if not selected([one], found)]):
         yield f"no guest matches {', '.join(unused)} at present"
+    in_force = {entry.id for entry in inventory.listed}
+    for entry in inventory.written.guests:
+        if entry.id not in in_force:
+            yield f"{entry.id} is no longer the HA guest {entry.found_as}, so its entry under `guests` isn't used"
 
 
 def find_guests(written: Inventory, site: Site) -> Found:
@@ -58,7 +62,7 @@ def find_guests(written: Inventory, site: Site) -> Found:
         for sid, row in rows.items()
         if not row.template and not is_test_guest(written, row)
     }
-    probed = {guest.id for guest in written.guests if guest.probes}
+    probed = {guest.id for guest in listed(written, found) if guest.probes}
     watched = wanted.keys() | {guest.id for guest in written.guests}
     asked = [sid for sid in found if written.find_guests and sid in watched - probed and found[sid].in_use]
     for sid, responds in in_parallel(asked, lambda sid: _has_agent(site, rows[sid])).items():

@@ -85,6 +85,8 @@ def as_rules(draft: Draft, *, keep_list: bool) -> None:
         # A container's shell responds before its services do, so only a probe from outside can time its boot.
         is_probed_from_outside = any(probe.keys() - {"agent", "process"} for probe in guest.get("probes", ()))
         if GuestId.of(sid).is_container and is_probed_from_outside:
+            if "name" in guest:
+                draft.put("guests", sid, "found_as", value=guest["name"])
             draft.put("guests", sid, "probes", value=guest["probes"])
 
 

@@ -58,7 +58,7 @@ class YamlText:
 
     def guest(self, sid: str, guest: Mapping[str, Any]) -> Iterator[str]:
         """Yield the lines of an entry of the list of guests."""
-        if guest.keys() == {"probes"}:
+        if guest.keys() - {"found_as"} == {"probes"}:
             yield f"  - {in_line({'id': sid, **guest})}{self._marks_inside(('guests', sid), guest)}"
             return
         yield f"  - id: {scalar(sid)}"

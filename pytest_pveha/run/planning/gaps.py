@@ -108,7 +108,7 @@ def _nodes(
 
 def _untried(inventory: InventoryFile, staging: Staging) -> Iterator[tuple[str, Finding]]:
     """Yield the guests in networks that the trial leaves out. One with a probe may show its network when it moves."""
-    probed = {guest.id for guest in inventory.written.guests if guest.probes}
+    probed = {guest.id for guest in inventory.listed if guest.probes}
     for trial in staging.trials:
         if isinstance(trial, NetworkTrial):
             for network in trial.remains:

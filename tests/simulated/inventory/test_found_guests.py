@@ -95,6 +95,22 @@ def test_an_entry_overrides_only_what_it_says_and_may_be_retired_or_off() -> Non
     assert guest_changes(None, site.found) == ["vm:200 was retired, and the inventory still lists it"]
 
 
+@pytest.mark.parametrize(
+    ("sid", "found_as", "probe", "applies"),
+    [
+        pytest.param("ct:103", "wiki", "tcp", True, id="unchanged"),
+        pytest.param("ct:103", "shop", "agent", False, id="number-reused"),
+        pytest.param("vm:104", "forgotten", None, False, id="left-ha"),
+        pytest.param("ct:200", "shop", None, True, id="retired"),
+    ],
+)
+def test_an_entry_from_init_is_only_for_the_guest_that_it_found(sid, found_as, probe, applies) -> None:
+    entry = {"id": sid, "found_as": found_as, "probes": [{"tcp": {"port": 80}}]}
+    site = on_site(inventory(guests=[entry], production="all"))
+    assert {guest.id: guest.probes[0].kind for guest in site.model.guests}.get(sid) == probe
+    assert (sid in site.implied, len(list(unmatched(site)))) == (applies, 0 if applies else 1)
+
+
 def test_what_the_token_cannot_see_is_not_taken_for_absent() -> None:
     blind = on_site(inventory(guests=[{"id": "vm:104"}]), token_lacks=["VM.Audit"])
     assert {"vm:101", "vm:104"} <= tiers(blind).keys()

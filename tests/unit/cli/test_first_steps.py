@@ -14,8 +14,9 @@ PAGE = [{"http": {"url": "http://192.0.2.7/"}}, {"agent": True}]
 def test_only_a_container_that_we_reach_keeps_its_probes():
     probes = {"vm:101": PAGE, "ct:102": PAGE, "ct:103": [{"agent": True}]}
     draft = Draft({"guests": {sid: {"tier": "gold", "probes": found} for sid, found in probes.items()}})
+    draft.put("guests", "ct:102", "name", value="wiki")
     as_rules(draft, keep_list=False)
-    assert draft.get("guests") == {"ct:102": {"probes": PAGE}}
+    assert draft.get("guests") == {"ct:102": {"found_as": "wiki", "probes": PAGE}}
 
 
 @pytest.mark.parametrize(
