@@ -32,6 +32,7 @@ from pytest_pveha.judge.classic import CLASSICS, RESTORE, Classic
 from pytest_pveha.judge.requirements import is_named
 from pytest_pveha.readiness.backups import NO_BACKUP
 from pytest_pveha.readiness.defaults import shutdown_policy
+from pytest_pveha.readiness.responding import PROCESS_ONLY
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.values import Forecast, InTime, Outcome
 from pytest_pveha.run import evacuations
@@ -164,6 +165,8 @@ def _passed_classic(
         why = f"The backups can no longer be listed: {words.sentence(words.short(error, 240))}"
         return test.missing(why, again, "Make the backup storage reachable again; `pvesm status` shows its state.")
     if result.taken.shown == Outcome.WARNING:
+        if sid := result.taken.unseen_guest:
+            return test.ruled_out(PROCESS_ONLY(sid), retry=again)
         why = "It missed its objective, and the inventory makes that only a warning."
         return test.unprovable(why, "Remove the cause, or agree on another limit in `objectives`.", retry=again)
     if caveat == caveats.PARTLY_WAIVED:

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from pytest_pveha.judge.caveats import IN_PART, NO_MIGRATION, NO_REBUILD, PARTLY_WAIVED, caveat
+from pytest_pveha.judge.claims import BOOT_UNSEEN
 from pytest_pveha.judge.requirements import NOT_APPLICABLE, NOT_PROVEN, WARNING, is_named
 from pytest_pveha.terms import figures, verdicts
 
@@ -136,6 +137,16 @@ class ClassicOutcome:
     @property
     def felt(self) -> Mapping[str, Any] | None:
         return longest_downtime(self.tests, self.claim)
+
+    @property
+    def unseen_guest(self) -> str:
+        """The main figure's guest, if only its process was seen to return."""
+        subject: str = self.claim["subject"] if self.claim else ""
+        for test in self.tests:
+            for finding in test.get("findings", ()):
+                if finding["code"] == BOOT_UNSEEN.name and finding["subject"] == subject:
+                    return subject
+        return ""
 
     @property
     def shown(self) -> str:

@@ -46,7 +46,7 @@ def not_responding(observer: Observer, guests: Sequence[Guest], code: Code) -> l
     guest_of = {probe.name: probe.subject for probe in probes} | {probe.name: probe.subject for probe in slow}
     seen = [(guest_of[name], answer, f"{name}: {saw}") for name, (answer, saw) in sorted(answers.items())]
     found = by_subject(code, [(sid, saw) for sid, answer, saw in seen if answer == "bad"])
-    found += [PROCESS_ONLY(one.sid) for one in guests if one.process and not (one.agent or one.on_network)]
+    found += [PROCESS_ONLY(guest.sid) for guest in guests if guest.shows_only_its_process]
     found += [
         code.unknown(
             f"{probe.subject} needs more than {PROBE_TIMEOUT / SECOND:g} s to accept a connection on port "

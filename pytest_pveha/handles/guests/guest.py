@@ -87,6 +87,10 @@ class Guest:
         return bool(self.probes or self.hosts) or self.served_slowly
 
     @property
+    def shows_only_its_process(self) -> bool:
+        return self.process and not (self.agent or self.on_network)
+
+    @property
     def served_slowly(self) -> bool:
         """Return whether such probes ask its port or its application."""
         return bool(self.slow_ports or self.pages or self.clients)

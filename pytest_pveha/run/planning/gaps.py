@@ -6,11 +6,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from pytest_pveha.inventory import InventoryFile, grants
-from pytest_pveha.judge.classic import CLASSICS
+from pytest_pveha.judge.classic import CLASSICS, named_like
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import in_parallel
+from pytest_pveha.readiness.responding import PROCESS_ONLY
 from pytest_pveha.results.report.plan import Gap
 from pytest_pveha.run.assignment import Plan, Staging
+from pytest_pveha.run.plan import Document
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.selection.covering import EVENT
 from pytest_pveha.run.selection.suite_test import SuiteTest
@@ -57,7 +59,12 @@ class RecordOutlook(NamedTuple):
 
 
 def foreseen_gaps(
-    observer: Observer, known: DecisionFacts, asked: Plan, tests: Sequence[SuiteTest], decisions: Mapping[str, Decision]
+    observer: Observer,
+    known: DecisionFacts,
+    asked: Plan,
+    tests: Sequence[SuiteTest],
+    decisions: Mapping[str, Decision],
+    document: Document,
 ) -> dict[str, Finding]:
     """Return the id of each such requirement with its reason. Raises SiteError."""
     obstacles = {}
@@ -69,9 +76,11 @@ def foreseen_gaps(
 
     gaps = dict(_classic_tests(tests, obstacles))
     gaps.update(_nodes(known, asked.staging, tests, obstacles))
-    if never_crashes(known.inventory.production):  # otherwise each guest boots on another node
+    if never_crashes(known.inventory.production):
         gaps.update(_untried(known.inventory, asked.staging))
         gaps.update(_vms(known.inventory, tests, obstacles))
+    else:
+        gaps.update(_after_crashes(observer, document, obstacles, dict(_vms(known.inventory, tests, obstacles))))
     gaps.update(_containers(observer, asked.staging))
     return gaps
 
@@ -127,6 +136,28 @@ def _vms(
             yield guest.id, NOT_RESTORED(guest.id)
         elif restores[guest.id] in obstacles:
             yield guest.id, obstacles[restores[guest.id]]
+
+
+def _after_crashes(
+    observer: Observer, document: Document, obstacles: Mapping[str, Finding], unrestored: Mapping[str, Finding]
+) -> Iterator[tuple[str, Finding]]:
+    """Yield what stays untimed although production crashes: a recovery counts only if we see the guest respond."""
+    unseen = {guest.sid for guest in observer.site.guests if guest.shows_only_its_process}
+    crashed: set[str] = set()
+    for test in document["tests"]:
+        classic = named_like(test["id"])
+        if classic is None or "recovery_time" not in classic.measures or test["id"] in obstacles:
+            continue
+        for target in test["targets"]:
+            lost = {guest["id"] for guest in target["guests"]}
+            crashed |= lost
+            if lost & unseen:
+                yield classic.id, PROCESS_ONLY(min(lost & unseen))
+    for sid, why in unrestored.items():
+        if sid in unseen:
+            yield sid, PROCESS_ONLY(sid)
+        elif sid not in crashed:
+            yield sid, why
 
 
 def _containers(observer: Observer, staging: Staging) -> Iterator[tuple[str, Finding]]:

@@ -184,7 +184,7 @@ class PlanSurvey:
             document, tests, facts, findings.pace, findings.decisions, self._staging
         )
         if acceptance.is_whole(self._config):
-            findings.gaps = foreseen_gaps(observer, facts, self._asked, tests, findings.decisions)
+            findings.gaps = foreseen_gaps(observer, facts, self._asked, tests, findings.decisions, document)
 
     def _may_change_master(self, facts: DecisionFacts) -> bool:
         """Return whether a run may have to make another node CRM master.

@@ -29,6 +29,8 @@ CASES = {
     "zfs-without-backups": Case(994),
     "nfs-without-agents": Case(208),
     "nfs-without-agents-once": Case(208, "once"),
+    "nfs-without-agents-all": Case(208, "all"),
+    "san-and-a-local-disk-once": Case(878, "once"),
     "san-and-a-local-disk": Case(878),
     "no-guests": Case(19),
 }
