@@ -14,7 +14,7 @@ from tests.support.in_process.clock import Clock
 from tests.support.in_process.host import HOST
 from tests.support.in_process.transport import Calls
 
-_CONNECTING = ("cli.describe.describe", "run.read_only", "run.run", "staging.healing.heal_all")
+_CONNECTING = ("cli.describe.describe", "run.read_only", "run.site_access", "staging.healing.heal_all")
 """The modules that make the clock of a real site. Its clock decides how requests travel."""
 
 
