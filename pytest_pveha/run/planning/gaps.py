@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 from pytest_pveha.inventory import InventoryFile, grants
@@ -155,7 +156,7 @@ def _after_crashes(
                 yield classic.id, PROCESS_ONLY(min(lost & unseen))
     for sid, why in unrestored.items():
         if sid in unseen:
-            yield sid, PROCESS_ONLY(sid)
+            yield sid, replace(PROCESS_ONLY(sid), headline="only its process is observed, so its boot can't be timed")
         elif sid not in crashed:
             yield sid, why
 
