@@ -37,7 +37,10 @@ def event(**marker: Any) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
 
 
 def happening(request: pytest.FixtureRequest) -> Happening | None:
-    """Return the state of the event that the current test judges, or None if the test uses no event."""
+    """Return the state of the event that the current test judges, or None if the test uses no event.
+
+    An event is a fault that runs once for several tests. The first call creates the state that they share.
+    """
     test = suite_test(request.node)
     if test is None or test.event is None:
         return None

@@ -17,7 +17,7 @@ from pytest_pveha.errors import EvidenceError
 from pytest_pveha.judge.caveats import caveat
 from pytest_pveha.judge.classic import lacks_its_fault, named_like
 from pytest_pveha.judge.coverage import Cell
-from pytest_pveha.judge.outages import TIMES_AWAY
+from pytest_pveha.judge.outages import OUTAGE_MEASURES
 from pytest_pveha.judge.records import dicts, mapping, strings, text
 from pytest_pveha.record.evidence.manifest import MANIFEST, digest, extended_by_heal, is_plain_file
 from pytest_pveha.record.journal import read
@@ -364,7 +364,9 @@ class Result:
 
     def timed(self, *outcomes: Outcome) -> set[str]:
         """Return the guests whose downtime has one of these verdicts."""
-        return {claim.subject for claim in self.claims if claim.measure in TIMES_AWAY and claim.outcome in outcomes}
+        return {
+            claim.subject for claim in self.claims if claim.measure in OUTAGE_MEASURES and claim.outcome in outcomes
+        }
 
     def longest(self, measures: Sequence[str]) -> Claim | None:
         """Return the greatest figure of the first of these measures that it has measured."""

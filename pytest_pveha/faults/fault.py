@@ -238,7 +238,7 @@ class DeadMan:
 
     @classmethod
     def on_every(cls, *undos: Undo) -> DeadMan:
-        """Return a dead-man that needs all these undos."""
+        """Return a dead-man for which every one of these nodes must start its undo timer before the fault."""
         return cls(undos, len(undos))
 
 
@@ -472,7 +472,10 @@ def _targets(fault: Fault) -> list[str]:
 
 
 def _expected_alert(fault: Fault, targets: list[str], monitoring: Monitoring) -> AlertTarget:
-    """Return what an alert must name to count for this fault, and whether the site must raise one."""
+    """Return what an alert must name to count for this fault, and whether the site must raise one.
+
+    The inventory decides whether an alert is needed. If it doesn't name the fault, all but planned work needs one.
+    """
     subjects = {*targets, *fault.reach.nodes}
     if fault.reach.quorum.device:
         subjects.add(DEVICE)
@@ -495,8 +498,8 @@ def _expected_alert(fault: Fault, targets: list[str], monitoring: Monitoring) ->
     else:
         is_needed = bool(alerts_in_inventory)
 
-    duration = fault.reach.act.undone_by or None
-    if fault.is_fleeting:
+    duration = fault.reach.act.undone_by or None  # only a short cut has a known duration
+    if fault.is_fleeting:  # the site repairs it within seconds
         duration = 0.0
 
     return AlertTarget(

@@ -105,9 +105,11 @@ class PowerCut(Fault):
         return DeadMan(tuple(undos), needed=min(2, len(undos)))
 
     def watching(self, observer: Observer) -> AbstractContextManager[None]:
+        """Probe the node during the block, to time its loss of power."""
         return timing_the_loss(observer, [self.node])
 
     def inject(self, observer: Observer) -> None:
+        """Tell the node's BMC to switch the power off, and repeat that while the BMC is busy."""
         switch_off(observer, [self.node], lambda name: send_off(observer, name))
 
     def took_effect(self, observer: Observer) -> Answer:

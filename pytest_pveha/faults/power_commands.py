@@ -61,7 +61,10 @@ def switch_off(observer: Observer, names: Sequence[str], send: Callable[[str], N
 
 
 def _may_retry(observer: Observer, name: str, error: SiteError) -> bool:
-    """Return whether the error may be temporary. A device that can't identify its machine gets no second command."""
+    """Return whether to repeat a failed power-off: only for a real BMC that was busy or unreachable.
+
+    A device that can't identify its machine gets no second command, because it may be switching the wrong one.
+    """
     bmc = observer.site.nodes[name].bmc
     if bmc is None or isinstance(bmc, PowerOnly):
         return False
@@ -114,7 +117,10 @@ def is_member(name: str) -> ShellLine:
 
 
 def on_until_back(commands: Mapping[str, Spellings]) -> list[ShellLine]:
-    """Return lines that repeat each node's "on" until it is a member. A late BMC may accept one, and do nothing."""
+    """Return shell lines that repeat each node's power-on command until the node has rejoined the cluster.
+
+    A slow BMC may accept a command and do nothing. The script gives up after ``ROUNDS`` repetitions.
+    """
     if not commands:
         return []
     lines = [_any_of(spellings) for spellings in commands.values()]

@@ -33,6 +33,7 @@ _PROBE = 0.25
 
 
 def bmc_of(node: Node) -> Bmc:
+    """Return the node's BMC. Raises Unreachable if the inventory names none."""
     if node.bmc is None:
         raise Unreachable(f"node {node.name} has no BMC in the inventory; add nodes.{node.name}.bmc")
     return node.bmc
@@ -99,6 +100,7 @@ def _probe_until_off(observer: Observer, node: Node, ended: threading.Event) -> 
 
 
 def is_silent(observer: Observer, name: str) -> bool:
+    """Return whether the node responds at none of its addresses."""
     return not answering(observer.site.clock, observer.site.nodes[name].addresses)
 
 
@@ -127,7 +129,8 @@ def moment_of_loss(observer: Observer, name: str) -> tuple[int, int]:
 def running_again(observer: Observer, names: Sequence[str]) -> Answer:
     """Say whether each node responds after a new boot, or has kept running for so long that it won't go down.
 
-    Ask repeatedly, from the first "on". Nothing need be known of the cut, so this also serves ``pveha heal``.
+    Call this repeatedly after the power-on command. The first call records when the wait began, and only a later boot
+    counts as new. Nothing need be known of the cut, so this also serves ``pveha heal``.
     """
     for name in names:
         _note(observer, f"power_return/{name}", "awaited")
@@ -143,7 +146,10 @@ def running_again(observer: Observer, names: Sequence[str]) -> Answer:
 
 
 def _is_running(observer: Observer, node: Node) -> Answer:
-    """Answer "yes" if the node has full power, and has either booted anew or kept running for ``PENDING`` seconds."""
+    """Answer "yes" if the node has full power, and has either booted anew or kept running for ``PENDING`` seconds.
+
+    A node that never went down must prove itself for that long, because a slow BMC may still carry out our "off".
+    """
     name = node.name
     awaited_since = observer.began(f"power_return/{name}") or 0
     is_running = _is_member(observer, name)
@@ -169,6 +175,7 @@ def _is_running(observer: Observer, node: Node) -> Answer:
 
 
 def _is_member(observer: Observer, name: str) -> bool:
+    """Return whether the node is a cluster member. Don't poll for a node that was last seen offline."""
     if observer.last(f"membership/{name}") == "offline":  # every wait looks often enough to notice its return
         return False
     membership = observer.look().membership

@@ -17,7 +17,7 @@ from pytest_pveha.faults.mains import outlets_on
 from pytest_pveha.faults.power_commands import MEMBERS, is_member, tried
 from pytest_pveha.faults.prerequisites import Switched, at_its_bmc
 from pytest_pveha.faults.repairs import note_repair
-from pytest_pveha.faults.safety.dead_man import ACT, acted, kept_of
+from pytest_pveha.faults.safety.dead_man import ACT, firing_time, kept_of
 from pytest_pveha.handles.bmc import Bmc
 from pytest_pveha.handles.node import UPTIME, Node
 from pytest_pveha.handles.shell import all_of, each_of, into, one_of, quote
@@ -244,7 +244,7 @@ def _last_reset(observer: Observer, name: str, kept: str) -> int | None:
     for node in _others(observer, name):
         with observer.tolerating(f"{node.name} doesn't tell when {name} was last reset", SiteError):
             if file in node.disk.names(folder, clock.deadline(ACT)):
-                moment = acted(node, _mark(kept), clock).high
+                moment = firing_time(node, _mark(kept), clock).high
                 moments[clock.now().mono if moment is None else moment] = node.name
     if not moments:
         return None

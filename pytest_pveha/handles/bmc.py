@@ -98,18 +98,23 @@ class PowerOnly:
         self.program = program
 
     def identity(self, deadline: Deadline) -> dict[str, str]:
+        """Return no identifiers: this device can't tell which machine it switches."""
         return {}
 
     def sel(self, deadline: Deadline) -> tuple[SelEntry, ...]:
+        """Return no entries: this device has no system event log that we can read."""
         return ()
 
     def access(self, deadline: Deadline) -> BmcAccess:
+        """Return an empty result: this device reports neither users nor privileges."""
         return BmcAccess("", "", None, None)
 
     def boot_override(self, deadline: Deadline) -> str | None:
+        """Return None: this device doesn't report the next boot device."""
         return None
 
     def after_outage(self, deadline: Deadline) -> AfterOutage | None:
+        """Return None: this device doesn't say whether the machine starts when the mains return."""
         return None
 
     def close(self) -> None:

@@ -8,7 +8,7 @@ from typing import Any, Final
 from pytest_pveha.errors import Inconclusive, NothingToMeasure
 from pytest_pveha.judge.measured import Comparison, Measured, compare
 from pytest_pveha.judge.measures.downtimes import judge_downtime
-from pytest_pveha.judge.outages import TIMES_AWAY, only_its_process_returned
+from pytest_pveha.judge.outages import OUTAGE_MEASURES, only_its_process_returned
 from pytest_pveha.judge.records import TestFacts, text
 from pytest_pveha.judge.registry import MEASURES, UNWATCHED
 from pytest_pveha.judge.scene import left_down
@@ -95,11 +95,16 @@ class ClaimVerdict:
 
 
 def _value_and_bounds(measured: Measured) -> dict[str, Any]:
+    """Return a measurement's keys for verdict.json. ``censored`` means that only a lower bound is known."""
     return {"value": measured.value, "low": measured.low, "high": measured.high, "censored": measured.censored}
 
 
 def evaluate(test: TestFacts, claim: ClaimLine) -> ClaimVerdict:
-    """Measure the claim's value, and judge the claim. A failed measurement is inconclusive. Never raises."""
+    """Measure the claim's value, and judge the claim. A failed measurement is inconclusive. Never raises.
+
+    The claim is "not proven" if the site gave no means to observe it, or if its guest was allowed to stay down. A value
+    that is only reported, without an objective, is accepted.
+    """
     not_proven = ClaimVerdict(claim.measure, claim.subject, None, claim.unit, claim.op, claim.objective, "not proven")
     why_unwatched = text(claim.params.get(UNWATCHED))
     if why_unwatched:
@@ -139,10 +144,13 @@ def _explain_unmeasured(claim: ClaimLine, not_proven: ClaimVerdict, error: Incon
 
 
 def _explain_measured(test: TestFacts, claim: ClaimLine, result: ClaimVerdict, measured: Measured) -> ClaimVerdict:
-    """Add the words to a judged claim: a statement or a warning if the claim is accepted, and otherwise findings."""
+    """Add the words to a judged claim: a statement or a warning if the claim is accepted, and otherwise findings.
+
+    The warning is for an outage whose end was seen only by the guest's process, and not by a response.
+    """
     details = _details(test, claim, measured)
     if result.verdict == "accepted":
-        if claim.measure in TIMES_AWAY and only_its_process_returned(test, claim.subject):
+        if claim.measure in OUTAGE_MEASURES and only_its_process_returned(test, claim.subject):
             return replace(result, findings=(BOOT_UNSEEN(claim.subject),))
         statement = f"{_title(claim)} is {figures.statement(result.to_json())}"
         return replace(result, statement=_with_details(statement, details))
@@ -155,7 +163,7 @@ def _explain_measured(test: TestFacts, claim: ClaimLine, result: ClaimVerdict, m
 
 def _downtime_for_users(test: TestFacts, claim: ClaimLine, measured: Measured) -> Measured | None:
     """Return the guest's downtime, to show beside another measure of the same outage; None if there is none to show."""
-    if claim.measure not in TIMES_AWAY or claim.measure == "downtime":
+    if claim.measure not in OUTAGE_MEASURES or claim.measure == "downtime":
         return None
     try:
         downtime = judge_downtime(test, claim.subject, {})

@@ -45,7 +45,8 @@ def judge_gate(facts: RunFacts, levels: Levels) -> TestVerdict | None:
     for finding in other_findings:
         if finding not in undecided:
             findings.append(finding)
-    findings += levels.of(left_ha(*guests_then_and_now(facts)))
+    removed_from_ha = left_ha(*guests_then_and_now(facts))
+    findings += levels.of(removed_from_ha)
 
     summary = _summary_of_pass(facts, len(applicable), has_undecided=bool(undecided))
     gate = TestVerdict.of(GATE, _GATE_TITLE, findings, summary)

@@ -88,7 +88,10 @@ def gather(lines: Sequence[Line]) -> RunFacts:
 
 
 def _share_events(facts: RunFacts) -> None:
-    """Move the events from the tests to ``facts.events``, and give every test the records of its event."""
+    """Move the events from the tests to ``facts.events``, and give every test the records of its event.
+
+    An event is one fault and its recovery, which several tests judge. The journal records it like a test.
+    """
     for name, test in list(facts.tests.items()):
         if test.is_event:
             facts.events[name] = facts.tests.pop(name)
@@ -98,7 +101,7 @@ def _share_events(facts: RunFacts) -> None:
 
 
 def _with_event(test: TestFacts, event: TestFacts | None) -> TestFacts:
-    """Return the event's observations merged with the test's own identity and claims.
+    """Return the test's own identity and claims, merged with the observations of the shared fault that it judges.
 
     The claims count as made when the event's script ended, because later observations belong to the site's restoration.
     """
@@ -236,7 +239,10 @@ def _record_from_plan(plan: FaultPlan, test: str | None) -> FaultRecord:
 
 
 def _add_test_line(facts: RunFacts, line: Line, model: type[LineData]) -> None:
-    """Add the line to its test's facts. Any damage is noted there, and makes the test inconclusive at best."""
+    """Add the line to its test's facts. Any damage is noted there, and makes the test inconclusive at best.
+
+    A damaged observation is dropped. The readable rest of a step, such as a claim, is kept: it may still fail the test.
+    """
     name = line.test
     if name is None and model is kinds.TestOpen:
         name = kinds.TestOpen.from_json(line.data).id

@@ -94,7 +94,7 @@ def moves(test: TestFacts, sid: str, states: Sequence[str] = MOVING) -> list[Spa
     return spans if since is None else [*spans, (since, NEVER)]
 
 
-def ways_home(test: TestFacts, sid: str) -> list[Span]:
+def failback_spans(test: TestFacts, sid: str) -> list[Span]:
     """Return the moves after HA recovered the guest from a fenced node."""
     left = (seen for seen in changes(test, f"service/{sid}") if Placement.of(seen.old).state in ("fence", "recovery"))
     recovered = min((seen.high for seen in left), default=NEVER)

@@ -212,10 +212,10 @@ def _cause(test: TestFacts, sid: str, home: str, outage: ValuePeriod) -> str:
         for seen in changes(test, f"service/{sid}")
         if seen.old and Placement.of(seen.old).node != home == Placement.of(seen.new).node
     ]
-    ways_home = [move for move in history.moves(test, sid) if touches(move, arrivals)]
+    failback_spans = [move for move in history.moves(test, sid) if touches(move, arrivals)]
     if touches(outage.begin, [*history.requested_moves(test, sid), *history.held_up_by_others(test, sid)]):
         return "fault" if touches(outage.begin, _in_force(test)) and _is_aimed_at(test, sid, home) else "other"
-    if touches(outage.begin, ways_home):
+    if touches(outage.begin, failback_spans):
         return "healing"
     return "fault" if touches(outage.begin, _in_force(test)) else "other"
 

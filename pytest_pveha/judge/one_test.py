@@ -84,7 +84,10 @@ class TestVerdict:
 
     @classmethod
     def of(cls, test: str, title: str, findings: Sequence[Finding], accepted: str = "") -> TestVerdict:
-        """Return the verdict that these findings give; ``accepted`` is the reason if none of them counts."""
+        """Return the verdict that these findings give; ``accepted`` is the reason if none of them counts.
+
+        A site that was left broken ("dirty") outranks a rejection, so the reason then names both.
+        """
         verdict = _verdict_of(findings)
         reason = in_words(causes_of(verdict, findings))
         rejections = causes_of("rejected", findings)
@@ -169,7 +172,10 @@ def judged(test: TestFacts, version: int, levels: Levels, test_guests: Collectio
 
 
 def _why_nothing_is_proven(test: TestFacts) -> list[Finding]:
-    """Return a finding for each part that a test without faults found absent; otherwise that there is no claim."""
+    """Explain why the test proves nothing: the site lacks the parts that it checks, or the test makes no claim.
+
+    Only a test without faults can have the first reason.
+    """
     if test.faults:
         return [NO_CLAIM()]
     absent = {}
@@ -222,17 +228,20 @@ def _not_applicable(test: TestFacts, why: Finding) -> TestVerdict:
 
 
 def _judge_trial(test: TestFacts, levels: Levels) -> TestVerdict:
-    """Judge a trial. A trial that showed nothing is "not applicable": neither accepted nor held against the site."""
+    """Judge a trial, such as of a node's hardware with test guests, by its recorded results.
+
+    If nothing passed and nothing counts against the site, the verdict is "not applicable".
+    """
     findings = levels.of(trials.findings(test.trials))
     findings += endings.findings(test)
     findings += _journal_damage(test)
     findings = _without_duplicates(findings)
 
-    shown = trials.shown(test.trials)
+    what_passed = trials.shown(test.trials)
     warnings = in_words(findings)
-    reason_if_accepted = f"with a warning: {warnings}" if warnings else shown
+    reason_if_accepted = f"with a warning: {warnings}" if warnings else what_passed
     verdict = TestVerdict.of(test.id, test.title, findings, reason_if_accepted)
-    if verdict.verdict == "accepted" and not shown:
+    if verdict.verdict == "accepted" and not what_passed:
         return replace(verdict, verdict="not applicable", reason=warnings or "there was nothing to try")
     return verdict
 
@@ -259,7 +268,11 @@ def _judge_audits(test: TestFacts, levels: Levels) -> tuple[TestFacts, list[Find
 
 
 def _judge_claim(test: TestFacts, claim: ClaimLine) -> ClaimVerdict:
-    """Judge the claim. A claim against a default limit can only warn, because the site never set that objective."""
+    """Judge the claim. A claim against a default limit can only warn, because the site never set that objective.
+
+    There are two exceptions. During an update, an outage without a known end still counts. During a planned migration,
+    a pause that the probes were too rare to see is "not proven".
+    """
     result = ceph_writes.as_proof(test, evaluate(test, claim))
     if not claim.default:
         return result
@@ -274,7 +287,7 @@ def _judge_claim(test: TestFacts, claim: ClaimLine) -> ClaimVerdict:
 
 
 def _was_never_seen_down(claim: ClaimVerdict) -> bool:
-    """Return whether a downtime is inconclusive only because of the time between a few probes."""
+    """Return whether a downtime is inconclusive although it may be zero, and is at most ``VAGUE`` seconds."""
     measured = claim.measured
     if claim.verdict != "inconclusive" or measured is None or measured.high is None:
         return False
@@ -360,7 +373,8 @@ def _split_off_root_causes(broken_rules: Sequence[ClaimVerdict]) -> tuple[list[C
 def _discount_early_end(test: TestFacts, findings: list[Finding], audit_findings: Sequence[Finding]) -> list[Finding]:
     """Drop the findings that prove nothing because the fault or the test ended early.
 
-    If a dead-man fired, only a dirty site, the reason for a stop, the audits and the dead-man itself are reported.
+    If a node's undo timer (dead-man) ended the fault, keep only that fact, a site left broken, the reason for a stop,
+    and the audits. If the test was cut short, drop all inconclusive and invalid findings.
     """
     was_cut_short = endings.was_cut_short(test)
     fired_dead_men = fault_findings.of_dead_men(test)

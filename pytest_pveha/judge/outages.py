@@ -23,7 +23,7 @@ NOTICED: Final = 5 * SECOND
 LASTING: Final = 10 * SECOND
 """Good answers for this long (ns), or until the samples end, are a lasting recovery."""
 
-TIMES_AWAY: Final = ("downtime", "recovery_time", "recovery_in_turn", "time_after_return")
+OUTAGE_MEASURES: Final = ("downtime", "recovery_time", "recovery_in_turn", "time_after_return")
 """Measures of how long a guest is away. A test that claims one has a time of its own for the guest."""
 
 OBSERVES: Final = {

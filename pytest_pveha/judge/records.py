@@ -106,12 +106,19 @@ class FaultRecord:
 
     @property
     def tried_at(self) -> int | None:
-        """The earliest time at which the fault may have acted. An interrupted injection has no line, but may work."""
+        """When the injection began (mono ns), or else when the undo timers were armed; None if neither happened.
+
+        An interrupted injection leaves no journal line, but may have worked.
+        """
         return self.armed_at if self.before is None else self.before
 
     @property
     def bounds(self) -> tuple[int, int] | None:
-        """The earliest and latest time (mono ns) at which the fault took effect; None if no effect was observed."""
+        """The earliest and latest time (mono ns) at which the fault took effect; None if no effect was observed.
+
+        Most faults act between ``before`` and ``after``, the start and the end of their injection. One that may act
+        later (``bites_when_seen``), such as a power cut, is timed by observation.
+        """
         if self.effect != "yes" or self.before is None or self.effect_high is None:
             return None
         if not self.bites_when_seen and self.after is not None:  # the fault took effect during the injection
@@ -248,6 +255,7 @@ class TestFacts:
 
     @property
     def _index(self) -> _Index:
+        """The lookup tables for this test's records, rebuilt if the records have changed."""
         if self._indexed is None or self._indexed.fingerprint != _fingerprint(self):
             self._indexed = _Index(self)
         return self._indexed
@@ -257,7 +265,7 @@ class TestFacts:
         return self._index.seen.get(what, ())
 
     def sampled(self, probe: str) -> Sequence[Samples]:
-        """Return the probe's streaks in order of sending. A streak is "unknown" where we couldn't ask."""
+        """Return the probe's streaks (series of equal answers) in order. They are "unknown" where we couldn't ask."""
         return self._index.streaks.get(probe, ())
 
     @property
@@ -270,7 +278,7 @@ class TestFacts:
         return self._index.response_times.get(probe, ())
 
     def probes(self, subject: str) -> dict[str, list[Samples]]:
-        """Return the subject's probes, each with its streaks in order of sending."""
+        """Return the probes of a guest or node, each with its streaks (series of equal answers) in order of sending."""
         index = self._index
         return {name: index.streaks.get(name, []) for name in index.probes.get(subject, ())}
 
@@ -301,8 +309,11 @@ class TestFacts:
             return main_faults[0]
         return self.faults[0] if self.faults else None
 
-    def tried_since(self) -> int | None:
-        """Return when the main fault's trial began (mono ns); None without one, or if the fault takes anything down."""
+    def trial_began_at(self) -> int | None:
+        """Return when the short trial of the main fault was injected (mono ns), so that outages count from there.
+
+        Returns None if there was no trial, or if the fault is meant to take nodes or guests down.
+        """
         main_fault = self.fault()
         if main_fault is None or main_fault.down:
             return None
@@ -368,7 +379,7 @@ class RunFacts:
 
     @property
     def trials(self) -> list[kinds.Trial]:
-        """The results of all trials, in order."""
+        """The results of all trials, such as of a node's hardware with test guests, in order."""
         results = []
         for test in self.tests.values():
             results.extend(test.trials)
@@ -420,5 +431,5 @@ def strings(value: object) -> list[str]:
 
 
 def known(streaks: Iterable[Samples]) -> list[Samples]:
-    """Return the streaks without those whose answer is unknown."""
+    """Return the streaks (series of equal probe answers) without those whose answer is unknown."""
     return [streak for streak in streaks if streak.answer != "unknown"]

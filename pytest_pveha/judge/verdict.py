@@ -149,7 +149,7 @@ class Verdict:
 
     @property
     def not_proven(self) -> tuple[tuple[str, str], ...]:
-        """The same as ``unproven``, in words."""
+        """The name of each part that the run hasn't proven, with the reason in words."""
         return tuple((name, finding.text) for name, finding in self.unproven)
 
     def to_json(self) -> dict[str, Any]:
@@ -366,7 +366,7 @@ def _approval(approval: RecordedApproval | None) -> RecordedApproval | None:
 
 
 def _campaign(draw: Draw | None) -> dict[str, Any] | None:
-    """Return the seed and steps in the opening line; None if nothing was drawn."""
+    """Return the seed and steps of a run whose tests were drawn at random; None for any other run."""
     if draw is None or draw.seed is None or draw.scenarios is None:
         return None
     numbered_steps = [drawn for drawn in draw.steps if drawn.step is not None]
@@ -431,9 +431,10 @@ def _run_findings(facts: RunFacts, tests: Sequence[TestVerdict], levels: Levels)
 
 
 def _has_result(facts: RunFacts, tests: Sequence[TestVerdict]) -> bool:
-    """Return whether any verdict counts, apart from the preparations: moves, trials and the gate.
+    """Return whether any test's verdict counts. Preparatory migrations, trials and the readiness gate don't.
 
-    If the live site has ruled tests out, the gate does count, because its checks may then be the whole result.
+    The gate does count if a test found that the site isn't designed for its fault, because the readiness checks may
+    then be the whole result.
     """
     preparations = set()
     for test_id, test_facts in facts.tests.items():

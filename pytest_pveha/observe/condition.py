@@ -142,7 +142,7 @@ def ask(question: Callable[[T], Answer], of: T) -> Answer:
     """Return ``question(of)``. A failed request gives "can't tell", and a site without Proxmox VE "not there".
 
     Args:
-        of: an observer for a condition or readiness check; a scene for an audit.
+        of: an observer for a condition or readiness check; the facts of a finished test for an audit.
     """
     try:
         return question(of)
@@ -162,6 +162,7 @@ def each_of(members: Iterable[T], of: Callable[[T], Condition], name: str) -> Co
     settled: list[Answer] = []
 
     def ask_all(observer: Observer) -> Answer:
+        """Return the first answer that is "no" or "can't tell"; otherwise the first "not there"; otherwise "yes"."""
         unsettled = conditions[len(settled) :]
         for condition in unsettled:
             answer = ask(condition.ask, observer)
@@ -253,7 +254,7 @@ def wait_until(
         return max(every, min(seldom, seconds_waited / share))
 
     begin = observer.site.clock.now().mono
-    with no_pass(), observer.waiting():
+    with no_pass(), observer.waiting():  # every poll must reach the site, so no_pass turns the read cache off
         return _poll_until_met(condition, within, observer, pause_after, begin, give_up)
 
 
@@ -265,7 +266,11 @@ def _poll_until_met(
     begin: int,
     give_up: Callable[[Condition], Answer | None],
 ) -> Met:
-    """Run the loop of ``wait_until``, which started at ``begin`` (mono ns)."""
+    """Poll from ``begin`` (mono ns) until the condition holds, and return when it came true.
+
+    Raises NotMet or CantTell after ``within`` seconds without progress, or when ``give_up`` returns a reason. Raises
+    NotMet or NotThere at once if waiting can't help.
+    """
     clock = observer.site.clock
     deadline = begin + round(within * SECOND)
     last_seen_false = begin
@@ -289,7 +294,7 @@ def _poll_until_met(
         if answered_at >= deadline:
             break
 
-        if not condition.closely:
+        if not condition.closely:  # also poll the cluster, unless this wait measures a moment
             observer.keep_looking()
         reason = give_up(condition)
         if reason is not None:
@@ -344,7 +349,10 @@ class Work:
         self._seen_marks: set[Hashable] = set()
 
     def has_advanced(self, now: int, *, last_chance: bool = False) -> bool:
-        """Return whether the work shows a new progress mark. Polls only once per interval, or on ``last_chance``."""
+        """Return whether the work reports a progress mark, such as a count of bytes sent, that we haven't seen yet.
+
+        Polls only once per interval, unless this is the ``last_chance`` before a timeout. A failed poll is no progress.
+        """
         if self._progress is None:
             return False
         if now - self._last_poll < self._interval and not last_chance:

@@ -377,7 +377,10 @@ def _quorum_problem(site: Site, node: Node, excused: frozenset[str]) -> str | No
 
 
 def _vote_problem(site: Site, node: Node, excused: frozenset[str]) -> str | None:
-    """Like ``_quorum_problem``, from corosync's counts, for a node whose API we can't use."""
+    """Describe corosync's votes if the node lacks quorum or sees too few members; otherwise return None.
+
+    This serves nodes whose API we can't use. The nodes in ``excused`` may be missing.
+    """
     votes = node.votes()
     if excused:
         required_nodes = set(site.nodes.names) - excused
@@ -405,7 +408,10 @@ def _ha_states_note(observer: Observer, sids: list[str]) -> str:
 
 
 def _stopped_by_others(observer: Observer, sid: str) -> bool:
-    """Return whether somebody else's task has asked HA to stop the guest. Our own requests create no tasks."""
+    """Return whether somebody else's task has asked HA to stop the guest. Our own requests create no tasks.
+
+    The cause of such a stop is cached in ``observer.explained``.
+    """
     ha_state = Placement.of(observer.last(f"service/{sid}")).state
     if ha_state != "stopped" or sid in observer.requested:
         return False

@@ -26,7 +26,7 @@ _TASK_ENDED = re.compile(rf"end task UPID:[^ ]*:(?:{'|'.join(filter(starts_or_mo
 
 
 def find_in_journals(observer: Observer, nodes: Nodes, text: str) -> Answer:
-    """Say whether any of these nodes' CRM journals has the text since the incident began.
+    """Say whether any of these nodes' CRMs has logged the text since the present fault began.
 
     Without a match, the answer is "can't tell" if a journal is unreadable or its node's clock is wrong. Offline nodes
     are read last and with a short timeout, because the run observes nothing else while waiting for a dead node.

@@ -141,7 +141,7 @@ class Observer:
             self._unwritten.append(error)
 
     @contextmanager
-    def undeterred(self) -> Iterator[None]:
+    def deferring_journal_errors(self) -> Iterator[None]:
         """While open, a journal that cannot be written (a full disk) raises no error; the first is raised at the end.
 
         For healing: a site must not stay broken because a line cannot be written.

@@ -236,7 +236,10 @@ class Journal:
             return aside.name
 
     def write(self, kind: str, data: Mapping[str, Any], test: str | None = None) -> Line:
-        """Append a line, and return the line. A line of a control kind is synced to the disk first."""
+        """Append a line, and return it. Kinds marked ``CONTROL``, such as a fault's plan, are synced to disk first.
+
+        Raises EvidenceError for an unknown kind or a closed journal, and Unrecorded if the file can't be written.
+        """
         if kind not in KINDS:
             raise EvidenceError(f"{self.path}: {kind!r} is not a kind of journal line")
         with self._lock:
@@ -337,7 +340,11 @@ def read(path: Path, *, tolerant_tail: bool = False, after: Line | None = None) 
 
 
 def parse(path: Path, content: bytes, *, tolerant_tail: bool = False, after: Line | None = None) -> list[Line]:
-    """Like ``read``, for content that is already in memory. ``path`` only appears in error messages."""
+    """Return a journal's verified lines from its bytes, or raise EvidenceError with ``path`` and the line number.
+
+    ``tolerant_tail`` accepts an empty journal and drops an incomplete last line. ``after`` is the last line of another
+    file, whose hash chain this one continues.
+    """
     whole, torn = _split_tail(content)
     lines = _parse_chain(path, whole, after)
     if torn and not tolerant_tail:
@@ -456,6 +463,7 @@ def _refuse(path: Path, number: int, what: str) -> NoReturn:
 
 
 def _sync_directory(directory: Path) -> None:
+    """Sync the directory, so that a new file's name survives a crash."""
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         os.fsync(descriptor)

@@ -109,16 +109,16 @@ class Guard:
         """Hold the following faults to what the plan has announced for this test; see ``AnnouncedTargets``."""
         self._announced = AnnouncedTargets(footprint, targets, self._runs_production)
 
-    def keep_to_plan(self, fault: Fault, standing: Sequence[Reach]) -> None:
+    def keep_to_plan(self, fault: Fault, active_faults: Sequence[Reach]) -> None:
         """Raise PreflightRefused if the fault would cost the guests more than the plan has announced."""
         if self._announced is not None:
-            self._announced.admit(fault, standing)
+            self._announced.admit(fault, active_faults)
 
     def _runs_production(self, node: str) -> bool:
         running = self._observer.processes(self._observer.site.nodes[node]).ages
         return bool(running.keys() - self._inventory.own_ids)
 
-    def interlock(self, reach: Reach, standing: Sequence[Reach]) -> SiteSurvey:
+    def interlock(self, reach: Reach, active_faults: Sequence[Reach]) -> SiteSurvey:
         """Check that the site can survive this loss on top of the active faults, and return the survey.
 
         Raises:
@@ -126,13 +126,13 @@ class Guard:
         """
         self._permission.allow_reach(reach)
         # no resync ends while an active fault keeps a copy away
-        if storages.may_cost_copies(reach) and not any(map(storages.may_cost_copies, standing)):
+        if storages.may_cost_copies(reach) and not any(map(storages.may_cost_copies, active_faults)):
             self._await_storages()
         quiet = Condition("no backup or migration is under way", partial(_nobody_works, self.terms))
         with contextlib.suppress(NotMet, CantTell):  # the interlock says why
-            wait_until(quiet, PASSES if standing else ENDS, self._observer, every=5.0)
+            wait_until(quiet, PASSES if active_faults else ENDS, self._observer, every=5.0)
         with one_pass(self._observer.site.clock):  # a new one: nothing that was read before counts
-            survey = interlock(self._survey, reach, standing)
+            survey = interlock(self._survey, reach, active_faults)
         if (text := losses(survey, reach)) is not None:
             Note(f"expected losses: {text}").write_to(self._observer.write)
             self._observer.tell("", f"expected losses: {text}")
@@ -198,7 +198,7 @@ class Guard:
                 self._observer.tolerate(f"the loss of {node} wasn't announced", error)
                 self._observer.tell("", str(error))
 
-    def forecast(self, fault: Fault, name: str, standing: Sequence[Reach]) -> None:
+    def forecast(self, fault: Fault, name: str, active_faults: Sequence[Reach]) -> None:
         """Write the forecast for a fault that takes known nodes away without warning, and leaves the rest to HA."""
         reach = fault.reach
         orderly = fault.family == "maintenance" or reach.guests.moved_by_operator
@@ -206,9 +206,9 @@ class Guard:
         if not reach.nodes or orderly or open_ended or not self._observer.site.cluster.proxmox:
             return
         lives_on = ha_timers.RESET if fault.family == "process" and not isinstance(fault, KernelCrash) else 0.0
-        gone = {node for other in standing for node in other.nodes} - reach.nodes
+        gone = {node for other in active_faults for node in other.nodes} - reach.nodes
         try:
-            line = self._forecaster.line(name, reach.nodes, lives_on=lives_on, gone=gone, alone=not standing)
+            line = self._forecaster.line(name, reach.nodes, lives_on=lives_on, gone=gone, alone=not active_faults)
         except SiteError as error:
             self._observer.tolerate(f"no forecast for {name}", error)
             return

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sized
 from pytest_pveha import __version__
 from pytest_pveha.errors import Unrecorded
 from pytest_pveha.faults.safety.dead_man import DeadMen
-from pytest_pveha.faults.safety.heal_fault import tell_fired
+from pytest_pveha.faults.safety.heal_fault import record_fired
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.record.open_runs import OpenRuns, open_faults
@@ -83,7 +83,7 @@ class HealRegister:
         cleared = self._dead_men.clear(keep_changes=bool(self.changes))
         self._kept = False
         for fault, fired in cleared.items():
-            tell_fired(self._journal.write, fault, fired)
+            record_fired(self._journal.write, fault, fired)
         if self.changes:
             self.keep()
         elif not (self._journal.unrecorded and open_faults(self._journal.lines)):

@@ -631,7 +631,7 @@ class Run:
         """Try every undo, however the run ends. Return a description of each change or leftover that remains."""
         if not self._open_changes:
             return []
-        with self.observer.undeterred():
+        with self.observer.deferring_journal_errors():
             leftovers = self.stage.clear(dirty=self.dirty)
             try:
                 if not awaited_node(self._open_changes.lines):

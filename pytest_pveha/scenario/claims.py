@@ -9,7 +9,7 @@ from math import isfinite
 from pytest_pveha.errors import NoProxmox, UsageError
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.judge import Measure
-from pytest_pveha.judge.outages import TIMES_AWAY
+from pytest_pveha.judge.outages import OUTAGE_MEASURES
 from pytest_pveha.judge.own_measures import origin
 from pytest_pveha.judge.registry import MEASURES, UNWATCHED
 from pytest_pveha.observe.audits import CLUSTER
@@ -120,7 +120,7 @@ def _is_written_in_test(measure: Measure, limit: object) -> bool:
     if measure.unit == "count" or limit == 0:
         return False
     if type(limit) is float:
-        return measure.measure in TIMES_AWAY
+        return measure.measure in OUTAGE_MEASURES
     return isinstance(limit, str | int)
 
 

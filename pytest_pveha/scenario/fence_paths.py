@@ -25,25 +25,37 @@ class FencePaths:
         """Whether no node reached any BMC while a fault was active. The fault may have been the cause."""
 
     def try_all(self, within: float) -> None:
-        """Query every node's BMC from every other node; see ``Scenario.try_fence_paths``."""
+        """Query every node's BMC from every other node, and remember which measures this site can't prove.
+
+        Unless a fault is active, skip the test if the queries can't be timed, or if no node reaches any BMC and the
+        inventory sets no time limit of its own.
+        """
         has_default_limit = isinstance(within, Default)
         timeout = max(within, BMC) if has_default_limit else within
-        gaps = survey(self._observer, timeout)
-        is_fault_active = bool(self._session.standing)
+        unprovable = survey(self._observer, timeout)
+        is_fault_active = bool(self._session.active_faults)
 
-        if gaps.closed and has_default_limit:
+        if unprovable.closed and has_default_limit:
             if not is_fault_active:
                 rule_out(self._warn_of_closed_network())
             self._closed_during_fault = True
-        if gaps.time and not is_fault_active:
-            pytest.skip(f"not applicable: {gaps.time}")
-        self._unprovable = {"broken_paths": gaps.rights, "fence_path_time": gaps.time, "wrong_machines": gaps.identity}
+        if unprovable.time and not is_fault_active:
+            pytest.skip(f"not applicable: {unprovable.time}")
+        self._unprovable = {
+            "broken_paths": unprovable.rights,
+            "fence_path_time": unprovable.time,
+            "wrong_machines": unprovable.identity,
+        }
 
     def why_unprovable(self, measure: str) -> str:
-        """Return why the site can't prove the named measure, or an empty string if nothing prevents a proof."""
+        """Return why the site can't prove the named measure, or an empty string if nothing prevents a proof.
+
+        If no node reached any BMC during a fault, try again once after the heal. If that fails too, the site keeps its
+        nodes from the BMCs: record a warning, and count all measures of the fence paths as unprovable.
+        """
         if measure not in self._unprovable:
             return ""
-        if self._closed_during_fault and not self._session.standing:
+        if self._closed_during_fault and not self._session.active_faults:
             self._closed_during_fault = False
             if is_network_closed(self._observer):  # still closed after the heal, so the fault wasn't the cause
                 warning = self._warn_of_closed_network()

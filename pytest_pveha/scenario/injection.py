@@ -89,13 +89,13 @@ class _PendingFault:
     fault: Fault
     name: str
     """The fault's name in the journal, such as ``power-cut-1``."""
-    standing: Sequence[Reach]
+    active_faults: Sequence[Reach]
     """What the test's other active faults take away."""
 
     @property
     def total_reach(self) -> Reach:
         """What this fault and the active ones take away together."""
-        return self.fault.reach.beside(self.standing)
+        return self.fault.reach.beside(self.active_faults)
 
 
 class Guarding(Protocol):
@@ -104,10 +104,10 @@ class Guarding(Protocol):
     def allow(self, fault: Fault, target: str) -> None:
         """Raise UnsafeTarget if the test may not inject the fault on that target."""
 
-    def keep_to_plan(self, fault: Fault, standing: Sequence[Reach]) -> None:
+    def keep_to_plan(self, fault: Fault, active_faults: Sequence[Reach]) -> None:
         """Raise PreflightRefused if the fault would cost the guests more than the plan has announced."""
 
-    def interlock(self, reach: Reach, standing: Sequence[Reach]) -> SiteSurvey:
+    def interlock(self, reach: Reach, active_faults: Sequence[Reach]) -> SiteSurvey:
         """Survey the site. Raise PreflightRefused if it wouldn't survive this loss on top of the active faults."""
 
     def spare(self, fault: Fault) -> None:
@@ -116,7 +116,7 @@ class Guarding(Protocol):
     def announce(self, fault: Fault) -> None:
         """Tell people which nodes the fault takes away."""
 
-    def forecast(self, fault: Fault, name: str, standing: Sequence[Reach]) -> None:
+    def forecast(self, fault: Fault, name: str, active_faults: Sequence[Reach]) -> None:
         """Record in the journal what we expect to happen to the guests of the lost nodes."""
 
 
@@ -166,10 +166,10 @@ class Injection:
         fault = request.make(self._dead_men.tag(name))
         for victim in request.victims:
             self._guard.allow(fault, victim)
-        standing = self._session.standing
-        self._guard.keep_to_plan(fault, standing)
+        active_faults = self._session.active_faults
+        self._guard.keep_to_plan(fault, active_faults)
 
-        pending = _PendingFault(request, fault, name, standing)
+        pending = _PendingFault(request, fault, name, active_faults)
         inject = self._background_fault if fault.is_background else self._watched_fault
         with inject(pending):
             yield
@@ -177,40 +177,45 @@ class Injection:
     @contextmanager
     def _background_fault(self, pending: _PendingFault) -> Iterator[None]:
         """Inject a fault that takes nothing away, such as a load. It needs no watchers of its own."""
-        self._guard.interlock(pending.fault.reach, pending.standing)
+        self._guard.interlock(pending.fault.reach, pending.active_faults)
         with self._injected(pending):
             yield
 
     @contextmanager
     def _watched_fault(self, pending: _PendingFault) -> Iterator[None]:
-        """Warn people, ask the interlock, start the watchers, and then inject the fault."""
+        """Warn people, check that the site would survive, start the watchers, and keep the fault active in the block.
+
+        A network cut of several nodes may get a short trial first. If the block ends without an error, record the
+        fences and the BMCs' new log entries before the heal.
+        """
         fault, victims = pending.fault, pending.request.victims
         self._wait_for_earlier_recoveries(pending)
         bmc_logs = self._mark_bmc_logs(pending)
         self.journals.mark()
         self._guard.announce(fault)
         fault.summon(self._observer)  # an operator may take minutes, and the interlock's survey must be fresh
-        survey = self._guard.interlock(fault.reach, pending.standing)
+        survey = self._guard.interlock(fault.reach, pending.active_faults)
 
         ring = corosync.Ring.of(survey.totem, device=bool(survey.device_votes))
-        self._observer.incident.settles = ring.settles
+        self._observer.incident.settles = ring.settles  # seconds within which both sides notice a cut
         if pending.request.dies:
             self.victims.update(victims)
 
         with self._watching(pending, ring) as has_waited:
             latest_survey = survey
             if has_waited:
-                latest_survey = self._guard.interlock(fault.reach, pending.standing)
+                latest_survey = self._guard.interlock(fault.reach, pending.active_faults)
             if fault.family in CUTS and is_tried_first(fault.reach, ring, len(self._observer.site.nodes)):
                 latest_survey = self._make_trial_cut(pending)
             self._last_steps_before(pending, latest_survey)
 
             with self._leaving_down(left_down(survey, pending.total_reach)), self._injected(pending):
-                self._watch.ledger.calmly(after=DIES_LATER if fault.may_reset else 0)
+                # our test writes in the guests must be read often only while a watchdog may still reset the victim
+                self._watch.ledger.read_rarely(after=DIES_LATER if fault.may_reset else 0)
                 yield
                 note_fences(self._observer, victims)
                 bmc_logs.note()
-                if not pending.standing:
+                if not pending.active_faults:
                     self._before_heal()
 
     def _injected(self, pending: _PendingFault) -> AbstractContextManager[None]:
@@ -220,7 +225,7 @@ class Injection:
 
     def _wait_for_earlier_recoveries(self, pending: _PendingFault) -> None:
         """Wait for clustered services and, before planned work, until every node can start guests again."""
-        if not pending.standing:
+        if not pending.active_faults:
             self._watch.await_members()
         if pending.fault.is_routine or pending.fault.family == "maintenance":
             # Planned work may move guests to a node that was just fenced. If we wait in vain, the interlock refuses.
@@ -248,7 +253,7 @@ class Injection:
         expected_lines = fault.causes().made_on(
             victims, majority=majority_remains, changes=membership_seconds, ids=self._node_ids()
         )
-        self._watch.for_every_rule()
+        self._watch.watch_whole_site()
         self._watch.focus(victims, fault.reach)
         may_reset = fault.may_reset or bool(fault.reach.nodes) or fault.reach.site_wide
         with self._watch.closely(victims) as has_waited, self.explained.by_fault(expected_lines, may_reset=may_reset):
@@ -260,11 +265,14 @@ class Injection:
                 raise
 
     def _last_steps_before(self, pending: _PendingFault, survey: SiteSurvey) -> None:
-        """Record the site's state and the forecast, and confirm that no spared guest is within the fault's reach."""
-        if not pending.standing:
+        """Record the site's state and, if victims may go down, the forecast for their guests.
+
+        Raises PreflightRefused if the fault would hit production guests that the run must spare.
+        """
+        if not pending.active_faults:
             self._before_fault(survey)
         if pending.request.dies:
-            self._guard.forecast(pending.fault, pending.name, pending.standing)
+            self._guard.forecast(pending.fault, pending.name, pending.active_faults)
         self._guard.spare(pending.fault)
 
     @contextmanager
@@ -285,29 +293,29 @@ class Injection:
         return self._corosync_ids
 
     def _make_trial_cut(self, pending: _PendingFault) -> SiteSurvey:
-        """Try the cut briefly, and return a new survey by the interlock, because a trial takes minutes."""
+        """Try the network cut briefly. That takes minutes, so return a new check that the site would survive."""
         fault, request = pending.fault, pending.request
         self._guard.spare(fault)
         self._try_first(request.trial or request.make, f"{pending.name}-trial", unattended=fault.reach.quorum.intended)
-        return self._guard.interlock(fault.reach, self._session.standing)
+        return self._guard.interlock(fault.reach, self._session.active_faults)
 
     def _try_first(self, make: Callable[[str], Fault], name: str, *, unattended: bool) -> None:
         """Cut the network for ``TRIAL`` seconds, and wait until the cluster has recovered.
 
         Args:
-            unattended: let the nodes' dead-men end the cut. That proves them before a long loss of quorum.
+            unattended: let the nodes' undo timers end the cut. That proves them before a long loss of quorum.
 
         Raises:
             HarmSeen: the cut did more harm than predicted, and was undone at once.
             PreflightRefused: a dead-man didn't end an unattended cut.
         """
         observer, clock = self._observer, self._observer.site.clock
-        standing = self._session.standing
+        active_faults = self._session.active_faults
         fault = make(self._dead_men.tag(name))
         trial_end = clock.now().mono + TRIAL * SECOND
 
         lost_nodes: frozenset[str] = frozenset()
-        for reach in standing:
+        for reach in active_faults:
             lost_nodes |= reach.nodes
         armed_nodes = []
         for node, lrm in observer.site.cluster.manager().lrms.items():
@@ -325,7 +333,7 @@ class Injection:
                 clock.sleep_until(max(dead_men_done, clock.now().mono))
 
         # Ceph can't become clean while another fault keeps some of its copies away.
-        self._wait_after_trial(lost_nodes, armed_nodes, for_ceph=observer.site.has_ceph and not standing)
+        self._wait_after_trial(lost_nodes, armed_nodes, for_ceph=observer.site.has_ceph and not active_faults)
         self._watch.ask_witnesses()
 
     def _wait_after_trial(self, lost_nodes: frozenset[str], armed_nodes: list[str], *, for_ceph: bool) -> None:
@@ -364,7 +372,7 @@ class Injection:
                 candidates -= {node}
                 fault = ServiceStopped(master, CRM, node.units.main_pid(CRM))
                 self._guard.allow(fault, master)
-                self._guard.interlock(fault.reach, self._session.standing)
+                self._guard.interlock(fault.reach, self._session.active_faults)
                 name = f"{fault.kind}-{master}"
                 stopped_crms.enter_context(self._session.injected(fault, name, at_most=2 * TAKES_OVER, trial=True))
                 wait_until(led_by(candidates), TAKES_OVER, self._observer)
@@ -373,6 +381,9 @@ class Injection:
 
 def is_tried_first(reach: Reach, ring: corosync.Ring, cluster_size: int) -> bool:
     """Return whether a cut gets a short trial first.
+
+    A cut of a whole room always does, and a cut of one node never. Any other does if all nodes are at risk anyway, or
+    if the trial can't stall corosync for longer than the watchdogs allow.
 
     A cut that ends while corosync forms its new ring stalls all nodes for longer than one that lasts. With long
     timeouts, the trial could therefore reset nodes that the cut itself spares.

@@ -39,11 +39,13 @@ class TimeLimits:
         self._down_since: dict[str, int] = {}
         self._work: Work | None = None
         self._failed_condition = ""
-        self._stranded: list[Guest] = []
+        self._still_down: list[Guest] = []
         """The guests that were still down when the faults of a failed test were healed."""
 
     def limit_of(self, condition: Condition) -> float:
-        """Return the condition's own limit in seconds.
+        """Return the seconds to wait: the condition's own limit, or else twice its guests' longest RTO.
+
+        A limit that comes from the RTO is at least ``STALLED`` seconds.
 
         Raises:
             UsageError: the condition has no limit, and no guests whose RTO could give one.
@@ -73,34 +75,38 @@ class TimeLimits:
 
     def _after_last_fault(self) -> None:
         """Remember which guests a failed test has left down, and reset the state for the next fault."""
-        self._stranded = []
+        self._still_down = []
         if self._failed_condition:
             for guest in self._observer.site.guests:
                 if guest.sid in self._down_since:
-                    self._stranded.append(guest)
+                    self._still_down.append(guest)
         self._down_since = {}
         self._work = None
         self._failed_condition = ""
 
     def failed(self, condition: Condition) -> None:
-        """Remember the first condition that fails during a fault. An event continues, but all its tests have failed."""
+        """Remember the first condition that fails during a fault, so that later waits can end early."""
         if self._fault_deadlines and not self._failed_condition:
             self._failed_condition = condition.name
 
     @property
-    def stranded(self) -> list[str]:
-        """The guests that the fault's end hasn't brought back. They wait for the test's end, to be moved home."""
-        self._stranded = [guest for guest in self._stranded if self._is_down(guest)]
-        return [guest.sid for guest in self._stranded]
+    def guests_still_down(self) -> list[str]:
+        """The ids of the guests that a failed test has left down, even after its faults were healed."""
+        self._still_down = [guest for guest in self._still_down if self._is_down(guest)]
+        return [guest.sid for guest in self._still_down]
 
     def give_up(self, condition: Condition) -> Answer | None:
-        """Return the reason to end the wait for this condition now, or None to keep waiting."""
-        if condition.patient:
+        """Return the reason to end the wait for this condition now, or None to keep waiting.
+
+        During a fault, a wait ends if a failed test holds guests down, or if the fault must end before the awaited
+        guests' RTO. After the heal, it ends if a failed test's guests are still down.
+        """
+        if condition.patient:  # it awaits a node's boot or shutdown, which healing can't hasten
             return None
         if not self._fault_deadlines:
-            stranded = self.stranded
-            if stranded:
-                return cant_tell(f"not waited for, because the test has failed and {stranded[0]} is still down")
+            still_down = self.guests_still_down
+            if still_down:
+                return cant_tell(f"not waited for, because the test has failed and {still_down[0]} is still down")
             return None
 
         now = self._clock.now().mono
@@ -114,9 +120,12 @@ class TimeLimits:
         return None
 
     def _reason_to_heal_now(self, condition: Condition, now: int) -> Answer | None:
-        """Return a reason if the fault holds guests down, the test has failed, and the recovery has stalled.
+        """Return why to stop waiting for the condition, so that the fault can be healed; None to keep waiting.
 
-        The condition fails only if one of its own guests has missed the RTO. Any other condition didn't get its time.
+        We stop only while guests are down and their recovery has stalled. The answer is then "no" if one of the
+        condition's own guests is overdue: down for longer than both its RTO and a normal failover. Otherwise it is
+        "can't tell" if an earlier condition has failed, because we cut this wait short. If neither applies, we keep
+        waiting.
         """
         overdue = self._track_outages(now)
         has_failed = overdue or self._failed_condition
@@ -130,7 +139,7 @@ class TimeLimits:
         return None
 
     def _track_outages(self, now: int) -> set[str]:
-        """Update since when each guest is down, and return the ids of the guests that are down for too long."""
+        """Update since when each guest is down. Return those down for longer than both their RTO and a failover."""
         down_since = {}
         overdue = set()
         for guest in self._observer.awaited(self._observer.site.guests):

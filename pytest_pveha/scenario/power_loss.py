@@ -97,7 +97,8 @@ class PowerLoss:
         """Run the replication jobs of the victim's guests, and wait until they have succeeded."""
         if not self.replicated:
             return
-        if all(guest.test_guest for guest in self._lost):  # their schedule says nothing about production's RPO
+        # test guests say nothing about production's RPO, so note the production guests whose schedule can't meet it
+        if all(guest.test_guest for guest in self._lost):
             self.rarely_replicated = self._rarely_replicated_production()
         self._sync(self.replicated)
 
@@ -122,6 +123,7 @@ class PowerLoss:
             self._sync(of_other_nodes)
 
     def _sync(self, replicas: Replicas) -> None:
+        """Start the guests' replication jobs now, and expect that they succeed."""
         self._run.expect(replication.synced(replicas, trigger=True), topic="replicas")
 
     def _rarely_replicated_production(self) -> Guests:

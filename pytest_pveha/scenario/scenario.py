@@ -134,7 +134,7 @@ class Scenario:
     def reached(self) -> Nodes:
         """All nodes, except those that an active fault has taken down and that don't respond."""
         taken_down: set[str] = set()
-        for reach in self._session.standing:
+        for reach in self._session.active_faults:
             taken_down.update(reach.nodes)
 
         reachable = []
@@ -216,7 +216,7 @@ class Scenario:
         """Poll the cluster until ``duration`` after ``since`` (mono ns), unless a failed test has left guests down."""
         end = since + round(parse_duration(duration) * SECOND)
         with self._observer.watching():
-            while self._clock.now().mono < end and not self._time_limits.stranded:
+            while self._clock.now().mono < end and not self._time_limits.guests_still_down:
                 self._observer.tell(f"watching for {duration}", "")
                 self._observer.look()
                 next_poll = self._clock.now().mono + round(interval * SECOND)
@@ -260,7 +260,10 @@ class Scenario:
             replace(line, outcome="met", saw=met.saw, low=met.low, high=met.high).write_to(self._observer.write)
 
     def _write_failed_expectation(self, line: ExpectLine, error: NotMet | CantTell) -> None:
-        """Record the expectation with the error's findings. Findings without a subject get the one from ``about``."""
+        """Record the expectation as not met, or as can't tell, with the error's findings.
+
+        A finding without a subject gets the guest that the test has named with ``run.about``.
+        """
         findings = []
         for finding in carried_by(error):
             findings.append(replace(finding, subject=finding.subject or self._subject))
@@ -336,7 +339,7 @@ class Scenario:
         with ExitStack() as active_fault:
             self._open_faults.callback(active_fault.close)
             active_fault.enter_context(self._injection.broken(request))
-            if self._without_ha.nodes:
+            if self._without_ha.nodes:  # guests without HA are restored as soon as their node returns
                 self._observer.add_listener(self._without_ha.after_return)
             active_fault.enter_context(self._time_limits.broken(at_most))
             yield
@@ -360,7 +363,7 @@ class Scenario:
 
     def audit(self, one: Audit) -> None:
         """Run an audit over the time since the test began, and record the answer."""
-        self._write_audit(one, asked(one, self._scene()))
+        self._write_audit(one, asked(one, self._facts_for_audits()))
 
     def check(self, check: Check) -> None:
         """Run a readiness check, record the answer, and claim that the check passes.
@@ -433,19 +436,20 @@ class Scenario:
     ) -> None:
         """Claim that the measure meets the objective, for each of its guests. The judge decides when the test ends."""
         why_unprovable = self._fence_paths.why_unprovable(measure.measure)
-        if why_unprovable:
+        if why_unprovable:  # the judge then reports the claim as not proven, with this reason
             measure = replace(measure, params={**measure.params, UNWATCHED: why_unprovable})
         self._claims.claim(measure, at_most=at_most, at_least=at_least, none=none)
 
     def before_claims(self) -> None:
         """Collect enough of the guests' response times for the claims, and end the measuring period."""
-        self._watch.time_enough_answers(judged=True)
+        self._watch.collect_response_times(judged=True)
 
     def _write_audit(self, check: Audit | Check, answer: Answer) -> None:
+        """Write the answer of an audit or readiness check to the journal, with its findings."""
         findings = answer.found(check.code, check.title)
         AuditLine(check.name, answer.verdict, answer.saw, findings).write_to(self._observer.write)
 
-    def _scene(self) -> FinishedScene:
+    def _facts_for_audits(self) -> FinishedScene:
         """Return the facts about this test that the audits need."""
         injection = self._injection
         return FinishedScene(
@@ -481,16 +485,17 @@ class Scenario:
                 self._audit_canary_cleanup()
 
     def _audit_canary_cleanup(self) -> None:
-        """Run the audit ``CANARIES_CLEARED``, and record the answer unless the audit passes."""
+        """Remove our test writer from the canary guests, and record the result unless that has succeeded."""
         with self._clock.shielded():
-            answer = asked(CANARIES_CLEARED, self._scene())
+            answer = asked(CANARIES_CLEARED, self._facts_for_audits())
             if answer.verdict != "yes":
                 self._write_audit(CANARIES_CLEARED, answer)
 
     def _examine_moved_guests(self) -> None:
-        """Collect findings about the guests that HA has moved. A defect may no longer show once a guest is home.
+        """Compare each guest that HA has moved with its state before the fault, and keep the findings.
 
-        Sends no request if no guest has moved, so that a cut of a few seconds isn't prolonged.
+        A defect may no longer show once the guest is back on its original node. Sends no request if no guest has moved,
+        so that a cut of a few seconds isn't prolonged.
         """
         if self._baseline is None:
             return
@@ -511,11 +516,11 @@ class Scenario:
             return
         with self._observer.tolerating("healing may not know what other people have just done to guests", SiteError):
             remember_peoples_changes(self._observer, self._found, survey.guests)
-        self._without_ha.follow_people()
+        self._without_ha.follow_people()  # does the same for the guests that HA doesn't manage
 
     def _run_audits(self) -> None:
         """Run and record all audits, and note whether the test has left the site changed."""
-        scene = self._scene()
+        scene = self._facts_for_audits()
         answers = audit(scene)
         note_guest_ends(scene)
         findings = {}
@@ -531,14 +536,14 @@ class Scenario:
     def _heal_and_stop_watching(self) -> None:
         """Restore and audit the site if the test injected a fault. Signals and journal errors wait until the end."""
         try:
-            with self._clock.shielded(), self._observer.undeterred():
+            with self._clock.shielded(), self._observer.deferring_journal_errors():
                 self._observer.remove_listener(self._without_ha.after_return)
                 self._watch.ledger.stop()
                 if self._session.touched:  # without a fault, every difference is the work of others
                     self._examine_moved_guests()
                     self._restore_site()
-                    self._observer.questions.clear()
-                    self._register.closed()
+                    self._observer.questions.clear()  # withdraws all requests to operators
+                    self._register.closed()  # this test leaves nothing for `pveha heal`
                     self._run_audits()
         finally:
             self._stop_watching()

@@ -17,7 +17,7 @@ from pytest_pveha.terms.placement import Placement
 
 
 def scene_line(site: Site, before: Snapshot, objectives: Objectives) -> SceneLine:
-    """Return the line with the site's nodes, guests, canaries and services, and their objectives."""
+    """Return the journal line that describes the site and its objectives before a test's first fault."""
     services = {}
     for service in site.services:
         services[service.subject] = SceneService(service.members, service.needs, service.rto)
@@ -50,7 +50,10 @@ def _describe_guests(site: Site, before: Snapshot, objectives: Objectives) -> di
 
 
 def _describe_canaries(site: Site, before: Snapshot, objectives: Objectives) -> dict[str, SceneCanary]:
-    """Describe each canary, by id. Only a replicated canary may lose writes."""
+    """Return the objectives of each canary (a guest in which we keep writing), by id.
+
+    Only a replicated canary may lose writes, so every other has an RPO of zero.
+    """
     canaries = [guest for guest in site.guests if guest.canary]
     if not canaries:
         return {}

@@ -87,7 +87,7 @@ class Watch:
                 self._running_before.add(sid)
         running_in_inventory = self._running_before.intersection(site.guests.sids)
         self._watchers = Watchers(observer, running_in_inventory, addresses, self._probe_ports_slowly)
-        self._for_rules = False
+        self._watches_whole_site = False
         self._tasks = ClusterTasks(observer)
         self._watches_ceph = False
         self._has_baseline = False
@@ -156,7 +156,10 @@ class Watch:
         return Placement.of(placement).node
 
     def _limit_probe_rates(self) -> None:
-        """Cap each guest's probe rate on a large site; see ``probe_rates``. Unwatched guests count once a second."""
+        """Limit each guest's probes per second if the site has too many ports to probe all at the full rate.
+
+        Guests that a fault affects have priority, and services keep the full rate.
+        """
         site = self._observer.site
         watched_ports = {}
         total_ports = 0
@@ -176,9 +179,10 @@ class Watch:
         self._sampler.ration(self._rates)
 
     def _start_slow_probes(self, guests: Iterable[Guest]) -> None:
-        """Start the guests' slow probes. On a site with many agents, skip the agents that no measure depends on.
+        """Start the probes that take longer than a TCP connect, such as a ping of the QEMU guest agent.
 
-        The judge times a guest with ports by those ports, and sees any guest's end in the node's process table.
+        On a site with many agents, skip the agent of a guest that has a port probe and that no fault has affected. The
+        judge times such a guest by its ports, and sees its end in the node's process table.
         """
         probed_by_port_only = self._observer.guest_answers.by_port_alone
         for guest in guests:
@@ -192,7 +196,7 @@ class Watch:
                 probed_by_port_only.discard(guest.sid)
 
     def add_witness(self, witness: Witness | CephWitness | MonWitness) -> None:
-        """Call the witness now, and at every poll of the cluster until the test ends."""
+        """Let the witness, which queries nodes or Ceph, run now and at every poll until the test ends."""
         if isinstance(witness, CephWitness):
             self._watches_ceph = True
         self._witnesses.append(witness)
@@ -205,9 +209,12 @@ class Watch:
             if isinstance(witness, Witness):
                 witness.ask_now()
 
-    def for_every_rule(self) -> None:
-        """Record the site's initial state, and start all observations that ``judge.rules`` needs. Idempotent."""
-        if self._for_rules:
+    def watch_whole_site(self) -> None:
+        """Record the site's initial state, and start watching all guests, services and cluster tasks. Idempotent.
+
+        The judge needs this for the rules that every test must meet, such as that no guest runs on two nodes.
+        """
+        if self._watches_whole_site:
             return
         site = self._observer.site
         scene_line(site, self._before, self._objectives).write_to(self._observer.write)
@@ -216,7 +223,7 @@ class Watch:
         self._start_slow_probes(site.guests)
         self.add_services()
         self.ledger.start(guest for guest in site.guests if guest.canary and guest.sid in self._watchers.running)
-        self._for_rules = True
+        self._watches_whole_site = True
         for name in WATCHERS:
             self._watchers.start(named(name))
         self._observer.add_listener(self._tasks)
@@ -231,7 +238,7 @@ class Watch:
             self._start_slow_probes([*addresses, *site.without_ha])
 
     def await_members(self) -> None:
-        """Wait until the services' members without HA have recovered from this test's earlier faults.
+        """Before a further fault, wait until the guests without HA that belong to a service respond again.
 
         No test waits for these guests, and the next fault could take down a service's only other member.
 
@@ -244,7 +251,7 @@ class Watch:
             members.update(service.members)
         running_members = members & self._running_before
         awaited = Guests(guest for guest in site.without_ha if guest.sid in running_members)
-        is_first_fault = not self._for_rules
+        is_first_fault = not self._watches_whole_site
         if is_first_fault or not awaited:
             return
 
@@ -258,10 +265,10 @@ class Watch:
             ) from error
 
     def for_an_update(self) -> None:
-        """Like ``for_every_rule``, for a long update that may affect any guest at any moment."""
+        """Watch the whole site during a software update, which may restart any guest at any moment."""
         self._tasks.in_update = True
         self.ledger.steadily()
-        self.for_every_rule()
+        self.watch_whole_site()
 
     def _probe_ports_slowly(self, *guests: Guest) -> None:
         """Connect to these guests at their present addresses, at least once a second."""
@@ -328,7 +335,7 @@ class Watch:
         """Record the response times so far, and begin a new measuring period."""
         self._sampler.mark()
 
-    def time_enough_answers(self, *, judged: bool = False) -> bool:
+    def collect_response_times(self, *, judged: bool = False) -> bool:
         """End the measuring period, but keep probing while a watched guest's response times vary too much to compare.
 
         Returns whether extra probing was needed. There is none during a fault, or if the test breaks nothing.
@@ -356,7 +363,7 @@ class Watch:
         return probed_longer
 
     def _needs_more_responses(self, *, judged: bool) -> bool:
-        """Return whether the response times vary too much, or, if ``judged``, are too few."""
+        """Return whether the response times vary too much to compare, or are too few for a claim (if ``judged``)."""
         if self._response_times.vary(self._watched_guests):
             return True
         return judged and self._response_times.scarce(self._watched_guests)
@@ -374,7 +381,10 @@ class Watch:
                 self._sampler.slow()
 
     def take_baseline(self) -> None:
-        """Collect enough responses and writes for a comparison with those after a fault. Call this inside ``fast``."""
+        """Collect enough responses and writes for a comparison with those after a fault. Call this inside ``fast``.
+
+        Before a later fault of the same test, the baseline exists, and the probes only need a moment to speed up.
+        """
         site = self._observer.site
         self.add_services()
         if self._has_baseline:
@@ -395,8 +405,9 @@ class Watch:
     def closely(self, victims: Collection[str]) -> Iterator[bool]:
         """Take a baseline, then probe fast during the block, in which the caller prepares, injects and heals a fault.
 
-        Yields whether the baseline took longer than a few seconds. The canaries on the victims are read more often.
-        If the test watches Ceph, all canaries are, because Ceph spreads every disk over all nodes.
+        Yields whether the baseline took longer than a few seconds. Canaries are guests in which we keep writing, to
+        detect lost writes. Those on the victims are read more often during the block. If the test watches Ceph, all
+        are, because Ceph spreads every disk over all nodes.
         """
         clock = self._observer.site.clock
         is_outermost = self._fast_depth == 0
@@ -410,18 +421,18 @@ class Watch:
             with self.fast():
                 if is_outermost:  # otherwise the probes have long been fast
                     self.take_baseline()
-                    took_long = self.time_enough_answers()
+                    took_long = self.collect_response_times()
                     self._is_fault_active = True
                 is_first_fault = self._response_times.broken_at is None
                 if is_outermost or is_first_fault:
-                    took_long |= self.ledger.catch_up()
-                if is_first_fault:
+                    took_long |= self.ledger.catch_up()  # waits until the frequent reads have begun
+                if is_first_fault:  # the responses and writes so far are the baseline
                     self._response_times.broken_at = clock.now().mono
                     self.mark()
                     self.ledger.breaking()
                 yield took_long
         finally:
-            self.ledger.calmly()
+            self.ledger.read_rarely()
             if is_outermost:
                 self._response_times.afresh(clock.now().mono)
                 self.mark()
@@ -444,7 +455,7 @@ def _guest_targets(guests: Iterable[Guest], *, slow: bool = False) -> list[PortT
     """Return a target for each probed port of the guests. Raises UsageError if a guest has no probe of any kind."""
     targets = []
     for guest in guests:
-        if not guest.probes and not guest.asked_slowly:
+        if not guest.probes and not guest.has_slow_probes:
             raise UsageError(f"guest {guest.sid} has no probe in the inventory; add one under guests.probes")
         for number, probe in enumerate(guest.probes, 1):
             name = f"tcp:{guest.sid}"

@@ -224,7 +224,7 @@ def test_dead_men_are_armed_where_the_agent_is(site: Any, tmp_path: Path, monkey
     for node in site.nodes:
         monkeypatch.setattr(node, "units", Mock())
     dead_men = dead_man.DeadMen(site, "0123abcd")
-    kept = dead_men.kept("cut")
+    kept = dead_men.base_path("cut")
     commands = site.nodes["pve1"].bmc.from_a_node(f"{kept}.secret", soon())
 
     def armed(*names: str) -> tuple[str, ...]:

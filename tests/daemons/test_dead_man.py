@@ -229,7 +229,7 @@ def test_one_that_fails_leaves_nothing_either(place: Place, outlives_reboot: boo
 def test_its_secret_is_for_root_alone(place: Place) -> None:
     """What the script needs to know lies beside it, readable by nobody else, and goes with it."""
     place.dead_men.arm(FAULT, undo(secret="s3cret\n"), 100 * SOON)
-    kept = f"{place.dead_men.kept(FAULT)}.secret"
+    kept = f"{place.dead_men.base_path(FAULT)}.secret"
     assert place.node.command(place.deadline(), "stat", "-c", "%a", kept) == "600\n"
     assert place.node.disk.read(kept, place.deadline()) == "s3cret\n"
     place.dead_men.disarm(FAULT)

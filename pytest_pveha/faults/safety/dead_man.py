@@ -128,8 +128,8 @@ def kept_of(tag: str) -> str:
     return f"{STORE}/{run}/{fault}"
 
 
-def acted(node: Node, path: str, clock: Clock) -> Fired:
-    """Return when a dead-man fired, from the uptime that its script wrote to ``path`` on the node.
+def firing_time(node: Node, path: str, clock: Clock) -> Fired:
+    """Return when a node's undo timer fired, from the uptime that its script wrote to ``path`` on the node.
 
     Uptimes come from the kernel's clock, which nobody sets. After a reboot the time is unknown.
     """
@@ -154,14 +154,14 @@ class DeadMen:
         self._site = site
         self.run = run
         self._run_folder = f"{STORE}/{run}"
-        self._astray: dict[str, set[str]] = {}
+        self._still_armed: dict[str, set[str]] = {}
         """Healed fault → the nodes that couldn't be disarmed."""
 
     def tag(self, fault: str) -> str:
         """Return the name of this fault's units, tables and chains."""
         return f"pveha-{self.run}-{fault}"
 
-    def kept(self, fault: str) -> str:
+    def base_path(self, fault: str) -> str:
         """Return the path, without its ending, of this fault's files on every node."""
         return kept_of(self.tag(fault))
 
@@ -207,7 +207,10 @@ class DeadMen:
         return self.write(f"{fault}.json", plan)
 
     def keep_changes(self, changes: Sequence[Mapping[str, Any]]) -> None:
-        """Write all open changes to the nodes. The newest copy counts, because a node may miss one."""
+        """Write the changes that the run has yet to undo, such as moved guests, to the nodes for ``pveha heal``.
+
+        Each copy has its time, and the newest counts, because a node may miss one.
+        """
         self.write(CHANGES, {"at": self._site.clock.now().utc, "changes": changes})
 
     def asked(self, question: Question, said: OperatorAnswer | None) -> bool:
@@ -297,7 +300,7 @@ class DeadMen:
     def _arm_node(self, fault: str, undo: Undo, seconds: float) -> None:
         """Copy the undo's secrets and script to its node, run the undo's checks there, and start the timer."""
         node = self._site.nodes[undo.node]
-        base_path = self.kept(fault)
+        base_path = self.base_path(fault)
         secrets = [("secret", undo.secret), *undo.more]
         deadline = self._deadline()
         for suffix, secret in secrets:
@@ -316,7 +319,7 @@ class DeadMen:
 
     def _script(self, fault: str, undo: Undo) -> str:
         """Return the dead-man's shell script, which writes the node's uptime to a file and then undoes the fault."""
-        fired_path = f"{self.kept(fault)}.fired"
+        fired_path = f"{self.base_path(fault)}.fired"
         lines = ["#!/bin/sh", into(quote(*UPTIME), fired_path), *undo.script, quote("sync", fired_path)]
         if undo.outlives_reboot:
             lines.append(acted_for_good(self.tag(fault)))  # the timer must not fire again after a later reboot
@@ -334,7 +337,7 @@ class DeadMen:
         tag = self.tag(fault)
         deadline = self._deadline()  # a new deadline, because checking a whole room's BMCs takes long
         try:
-            start(tag, seconds, f"{self.kept(fault)}.sh", deadline)
+            start(tag, seconds, f"{self.base_path(fault)}.sh", deadline)
         except ProtocolError as error:
             if error.status == NO_SUCH_TOOL:
                 raise _LacksProgram(node.name, program) from None
@@ -375,9 +378,9 @@ class DeadMen:
             self._site.nodes[name].units.restart(f"{self.tag(fault)}.timer", self._deadline())
 
     def disarm(self, fault: str, nodes: tuple[str, ...] | None = None) -> list[Fired]:
-        """Disarm the fault's dead-men on ``nodes``, by default on all nodes. Return the dead-men that had fired.
+        """Stop the fault's undo timers on ``nodes``, by default on all nodes. Return the timers that had fired.
 
-        Nodes that are skipped or don't respond become ``astray``, for ``chase`` and ``clear`` to disarm later.
+        Nodes that are skipped or don't respond are remembered, so that their timers can be stopped later.
         """
         fired = []
         not_disarmed = set()
@@ -390,25 +393,28 @@ class DeadMen:
             except SiteError:
                 not_disarmed.add(node.name)
         if not_disarmed:
-            self._astray[fault] = not_disarmed
+            self._still_armed[fault] = not_disarmed
         else:
-            self._astray.pop(fault, None)
+            self._still_armed.pop(fault, None)
         return fired
 
     def withdraw(self, name: str, node: str) -> None:
-        """Remove that timer from one node, and leave the files. Raises SiteError."""
+        """Remove this run's undo timer ``name`` from one node, and leave its files. Raises SiteError."""
         self._site.nodes[node].units.disarm(self.tag(name), self._deadline())
 
     @property
-    def astray(self) -> frozenset[str]:
-        """Nodes that didn't answer at the end of a fault, and may still have its dead-man."""
-        return frozenset().union(*self._astray.values())
+    def nodes_still_armed(self) -> frozenset[str]:
+        """The nodes that didn't respond at the end of a fault, and may still have its undo timer."""
+        return frozenset().union(*self._still_armed.values())
 
-    def chase(self, nodes: Iterable[str], tolerate: Tolerate) -> dict[str, list[Fired]]:
-        """Retry disarming those of ``nodes`` that are ``astray``. Return the dead-men that had fired, by fault."""
+    def retry_disarming(self, nodes: Iterable[str], tolerate: Tolerate) -> dict[str, list[Fired]]:
+        """Stop the undo timers that healed faults have left on these nodes. Return those that had fired, by fault.
+
+        A node's error goes to ``tolerate``, and that node stays on the list for the next try.
+        """
         fired: dict[str, list[Fired]] = {}
-        for name in self.astray.intersection(nodes):
-            for fault, not_disarmed in list(self._astray.items()):
+        for name in self.nodes_still_armed.intersection(nodes):
+            for fault, not_disarmed in list(self._still_armed.items()):
                 if name not in not_disarmed:
                     continue
                 fired.setdefault(fault, [])
@@ -419,7 +425,7 @@ class DeadMen:
                     break
                 not_disarmed.discard(name)
                 if not not_disarmed:
-                    del self._astray[fault]
+                    del self._still_armed[fault]
         return {fault: dead_men for fault, dead_men in fired.items() if dead_men}
 
     def _disarm_node(self, node: Node, fault: str) -> list[Fired]:
@@ -440,7 +446,8 @@ class DeadMen:
         return fired
 
     def _read_firing_time(self, node: Node, fault: str) -> Fired:
-        return acted(node, f"{self.kept(fault)}.fired", self._site.clock)
+        """Return when the fault's undo timer fired on this node."""
+        return firing_time(node, f"{self.base_path(fault)}.fired", self._site.clock)
 
     # --- the end -----------------------------------------------------------------------------------------------------
 
@@ -467,11 +474,15 @@ class DeadMen:
                 f"By hand, there: systemctl stop 'pveha-{self.run}-*'; rm -rf {self._run_folder} "
                 f"/etc/systemd/system/pveha-{self.run}-*; then `pveha heal`."
             )
-        self._astray.clear()
+        self._still_armed.clear()
         return fired
 
     def _clear_node(self, node: Node, *, keep_changes: bool) -> list[tuple[str, Fired]]:
-        """Do the work of ``clear`` on one node. Return each dead-man that had fired, with its fault's name."""
+        """Remove this run's undo timers and files from the node. Return each fault whose timer had fired, and when.
+
+        With ``keep_changes``, keep the run's own files, and those that undo changes which outlast a fault, such as
+        moved guests. The names of these files and their timers have the prefix ``LASTING``.
+        """
         deadline = self._deadline()
         file_names = node.disk.names(self._run_folder, deadline)
         units = node.units.listed(f"pveha-{self.run}-*", deadline)

@@ -40,7 +40,7 @@ time that the inventory gives them."""
 
 
 def heal(fault: Fault, name: str, observer: Observer, dead_men: DeadMen, began: int | None = None) -> list[Fired]:
-    """Undo the fault until the heal is confirmed, and disarm the dead-men. Signals are held back meanwhile.
+    """Undo the fault until that is confirmed, and stop the nodes' undo timers (dead-men). Signals wait meanwhile.
 
     Returns the dead-men that may have fired before the heal.
 
@@ -52,7 +52,7 @@ def heal(fault: Fault, name: str, observer: Observer, dead_men: DeadMen, began: 
         EvidenceError: the fault is healed, but the journal couldn't be written.
     """
     clock = observer.site.clock
-    with clock.shielded(), observer.undeterred():
+    with clock.shielded(), observer.deferring_journal_errors():
         if began is None:
             FaultHeal(name).write_to(observer.write)
             began = clock.now().mono
@@ -62,13 +62,17 @@ def heal(fault: Fault, name: str, observer: Observer, dead_men: DeadMen, began: 
         # a power cut ends with our "on", although only the node's boot confirms the heal
         healed_at = began if fault.means in SWITCHED_POWER else clock.now().mono
         fired = dead_men.disarm(name, _responding_nodes(observer))
-        tell_fired(observer.write, name, fired)
+        record_fired(observer.write, name, fired)
         FaultClose(name, "healed").write_to(observer.write)
         return [dead_man for dead_man in fired if not dead_man.after(healed_at)]
 
 
 def _undo_until_confirmed(fault: Fault, name: str, observer: Observer) -> Met:
-    """Repeat the undo until the fault is confirmed healed. On giving up, record the failure and raise HealFailed."""
+    """Repeat the undo until the fault is confirmed healed. On giving up, record the failure and raise HealFailed.
+
+    A stalled undo is forced. We give up when there has been no progress for too long, and no operator still has time to
+    answer a request.
+    """
     progress = _HealProgress(fault, observer)
     while True:
         problem = ""
@@ -116,7 +120,7 @@ def _responding_nodes(observer: Observer) -> tuple[str, ...]:
     return tuple(names)
 
 
-def tell_fired(write: Write, name: str, fired: Iterable[Fired]) -> None:
+def record_fired(write: Write, name: str, fired: Iterable[Fired]) -> None:
     """Write a journal line for each fired dead-man of the fault ``name``. The judge draws the conclusions."""
     for dead_man in fired:
         FaultFired(name, [dead_man.node], dead_man.low, dead_man.high).write_to(write)
@@ -135,7 +139,7 @@ class _HealProgress:
         """Whether the last poll showed that the work has stalled. False if that poll failed."""
 
     def poll(self) -> None:
-        """Read the fault's progress marks, and update ``is_stalled``. Any new mark counts as progress."""
+        """Update ``is_stalled``. The fault reports marks of how far its undo has come, and a new mark is progress."""
         self.is_stalled = False
         with suppress(SiteError):
             new_marks = set(self._fault.healing_marks(self._observer)) - self._seen_marks
@@ -146,6 +150,7 @@ class _HealProgress:
 
     @property
     def has_timed_out(self) -> bool:
+        """Whether the heal has made no progress for so long that we may give up."""
         return self._seconds_without_progress >= self._timeout
 
     @property

@@ -59,16 +59,16 @@ UNANSWERED = objection(
 )
 
 
-def objections(survey: SiteSurvey, reach: Reach, standing: Sequence[Reach] = ()) -> list[Finding]:
-    """Return the objections to a fault with this reach, without duplicates; none if the fault may be injected.
+def objections(survey: SiteSurvey, reach: Reach, active_faults: Sequence[Reach] = ()) -> list[Finding]:
+    """Return the reasons against a fault that takes ``reach`` away, each once; none if it may be injected.
 
     Args:
-        standing: the reach of each fault that is already active.
+        active_faults: the reach of each fault that is already active.
 
     Raises:
         SiteError: a request to the cluster failed.
     """
-    findings = _apply_rules(_COMBINED_RULES, survey, reach.beside(standing))
+    findings = _apply_rules(_COMBINED_RULES, survey, reach.beside(active_faults))
     findings += _apply_rules(_SINGLE_FAULT_RULES, survey, reach)
     return list(dict.fromkeys(findings))
 
@@ -105,12 +105,12 @@ def losses(survey: SiteSurvey, reach: Reach) -> str | None:
     return f"{text}; Ceph: OSDs {osds} and mons {mons} go with them, so that no data is served until they are back"
 
 
-def interlock(look: Callable[[Reach], SiteSurvey], reach: Reach, standing: Sequence[Reach] = ()) -> SiteSurvey:
+def interlock(look: Callable[[Reach], SiteSurvey], reach: Reach, active_faults: Sequence[Reach] = ()) -> SiteSurvey:
     """Survey the site, and return the survey if the site would survive a fault with this reach.
 
     Args:
         look: surveys the site for the combined reach of all faults.
-        standing: the reach of each fault that is already active.
+        active_faults: the reach of each fault that is already active.
 
     Raises:
         PreflightRefused: the site wouldn't survive, or we can't tell. The error carries the objections. Nothing
@@ -118,8 +118,8 @@ def interlock(look: Callable[[Reach], SiteSurvey], reach: Reach, standing: Seque
         RuledOut: the site isn't designed to survive such a fault.
     """
     try:
-        survey = look(reach.beside(standing))
-        findings = objections(survey, reach, standing)
+        survey = look(reach.beside(active_faults))
+        findings = objections(survey, reach, active_faults)
     except SiteError as error:
         raise _refusal(reach, [UNANSWERED("", str(error))]) from error
     design_limits = [finding for finding in findings if finding.code == RULED_OUT.name]

@@ -77,7 +77,10 @@ def _add_runs_of_node(node: Node, site: Site, runs: dict[str, RunOnNodes]) -> No
 
 
 def _add_file(run: RunOnNodes, node: Node, file_name: str, deadline: Deadline) -> None:
-    """Merge one file into ``run``. A plan or ``run.json`` isn't read again if another node had a usable copy."""
+    """Merge one of a node's files into ``run``: an operator's question, open changes, ``run.json`` or a plan.
+
+    The newest copy of a question wins. A plan or ``run.json`` isn't read again if another node had a usable copy.
+    """
     path = f"{STORE}/{run.run}/{file_name}"
     if file_name.endswith(ASKED):
         step = file_name.removesuffix(ASKED)

@@ -181,14 +181,14 @@ class Sentinel:
             self._standing.clear()
 
     @property
-    def standing(self) -> tuple[Reach, ...]:
+    def active_faults(self) -> tuple[Reach, ...]:
         """What active faults, and healed ones whose losses aren't back, take away."""
         return tuple(fault.reach for fault in self._standing if fault.away)
 
     @property
     def lost(self) -> frozenset[str]:
         """Nodes that are, or may be, lost now. Without those of faults that leave the choice to the cluster."""
-        return frozenset().union(*(reach.nodes for reach in self.standing if not reach.sides))
+        return frozenset().union(*(reach.nodes for reach in self.active_faults if not reach.sides))
 
     # --- looking -------------------------------------------------------------------------------------------------
 
@@ -231,12 +231,12 @@ class Sentinel:
     @property
     def _may_lose_data(self) -> bool:
         """Whether nodes are meant to be reset because they lose quorum. Then consent includes their storage."""
-        return any(reach.lasting_quorum_loss for reach in self.standing)
+        return any(reach.lasting_quorum_loss for reach in self.active_faults)
 
     def _membership(self, view: View) -> None:
         if view.membership is None:
             return
-        gone, reaches = self._gone(view.membership), self.standing
+        gone, reaches = self._gone(view.membership), self.active_faults
         ways = product(*(reach.sides or (reach.nodes,) for reach in reaches))
         lost = min((sorted(gone - frozenset().union(*way)) for way in ways), key=len)
         # if the cluster decides which side loses, the answer may come from the losing side
@@ -311,7 +311,7 @@ class Sentinel:
         process table can't be read. A guest that runs but doesn't answer us is no harm: maybe our own way to it is cut.
         """
         missed, self._missed = self._missed, set()
-        if not guests or any(reach.sides for reach in self.standing):
+        if not guests or any(reach.sides for reach in self.active_faults):
             return
         here: set[str] = set()
         for node in self.site.nodes:

@@ -21,7 +21,7 @@ from pytest_pveha.errors import (
 )
 from pytest_pveha.faults.fault import Danger, Fault, Reach, planned
 from pytest_pveha.faults.safety.dead_man import GRACE, Armed, DeadMen, Fired
-from pytest_pveha.faults.safety.heal_fault import HEAL_PATIENCE, heal, tell_fired
+from pytest_pveha.faults.safety.heal_fault import HEAL_PATIENCE, heal, record_fired
 from pytest_pveha.faults.safety.sentinel import Sentinel
 from pytest_pveha.observe.answer import Answer, cant_tell
 from pytest_pveha.observe.condition import Condition, Met, wait_until
@@ -106,9 +106,9 @@ class FaultSession:
         self._observer.remove_listener(self._check_view)
 
     @property
-    def standing(self) -> tuple[Reach, ...]:
-        """The reach of each active fault, and of each healed fault whose losses aren't back yet."""
-        return self._sentinel.standing
+    def active_faults(self) -> tuple[Reach, ...]:
+        """What each fault takes away, while it is active or its nodes and guests aren't back after the heal."""
+        return self._sentinel.active_faults
 
     @contextmanager
     def injected(
@@ -122,6 +122,9 @@ class FaultSession:
         unattended: bool = False,
     ) -> Iterator[None]:
         """Inject the fault, and heal it at the end of the block, however the block ends.
+
+        Dead-men are timers on the nodes that undo the fault if this process dies. The sentinel checks each poll of the
+        cluster for losses that the fault wasn't meant to cause.
 
         Args:
             at_most: seconds that the fault may last; ``grace`` seconds later the dead-men fire. The time restarts
@@ -180,7 +183,7 @@ class FaultSession:
             finally:
                 self._sentinel.end(name)
                 self._update_monitoring()
-                if self._sentinel.standing:  # later conditions refer to the outer fault
+                if self._sentinel.active_faults:  # later conditions refer to the outer fault
                     observer.incident.resume(outer_incident)
 
         if unattended:
@@ -189,7 +192,10 @@ class FaultSession:
             _require_none_fired(name, fired)
 
     def _preflight(self, fault: Fault) -> None:
-        """Check that the fault is possible, and give the sentinel the cluster's state before the fault."""
+        """Raise PreflightRefused if the fault isn't possible now, or Interrupted if a signal has come.
+
+        Also remember the cluster's present state, with which the sentinel later detects unintended losses.
+        """
         observer = self._observer
         fault.preflight(observer)
         guests = observer.site.cluster.guests()
@@ -199,7 +205,11 @@ class FaultSession:
     def _start_monitoring(
         self, fault: Fault, name: str, armed: Armed, at_most: float, grace: float, *, trial: bool
     ) -> None:
-        """Start the fault's time limit, and let the sentinel watch for losses beyond the fault's reach."""
+        """Start the fault's time limit, and check each poll for losses that the fault isn't meant to cause.
+
+        The limit can be extended later only if the undo timers can be restarted, or if there are none. A short trial of
+        a fault is never extended. A background fault, such as a load, takes nothing away, so the sentinel ignores it.
+        """
         can_postpone = armed.outlives_reboot or not armed.nodes
         if can_postpone and not trial:
             self._time_limits[name] = _TimeLimit(armed, at_most, self._observer.site.clock.now().mono)
@@ -210,7 +220,7 @@ class FaultSession:
         self._update_monitoring()
 
     def _end(self, fault: Fault, name: str, *, test_continues: bool) -> list[Fired]:
-        """Heal the fault, and return the dead-men that may have fired early.
+        """Heal the fault, and return the nodes' undo timers that may have fired before the heal.
 
         If the wait for a node's boot could outlast an outer fault, only switch the node on, and confirm the heal later.
         """
@@ -220,7 +230,7 @@ class FaultSession:
             self._pending_heals.append(_PendingHeal(fault, name, began=None))
             return self._finish_heals()
 
-        with observer.site.clock.shielded(), observer.undeterred(), suppress(SiteError, PartlyUndone):
+        with observer.site.clock.shielded(), observer.deferring_journal_errors(), suppress(SiteError, PartlyUndone):
             FaultHeal(name).write_to(observer.write)
             self._pending_heals.append(_PendingHeal(fault, name, began=observer.site.clock.now().mono))
             fault.heal(observer)
@@ -231,7 +241,7 @@ class FaultSession:
     def _finish_heals(self) -> list[Fired]:
         """Complete all pending heals, newest first, even if one fails.
 
-        Returns the dead-men that may have fired early.
+        Returns the nodes' undo timers that may have fired before their heal. Raises HealFailed if a heal fails.
         """
         if not self._pending_heals:
             return []
@@ -246,30 +256,36 @@ class FaultSession:
         return fired + fired_for_older_faults
 
     def _update_monitoring(self) -> None:
-        """Check each poll while a fault is active or a dead-man is left over. Send no requests to lost nodes."""
-        if self._sentinel.standing or self._dead_men.astray:
+        """Check each poll of the cluster for as long as a fault is active or an undo timer is left on a node.
+
+        Also keep API requests away from the nodes that the faults took down.
+        """
+        if self._sentinel.active_faults or self._dead_men.nodes_still_armed:
             self._observer.add_listener(self._check_view, first=True)
         else:
             self._observer.remove_listener(self._check_view)
         self._observer.site.cluster.shun("broken", self._sentinel.lost)
-        self._observer.incident.in_force = bool(self._sentinel.standing)
+        self._observer.incident.in_force = bool(self._sentinel.active_faults)
 
     def _check_view(self, view: View) -> None:
-        """Handle one poll of the cluster: let the sentinel look for harm, and disarm leftover dead-men."""
-        if self._sentinel.standing:
-            self._postpone()
+        """Handle one poll of the cluster: raise on unintended harm, and retry stopping leftover undo timers."""
+        if self._sentinel.active_faults:
+            self._extend_time_limits()
             self._sentinel(view)
             self._observer.site.cluster.shun("broken", self._sentinel.lost)
 
-        if not self._dead_men.astray or view.membership is None:
+        if not self._dead_men.nodes_still_armed or view.membership is None:
             return
         if self._next_disarm_try is None or self._next_disarm_try.expired():
             self._next_disarm_try = self._observer.site.clock.deadline(DISARM_RETRY)
             online_nodes = [node for node, is_online in view.membership.online.items() if is_online]
             self._disarm_leftovers(online_nodes)
 
-    def _postpone(self) -> None:
-        """Restart each active fault's time limit if awaited work has progressed. A dead run postpones nothing."""
+    def _extend_time_limits(self) -> None:
+        """Restart each active fault's time limit and undo timers if awaited work, such as a migration, progressed.
+
+        This happens at most once in ``POSTPONE_INTERVAL``. If a timer can't be restarted, the old limit stays.
+        """
         now = self._observer.site.clock.now().mono
         for name, limit in self._time_limits.items():
             has_progressed = self._observer.advanced > limit.since
@@ -281,12 +297,12 @@ class FaultSession:
                 self._sentinel.prolong(name, now + round(limit.at_most * SECOND))
 
     def _disarm_leftovers(self, nodes: Iterable[str]) -> None:
-        """Disarm the dead-men that healed faults left on these nodes, and record any that had fired.
+        """Stop the undo timers that healed faults left on these nodes, and record any that had fired.
 
-        A leftover dead-man might undo a later fault.
+        A leftover timer might undo a later fault.
         """
-        for name, fired in self._dead_men.chase(nodes, self._observer.tolerate).items():
-            tell_fired(self._observer.write, name, fired)
+        for name, fired in self._dead_men.retry_disarming(nodes, self._observer.tolerate).items():
+            record_fired(self._observer.write, name, fired)
 
 
 def _make_plan(fault: Fault, name: str, observer: Observer, *, trial: bool, unattended: bool) -> dict[str, Any]:
@@ -301,7 +317,7 @@ def _make_plan(fault: Fault, name: str, observer: Observer, *, trial: bool, unat
 
 
 def _require_none_fired(name: str, fired: Sequence[Fired]) -> None:
-    """Raise DeadManFired if a dead-man has undone the fault ``name``."""
+    """Raise DeadManFired if a node's undo timer has ended the fault ``name`` while the test still needed it."""
     if fired:
         nodes = ", ".join(dead_man.node for dead_man in fired)
         raise DeadManFired(
@@ -311,7 +327,7 @@ def _require_none_fired(name: str, fired: Sequence[Fired]) -> None:
 
 
 def _require_all_fired(name: str, armed: Armed | None, fired: Sequence[Fired]) -> None:
-    """Raise PreflightRefused unless every armed dead-man of the fault ``name`` has fired."""
+    """After a trial that the nodes had to undo by themselves, raise PreflightRefused unless every timer fired."""
     if armed is None:
         return
     fired_nodes = {dead_man.node for dead_man in fired}
@@ -325,11 +341,11 @@ def _require_all_fired(name: str, armed: Armed | None, fired: Sequence[Fired]) -
 
 
 def _arm(fault: Fault, name: str, plan: dict[str, Any], observer: Observer, dead_men: DeadMen, seconds: float) -> Armed:
-    """Write the plan to the nodes and arm the dead-men. If that fails, record the fault as not injected."""
+    """Write the plan to the nodes and start their undo timers. On any error, record the fault as not injected."""
     try:
         dead_men.plan(name, plan)
         observer.look()  # writing to a node that is off takes long, and the site must be watched
-        armed = dead_men.arm(name, fault.dead_man(observer, dead_men.kept(name)), seconds)
+        armed = dead_men.arm(name, fault.dead_man(observer, dead_men.base_path(name)), seconds)
         observer.look()  # arming takes long, too, and this shows the site right before the fault
         heed_interrupt(observer.site.clock)
         return armed

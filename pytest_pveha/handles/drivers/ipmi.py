@@ -25,6 +25,7 @@ class Ipmi(BmcDriver):
     """IPMI privilege to log in with."""
 
     def connect(self, place: Place) -> Bmc:
+        """Return an IPMI client for this BMC. ``place`` supplies the password, the clock and the refused logins."""
         assert self.address is not None
         assert self.password is not None
         return IpmiBmc(

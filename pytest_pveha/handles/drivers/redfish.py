@@ -31,7 +31,7 @@ class Redfish(BmcDriver):
     """IPMI privilege to log in with."""
 
     @model_validator(mode="after")
-    def _one_means_of_trust(self) -> Self:
+    def _reject_both_ca_and_fingerprint(self) -> Self:
         if self.ca_file and self.fingerprint:
             raise ValueError("has both ca_file and fingerprint; expected one of them")
         return self
@@ -48,6 +48,7 @@ class Redfish(BmcDriver):
             yield "", "has neither ca_file nor fingerprint; expected one of them"
 
     def connect(self, place: Place) -> Bmc:
+        """Return a Redfish client that trusts the configured CA or fingerprint. ``place`` finds files and secrets."""
         from pytest_pveha.handles.wire.redfish import RedfishBmc  # importing sushy takes long
         from pytest_pveha.handles.wire.tls import Trust
 

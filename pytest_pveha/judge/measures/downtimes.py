@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.blind_spots import THROUGH_ITS_NODE
-from pytest_pveha.judge.guest_history import causes, ways_home
+from pytest_pveha.judge.guest_history import causes, failback_spans
 from pytest_pveha.judge.intervals import Span, touches
 from pytest_pveha.judge.measured import Measured, at_least, outage_between, seconds_down, seconds_up
 from pytest_pveha.judge.measures.durations import gap_before_claim, usable_probes
@@ -63,7 +63,7 @@ def judge_downtime(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
     """
     del params
     counts_every_outage = test.update or test.moves
-    failbacks = () if counts_every_outage else ways_home(test, subject)
+    failbacks = () if counts_every_outage else failback_spans(test, subject)
     if not failbacks:
         return _sum_outages(test, subject, include=lambda outage: True)
 
@@ -95,6 +95,7 @@ def _longer_of(first: Measured, second: Measured) -> Measured:
     """Return the worse of two downtimes, with the greater lower bound and the greater upper bound of the two."""
 
     def severity(measured: Measured) -> tuple[bool, bool, float]:
+        """Rank a downtime: one that never ended is worst, then one without an upper bound, then the longer one."""
         never_ended = measured.censored
         has_no_upper_bound = measured.high is None
         return never_ended, has_no_upper_bound, measured.low
@@ -107,6 +108,9 @@ def _longer_of(first: Measured, second: Measured) -> Measured:
 
 def _sum_outages(test: TestFacts, subject: str, include: Callable[[Outage], bool]) -> Measured:
     """Return the total length of the guest's outages that ``include`` selects.
+
+    There is no upper bound if the guest is still down, or if a probe stopped early. Raises Inconclusive if a probe
+    missed either end of an outage, or if a reboot from inside the guest may have caused the outage.
 
     The lower bound is the longest certain downtime of any one probe. The upper bound covers every moment at which any
     probe may have been down.
@@ -142,7 +146,8 @@ def _sum_outages(test: TestFacts, subject: str, include: Callable[[Outage], bool
         if final_gap:
             why_unbounded = f"probe {probe} was not asked for the last {seconds_up(final_gap):.1f} s before the claim"
         certainly_down = max(certainly_down, probe_downtime)
-        possibly_down += _possibly_down(counted, hidden(streaks, max_gap), period)
+        unobserved_spans = hidden(streaks, max_gap)
+        possibly_down += _possibly_down(counted, unobserved_spans, period)
         worst_gap = max(worst_gap, longest_gap(streaks))
 
     if why_unbounded:
@@ -160,7 +165,7 @@ def _counted_period(test: TestFacts) -> _Period:
     main_fault = test.fault()
     if main_fault is None:
         return _Period(None, None)
-    begin = test.tried_since() or main_fault.before
+    begin = test.trial_began_at() or main_fault.before
     if begin is None or test.claimed_until is None or test.claimed_until < begin:
         return _Period(begin, None)
 
@@ -270,7 +275,7 @@ def _explained_by_task(test: TestFacts, sid: str, outage: Outage, earliest_start
         if cause.asked_ha:  # HA acts after the task, and a container that people move must return within its RTO
             is_slow_move = task.type == ASK_TO_MOVE and not ended_within_rto
             explained = earliest_start <= task.end + STOPS and not is_slow_move
-        elif cause.by == "guest":
+        elif cause.by == "guest":  # the guest itself is the cause, so the outage need only begin during the task
             explained = earliest_start <= task.end
         else:  # the whole outage must lie within the task
             explained = outage.end_high is not None and outage.end_low <= task.end

@@ -54,9 +54,11 @@ def judge_recovery_time(test: TestFacts, subject: str, params: Mapping[str, Any]
 
 
 def _earliest_effect(test: TestFacts, subject: str, effect_low: int) -> int:
-    """Return ``effect_low`` (mono ns), or an earlier time if the guest or its node was certainly down by then.
+    """Return the earliest time (mono ns) at which the fault may have hit the guest.
 
-    Older journals have that bound from the BMC, which may say "on" for a while after its machine has stopped.
+    That is ``effect_low``, the recorded bound, unless the guest or its node was already down then. In that case it is
+    the start of that outage. Older journals have the bound from the BMC, which may say "on" for a while after its
+    machine has stopped.
     """
     injected_at = begin_of(test)
     probes = dict(usable_probes(test, subject))
@@ -90,7 +92,10 @@ def recovery_time(guests: Iterable[HasSid]) -> Measure:
 
 
 def recovery(test: TestFacts, subject: str) -> RecoveryBounds:
-    """Return when all probes that time the subject gave lasting good answers again."""
+    """Return the bounds of the moment at which the last of the guest's probes gave lasting good answers again.
+
+    There is no upper bound if a probe never recovered. Raises Inconclusive if the probes can't time the recovery.
+    """
     fault, _, effect_high = effect_of(test)
     probes = usable_probes(test, subject)
     confirmed_at = fault.effect_high or effect_high
@@ -138,6 +143,9 @@ def usable_probes(test: TestFacts, subject: str) -> dict[str, list[Samples]]:
 def _probe_recovery(test: TestFacts, probe: str, streaks: Sequence[Samples], surely_down_at: int) -> RecoveryBounds:
     """Return when one probe recovered: between the last bad answer and the first lasting good answer.
 
+    A streak is a series of equal answers. The result has no upper bound if good answers never came, or didn't last.
+    Raises Inconclusive if the probe didn't work before the fault, missed the outage, or has a gap at the recovery.
+
     Args:
         surely_down_at: by when the fault had certainly hit the guest (mono ns).
     """
@@ -178,6 +186,8 @@ def _from_first_failure(streaks: Sequence[Samples], injected_at: int) -> Sequenc
 
 def _recovery_between_probes(test: TestFacts, probe: str, answers: Sequence[Samples]) -> RecoveryBounds:
     """Return when a killed guest recovered, if HA restarted it before its probe noticed the outage.
+
+    The bounds come from the start of the guest's new process. Raises Inconclusive in any other case without an outage.
 
     Only a probe through the guest's node certainly asks that guest. Another machine may answer at an address.
     """
@@ -252,6 +262,8 @@ def _find_lasting_recovery(streaks: Sequence[Samples], surely_down_at: int) -> t
 
 def _first_without_gap(probe: str, good_streaks: Sequence[Samples], max_gap: int) -> Samples:
     """Return the first good streak from which the probe ran without a gap for ten seconds, or to the last answer.
+
+    A streak is a series of equal answers. A gap is more than ``max_gap`` (ns) without one, and could hide an outage.
 
     Raises:
         Inconclusive: a streak in those ten seconds has a gap inside.

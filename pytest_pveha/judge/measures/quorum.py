@@ -124,7 +124,7 @@ def judge_membership_changes(test: TestFacts, subject: str, params: Mapping[str,
     del subject
     nodes = strings(params.get("nodes"))
     begin = watched_since(test, *nodes)
-    begin = test.tried_since() or begin
+    begin = test.trial_began_at() or begin
     changed = {
         node
         for seen in test.seen

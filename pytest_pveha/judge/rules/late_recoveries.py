@@ -11,7 +11,7 @@ from pytest_pveha.judge import scene
 from pytest_pveha.judge.guest_history import silences, touches
 from pytest_pveha.judge.intervals import ValuePeriod
 from pytest_pveha.judge.measured import seconds_down, seconds_up
-from pytest_pveha.judge.outages import TIMES_AWAY, is_secondary, timing_probes, unasked
+from pytest_pveha.judge.outages import OUTAGE_MEASURES, is_secondary, timing_probes, unasked
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.rules.rule import Breach, NoSubject, rule
 from pytest_pveha.record.kinds import NEVER
@@ -41,7 +41,7 @@ def late_recoveries(test: TestFacts) -> Iterator[Breach]:
     if not limits:
         raise NoSubject
     begin, unsure = scene.begin_of_faults(test) or 0, ""
-    claimed = scene.claimed(test, *TIMES_AWAY)
+    claimed = scene.claimed(test, *OUTAGE_MEASURES)
     later = max([test.claimed_at or NEVER, *(fault.healed_at or 0 for fault in test.faults)])
     for sid, rto in sorted(limits.items()):
         stopped = [

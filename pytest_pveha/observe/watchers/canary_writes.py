@@ -104,7 +104,7 @@ class CanaryWrites:
         """Read all canaries every few seconds: any guest may restart, and its writer must then start again."""
         self._pace.steady = True
 
-    def calmly(self, after: float = 0) -> None:
+    def read_rarely(self, after: float = 0) -> None:
         """Read all canaries every minute, from so many seconds on."""
         self._pace.until = self._observer.site.clock.now().mono + round(after * SECOND)
 

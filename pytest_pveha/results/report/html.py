@@ -18,7 +18,7 @@ from typing import Any, Final
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from markupsafe import Markup
 
-from pytest_pveha.judge.outages import TIMES_AWAY
+from pytest_pveha.judge.outages import OUTAGE_MEASURES
 from pytest_pveha.judge.timeline import TestTimeline
 from pytest_pveha.record.evidence.manifest import AUTHORITY, TIMESTAMP, UNLISTED
 from pytest_pveha.record.evidence.sshsig import NAMESPACE
@@ -65,7 +65,7 @@ _LONGEST_WHY: Final = 300
 _MOST_NAMES: Final = 20
 """How many names a list has before it only counts."""
 
-_PROBED: Final = (*TIMES_AWAY, "service_downtime")
+_PROBED: Final = (*OUTAGE_MEASURES, "service_downtime")
 """The measures that end when probes get good answers."""
 
 

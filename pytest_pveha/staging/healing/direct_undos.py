@@ -64,7 +64,7 @@ def undo_all(observer: Observer, undos: Sequence[DirectUndo]) -> None:
         HealFailed: some weren't seen done. The others were tried all the same.
     """
     failed = []
-    with observer.site.clock.shielded(), observer.undeterred():
+    with observer.site.clock.shielded(), observer.deferring_journal_errors():
         for undo in sorted(reversed(undos), key=lambda undo: undo.what not in _OF_POWER):
             try:
                 wait_until(Condition(str(undo), partial(_try, undo)), HEAL_PATIENCE, observer, every=AGAIN)

@@ -12,7 +12,7 @@ from pytest_pveha.faults.catalogue import from_plan, healing_class
 from pytest_pveha.faults.fault import Danger
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.faults.safety.heal_fault import heal as heal_fault
-from pytest_pveha.faults.safety.heal_fault import tell_fired
+from pytest_pveha.faults.safety.heal_fault import record_fired
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.questions import Contact
@@ -82,7 +82,7 @@ def heal(
         recall(observer, lines)
         whole = False
         try:
-            with observer.undeterred():
+            with observer.deferring_journal_errors():
                 _heal_all(observer, dead_men, run_dir, lines, within=within, tell=tell, accept=accept)
                 whole = True
         except EvidenceError as error:
@@ -173,7 +173,7 @@ def _heal_all(
     except HealFailed as error:
         raise _failure([error], observer, lines) from error
     for name, fired in dead_men.clear().items():
-        tell_fired(observer.write, name, fired)
+        record_fired(observer.write, name, fired)
     observer.questions.clear()
     Note("the site is as it was found again").write_to(observer.write)
 

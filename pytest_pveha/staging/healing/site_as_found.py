@@ -133,7 +133,7 @@ def heal_site(
             _free_lrms(observer, found, now, asked, repairs)
         return no("; ".join(rows))
 
-    with clock.shielded(), observer.undeterred():
+    with clock.shielded(), observer.deferring_journal_errors():
         try:
             return wait_until(
                 Condition(AS_FOUND, ask, progress=partial(_progress, ceph=Recovery())),
@@ -207,7 +207,7 @@ def accepted(observer: Observer, found: Snapshot, within: float) -> tuple[Snapsh
     Raises:
         HealFailed: that isn't so within that time.
     """
-    with observer.site.clock.shielded(), observer.undeterred():
+    with observer.site.clock.shielded(), observer.deferring_journal_errors():
         try:
             for condition in (all_online(observer.site.nodes), nobody_moves()):
                 with suppress(NotThere):

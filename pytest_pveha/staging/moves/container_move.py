@@ -29,7 +29,7 @@ def begin(site: Site, dead_men: DeadMen, row: GuestRow, target: str) -> None:
         quote("pvesh", "create", f"{there}/migrate", f"--target={row.node}"),
         one_of(piped(quote("pct", "status", number), quote("grep", "-q", "running")), quote("pct", "start", number)),
     )
-    node, script, deadline = site.nodes[row.node], f"{dead_men.kept(name)}.sh", site.clock.deadline(ACT)
+    node, script, deadline = site.nodes[row.node], f"{dead_men.base_path(name)}.sh", site.clock.deadline(ACT)
     node.disk.write(script, "\n".join(("#!/bin/sh", *lines, "")), deadline)
     node.units.arm(dead_men.tag(name), 1, script, deadline)
 

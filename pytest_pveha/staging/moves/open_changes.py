@@ -95,7 +95,7 @@ class OpenChanges:
         """While open, neither a signal nor a record that can't be written stops the work."""
         before, self._undoing = self._undoing, True
         try:
-            with self.observer.site.clock.shielded(), self.observer.undeterred():
+            with self.observer.site.clock.shielded(), self.observer.deferring_journal_errors():
                 yield
         finally:
             self._undoing = before

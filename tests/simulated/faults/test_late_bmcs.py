@@ -150,7 +150,7 @@ def test_a_bmc_that_stays_busy_ends_the_test(rack_with) -> None:
 @pytest.mark.parametrize("driver", ["ipmi", "redfish"])
 def test_dead_men_switch_on_until_the_node_is_back(rack_with, driver: str) -> None:
     rack = rack_with(driver, late_seconds=150, busy_seconds=15)
-    rack.dead_men.arm(NAME, CUT.dead_man(rack.observer, rack.dead_men.kept(NAME)), 60)
+    rack.dead_men.arm(NAME, CUT.dead_man(rack.observer, rack.dead_men.base_path(NAME)), 60)
     rack.world.chassis(VICTIM, "off")
     rack.clock.sleep(360)
     assert rack.victim.running

@@ -92,7 +92,7 @@ def test_forced_error_beside_a_dead_man(run, site, nodes, monkeypatch):
 
     dead_men = DeadMen(site, "0badcafe")
     victim, *others = nodes
-    dead_man = PowerCut(victim.name).dead_man(run._observer, dead_men.kept("talk"))
+    dead_man = PowerCut(victim.name).dead_man(run._observer, dead_men.base_path("talk"))
     try:
         armed = dead_men.arm("talk", dead_man, 600)
         for node in others:
@@ -128,7 +128,7 @@ def test_forced_error_beside_outlets(run, site, nodes, monkeypatch):
     from pytest_pveha.faults.mains import MainsCut
 
     dead_men = DeadMen(site, "0badcafe")
-    whole = MainsCut("pve2").dead_man(run._observer, dead_men.kept("dark"))
+    whole = MainsCut("pve2").dead_man(run._observer, dead_men.base_path("dark"))
     dead_man = DeadMan(tuple(replace(undo, secret="") for undo in whole.undos), whole.needed)  # the login is the first
     try:
         armed = dead_men.arm("dark", dead_man, 600)

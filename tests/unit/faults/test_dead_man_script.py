@@ -200,25 +200,25 @@ def test_who_was_out_of_reach_is_chased_until_it_is_found() -> None:
     away, there = Host(reached=False), Host("n2", files=["power-cut-1.json"])
     kept = dead_men_of(away, there)
     assert kept.disarm("power-cut-1") == []
-    assert (kept.astray, there.files) == ({"n1"}, [])
+    assert (kept.nodes_still_armed, there.files) == ({"n1"}, [])
     tolerated: dict[str, Exception] = {}
-    assert kept.chase(["n2"], tolerated.__setitem__) == {}
-    assert kept.chase(["n1"], tolerated.__setitem__) == {}
+    assert kept.retry_disarming(["n2"], tolerated.__setitem__) == {}
+    assert kept.retry_disarming(["n1"], tolerated.__setitem__) == {}
     assert list(tolerated) == ["n1 may still have a dead-man of power-cut-1"]
-    assert kept.astray == {"n1"}
+    assert kept.nodes_still_armed == {"n1"}
     away.reached = True
-    ((name, fired),) = kept.chase(["n1", "n2"], tolerated.__setitem__).items()
+    ((name, fired),) = kept.retry_disarming(["n1", "n2"], tolerated.__setitem__).items()
     assert (name, [one.node for one in fired]) == ("power-cut-1", ["n1"])
-    assert (kept.astray, away.files, away.disarmed) == (set(), [], ["pveha-0a1b2c3d-power-cut-1"])
+    assert (kept.nodes_still_armed, away.files, away.disarmed) == (set(), [], ["pveha-0a1b2c3d-power-cut-1"])
 
 
 def test_who_did_not_answer_a_look_is_astray_too() -> None:
     """A node that nobody even asked is as one that was silent; clearing all ends the chase."""
     kept = dead_men_of(Host(), Host("n2"))
     kept.disarm("power-cut-1", ("n1",))
-    assert kept.astray == {"n2"}
+    assert kept.nodes_still_armed == {"n2"}
     assert [one.node for one in kept.clear()["power-cut-1"]] == ["n2"]
-    assert kept.astray == frozenset()
+    assert kept.nodes_still_armed == frozenset()
 
 
 @pytest.mark.parametrize(

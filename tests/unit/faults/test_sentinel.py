@@ -331,7 +331,7 @@ def test_the_outer_one_may_end_first() -> None:
     watching.end("fault-1")
     watching(view("n3"))
     watching.end("fault-2")
-    assert (watching.standing, watching.lost) == ((), frozenset())
+    assert (watching.active_faults, watching.lost) == ((), frozenset())
     watching.learn(view("n3"), RAN)
     watching.begin("fault-3", Reach(frozenset({"n3"})), 60)
     watching(view())  # n1 and n2 were no members when this one began, and quorum is as it was told

@@ -31,7 +31,7 @@ def test_a_fault_waits_for_members_without_ha(program, was, refused, tmp_path, m
     watch = watching.Watch(observer, "run", before, None)
     try:
         watch.add_services()
-        watch._for_rules = True  # as after the test's first fault
+        watch._watches_whole_site = True  # as after the test's first fault
         with pytest.raises(PreflightRefused, match="vm:111") if refused else nullcontext():
             watch.await_members()
     finally:

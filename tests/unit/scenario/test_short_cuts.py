@@ -22,7 +22,7 @@ DATA = "all placement groups are active+clean"
 
 
 def tried(
-    monkeypatch: pytest.MonkeyPatch, *, ceph: bool, standing: tuple[Reach, ...] = (), never: str = ""
+    monkeypatch: pytest.MonkeyPatch, *, ceph: bool, active_faults: tuple[Reach, ...] = (), never: str = ""
 ) -> list[str]:
     """Return the conditions that are waited for after a trial cut. ``never`` is one that isn't met."""
     waited: list[str] = []
@@ -34,7 +34,7 @@ def tried(
 
     monkeypatch.setattr(injection, "wait_until", wait)
     observer = fake_observer(has_ceph=ceph, cluster=dict(manager=manager(lrms={})))
-    session = fake(FaultSession, standing=standing, injected=nullcontext())
+    session = fake(FaultSession, active_faults=active_faults, injected=nullcontext())
     dead_men = fake(DeadMen, tag="pveha-0a1b2c3d-partition-1-trial")
     nobody: Any = None
     faults = Injection(observer, fake(Watch, ask_witnesses=None), session, dead_men, nobody)
@@ -55,4 +55,4 @@ def test_a_site_without_ceph_is_not_asked_about_it(monkeypatch: pytest.MonkeyPat
     """Nor where a fault in force costs copies already."""
     assert DATA in tried(monkeypatch, ceph=True)
     assert DATA not in tried(monkeypatch, ceph=False)
-    assert DATA not in tried(monkeypatch, ceph=True, standing=(Reach(frozenset({"n1"})),))
+    assert DATA not in tried(monkeypatch, ceph=True, active_faults=(Reach(frozenset({"n1"})),))

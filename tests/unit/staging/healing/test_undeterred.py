@@ -29,7 +29,7 @@ def test_a_full_disk_stops_nothing_and_is_told_at_the_end() -> None:
     watching = observer(full)
 
     def heal() -> None:
-        with watching.undeterred():
+        with watching.deferring_journal_errors():
             watching.write("fault.heal", {})
             watching.write("fault.healed", {})
 
@@ -43,7 +43,7 @@ def test_a_full_disk_stops_nothing_and_is_told_at_the_end() -> None:
 def test_what_went_wrong_meanwhile_is_not_hidden() -> None:
     """Another error than the record's passes through as it is."""
     watching = observer(lambda kind, data: None)
-    with pytest.raises(KeyError), watching.undeterred():
+    with pytest.raises(KeyError), watching.deferring_journal_errors():
         raise KeyError
 
 
