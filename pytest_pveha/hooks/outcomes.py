@@ -336,7 +336,7 @@ class Outcomes:
                     report.longrepr = message(verdict)
                 return report
         if call.when == "teardown":
-            run.spoilt(test.id, class_name(excinfo.value), f"when it was over: {excinfo.value}")
+            run.record_late_failure(test.id, class_name(excinfo.value), f"when it was over: {excinfo.value}")
         return (yield)
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
@@ -349,7 +349,7 @@ class Outcomes:
         elif report.when == "call" and run is not None and _judged_better(run, report.nodeid):
             crash = getattr(report.longrepr, "reprcrash", None)
             why = crash.message if crash is not None else report.longreprtext
-            run.spoilt(report.nodeid, "", f"pytest calls it failed: {why}")
+            run.record_late_failure(report.nodeid, "", f"pytest calls it failed: {why}")
 
 
 def _result(run: Run, test: SuiteTest, verdict: Mapping[str, Any]) -> EarlierResult:

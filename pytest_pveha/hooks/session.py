@@ -311,7 +311,7 @@ class RunSession:
                 pytest.exit(
                     f"not proven: {run.folder}: the approval cannot be kept: {error.strerror}", conclusion.UNRECORDED
                 )
-        if missing := planner.missing(tests, run.clock):
+        if missing := planner.missing_papers(tests, run.clock):
             self._progress.prose("The sealed report will lack the following:", "yellow")
             for answer in missing:
                 self._progress.prose(f"  {'' if answer.warns else 'NO  '}{answer}", "yellow")

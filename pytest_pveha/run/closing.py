@@ -28,14 +28,18 @@ class FinalChecks(NamedTuple):
 
 
 def final_checks(baseline: Baseline | None, *, ended_normally: bool) -> FinalChecks:
-    """Repeat the readiness checks. Only after a normal end do they get time to pass."""
+    """Repeat the readiness checks. Only after a normal end do they get time to pass.
+
+    Without a baseline no destructive test has begun, so nothing is checked. A normal end also returns the findings that
+    no test has reported.
+    """
     if baseline is None:
         return FinalChecks()
-    overall, news = baseline.checks.at_the_end(patient=ended_normally)
+    overall, unreported = baseline.checks.at_the_end(patient=ended_normally)
     failures = [overall.saw] if overall.verdict == "no" else []
     if not ended_normally:
         return FinalChecks(failures)
-    return FinalChecks(failures, Readiness(news.verdict, news.saw, news.found(NOT_AS_READY, "")))
+    return FinalChecks(failures, Readiness(unreported.verdict, unreported.saw, unreported.found(NOT_AS_READY, "")))
 
 
 def left_line(

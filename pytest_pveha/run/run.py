@@ -103,8 +103,8 @@ class Run:
         self._journal: RunJournal | None = None
         self._change_log: ChangeLog | None = None
         self._register: HealRegister | None = None
-        self._hold: ClusterHold | None = None
-        self._guarded = contextlib.ExitStack()
+        self._cluster_lease: ClusterHold | None = None
+        self._cleanups = contextlib.ExitStack()
         self._gate_results: list[CheckResult] | None = None
         self._scenario: Scenario | None = None
         self._alerts: AlertListener | None = None
@@ -130,12 +130,15 @@ class Run:
     def open(self, plan: Plan, approval: Mapping[str, str] | None = None) -> None:
         """Take the site's lease, and record the site's state in a new journal.
 
+        After any error, the lease and the connections are released, and the journal is withdrawn.
+
         Args:
             approval: who signed the plan as a second person, and with which key, for the journal.
 
         Raises:
             SiteBusy, SiteDirty: another run is on the site, or left it unhealed.
             SiteError: the site does not answer.
+            UnsafeTarget: the site is another cluster than the inventory names.
         """
         self.asked = plan
         self.declared = with_found_guests(self.declared)
@@ -146,11 +149,14 @@ class Run:
             self.clock: Clock = self.site.clock
             self._create_folder()
             self._create_observer()
-            first_pass = self._look_at_site()
-            if plan.scope == WATCH:
-                self._hold_for_update()
-            history = self._create_safeguards()
-            with first_pass.open():
+            cached_reads = self._take_first_snapshot()
+            if self._only_watches_update:
+                self._take_cluster_lease_or_warn()
+            self._guard_direct_changes()
+            history = self._history_of_present_guests()
+            self.guard = Guard(self.declared, self.observer, self._permission, history)
+            self._create_stage()
+            with cached_reads.open():
                 self.versions = read_versions(self.site)
             self._write_opening(history, approval)
         except BaseException:
@@ -160,7 +166,7 @@ class Run:
             raise
 
     def _refuse_dirty(self) -> None:
-        """Raise SiteDirty if an earlier run is unhealed, unless this run continues it."""
+        """Raise SiteDirty if an earlier run is unhealed, except for the stopped update that this run continues."""
         continued = self.asked.staging.taken_over
         for folder in self._access.open_runs.list():
             if continued is None or folder != continued.folder:
@@ -189,13 +195,16 @@ class Run:
         self.observer = Observer(
             self.site, self.journal.write, self.tell, contact=contact, tested=self.asked.history.ended
         )
-        self._hold = ClusterHold(
+        self._cluster_lease = ClusterHold(
             self.declared, self.site, self.id, lambda: self.observer.incident.in_force, self.observer.tolerate
         )
-        self.observer.keep_lease = self._hold.lost
+        self.observer.keep_lease = self._cluster_lease.lost
 
-    def _look_at_site(self) -> Pass:
-        """Take the first snapshot, and return its pass. Raises UnsafeTarget if the site is another cluster."""
+    def _take_first_snapshot(self) -> Pass:
+        """Record the site as found, and return the pass that has cached these reads.
+
+        Raises UnsafeTarget if the site is another cluster than the inventory names.
+        """
         self.tell("looking at the site", "")
         self.deciding = Pass(self.clock)
         """The pass in which the next test's nodes are chosen. Its interlock has a new one."""
@@ -209,30 +218,33 @@ class Run:
             )
         return self._shared_pass
 
-    def _hold_for_update(self) -> None:
+    def _take_cluster_lease_or_warn(self) -> None:
         """Take the cluster's lease, so that nobody injects a fault during a watched update.
 
         A failure only warns, because the lease needs SSH and watching doesn't.
         """
-        assert self._hold is not None
+        assert self._cluster_lease is not None
         try:
-            self._hold.take()
+            self._cluster_lease.take()
         except SiteError as error:
             self.tell("", f"warning: make sure that nobody tests this site during the update: {error}")
 
-    def _create_safeguards(self) -> History:
-        """Create the parts that permit and undo changes. Return the history that applies to today's guests."""
+    def _guard_direct_changes(self) -> None:
+        """Require consent and an undo for the changes that a test makes through a handle instead of a fault."""
         self._permission = Permission(self.declared, self.found)
         self.changes = DirectChanges(self.observer, self._permission, self.register)
-        self._guarded.enter_context(self.changes.guarded())
+        self._cleanups.enter_context(self.changes.guarded())
 
+    def _history_of_present_guests(self) -> History:
+        """Return the results of earlier runs, without those of guests whose VMID now belongs to another guest."""
         systems = guest_systems(self.site, self.asked.history.identities)
-        history = self.asked.history.about(identities(systems))
-        self.guard = Guard(self.declared, self.observer, self._permission, history)
+        return self.asked.history.about(identities(systems))
 
+    def _create_stage(self) -> None:
+        """Create the stage, and the list of its changes from which they are undone even if this run dies."""
         self._open_changes = OpenChanges(self.observer, self._dead_men, supervised=self.register.opened)
         self.register.changes = self._open_changes
-        self._guarded.callback(self._open_changes.timers.close)
+        self._cleanups.callback(self._open_changes.timers.close)
         self.stage = Stage(
             self.declared,
             self.asked.staging,
@@ -241,10 +253,13 @@ class Run:
             self.stop_asked,
             on_change=self._states.after_staging,
         )
-        return history
 
     def _write_opening(self, history: History, approval: Mapping[str, str] | None) -> None:
-        """Begin the journal with the run's description, the history and the site as found."""
+        """Begin the journal with the run's description, the history and the site as found.
+
+        A destructive run also records its test guests, if it has any, and the forecast for a node's loss if HA
+        would handle that loss.
+        """
         plan = self.asked
         opening = opening_line(
             self.observer,
@@ -256,7 +271,7 @@ class Run:
             approval=approval,
         )
         self.journal.open(opening)
-        if not self.declared.updating:
+        if not self.declared.updating:  # `pveha update` changes the versions, so they can't be remembered
             self.observer.found_software = software_at_opening(opening)
         history_line(self.declared, plan, history).write_to(self.journal.write)
         SnapshotLine("found", self.found.to_json()).write_to(self.journal.write)
@@ -265,10 +280,15 @@ class Run:
         if plan.staging.guests:
             self.guard.production().write_to(self.journal.write)
         fails_over_by_ha = self.site.cluster.proxmox and self.site.standby is None
-        if fails_over_by_ha and plan.scope != WATCH:
+        if fails_over_by_ha and not self._only_watches_update:
             write_outlook(self.journal, self.observer, self.declared, plan, history)
 
     # --- the run's state ---------------------------------------------------------------------------------------
+
+    @property
+    def _only_watches_update(self) -> bool:
+        """Whether this is ``pveha watch``, which measures while somebody else updates the cluster."""
+        return self.asked.scope == WATCH
 
     @property
     def found(self) -> Snapshot:
@@ -325,17 +345,18 @@ class Run:
             return self.unrecorded
         if failure := self._access.simulator_failure():
             return failure
-        request = self._stop_requests.typed() if self.asked.scope == WATCH else self._stop_requests.reason()
+        # Watching needs no consent, so only a person's request counts there, and not the consent's end.
+        request = self._stop_requests.typed() if self._only_watches_update else self._stop_requests.reason()
         if request:
             return request
-        return self._hold.lost() if self._hold is not None else None
+        return self._cluster_lease.lost() if self._cluster_lease is not None else None
 
     # --- before a destructive test -----------------------------------------------------------------------------
 
     def announce(self, price: Mapping[str, Any]) -> None:
         """Hold the run to the plan's price, and refuse every change if that is more than the consent allows."""
         self._permission.priced(price)
-        self.stage.announced(price)
+        self.stage.limit_downtime(price)
 
     def refuse_destructive(self, takes: float = 0.0) -> None:
         """Check that a destructive test may begin, after waiting for backup jobs.
@@ -348,24 +369,28 @@ class Run:
             SiteBusy, SiteDirty: another controller has the cluster, or left something on its nodes.
             PreflightRefused: the gate refuses all, an earlier fault wasn't healed, or the window is too short.
         """
-        self.steering.before_test(takes)
+        self.steering.before_test(takes)  # a hook for `pveha update`
         self._permission.refuse_test()
         try:
-            self._refuse_now(takes)
+            self._prepare_site_or_refuse(takes)
         except PvehaError as error:
             with contextlib.suppress(Unrecorded):  # a journal that can't be written ends the run anyway
                 Note(f"left to a later run: {error}", postponed=True).write_to(self.journal.write)
             raise
 
-    def _refuse_now(self, takes: float) -> None:
-        """Check the run, the site and the time left, and create the test guests. The test's faults don't matter yet."""
-        assert self._hold is not None
-        self._hold.take(self.asked.staging.continued_run)
+    def _prepare_site_or_refuse(self, takes: float) -> None:
+        """Get the site ready for a destructive test of ``takes`` seconds, or raise if none may begin now.
+
+        This takes the cluster's lease, checks the consent's remaining time, waits for backups, asks the gate, and
+        creates the test guests. The test's own faults are checked later.
+        """
+        assert self._cluster_lease is not None
+        self._cluster_lease.take(self.asked.staging.continued_run)
         if not self._is_listed:  # at once, so that a killed run is known too
             self._list_on_cluster()
         self._refuse_if_ended()
-        self._permission.refuse_late(takes + self.stage.way_home)
-        self.stage.keep_downtime(takes)
+        self._permission.refuse_late(takes + self.stage.return_seconds)
+        self.stage.enforce_downtime(takes)
         self.await_backups(takes)
         self.guard.takes = takes
 
@@ -376,10 +401,11 @@ class Run:
             message = f"the site isn't ready for faults: {in_words(blockers, len(blockers))}"
             raise carrying(PreflightRefused(message), *blockers)
 
-        if self._states.baseline is None:
+        is_first_test = self._states.baseline is None
+        if is_first_test:
             self._prepare_first_fault(gate_results if gate_is_new else ())
         self.stage.create_guests()
-        self.steering.when_staged()
+        self.steering.when_staged()  # a hook for `pveha update`
         self._permission.refuse_late(takes)  # the gate may have taken minutes
 
     def _refuse_if_ended(self) -> None:
@@ -415,19 +441,22 @@ class Run:
         return self._gate_results
 
     def _prepare_first_fault(self, fresh_results: Sequence[CheckResult]) -> None:
-        """Do the work that is needed once, when the gate has admitted the first destructive test."""
+        """Do the work that is needed once, when the gate has admitted the first destructive test.
+
+        ``fresh_results`` are those of readiness checks that have just run, which the baseline needn't repeat.
+        """
         require_lasting_token(self.declared, self.site)
         self._states.before_first_fault(fresh_results)
         self.stage.addresses = self._states.addresses
         self._listen_for_alerts()
         self._take_over_update()
-        self.steering.when_ready()
+        self.steering.when_ready()  # a hook for `pveha update`
 
     def _list_on_cluster(self, verdict: str = "", journal_sha256: str = "") -> None:
         """Add or update this run's entry in the list of runs that the cluster keeps."""
-        assert self._hold is not None
+        assert self._cluster_lease is not None
         self._is_listed = True
-        if warning := self._hold.enter(ListedRun(self.id, self.folder.name, verdict, journal_sha256)):
+        if warning := self._cluster_lease.enter(ListedRun(self.id, self.folder.name, verdict, journal_sha256)):
             self.tell("", warning)
 
     def _listen_for_alerts(self) -> None:
@@ -443,6 +472,7 @@ class Run:
         update = self.asked.staging.taken_over
         if update is None:
             return
+        # The site must end up without those changes. Once they are ours, the old run's timers and entry can go.
         self._states.replace_found(without_changes(self.found, update))
         self._open_changes.open(*update.changes)
         DeadMen(self.site, update.run).clear()
@@ -468,7 +498,10 @@ class Run:
         TestOpen(test, title, roles or {}, expected).write_to(self.journal.write)
 
     def declare(self, declared: Declared | None) -> None:
-        """Allow only the faults that the current test's marker names. None allows no fault."""
+        """Allow only the faults that the current test's marker names. None allows no fault.
+
+        Consecutive tests without faults share their cached reads. A destructive test discards that cache.
+        """
         self._heal_after_teardown()
         self._permission.declare(declared)
         self.changes.declared = declared
@@ -515,7 +548,11 @@ class Run:
         return take_with_retries(self.observer)
 
     def finish(self) -> None:
-        """Undo the present test's own changes, and finish its scenario if it has one; see ``Scenario.finish``."""
+        """End the test's scenario, and undo the changes that the test made directly through handles.
+
+        After such changes the site must return to its state before the test. Otherwise this raises HealFailed, and the
+        run stays registered for ``pveha heal``.
+        """
         if not self.changes.touched:
             self._finish_scenario()
             return
@@ -533,6 +570,7 @@ class Run:
         self.register.closed()
 
     def _finish_scenario(self) -> None:
+        """Finish the scenario, if there is one. A configuration that it leaves changed is the next test's start."""
         scenario = self._scenario
         if scenario is None:
             return
@@ -553,6 +591,7 @@ class Run:
                 self._mark_dirty(error)
 
     def _mark_dirty(self, error: HealFailed) -> None:
+        """Record and print that healing has failed, which forbids further faults."""
         self.dirty = True
         Note(str(error)).write_to(self.journal.write)
         self.tell("", str(error))
@@ -563,7 +602,7 @@ class Run:
             with contextlib.suppress(Unrecorded):  # a journal that can't be written ends the run anyway
                 TestClose(outcome, error, reason, findings).write_to(self.journal.write)
             self.journal.test = None
-        self._permission.declare(Declared())
+        self._permission.declare(Declared())  # the test's marker no longer applies
 
         if error == "HealFailed":
             self.dirty = True
@@ -576,7 +615,7 @@ class Run:
         if not self._end_reason:
             self._end_reason = self.stage.harm_in_short
 
-    def spoilt(self, test: str, error: str, reason: str) -> None:
+    def record_late_failure(self, test: str, error: str, reason: str) -> None:
         """Record that a finished test failed afterwards, as in its teardown. Such a test isn't accepted."""
         with contextlib.suppress(Unrecorded):
             self.journal.write_for(test, TestClose.KIND, TestClose("error", error, reason).to_json())
@@ -604,6 +643,7 @@ class Run:
         try:
             return self._close_journal(exit_reason, not_run)
         finally:  # also if nothing more can be written
+            # An unhealed simulated site keeps running for `pveha heal`.
             self._leave(stop_simulator=not self._access.open_runs.list())
 
     def _restore_and_compare(self, exit_reason: str) -> None:
@@ -614,7 +654,7 @@ class Run:
             checks = final_checks(self._states.baseline, ended_normally=ended_normally)
         finally:
             leftovers = self._clear_stage()
-        self.steering.when_cleared()
+        self.steering.when_cleared()  # a hook for `pveha update`
         if self.declared.updating:
             UpdatedSoftware(read_versions(self.site), software.read(self.observer)).write_to(self.journal.write)
 
@@ -622,7 +662,7 @@ class Run:
         found = self.steering.to_compare(self.found)
         unrestored_guests = {change.sid for change in self._open_changes}
         comparison = at_the_end.compare(self.observer, found, left, unrestored_guests)
-        if self.asked.scope == WATCH:  # every change is the work of the watched update
+        if self._only_watches_update:  # every change is the work of the watched update
             changes = [*software_changes(self.observer, self.journal), *comparison.differences, *comparison.by_others]
             comparison = replace(comparison, differences=changes, by_others=[])
         left_line(self.observer, self._states, left, comparison, leftovers, checks).write_to(self.journal.write)
@@ -634,6 +674,7 @@ class Run:
         with self.observer.deferring_journal_errors():
             leftovers = self.stage.clear(dirty=self.dirty)
             try:
+                # A stopped `pveha update` keeps guests off its unchecked node on purpose. That is no failed undo.
                 if not awaited_node(self._open_changes.lines):
                     require_undone(self._open_changes)
                 if not self.dirty and not self._open_changes:
@@ -667,17 +708,18 @@ class Run:
         return verdict
 
     def _stop_listening(self) -> None:
+        """Stop recording the site's alerts. Neither an error nor a signal interrupts the run's cleanup here."""
         if self._alerts is not None:
             with contextlib.suppress(PvehaError), self.clock.shielded():
                 self._alerts.stop()
 
     def _leave(self, *, stop_simulator: bool) -> None:
         """Release everything that the run holds, however far ``open`` has come."""
-        self._guarded.close()
+        self._cleanups.close()
         self._stop_listening()
         if self._register is not None:
             self._register.dismiss()
-        if self._hold is not None and (warning := self._hold.give_back()):
+        if self._cluster_lease is not None and (warning := self._cluster_lease.give_back()):
             self.tell("", warning)
         if self._change_log is not None:
             for warning in self._change_log.close():

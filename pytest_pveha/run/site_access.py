@@ -37,18 +37,22 @@ class SiteAccess:
         else:
             clock = LiveClock()
         self._site = connect(inventory, clock)
+        # A second step, so that ``leave`` can close the connections if this one fails.
         self._site = by_process_without_agent(self._site)
         return self._site
 
     def simulator_failure(self) -> str | None:
-        """Return a message if a planted defect has failed in the simulator."""
+        """Return a message if the simulator couldn't play a defect that was planted in it; None on a real site."""
         if self._simulator is None:
             return None
         trouble = self._simulator.trouble
         return f"a planted defect failed: {trouble}" if trouble else None
 
     def leave(self, *, stop_simulator: bool) -> None:
-        """Close the connections, and give the lease back."""
+        """Close the connections, and give the lease back.
+
+        ``stop_simulator`` doesn't apply to a simulator that is paced by real time, or that another run uses.
+        """
         if self._site is not None:
             self._site.close()
         if self._simulator is not None:

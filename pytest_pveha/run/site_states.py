@@ -22,14 +22,14 @@ from pytest_pveha.run.heal_register import HealRegister
 from pytest_pveha.scenario.as_before import Baseline
 from pytest_pveha.terms.placement import Placement
 
-ARRIVES = 600.0
+MOVING_SERVICES_TIMEOUT = 600.0
 """Seconds to wait before the first destructive test for HA services that are moving or starting."""
 
-TAKES_IN = 45.0
+NEW_RESOURCE_TIMEOUT = 45.0
 """Seconds to wait for HA to pick up a new resource. The master needs one round for that, and another one to stop it if
 it is to be stopped (10 s each, measured). For the first resource, a master must be elected first."""
 
-BROADCAST = 12.0
+STATUS_BROADCAST_DELAY = 12.0
 """Seconds in which the cluster learns of a guest's start or stop: pvestatd tells it every 10 s."""
 
 
@@ -72,10 +72,10 @@ class SiteStates:
     def after_staging(self) -> None:
         """Make the current state the one that tests must leave, after the stage has created or moved guests."""
         wait_for_moving_services(self._observer)
-        self._observer.site.clock.sleep(BROADCAST)
+        self._observer.site.clock.sleep(STATUS_BROADCAST_DELAY)
         self.found_by_test = take_with_retries(self._observer, settings_too=True)
         self.baseline = Baseline(self._observer, running_guests(self.found_by_test), self._inventory.levels)
-        if self._inventory.updating:
+        if self._inventory.updating:  # the nodes' versions differ on purpose during `pveha update`
             self.baseline.checks.leave_out("versions")
 
     def accept_configuration(self) -> None:
@@ -93,7 +93,7 @@ def first_snapshot(observer: Observer) -> Snapshot:
     condition = all_known()
     if ask(condition.ask, observer).verdict == "no":
         with contextlib.suppress(NotMet, CantTell):  # the gate reports the cause
-            wait_until(condition, TAKES_IN, observer)
+            wait_until(condition, NEW_RESOURCE_TIMEOUT, observer)
     return with_settings(observer, shared_snapshot(observer))
 
 
@@ -105,7 +105,7 @@ def shared_snapshot(observer: Observer) -> Snapshot:
 def wait_for_moving_services(observer: Observer) -> None:
     """Wait until no HA service moves or starts. A timeout is no error: gate and interlock report its cause."""
     with contextlib.suppress(NotMet, CantTell):
-        wait_until(nobody_moves(), ARRIVES, observer)
+        wait_until(nobody_moves(), MOVING_SERVICES_TIMEOUT, observer)
 
 
 def running_guests(snapshot: Snapshot) -> dict[str, str]:

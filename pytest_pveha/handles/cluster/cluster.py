@@ -245,7 +245,10 @@ class Cluster:
         return parse_manager(self._api.get(path, deadline=deadline, at=at), f"GET {path}")
 
     def leading(self, deadline: Deadline | None = None) -> Manager:
-        """Return the HA manager's status, for choosing nodes by it; ``NOBODY`` on a site without an HA manager."""
+        """Return the HA manager's status, for choosing nodes by it; ``NOBODY`` on a site without an HA manager.
+
+        This class always has a manager. The class for sites without Proxmox overrides the method.
+        """
         return self.manager(deadline)
 
     def armed(self, deadline: Deadline | None = None) -> bool | None:
@@ -285,6 +288,7 @@ class Cluster:
         return self._groups(deadline) is None
 
     def _groups(self, deadline: Deadline | None) -> list[JsonObject] | None:
+        """Return HA's groups; None if this version has replaced them with rules, which is remembered."""
         groups = self._rows_if_supported("/cluster/ha/groups", deadline)
         self._groups_are_gone = groups is None
         return groups
@@ -552,7 +556,7 @@ class Cluster:
         return vm_counts.failed_requests(status)
 
     def vm_counts(self, node: str, deadline: Deadline | None = None) -> dict[str, vm_counts.Counts]:
-        """Return what the QEMU of each VM on that node counts."""
+        """Return QEMU's activity counters for each VM on that node, by service id."""
         counts = {}
         for row in self._rows(api_path("nodes", node, "qemu"), deadline, full="1"):
             if "uptime" in row.values:
@@ -694,6 +698,7 @@ class Cluster:
 
 
 def _cards_path(sid: str, node: str) -> str:
+    """Return the API path that lists a running guest's NICs. A VM needs its guest agent for that."""
     below = ("agent", "network-get-interfaces") if GuestId.of(sid).is_vm else ("interfaces",)
     return _guest_path(sid, node, *below)
 

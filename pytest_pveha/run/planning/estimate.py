@@ -51,6 +51,9 @@ class Estimate:
 def seconds_of(test: SuiteTest, known: Mapping[str, float], pace: Pace, among: Sequence[str] = ()) -> float:
     """Return how long the test takes, or the event that it judges; 0 if that is unknown.
 
+    A time from an earlier run wins. Otherwise the marker's time counts, plus this site's slower boots and transfers
+    (``pace``). Emptying the test's node comes on top of either.
+
     Args:
         known: test or event → seconds, from earlier runs.
         among: the nodes that the test may hit; by default the slowest node.

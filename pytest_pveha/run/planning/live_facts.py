@@ -67,7 +67,11 @@ def live_facts(
     terms: Terms | None = None,
     coming_guests: Sequence[OwnGuest] = (),
 ) -> DecisionFacts:
-    """Return facts that ask the site each question once. ``coming_guests`` are test guests that don't exist yet."""
+    """Return the facts that decide whether tests may run, as functions that ask the live site on demand.
+
+    ``terms`` are the interlock's settings; by default they follow from inventory and gate. ``coming_guests`` are test
+    guests that don't exist yet. The answers assume that they already run.
+    """
     objections = DryRun(observer, terms or site_terms(inventory, gate)).objections
     survey = TargetSurvey(inventory.model, observer)
     preflights = Preflights(observer, objections)
@@ -86,7 +90,7 @@ def live_facts(
 
 
 def _osds(observer: Observer, node: str) -> list[int]:
-    """Return the node's OSDs that are up and in."""
+    """Return the node's OSDs that are up and in; none if Ceph is absent or doesn't respond."""
     try:
         if not observer.site.has_ceph:
             return []

@@ -142,12 +142,12 @@ def next_backup(inventory: InventoryFile, observer: Observer) -> Iterator[str]:
 def also_granted(
     inventory: InventoryFile, asked: Plan, document: Document, decisions: Mapping[str, Decision], *, hands_over: bool
 ) -> Iterator[str]:
-    """Yield what the proposed consent grants beyond the plan's figures.
+    """Yield a warning for each way in which the proposed consent allows more harm than this plan shows.
 
     Args:
         hands_over: whether the consent lets a run make another node CRM master.
     """
-    if asked.purpose == NIGHT and _is_narrowed(asked):
+    if asked.purpose == NIGHT and _is_narrowed(asked):  # a consent for any tests, but a plan for only some
         yield "The consent below also grants other tests with these faults. consent.approval binds it to one plan."
         families = families_asked(document, hands_over=hands_over)
         crashing = {fault.family for fault in by_kind().values() if loses_a_node(fault)}
@@ -180,6 +180,7 @@ def also_approved(
         yield "Those tests can CRASH all guests of a node."
     if _roles_reach_further(document, tests):
         yield "The approval covers roles, so a run may hit other nodes within consent.targets, and their guests."
+    # A run could deselect the watchdog's test, and then rely on a watchdog that nobody has seen work.
     others = [test for test in tests if not test.footprint.tries_watchdog]
     if len(others) < len(tests) and any(watchdogs.untried(document, others, history)):
         yield "The approval also covers a run without the watchdog's test, in which HA guests can run twice."

@@ -20,7 +20,11 @@ from pytest_pveha.scenario.target_needs import ha_guests, no_ha_guests
 
 
 def to_prove(tests: Iterable[SuiteTest], inventory: InventoryFile) -> list[dict[str, Any]]:
-    """Return a row for each fault and role that the tests could prove, with the nodes, guests or other subjects."""
+    """Return a row for each fault and role that the tests could prove, with the nodes, guests or other subjects.
+
+    The report compares these rows with the results to show its coverage. Background faults don't count. A test with
+    several kinds of fault counts for no particular role.
+    """
     subjects = {
         "nodes": list(inventory.model.nodes),
         "guests": [guest.id for guest in inventory.model.ha_guests],
@@ -117,7 +121,8 @@ def judging_with(test: SuiteTest, tests: Iterable[SuiteTest]) -> list[SuiteTest]
 def turns_for(tests: Sequence[SuiteTest], facts: DecisionFacts) -> Turns:
     """Return how the nodes take turns, from run to run, as the target of tests without a fixed node.
 
-    Only a run whose single role is ``other-1`` needs turns.
+    The node that was tested longest ago usually comes first. Turns apply only if every test that has a role just asks
+    for one node other than the CRM master (``other-1``).
     """
     for test in tests:
         if test.role not in ("", "other-1"):

@@ -101,14 +101,17 @@ class Planner:
 
         production = tuple(guest for guest in known.scene.guests if guest.id not in self._inventory.own_ids)
         scene = replace(known.scene, guests=production)
-        new_consent = only_plans(self._config) and self._config.getoption("--pveha-plan-consent")
-        strikes = Strikes(self._inventory, scene, new_consent).of(tests_with_subjects)
+        proposes_consent = only_plans(self._config) and self._config.getoption("--pveha-plan-consent")
+        hits = Strikes(self._inventory, scene, proposes_consent).of(tests_with_subjects)
         rates = _rates(scene, pace, known.history)
         evacuations = _evacuation_times(staging, injecting, known.history.seconds, pace)
-        priced = {**document, "price": price(strikes, rates, evacuations)}
-        if new_consent and staging.later_turns:
-            longest_turn = max((seconds for _, seconds in evacuations), default=0.0)
-            priced["later_turns"] = [_later_turn(turn, longest_turn, rates) for turn in staging.later_turns]
+        priced = {**document, "price": price(hits, rates, evacuations)}
+        if proposes_consent and staging.later_turns:
+            # The proposed consent must also cover the nodes that later runs will empty.
+            longest_evacuation = max((seconds for _, seconds in evacuations), default=0.0)
+            priced["later_turns"] = [
+                _later_evacuation_row(turn, longest_evacuation, rates) for turn in staging.later_turns
+            ]
         return priced
 
     def approval(self, asked: Plan, tests: Sequence[SuiteTest]) -> Approved | None:
@@ -137,6 +140,7 @@ class Planner:
         return ""
 
     def _approval(self, document: Document, now: datetime) -> Approved:
+        """Verify and return the second person's signature for the plan's tests at that time. Raises UnsafeTarget."""
         with tempfile.TemporaryDirectory(prefix="pveha-") as place:
             return approved(
                 self._inventory,
@@ -145,7 +149,7 @@ class Planner:
                 sealing_key=lambda: self._signing_key(Path(place)),
             )
 
-    def missing(self, tests: Iterable[SuiteTest], clock: Clock) -> list[PreflightAnswer]:
+    def missing_papers(self, tests: Iterable[SuiteTest], clock: Clock) -> list[PreflightAnswer]:
         """Return what the sealed report will lack: a signing key, a runbook, an objective for restores.
 
         A run without destructive tests needs only the key.
@@ -158,6 +162,7 @@ class Planner:
         return [answer for answer in answers if answer.verdict != "yes"]
 
     def _signing_key(self, place: Path) -> Path | None:
+        """Return the file of the key that seals the report, if any. ``place`` is a folder for a temporary key file."""
         return signing_key(self._config, self._inventory, place)
 
 
@@ -178,6 +183,7 @@ def _staging_keys(inventory: InventoryFile, staging: Staging) -> Document:
 
 
 def _evacuation_row(evacuation: Evacuation) -> Document:
+    """Return the evacuation as the plan's JSON stores it. The optional lists appear only if they have entries."""
     row: Document = {"node": evacuation.node, "moves": dict(evacuation.moves), "stops": evacuation.stops}
     if evacuation.kept:
         row["kept"] = list(evacuation.kept)
@@ -195,7 +201,7 @@ def _rates(scene: PlanScene, pace: Pace, history: History) -> Rates:
     return Rates(scene, policies, pace.boots, guest_boots)
 
 
-def _later_turn(evacuation: Evacuation, seconds: float, rates: Rates) -> Document:
+def _later_evacuation_row(evacuation: Evacuation, seconds: float, rates: Rates) -> Document:
     """Return the row for a later run's evacuation of that length, with the downtime of each guest that stops."""
     downtime = {}
     for guest in rates.scene.guests:
@@ -207,13 +213,16 @@ def _later_turn(evacuation: Evacuation, seconds: float, rates: Rates) -> Documen
 def _evacuation_times(
     staging: Staging, tests: Sequence[SuiteTest], known: Mapping[str, float], pace: Pace
 ) -> list[tuple[Evacuation, float]]:
-    """Return each evacuation that the tests cause, in order, with the most seconds until its guests return."""
+    """Return each evacuation that the tests cause, in order, with the most seconds until its guests return.
+
+    Consecutive tests on the same emptied node share one evacuation, so their times add up.
+    """
     evacuation_of = {evacuation.node: evacuation for evacuation in staging.emptied}
     evacuations: list[Evacuation] = []
     seconds: list[float] = []
     current = None
     for test in tests:
-        if test.pin.all_at_home:
+        if test.pin.all_at_home:  # production returns before this test
             current = None
         if test.pin.node:  # any other test leaves the current evacuation in force
             wanted = evacuation_of.get(test.pin.node) if test.pin.emptied else None

@@ -99,15 +99,15 @@ class Preview:
             only_due = record.is_begun
         checksum = self._save(document)
 
-        grant = self._check_grant(document)
+        consent_check = self._check_consent(document)
         steps = NextSteps(self._config, self._inventory, self._asked.purpose, only_due=only_due)
-        page = self._page(document, checksum, risks, grant, steps)
+        page = self._page(document, checksum, risks, consent_check, steps)
         proposal = []
         if self._proposes_consent:
             proposal = ["", *self._consent_block()]
-            self._hand_over(proposal, steps)
+            self._pass_proposal_to_command(proposal, steps)
         lines = page.lines(details=self._config.get_verbosity() > 0, width=width, following=proposal)
-        can_run = not (grant.approval_problem or grant.lacks_consent or findings.hindered)
+        can_run = not (consent_check.approval_problem or consent_check.lacks_consent or findings.expects_trouble)
         return [*lines, *proposal], can_run
 
     def _read_standing_window(self) -> Window | None:
@@ -132,6 +132,7 @@ class Preview:
         return present if present and present.hours == asked.hours else asked
 
     def _survey(self) -> PlanFindings:
+        """Gather the plan's facts from the site, or from the inventory alone. An error ends pytest with a message."""
         survey = PlanSurvey(self._config, self._inventory, self._asked, self._tests)
         try:
             if self._config.getoption("--pveha-no-connect"):
@@ -162,13 +163,17 @@ class Preview:
 
     # --- consent and approval --------------------------------------------------------------------------------------
 
-    def _check_grant(self, document: Document) -> _Grant:
+    def _check_consent(self, document: Document) -> _ConsentCheck:
+        """Return how far the inventory's present consent and second signature cover the plan.
+
+        If the user asks for a proposal, the present consent must also allow each planned shutdown of a guest.
+        """
         now = LiveClock().utc()
         refused = self._consent_refusals(document, now)
         lacks_consent = any(refused.values())
         if self._proposes_consent and not lacks_consent:
             lacks_consent = lacks_stops(self._inventory, document)
-        return _Grant(now, refused, lacks_consent, self._planner.approval_problem(document))
+        return _ConsentCheck(now, refused, lacks_consent, self._planner.approval_problem(document))
 
     def _consent_refusals(self, document: Document, now: datetime) -> dict[str, list[str]]:
         """Return the present consent's objections to each destructive test."""
@@ -215,8 +220,11 @@ class Preview:
             own_tests={acceptance.own_name(test) for test in acceptance.with_own_faults(self._tests)},
         )
 
-    def _proposal_is_limited(self) -> bool:
-        """Return whether tests are refused for guests that the present consent lacks, and that a new one would name."""
+    def _plan_understates_proposal(self) -> bool:
+        """Return whether tests are refused for guests that the present consent lacks, and that a new one would name.
+
+        The plan then omits the harm of those tests, although the proposed consent would allow them.
+        """
         for decision in self._findings.decisions.values():
             for reason in decision.refused:
                 is_about_guests = reason.code in (GUESTS_NOT_GRANTED.name, MOVES_NOT_GRANTED.name)
@@ -224,22 +232,23 @@ class Preview:
                     return True
         return False
 
-    def _hand_over(self, proposal: Sequence[str], steps: NextSteps) -> None:
+    def _pass_proposal_to_command(self, proposal: Sequence[str], steps: NextSteps) -> None:
         """Pass a complete proposal to the ``pveha`` command that started pytest, if it has named a file for that."""
         path = os.environ.get(CONSENT_FILE)
-        if not path or "consent:" not in proposal or self._proposal_is_limited():
+        if not path or "consent:" not in proposal or self._plan_understates_proposal():
             return
         needs_approval = needed(self._inventory)
-        next_step = steps.after_grant(unsigned=needs_approval, hindered=self._findings.hindered)
-        consent_suffices = not (needs_approval or self._findings.hindered)
+        next_step = steps.after_grant(unsigned=needs_approval, hindered=self._findings.expects_trouble)
+        consent_suffices = not (needs_approval or self._findings.expects_trouble)
         consent_text = "\n".join(proposal).strip()
         Path(path).write_text(json.dumps([consent_text, next_step, consent_suffices]), encoding="utf-8")
 
     # --- the page --------------------------------------------------------------------------------------------------
 
     def _page(
-        self, document: Document, checksum: str, risks: Sequence[str], grant: _Grant, steps: NextSteps
+        self, document: Document, checksum: str, risks: Sequence[str], consent_check: _ConsentCheck, steps: NextSteps
     ) -> PlanPage:
+        """Assemble the page that ``pveha plan`` prints. A proposed consent adds the risks that it would allow."""
         findings = self._findings
         guests_before = self._asked.history.guests(when_tested=True)
         expected = estimate(self._running, self._asked.history.seconds, findings.pace, findings.scene, document)
@@ -252,21 +261,22 @@ class Preview:
         return PlanPage(
             document,
             checksum,
-            grant.refusals,
-            approval=grant.approval_problem,
+            consent_check.refusals,
+            approval=consent_check.approval_problem,
             expected=str(expected),
             seconds=expected.each,
             trouble=findings.troubles,
             decisions=findings.decisions,
             warnings=[*findings.warnings, *left_ha(guests_before, self._inventory.found)],
             risks=all_risks,
-            notices=list(self._notices(document, expected, grant)),
+            notices=list(self._notices(document, expected, consent_check)),
             remarks=[*guest_remarks(self._inventory, guests_before), *findings.remarks],
-            proposes=self._proposes_consent and grant.lacks_consent,
-            next_step=self._next_step(grant, steps),
+            proposes=self._proposes_consent and consent_check.lacks_consent,
+            next_step=self._next_step(consent_check, steps),
         )
 
-    def _notices(self, document: Document, expected: Estimate, grant: _Grant) -> Iterator[str]:
+    def _notices(self, document: Document, expected: Estimate, consent_check: _ConsentCheck) -> Iterator[str]:
+        """Yield the plan's practical notes, such as a short window, fencing e-mails, or a question during the run."""
         yield from short_window(self._config, self._inventory, longest(expected.seconds))
         yield from fencing_mails(document, self._injecting)
         yield from self._findings.notices
@@ -274,7 +284,7 @@ class Preview:
             tests = [test for test in self._running if suits_scene(test, self._findings.scene)]
             if notice := first_loss_notice(self._inventory, self._asked.history, tests):
                 yield notice
-        if grant.needs_consent and not self._proposes_consent:
+        if consent_check.needs_consent and not self._proposes_consent:
             notice = unnamed_purpose(self._inventory, self._asked.purpose)
             if notice:
                 yield notice
@@ -284,31 +294,36 @@ class Preview:
         """Return whether the site's first consent, as proposed, lets the run go on unasked after a node's loss."""
         if self._inventory.model.consent is not None:
             return False
-        if self._standing_window:
+        if self._standing_window:  # a recurring consent is for unattended runs
             return True
         return self._proposes_consent and goes_on_unasked(self._inventory, self._asked.purpose)
 
-    def _next_step(self, grant: _Grant, steps: NextSteps) -> str:
-        """Return the advice with which the plan ends; empty if no test needs consent."""
-        if not grant.needs_consent:
+    def _next_step(self, consent_check: _ConsentCheck, steps: NextSteps) -> str:
+        """Return the advice with which the plan ends; empty if no test needs consent.
+
+        If the user asked for a new consent and needs one, or asked for a recurring (standing) one, the advice is about
+        that proposal. Otherwise it says how to start the run, or what to do about the present consent's objections. A
+        missing signature, and tests that the site would refuse or fail, are named as things to settle first.
+        """
+        if not consent_check.needs_consent:
             return ""
-        hindered = self._findings.hindered
+        expects_trouble = self._findings.expects_trouble
         if self._proposes_consent:
-            if self._proposal_is_limited():
+            if self._plan_understates_proposal():
                 return steps.after_limited_proposal()
-            if grant.lacks_consent or self._config.getoption("--pveha-plan-standing"):
-                return steps.after_proposal(standing=self._standing_window is not None, hindered=hindered)
-        unsigned = bool(grant.approval_problem)
-        if not grant.lacks_consent:
-            return steps.after_grant(unsigned=unsigned, hindered=hindered)
+            if consent_check.lacks_consent or self._config.getoption("--pveha-plan-standing"):
+                return steps.after_proposal(standing=self._standing_window is not None, hindered=expects_trouble)
+        unsigned = bool(consent_check.approval_problem)
+        if not consent_check.lacks_consent:
+            return steps.after_grant(unsigned=unsigned, hindered=expects_trouble)
         reasons = []
-        for objections in grant.refusals.values():
+        for objections in consent_check.refusals.values():
             reasons += objections
-        return steps.after_refusal(reasons, grant.checked_at, unsigned=unsigned, hindered=hindered)
+        return steps.after_refusal(reasons, consent_check.checked_at, unsigned=unsigned, hindered=expects_trouble)
 
 
 @dataclass(frozen=True, slots=True)
-class _Grant:
+class _ConsentCheck:
     """How far the present consent and approval cover a plan."""
 
     checked_at: datetime

@@ -66,7 +66,7 @@ class PlanFindings:
     """Of a whole acceptance: the requirements that its tests won't reach."""
 
     @property
-    def hindered(self) -> bool:
+    def expects_trouble(self) -> bool:
         """Whether the site is expected to refuse or fail a test, or the whole run."""
         for decision in self.decisions.values():
             if decision.refused or decision.doubts or decision.predicted:
@@ -94,7 +94,7 @@ class PlanSurvey:
         facts = DecisionFacts(self._inventory, self._asked.history, scene)
         decisions = decide_all(facts, document, self._tests)
         document = self._planner.priced(document, self._tests, facts, Pace(), decisions, self._staging)
-        missing_papers = self._planner.missing(self._tests, LiveClock())
+        missing_papers = self._planner.missing_papers(self._tests, LiveClock())
         risks = [UNSTAGED] if self._inventory.model.test_guests else []
         return PlanFindings(scene, document, decisions, missing_papers, risks=risks)
 
@@ -103,7 +103,7 @@ class PlanSurvey:
         with visited(self._inventory) as site:
             findings = PlanFindings(scene_with(live_scene(site), self._staging.guests))
             self._refuse_other_cluster(findings.scene)
-            missing_papers = self._planner.missing(self._tests, site.clock)
+            missing_papers = self._planner.missing_papers(self._tests, site.clock)
             if any_destructive(self._tests):
                 observer = unrecorded_observer(site)
                 with each_node_asked(observer):
@@ -183,7 +183,7 @@ class PlanSurvey:
         findings.document = self._planner.priced(
             document, tests, facts, findings.pace, findings.decisions, self._staging
         )
-        if acceptance.is_whole(self._config):
+        if acceptance.is_whole(self._config):  # a full acceptance run also says what it will leave unproven
             findings.gaps = foreseen_gaps(observer, facts, self._asked, tests, findings.decisions, document)
 
     def _may_change_master(self, facts: DecisionFacts) -> bool:
@@ -198,6 +198,7 @@ class PlanSurvey:
         return bool(self._config.getoption("--pveha-preset"))
 
     def _add_untested_nodes(self, findings: PlanFindings) -> None:
+        """Add a notice about the nodes that no run can empty and test, with reason and remedy for each."""
         reasons = self._staging.without_turn
         if reasons:
             findings.notices.append(f"No run can empty {len(reasons)} of the other nodes, so those stay untested.")

@@ -55,6 +55,7 @@ class StageGuests:
         self.update_lists()
 
     def _record_undo(self, guests: Sequence[OwnGuest]) -> None:
+        """Record the guests before they are created, so that they are deleted even if this run dies."""
         self._changes.open(*map(Created, guests))
 
     def remove_from(self, node: str) -> None:
@@ -96,6 +97,7 @@ class StageGuests:
         self._site.services = tuple(services)
 
     def _existing_test_guests(self) -> list[Guest]:
+        """Return a handle for each test guest that this run has created and not yet deleted."""
         existing = {creation.sid for creation in self._changes.of(Created)}
         guests = []
         for entry in self._inventory.own:

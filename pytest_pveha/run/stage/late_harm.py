@@ -39,6 +39,9 @@ class LateHarm:
     def check(self, emptied_node: str, older_than: float) -> list[str]:
         """Record new harm, and start crashed guests. Return a message for each guest that couldn't be checked.
 
+        This covers the guests that we have moved. Harm counts for the evacuation or return that moved the guest last,
+        unless a test's fault has hit production meanwhile.
+
         Args:
             older_than: skip the guests that have responded within so many seconds.
         """
@@ -62,12 +65,12 @@ class LateHarm:
 
     def _fault_hit_production(self, emptied_node: str) -> bool:
         """Return whether a fault since the last check was aimed at more than the emptied node and test guests."""
-        if self._inventory.updating:
+        if self._inventory.updating:  # in `pveha update`, no fault excuses harm to a moved guest
             return False
         targets: set[str] = set()
         for _, plan in of_kind(self._journal.lines[self._checked_at :], FaultPlan):
             fault = plan.about
-            if fault and not fault.restores:
+            if fault and not fault.restores:  # a backup's restore is recorded as a fault, but takes nothing down
                 targets.update(fault.of, fault.down or (), fault.hung)
         expendable = {emptied_node, *self._inventory.own_ids}
         return not targets.issubset(expendable)

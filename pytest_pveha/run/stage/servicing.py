@@ -26,7 +26,7 @@ class Servicing:
         require_unharmed: Callable[[], None],
         on_change: Callable[[], None],
     ) -> None:
-        """The two callbacks are those of ``Stage``."""
+        """``require_unharmed`` raises after a failed move or trial. ``on_change`` reports the site's new state."""
         self._changes = changes
         self._observer = changes.observer
         self._journal = journal
@@ -43,6 +43,9 @@ class Servicing:
 
     def distrust(self, node: str) -> None:
         """Keep production off the emptied node until ``trust``, also if this run dies.
+
+        ``pveha update`` calls this before it changes the node. It records the node as ``Unproven``, and makes the
+        settings last that keep HA's failback and rebalancing from moving guests there.
 
         Raises:
             PreflightRefused, SiteError: production can't be kept away, so the node must not be updated. A node that
@@ -62,17 +65,19 @@ class Servicing:
             raise
 
     def trust(self, node: str) -> None:
-        """Let production return to the node."""
+        """Let production return to a node that ``pveha update`` had barred with ``distrust``."""
         keep_ha_away(self._changes, node, protects=False)
         self._changes.close(Unproven(node))
 
     @property
     def distrusted(self) -> list[str]:
-        """The nodes from which production is kept away."""
+        """The nodes from which ``pveha update`` keeps production away until they have passed their checks."""
         return [change.node for change in self._changes.of(Unproven)]
 
     def take_out(self, node: str) -> None:
         """Leave the emptied node without a test guest, in maintenance, and with its watchdog disarmed.
+
+        ``pveha update`` does this before it updates and reboots the node.
 
         Raises:
             PreflightRefused: the node may still be in service.
@@ -94,7 +99,7 @@ class Servicing:
     def keep_out(self, node: str) -> None:
         """Put the node back into maintenance, in case the update's command has ended it. Raises SiteError."""
         with self._changes.undoing():
-            self._observer.pause(maintenance.SHOWS)
+            self._observer.pause(maintenance.SHOWS)  # until HA's status shows what that command has requested
             maintenance.enter(self._changes, node)
 
     def put_back(self, node: str) -> bool:

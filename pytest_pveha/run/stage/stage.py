@@ -62,7 +62,7 @@ class Stage:
         stop_asked: Callable[[], str | None],
         on_change: Callable[[], None],
     ) -> None:
-        """``on_change`` is called after each change of the state in which tests must leave the site."""
+        """``on_change`` is called after guests were created or moved, so that tests expect the site's new state."""
         self._inventory = inventory
         self._staging = staging
         self._changes = changes
@@ -93,7 +93,7 @@ class Stage:
         """The journal's length when the last return began."""
         self.addresses: Addresses | None = None
         self.downtime = DowntimeLimit(self._site.clock, {})
-        self.way_home = 0.0
+        self.return_seconds = 0.0
         """Estimated seconds to bring production home: as long as the evacuation took."""
 
     # --- test guests and trials ------------------------------------------------------------------------------------
@@ -108,7 +108,7 @@ class Stage:
             self._creation_begun = True
             with writing_for(self._journal, None):
                 try:
-                    self._create_and_prove()
+                    self._create_guests_and_run_trials()
                 except PreflightRefused as error:
                     self._creation_error = error
         if self._creation_error is not None:
@@ -116,14 +116,20 @@ class Stage:
         self._check_moved_guests()
         self._refuse_after_harm()
 
-    def _create_and_prove(self) -> None:
-        guests = [guest for guest in self._staging.guests if guest.node != self._site.kept_out]
+    def _create_guests_and_run_trials(self) -> None:
+        """Create the test guests, and check the nodes with them before any production guest moves.
+
+        A run that continues a stopped ``pveha update`` has two exceptions. The node that is still in maintenance gets
+        no test guest yet. And if a node awaits its repair, the trials are left out here, because they would fail.
+        """
+        node_in_maintenance = self._site.kept_out
+        guests = [guest for guest in self._staging.guests if guest.node != node_in_maintenance]
         self._guests.create(guests)
         if not self._staging.awaits_repair:
-            self.prove()
+            self.run_trials()
         self._on_change()
 
-    def prove(self, node: str | None = None) -> list[Trial]:
+    def run_trials(self, node: str | None = None) -> list[Trial]:
         """Run the granted trials on the node, by default on all nodes, and return their results.
 
         After a failed trial, ``harm`` names the failure, and no production guest moves any more.
@@ -132,11 +138,14 @@ class Stage:
             StopAsked: the run is to end.
             HealFailed: a trial's guests couldn't be removed.
         """
-        self.servicing.awaits_reboot = False
+        self.servicing.awaits_reboot = False  # `pveha update` runs the trials after the reboot
         return self.trials.run_all(node, self._checkpoint)
 
-    def prove_again(self, node: str) -> None:
-        """Repeat the node's trials that guard moves, if a fault has hit the site since ``prove``. Raises PvehaError."""
+    def repeat_trials(self, node: str) -> None:
+        """Repeat the node's trials that must pass before a move, if they aborted or a fault followed them.
+
+        Raises PvehaError if they can't be completed.
+        """
         self.trials.repeat_due(node, self._checkpoint)
         self.trials.mark_up_to_date()
 
@@ -193,6 +202,10 @@ class Stage:
         self.require_unharmed()
 
     def _check_moved_guests(self, older_than: float = SELDOM) -> list[str]:
+        """Record harm to the guests that we moved. Return a message for each guest that couldn't be checked.
+
+        Guests that have responded in the last ``older_than`` seconds are skipped.
+        """
         emptied_node = self._evacuation.node if self._evacuation else ""
         return self._late_harm.check(emptied_node, older_than)
 
@@ -247,9 +260,9 @@ class Stage:
         except StopAsked:
             raise
         except PreflightRefused as error:
-            self._give_up(node, error)
+            self._abandon_evacuation(node, error)
         except (PvehaError, AssertionError) as error:
-            self._give_up(node, refusal(NOT_EMPTIED, f"{node} couldn't be emptied", details=str(error)))
+            self._abandon_evacuation(node, refusal(NOT_EMPTIED, f"{node} couldn't be emptied", details=str(error)))
         if node in self._refusals:
             with suppress(Unrecorded):  # a journal that can't be written ends the run anyway
                 Note(f"{node} wasn't emptied, so other nodes are next", not_emptied=node).write_to(self._observer.write)
@@ -262,7 +275,11 @@ class Stage:
         return processes.ages.keys() - self._inventory.own_ids
 
     def _evacuate(self, node: str) -> None:
-        """Move or shut down the production guests that now run on the node."""
+        """Move or shut down the production guests that now run on the node.
+
+        Outdated trials are repeated first. Guests that are shut down get their downtime counted, and tests don't see
+        them.
+        """
         began = self._site.clock.now().mono
         self._checkpoint()
         if self._production_on(node):
@@ -270,17 +287,17 @@ class Stage:
             self.require_unharmed()
 
         leaving = self._plan_evacuation(node)
-        in_force = self._put_in_force(leaving)
-        hold_settings(self._changes, leaving)
+        merged = self._merge_evacuation(leaving)
+        hold_settings(self._changes, leaving)  # so that HA doesn't move the guests back
         if leaving.guests:
             with self._measured("evacuation", f"The production guests leave {node}, and work on other nodes.", leaving):
-                depart(self._moves, leaving, self._check_before_move, self._proven_targets(node))
+                depart(self._moves, leaving, self._check_before_move, self._targets_with_tested_route(node))
 
         for stopped in self._changes.of(Stopped):
             self.downtime.stopped(stopped.sid, stopped.since)
             self._observer.add_listener(self._start_overdue_guests)
-        self._guests.set_shut_down(in_force.shutdowns)
-        self.way_home += (self._site.clock.now().mono - began) / SECOND
+        self._guests.set_shut_down(merged.shutdowns)
+        self.return_seconds += (self._site.clock.now().mono - began) / SECOND
 
     def _plan_evacuation(self, node: str) -> Evacuation:
         """Return the moves and shutdowns that empty the node now. Raises PreflightRefused if they aren't allowed."""
@@ -298,7 +315,8 @@ class Stage:
             networks = ", ".join(lost_by_move(trial_results, sid, node, target))
             if networks:
                 raise refusal(NOT_EMPTIED, f"{node} isn't emptied, because {sid} would lose {networks} on {target}")
-        if self._evacuation is not None and (staying := self._intruders_that_stay(evacuation)):
+        was_emptied_before = self._evacuation is not None
+        if was_emptied_before and (staying := self._intruders_that_stay(evacuation)):
             raise refusal(PRODUCTION_THERE, f"{node} doesn't stay empty: {who_brought(self._observer, staying)}")
         if self.downtime.allows(evacuation.shutdowns) <= 0:
             raise _downtime_spent(evacuation)
@@ -316,8 +334,12 @@ class Stage:
                 staying.append(sid)
         return staying
 
-    def _put_in_force(self, leaving: Evacuation) -> Evacuation:
-        """Set and return the evacuation in force: these moves, and all earlier moves away from the same node."""
+    def _merge_evacuation(self, leaving: Evacuation) -> Evacuation:
+        """Make ``leaving`` the current evacuation, merged with all earlier moves off its node, and return the result.
+
+        A node is emptied a second time if guests have turned up there between two tests. The return must cover the
+        guests of both times.
+        """
         node = leaving.node
         earlier = self._evacuation
         if earlier is None:
@@ -338,8 +360,11 @@ class Stage:
         self._evacuation = replace(self._evacuation, moves=moves)
         return self._evacuation
 
-    def _proven_targets(self, node: str) -> set[str]:
-        """Return the nodes whose migration route to ``node`` worked in the last return; none after a later fault."""
+    def _targets_with_tested_route(self, node: str) -> set[str]:
+        """Return the nodes whose migration route to ``node`` worked in the last return; none after a later fault.
+
+        A move to such a node needs no new migration of a test guest first. Only runs that reuse trial results have any.
+        """
         if not self.trials.reuses_results:
             return set()
         since_return = self._journal.lines[self._returned_at :]
@@ -351,10 +376,14 @@ class Stage:
                 targets.add(target)
         return targets
 
-    def _give_up(self, node: str, reason: PreflightRefused) -> None:
-        """Refuse to empty the node for the rest of the run, and bring its guests home."""
+    def _abandon_evacuation(self, node: str, reason: PreflightRefused) -> None:
+        """Refuse to empty the node for the rest of the run, and bring its guests home.
+
+        The guests stay away if ``pveha update`` has changed a node that hasn't passed its checks since.
+        """
         self._refusals[node] = reason
-        if self._changes.of(Unproven):  # the update decides when production returns
+        has_unchecked_update = bool(self._changes.of(Unproven))
+        if has_unchecked_update:
             return
         if self._evacuation is not None:
             self._return_between_tests()
@@ -365,7 +394,7 @@ class Stage:
         step_id = self.steps.unique_id(f"{kind}[{evacuation.node}]")
         self._late_harm.begin_step(step_id, evacuation.moves)
         description = f"{kind} of the production guests of {evacuation.node}: {', '.join(evacuation.guests)}"
-        opening = TestOpen(step_id, title, {}, self.way_home, moves=True)
+        opening = TestOpen(step_id, title, {}, self.return_seconds, moves=True)
         with self.steps.announced(description), self.steps.recorded_as_test(opening):
             before = take_with_retries(self._observer)
             objectives = Objectives(self._inventory, kind)
@@ -375,7 +404,7 @@ class Stage:
 
     # --- the announced downtime ------------------------------------------------------------------------------------
 
-    def announced(self, price: Mapping[str, Any]) -> None:
+    def limit_downtime(self, price: Mapping[str, Any]) -> None:
         """Limit the downtime of each guest that will be shut down to the figure in the plan's price."""
         shutdowns: set[str] = set()
         for evacuation in self._staging.emptied:
@@ -396,7 +425,7 @@ class Stage:
                 shutdowns.update(evacuation.shutdowns)
         return self.downtime.allows(shutdowns) if shutdowns else 0.0
 
-    def keep_downtime(self, takes: float) -> None:
+    def enforce_downtime(self, takes: float) -> None:
         """End the evacuation if the next test would keep a guest down for longer than announced.
 
         Args:
@@ -409,10 +438,14 @@ class Stage:
             with self._observer.tolerating(f"{evacuation.node} gets its guests back", PreflightRefused):
                 wait_for_backups(self._observer, takes, self.downtime.left, self._stop_asked)
                 return  # reached only if the test still fits after the backups
-        self._give_up(evacuation.node, _downtime_spent(evacuation))
+        self._abandon_evacuation(evacuation.node, _downtime_spent(evacuation))
 
     def _start_overdue_guests(self, view: View) -> None:
-        """Start the guests whose announced downtime is over, also within a test, as soon as no fault is in force."""
+        """Start the guests whose announced downtime is over, also within a test, as soon as no fault is in force.
+
+        The observer calls this with each new view of the cluster. The guests stay down while their node is offline, or
+        while ``pveha update`` is about to reboot it.
+        """
         if self.downtime.left > 0 or self.servicing.awaits_reboot:
             return
         if self._evacuation is None or view.membership is None:
@@ -427,7 +460,7 @@ class Stage:
     # --- bringing production home ----------------------------------------------------------------------------------
 
     def clear(self, *, dirty: bool) -> list[str]:
-        """Try every undo, and return a description of each leftover under the test guests' VMIDs.
+        """Bring production home and delete the test guests. Return a description of each leftover under their VMIDs.
 
         Args:
             dirty: healing has already waited in vain, so no node is waited for again.
@@ -437,11 +470,15 @@ class Stage:
             self._final_check()
         finally:
             leftovers = self._guests.remove_all()
+            # Only in `pveha update`: a node that hasn't passed its checks goes back into maintenance.
             maintenance.keep_unproven_out(self._changes)
         return leftovers
 
     def _final_check(self) -> None:
-        """Check the moved guests once more. A guest that is down or doesn't respond stays among the open changes."""
+        """Check the moved guests once more, and wait for those that we have restarted.
+
+        A guest that is down or doesn't respond stays on the list of changes that still need an undo.
+        """
         with self._changes.undoing():
             self._check_moved_guests()
             with writing_for(self._journal, self._late_harm.latest_step):
@@ -454,14 +491,17 @@ class Stage:
         self._on_change()
 
     def _return_production(self, within: float) -> None:
-        """Undo the evacuation in force, waiting up to ``within`` seconds for a node that is offline."""
+        """Undo the evacuation in force, waiting up to ``within`` seconds for a node that is offline.
+
+        If the node isn't safe for production, ``obstacle`` says why, and the moved guests stay where they are.
+        """
         evacuation = self._evacuation
         if evacuation is None:
             return
         self._observer.remove_listener(self._start_overdue_guests)
         self._returned_at = len(self._journal.lines)
         self._moves.passed_routes.clear()
-        self.downtime.started()
+        self.downtime.started()  # the guests that we shut down start now, which ends their downtime
         self._guests.set_shut_down(())
         obstacle = self._prepare_return(evacuation)
         restore = partial(restore_production, self._moves, within, barred=obstacle, ask_moved=self._check_moved_guests)
@@ -469,7 +509,12 @@ class Stage:
             self._end_evacuation(evacuation, restore)
 
     def _end_evacuation(self, evacuation: Evacuation, restore: Callable[[], object]) -> None:
-        """Call ``restore`` exactly once: as a measured step if guests return, and unmeasured if that can't begin."""
+        """Call ``restore`` exactly once to undo the evacuation, and then forget the evacuation.
+
+        If guests return, their downtime is measured. ``restore`` runs unmeasured if no guest is away, if the
+        measurement can't begin, or if ``pveha update`` keeps the guests off a node that hasn't passed its checks
+        (``Unproven``).
+        """
         has_displaced_guests = bool(self._changes.of(Moved) or self._changes.of(Stopped))
         restore_begun = False
         try:
@@ -489,22 +534,26 @@ class Stage:
                 with writing_for(self._journal, step_id):
                     restore()
             self._evacuation = None
-            self.way_home = 0.0
+            self.return_seconds = 0.0
 
     def _prepare_return(self, evacuation: Evacuation) -> str:
-        """Repeat the due trials on the emptied node. Return why production must stay away; empty if it may return."""
+        """Return why production must stay off the emptied node; empty if it may return.
+
+        A fault may have damaged the node, so outdated trials are repeated there first. Production guests that we shut
+        down are restarted before that, so that the trials don't prolong their downtime.
+        """
         node = evacuation.node
         if open_faults(self._journal.lines):
             return "a fault isn't healed"
-        if Unproven(node) in self._changes:
-            self._start_before_trials(evacuation)
+        if Unproven(node) in self._changes:  # `pveha update` has changed the node, which hasn't passed its checks
+            self._restart_stopped_production(evacuation)  # whatever the result, the moved guests stay away
             return str(Unproven(node))
         if self.trials.failures:
             return in_words(self.trials.failures)
         if not self._changes.of(Moved) or not self.trials.due():
             return ""
 
-        danger = self._start_before_trials(evacuation)
+        danger = self._restart_stopped_production(evacuation)  # empty unless a restarted guest doesn't work
         try:
             self.trials.repeat_before_return(node)
         except EvidenceError:
@@ -514,7 +563,7 @@ class Stage:
             danger = f"we couldn't try {node} with test guests: {error}"
         return in_words(self.trials.failures) or danger
 
-    def _start_before_trials(self, evacuation: Evacuation) -> str:
+    def _restart_stopped_production(self, evacuation: Evacuation) -> str:
         """Start the guests that we shut down, because their announced downtime includes no trial.
 
         Returns a message if a started guest doesn't work, otherwise an empty string. After an error the starts count as

@@ -47,11 +47,11 @@ class Trials:
         """Trial's name → the error that ended its last attempt."""
         self._up_to_date_at = 0
         """The journal's length when all results were last known to be up to date."""
-        self._confirmed: set[str] = set()
+        self._unchanged_everywhere: set[str] = set()
         """The trials whose last attempt for one node also found all other nodes unchanged."""
 
     def results(self) -> list[Trial]:
-        """Return the results that the run has taken over, followed by its own."""
+        """Return the results of the stopped update that this run continues, if any, followed by the run's own."""
         results = list(self._earlier_results)
         for _, result in of_kind(self._journal.lines, Trial):
             results.append(result)
@@ -66,11 +66,14 @@ class Trials:
         return results
 
     def mark_up_to_date(self) -> None:
-        """Note that the faults so far make no trial due."""
+        """Note that the results reflect all faults so far, so that only a later fault outdates them."""
         self._up_to_date_at = len(self._journal.lines)
 
     def due(self) -> list[PlannedTrial]:
-        """Return the guarding trials to repeat: all of them after a fault, otherwise only the aborted ones."""
+        """Return the trials to repeat before a production guest moves.
+
+        Only trials on which moves depend count: all of them after a new fault, otherwise those that an error aborted.
+        """
         after_fault = self._has_new_fault()
         due = []
         for trial in self.planned:
@@ -88,7 +91,7 @@ class Trials:
         return any(injection.fault not in restores for _, injection in of_kind(lines, FaultInject))
 
     def repeat_due(self, node: str | None, checkpoint: Checkpoint) -> None:
-        """Repeat the due trials. A trial that aborts gets a second attempt.
+        """Repeat the outdated or aborted trials on the node, or with None on all. An abort gets a second attempt.
 
         Raises:
             PvehaError: the second attempt aborted too, so no production guest may move. If the trial has never passed
@@ -105,14 +108,17 @@ class Trials:
                 continue
             if has_passed_before or isinstance(error, Unreachable):
                 raise SiteError(told(error)) from error
-            del self._aborted[trial.name]
+            del self._aborted[trial.name]  # it has never worked here, so its abort doesn't block the move
 
     def repeat_before_return(self, node: str) -> None:
-        """Repeat the due trials before production returns to the node. As part of an undo, they ignore a stop."""
+        """Repeat the outdated trials before production returns to the node. As part of an undo, they ignore a stop.
+
+        If each trial also finds all nodes unchanged, the next evacuation needn't repeat them.
+        """
         with self._changes.undoing():
             self.repeat_due(node, checkpoint=lambda: None)
         for trial in self.due():
-            if trial.name not in self._confirmed:
+            if trial.name not in self._unchanged_everywhere:
                 return
         self.mark_up_to_date()
 
@@ -160,16 +166,17 @@ class Trials:
         result.write_to(self._observer.write)
 
     def _execute(self, trial: PlannedTrial, trial_run: TrialRun, node: str | None) -> Iterable[Trial]:
+        """Run the trial for the node. If the next evacuation may reuse the results, check the other nodes too."""
         if node is not None and trial.guards_moves and self.reuses_results:
-            return self._execute_and_confirm(trial, trial_run, node)
+            return self._execute_on_all_nodes(trial, trial_run, node)
         return trial.run(trial_run, node)
 
-    def _execute_and_confirm(self, trial: PlannedTrial, trial_run: TrialRun, node: str) -> Iterator[Trial]:
-        """Run the trial everywhere, yield the node's results, and mark the trial as confirmed if no result changed.
+    def _execute_on_all_nodes(self, trial: PlannedTrial, trial_run: TrialRun, node: str) -> Iterator[Trial]:
+        """Run the trial on all nodes, yield this node's results, and note whether all results are as before.
 
-        A guarding trial involves all nodes anyway.
+        If they are, the next evacuation can skip the trial. A trial on which moves depend involves all nodes anyway.
         """
-        self._confirmed.discard(trial.name)
+        self._unchanged_everywhere.discard(trial.name)
         old_outcomes = {}
         for result in self.results():
             if result.what == trial.name:
@@ -180,4 +187,4 @@ class Trials:
             if result.node == node:
                 yield result
         if new_outcomes == old_outcomes:
-            self._confirmed.add(trial.name)
+            self._unchanged_everywhere.add(trial.name)

@@ -139,7 +139,7 @@ class Rollout:
             PreflightRefused: it doesn't show all that the baseline asks of it.
         """
         stage, baseline = self.run.stage, self.record.baseline.trials
-        required, results = still_required(self.run.site, baseline), stage.prove(node)
+        required, results = still_required(self.run.site, baseline), stage.run_trials(node)
         shown, untried = proof.passed(results, node), proof.untried(baseline, results, node)
         self._set(replace(self.record.nodes[node], proof=shown, untried=untried))
         if why := stage.harm or proof.unshown(node, baseline, required, results):
@@ -156,7 +156,7 @@ class Rollout:
     def bring_back(self, node: str) -> None:
         """Return production to the proven node. Raises as ``Stage.empty`` does."""
         stage = self.run.stage
-        stage.prove_again(node)  # a fence has booted it once more
+        stage.repeat_trials(node)  # a fence has booted it once more
         stage.require_unharmed()
         stage.servicing.trust(node)
         self._set(replace(self.record.nodes[node], state=PROVEN))

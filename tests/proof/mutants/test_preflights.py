@@ -705,7 +705,7 @@ def test_a_fault_that_cannot_be_made_right_is_not_made(site: str) -> None:
 
 def asked(run: Run, wishes: Iterable[Direct]) -> None:
     """Each of those faults refuses when it looks, in its words."""
-    run._guarded.close()  # other people make these changes, not a test of the run
+    run._cleanups.close()  # other people make these changes, not a test of the run
     for direct in wishes:
         with direct.meanwhile(run.site), pytest.raises(PreflightRefused) as told:
             direct.fault.preflight(run.observer)

@@ -95,7 +95,7 @@ class Tried:
         staging, journal = Staging(trials=(self.plan(kind),)), SimpleNamespace(test=None, lines=self.lines)
         self.stage = Stage(inventory, staging, self.changes, journal, lambda: None, lambda: None)
         before = self.played.contents()
-        results = self.stage.prove(node)
+        results = self.stage.run_trials(node)
         assert self.played.contents() == before
         assert not self.changes
         return results

@@ -292,7 +292,7 @@ def night_with_the_trial(*lacking, beside=()):
     night = Night(guest(110, vlan=30), *beside)
     drop_vlan(night.sim, *lacking)
     night.stage.trials.planned = (NetworkTrial.plan(TrialSurvey(night.site)),)
-    night.stage.prove()
+    night.stage.run_trials()
     return night
 
 

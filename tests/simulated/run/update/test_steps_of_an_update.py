@@ -107,7 +107,7 @@ def test_a_node_loses_its_proof_if_a_trial_fails_on_it_later(update):
     update.rollout.command_begins(HOME)
     update.go_on()
     update.plan_trial(Trial.FAILED)
-    update.night.stage.prove(HOME)
+    update.night.stage.run_trials(HOME)
     update.rollout.note_harm()
     assert update.rollout.record.state(HOME) == "harmful"
 

@@ -110,7 +110,7 @@ def test_a_fence_that_would_take_too_long_leaves_the_return_to_the_update():
     night = Night(guest(201), local(202))
     night.empty()
     night.stage.servicing.distrust(HOME)
-    night.stage.keep_downtime(7200)
+    night.stage.enforce_downtime(7200)
     with pytest.raises(PreflightRefused):
         night.empty()
     night.stage.servicing.trust(HOME)

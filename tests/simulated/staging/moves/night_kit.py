@@ -66,7 +66,7 @@ class Night:
         staging = Staging(own, emptied=(planned,))
         self.stage = Stage(inventory, staging, self.changes, journal, lambda: self.stop, lambda: None)
         self.stage._measured = lambda *_: nullcontext()
-        self.stage.announced({"guests": [{"id": sid, "downtime": downtime} for sid in planned.guests]})
+        self.stage.limit_downtime({"guests": [{"id": sid, "downtime": downtime} for sid in planned.guests]})
         self.stage.create_guests()
 
     def _write(self, kind, data):

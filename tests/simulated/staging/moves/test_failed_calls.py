@@ -129,7 +129,7 @@ def test_production_returns_only_after_its_way_was_tried_to_the_end(monkeypatch,
     night.empty()
     site = SimpleNamespace(run=lambda trial_run, node: [Trial("network", "vmbr0", HOME, Trial.PASSED)])
     with_trial(night, lambda *given: site.run(*given))
-    night.stage.prove()
+    night.stage.run_trials()
     FaultInject("reboot-1", 0, 0).write_to(night.observer.write)
     fail_once(monkeypatch, *((site, "run") if step == "trial" else (guarded_moves, "hold")), times=errors)
     assert (night.end() == []) == returns
@@ -161,7 +161,7 @@ def test_no_trial_begins_after_a_signal_that_came_while_the_last_one_cleaned_up(
     for _ in range(2):
         with_trial(night, lambda trial_run, node: begun.append(node) or [])
     with pytest.raises(Interrupted):
-        night.stage.prove()
+        night.stage.run_trials()
     assert len(begun) == 1
 
 
@@ -252,7 +252,7 @@ def test_a_first_trial_that_broke_off_is_repeated_before_production_leaves(error
         return [Trial("network", "vmbr0", HOME, Trial.PASSED)]
 
     with_trial(night, run)
-    night.stage.prove()
+    night.stage.run_trials()
     with nullcontext() if leaves else pytest.raises(PreflightRefused, match="no answer"):
         night.empty()
     assert (tries, night.where(201) != HOME) == ([HOME, HOME], leaves)

@@ -25,7 +25,7 @@ def test_only_what_is_unchanged_is_not_tried_again(since, trials, tours):
 
     with_trial(night, run)
     night.stage.trials.reuses_results = since != "it is no acceptance"
-    night.stage.prove()
+    night.stage.run_trials()
     night.empty()
     FaultInject("reboot-1", 0, 0).write_to(night.observer.write)
     if since == "another node has changed":

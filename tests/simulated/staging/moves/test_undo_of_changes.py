@@ -173,11 +173,11 @@ def test_a_colleagues_changes_stay():
 def test_a_backup_keeps_no_guest_down_beyond_the_plan():
     night = Night(local(112), downtime=600)
     night.empty()
-    night.stage.keep_downtime(200)
+    night.stage.enforce_downtime(200)
     assert night.where(112) is None
 
     night.world.open_task(night.world.nodes["pve1"], "vzdump", "", "root@pam")
-    night.stage.keep_downtime(200)
+    night.stage.enforce_downtime(200)
     assert night.told("guest_process_start", "at")[0] - night.told("guest_process_stop", "at")[0] < 600
     with pytest.raises(PreflightRefused) as caught:
         night.empty()
