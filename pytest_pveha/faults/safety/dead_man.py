@@ -413,7 +413,7 @@ class DeadMen:
         A node's error goes to ``tolerate``, and that node stays on the list for the next try.
         """
         fired: dict[str, list[Fired]] = {}
-        for name in self.nodes_still_armed.intersection(nodes):
+        for name in sorted(self.nodes_still_armed.intersection(nodes)):
             for fault, not_disarmed in list(self._still_armed.items()):
                 if name not in not_disarmed:
                     continue

@@ -145,7 +145,9 @@ class FaultSession:
         stop_reason = self._register.stop_asked()
         if stop_reason is not None:
             raise StopAsked(stop_reason)
-        fired = self._finish_heals()  # the dead-men of earlier faults might undo this fault
+        # Finish earlier heals first, because their dead-men might undo this fault.
+        _require_none_fired("an earlier fault", self._finish_heals())
+        fired: list[Fired] = []
         plan = _make_plan(fault, name, observer, trial=trial, unattended=unattended)
         self._preflight(fault)
 
@@ -175,7 +177,7 @@ class FaultSession:
             self._time_limits.pop(name, None)
             try:
                 if armed is not None:
-                    fired += self._end(fault, name, test_continues=failure is None)
+                    fired = self._end(fault, name, test_continues=failure is None)
             except (HealFailed, EvidenceError) as heal_error:
                 if failure is None:
                     raise

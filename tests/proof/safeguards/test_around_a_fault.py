@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_pveha.errors import HarmSeen, Interrupted, PreflightRefused, UnsafeTarget
+from pytest_pveha.errors import DeadManFired, HarmSeen, Interrupted, PreflightRefused, UnsafeTarget
 from pytest_pveha.faults.catalogue import Faults
 from pytest_pveha.faults.maintenance import Maintenance
 from pytest_pveha.faults.power import PowerCut
-from pytest_pveha.faults.safety.dead_man import GRACE
+from pytest_pveha.faults.safety.dead_man import GRACE, Fired
+from pytest_pveha.faults.safety.session import FaultSession
 from pytest_pveha.faults.verbs import Broken
 from pytest_pveha.handles.bmc import PowerReading
 from pytest_pveha.handles.node import BmcIdentity
@@ -109,6 +110,14 @@ def test_the_nodes_undo_a_fault_if_the_run_is_lost() -> None:
         assert night.site.cluster.manager().nodes[HOME] == "maintenance"
         night.gate.play(60 + GRACE + 60)  # the run neither looks nor heals meanwhile
         assert night.site.cluster.manager().nodes[HOME] == "online"
+
+
+def test_no_fault_follows_one_that_a_dead_man_has_undone(monkeypatch: pytest.MonkeyPatch) -> None:
+    night = Night()
+    monkeypatch.setattr(FaultSession, "_finish_heals", lambda session: [Fired("pve1")])
+    with pytest.raises(DeadManFired), maintenance(night):
+        pass
+    assert planned(night) == []
 
 
 def test_the_loss_of_another_node_ends_a_fault() -> None:
