@@ -5,15 +5,17 @@ The evidence is the task history of the guest's node, which is much longer than 
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.handles.cluster.cluster import GuestRow
+from pytest_pveha.handles.cluster.ha_homes import rightful
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.traces import as_task, read_power_offs
 from pytest_pveha.staging.moves.changes import Moved, Stopped
-from pytest_pveha.terms.tasks import BACKUP, REMOVALS, STARTS, ChangeKind, task_type
+from pytest_pveha.staging.moves.held_settings import Held, is_held
+from pytest_pveha.terms.tasks import ASK_TO_MOVE, BACKUP, MIGRATIONS, REMOVALS, STARTS, ChangeKind, task_type
 
 
 def interrupted_on_purpose(
@@ -49,6 +51,30 @@ def placed_by_others(site: Site, move: Moved, row: GuestRow) -> bool:
     if row.node == move.target:
         return _was_removed(site, move.sid, move.target, move.since)
     return not row.ha_state or interrupted_on_purpose(site, move.sid, move.target, move.since, how=ChangeKind.DOWN)
+
+
+def has_failed_back(site: Site, move: Moved, row: GuestRow, held: Iterable[Held]) -> bool:
+    """Return whether HA has moved the guest on, because a node's timer switched its failback on again.
+
+    HA may then choose any node that the guest's rule prefers as much as its home. Raises SiteError.
+    """
+    failback = []
+    for setting in held:
+        if setting.moves_guests and move.sid in (setting.sid, *setting.members.split()):
+            failback.append(setting)
+    if all(is_held(site, setting) for setting in failback):
+        return False
+    preferred = rightful(site.cluster.ha_rules(), site.nodes.names).get(move.sid, ())
+    if move.target in preferred or move.home not in preferred or row.node not in preferred:
+        return False
+    migrations = 0
+    for node in site.cluster.online_nodes():
+        for task in site.cluster.guest_tasks(move.sid, node, move.since):
+            if task.type == ASK_TO_MOVE or task.type in REMOVALS:  # only people cause these tasks
+                return False
+            if task.type in MIGRATIONS and not task.error:
+                migrations += 1
+    return migrations <= 2  # our move, and the failback
 
 
 def stopped_by_others(observer: Observer, stop: Stopped, row: GuestRow) -> bool:

@@ -21,7 +21,12 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.kinds import ChangeLine
 from pytest_pveha.staging.moves import maintenance, rebalancing
 from pytest_pveha.staging.moves.changes import Change, Created, Maintained, Moved, Silent, Stopped, Unproven
-from pytest_pveha.staging.moves.colleagues import interrupted_on_purpose, placed_by_others, stopped_by_others
+from pytest_pveha.staging.moves.colleagues import (
+    has_failed_back,
+    interrupted_on_purpose,
+    placed_by_others,
+    stopped_by_others,
+)
 from pytest_pveha.staging.moves.failback import barred_from_home, keep_ha_away
 from pytest_pveha.staging.moves.guarded_moves import GuardedMoves, MoveTrouble
 from pytest_pveha.staging.moves.held_settings import Held, is_held, release
@@ -252,7 +257,8 @@ def _follow(changes: OpenChanges, move: Moved) -> None:
         return
     is_ours_to_start = bool(changes.of(Stopped, move.sid))
     if not is_ours_to_start and placed_by_others(site, move, row):
-        changes.close(move, state=ChangeLine.THEIRS)
+        if not has_failed_back(site, move, row, changes.of(Held)):
+            changes.close(move, state=ChangeLine.THEIRS)
     elif not is_ours_to_start and row.node == move.target and _is_down(site, row):
         stopped = Stopped(row.sid, row.node, site.clock.now().utc / SECOND)
         if interrupted_on_purpose(site, move.sid, move.target, move.since, how=ChangeKind.DOWN):
