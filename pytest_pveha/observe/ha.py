@@ -62,7 +62,9 @@ def membership_lost(victim: Node) -> Condition:
 
 def shut_down(victim: Node) -> Condition:
     """The node has left the cluster in a clean shutdown, which first moves or stops its guests."""
-    limit = limits.after_boot([victim], 0.0)  # its own last reboots include the time to unmount and power off
+    # Allow the time of the node's earlier reboots, which includes unmounting and powering off.
+    limit = limits.after_boot([victim], seconds=0.0)
+    # A patient wait doesn't end when a guest misses its RTO, because no healing could hasten a shutdown.
     return replace(membership_lost(victim), limit=limit, progress=progress.migrations, patient=True)
 
 

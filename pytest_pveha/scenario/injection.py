@@ -125,7 +125,7 @@ class Injection:
 
     Args:
         before_heal: is called just before the test's outermost fault is healed.
-        before_fault: is called with the latest survey of the site, just before an outermost fault is injected.
+        note_changes_by_others: gets the latest survey of the site, just before an outermost fault is injected.
     """
 
     def __init__(
@@ -136,7 +136,7 @@ class Injection:
         dead_men: DeadMen,
         guard: Guarding,
         before_heal: Callable[[], None] = lambda: None,
-        before_fault: Callable[[SiteSurvey], None] = lambda survey: None,
+        note_changes_by_others: Callable[[SiteSurvey], None] = lambda survey: None,
     ) -> None:
         self._observer = observer
         self._watch = watch
@@ -144,7 +144,7 @@ class Injection:
         self._dead_men = dead_men
         self._guard = guard
         self._before_heal = before_heal
-        self._before_fault = before_fault
+        self._note_changes_by_others = note_changes_by_others
         self._fault_count = 0
         self._corosync_ids: dict[str, int] = {}
         self.victims: set[str] = set()
@@ -265,12 +265,13 @@ class Injection:
                 raise
 
     def _last_steps_before(self, pending: _PendingFault, survey: SiteSurvey) -> None:
-        """Record the site's state and, if victims may go down, the forecast for their guests.
+        """Record other people's changes to guests, and a forecast if victims may go down.
 
+        Healing leaves the recorded changes alone. During another fault we can't tell who made a change, so none counts.
         Raises PreflightRefused if the fault would hit production guests that the run must spare.
         """
         if not pending.active_faults:
-            self._before_fault(survey)
+            self._note_changes_by_others(survey)
         if pending.request.dies:
             self._guard.forecast(pending.fault, pending.name, pending.active_faults)
         self._guard.spare(pending.fault)

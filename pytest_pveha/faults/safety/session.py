@@ -212,6 +212,7 @@ class FaultSession:
         The limit can be extended later only if the undo timers can be restarted, or if there are none. A short trial of
         a fault is never extended. A background fault, such as a load, takes nothing away, so the sentinel ignores it.
         """
+        # Only timers that outlive a reboot can be restarted. The others are transient, and vanish when stopped.
         can_postpone = armed.outlives_reboot or not armed.nodes
         if can_postpone and not trial:
             self._time_limits[name] = _TimeLimit(armed, at_most, self._observer.site.clock.now().mono)

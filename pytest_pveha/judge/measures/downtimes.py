@@ -240,11 +240,15 @@ def _counts_against_site(test: TestFacts, sid: str, probe: str, outage: Outage, 
 
 
 def _by_people(test: TestFacts, sid: str, outage: Outage) -> bool:
-    """Return whether other people's stop request or task explains the outage. Never if a fault may be the cause."""
-    if outage.start_low is None:
+    """Return whether other people's stop request or task explains the outage.
+
+    An outage that began within ten seconds of a fault's injection is never theirs.
+    """
+    if outage.start_low is None:  # the guest was already down at the first probe
         return False
     for fault in test.faults:
-        if fault.before is not None and abs(fault.before - outage.start_high) < LASTING:
+        injected_at = fault.before
+        if injected_at is not None and abs(injected_at - outage.start_high) < LASTING:
             return False
     return _stopped_on_request(test, sid, outage) or _explained_by_task(test, sid, outage, outage.start_low)
 
