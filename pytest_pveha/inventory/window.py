@@ -60,11 +60,6 @@ class Window(Block):
         weeks = f" (number {', '.join(map(str, self.weeks))} of the month)" if self.weeks else ""
         return f"{days}{weeks} {self.opens}-{self.closes} {self.zone}"
 
-    @property
-    def hours(self) -> str:
-        """The window as ``parse`` reads it, which is without its weeks."""
-        return str(self.model_copy(update={"weeks": ()}))
-
     @classmethod
     def parse(cls, text: str) -> Window:
         """Read a text like ``sat,sun 22:00-04:00 Europe/Berlin``. Raises ValueError if it isn't one."""

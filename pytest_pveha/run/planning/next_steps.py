@@ -104,19 +104,10 @@ class NextSteps:
     def _asking(self) -> str:
         """Return the command that proposes a consent for the session's tests."""
         option = self._config.option
-        standing = option.pveha_plan_standing or self._hours_to_renew()
-        words = ["--standing", standing] if standing else []
+        words = ["--standing", option.pveha_plan_standing] if option.pveha_plan_standing else []
         asks = {"--shutdowns": option.pveha_plan_shutdowns, "--site-reset": option.pveha_plan_site_reset}
         words += ["--consent", *(word for word, is_asked in asks.items() if is_asked)]
         return self._planning(QUICK if self._purpose == QUICK else option.pveha_preset, words)
-
-    def _hours_to_renew(self) -> str:
-        """Return the window of the present consent, if that is a standing one for such tests."""
-        consent = self._inventory.model.consent
-        if consent is None or consent.window is None or self._config.option.pveha_plan_consent:
-            return ""
-        is_for_these_tests = self._purpose != UPDATE and consent.purpose in (None, self._purpose)
-        return consent.window.hours if is_for_these_tests else ""
 
     def _planning_again(self, *words: str) -> str:
         """Return the command that plans the session's tests under the inventory's consent."""

@@ -111,25 +111,24 @@ class Preview:
         return [*lines, *proposal], can_run
 
     def _read_standing_window(self) -> Window | None:
-        """Return the window of the standing consent that is asked for.
+        """Return the window of the standing consent that is asked for; by default that of the present consent.
 
-        ``--standing`` can't name weeks, so the same hours keep those of the present consent. ``pveha update`` lacks
-        that option, and keeps the window of a consent for updates.
+        An update doesn't inherit the window of tests, nor the other way round.
         """
         text = self._config.getoption("--pveha-plan-standing")
-        consent = self._inventory.model.consent
-        present = consent.window if consent else None
         if not text:
-            is_for_updates = consent is not None and consent.purpose == UPDATE
-            return present if is_for_updates and self._inventory.updating else None
+            consent = self._inventory.model.consent
+            if consent is None:
+                return None
+            is_for_updates = consent.purpose == UPDATE
+            return consent.window if is_for_updates == self._inventory.updating else None
         try:
-            asked = Window.parse(text)
+            return Window.parse(text)
         except ValueError:
             raise pytest.UsageError(
                 f'--standing "{text}" is no window; expected days (mon to sun, or daily), hours and a time zone, like '
                 '"sat,sun 22:00-04:00 Europe/Berlin"'
             ) from None
-        return present if present and present.hours == asked.hours else asked
 
     def _survey(self) -> PlanFindings:
         """Gather the plan's facts from the site, or from the inventory alone. An error ends pytest with a message."""

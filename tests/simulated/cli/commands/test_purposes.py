@@ -152,15 +152,6 @@ def test_a_standing_consent_has_no_approver_and_no_ticket_yet(here: Place) -> No
 
 
 @pytest.mark.slow
-def test_a_standing_consent_is_only_renewed_on_request_and_keeps_its_weeks(here: Place) -> None:
-    monthly = SATURDAYS["window"] | {"weeks": [1]}
-    grant(here, purpose="quick", faults=["guest"], window=monthly)
-    plan = ("plan", SITE, "--no-connect", "--preset", "quick")
-    assert proposed(here.type(*plan, "--consent").out).keys().isdisjoint({"window", "after_first_loss"})
-    assert proposed(here.type(*plan, "--standing", "sat 22:00-04:00 UTC").out)["window"] == monthly
-
-
-@pytest.mark.slow
 def test_an_update_does_not_inherit_the_year_of_a_standing_consent(here: Place) -> None:
     grant(here, SPARE, purpose="quick", **SATURDAYS)
     block = proposed(here.type("update", SITE, "--consent").out)

@@ -11,7 +11,6 @@ import pytest
 
 from pytest_pveha.inventory import load
 from pytest_pveha.inventory.consent import window_refusal
-from pytest_pveha.inventory.window import Window
 from pytest_pveha.run.planning.next_steps import NextSteps
 from pytest_pveha.run.selection.rest import TYPED
 from tests.support.whole_run import ROOT
@@ -56,13 +55,6 @@ def test_an_obstacle_is_followed_by_the_command_for_the_same_plan(
     advice, _ = steps(tmp_path, purpose, **given)
     assert advice.after_grant(unsigned=False, hindered=True) == f"{AGAIN}pveha {command}"
     assert advice.after_proposal(standing=False, hindered=True).endswith(f"{AGAIN}pveha {command}")
-
-
-@pytest.mark.parametrize(("purpose", "is_renewed"), [("quick", True), ("night", False), ("update", False)])
-def test_only_a_job_with_the_same_purpose_is_told_to_renew_its_standing_consent(tmp_path, purpose, is_renewed) -> None:
-    advice, consent = steps(tmp_path, purpose)
-    vars(consent).update(purpose="quick", window=Window.parse("sat 22:00-04:00 UTC"))
-    assert ("--standing 'sat 22:00-04:00 UTC'" in advice.ask_for_consent()) == is_renewed
 
 
 def test_obstacles_and_the_second_signature_come_before_the_window(tmp_path: Path) -> None:
