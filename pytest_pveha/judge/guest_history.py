@@ -236,6 +236,8 @@ def interruptions(test: TestFacts, sid: str) -> Iterator[list[Interruption]]:
     """
     first = min((fault.before for fault in test.faults if fault.before is not None), default=NEVER)
     wanted, live = asked_for(test, sid), live_migrations(test, sid)
+    # A task's times are less exact than HA's states, so the migration's task may reach beyond them.
+    live += [task for task in tasks(test, sid, ChangeKind.MOVED) if touches(task, live)]
 
     def explained(probe: str, spell: ValuePeriod) -> bool:
         is_long = surely_down(test, probe, spell) >= LASTING

@@ -247,6 +247,18 @@ def test_a_live_migration_explains_only_a_pause(state: str, seconds: int, tasks:
     assert {claim["verdict"] for claim in test["claims"] if claim["measure"] == "relapses"} == {verdict}, test["reason"]
 
 
+@pytest.mark.parametrize("begin", [407, 443])
+def test_the_task_of_a_live_migration_explains_no_long_outage_either(begin: int) -> None:
+    moved = [
+        seen("service/vm:101", "started@pve2", "migrate@pve2", 410, 411),
+        seen("service/vm:101", "migrate@pve2", "started@pve1", 440, 441),
+        *probed("http", "vm:101", (1, 147), (begin, begin + 17)),
+    ]
+    run = changed(accepted_run(), "tasks", tasks=[task("qmigrate", "101", 406, 444)])
+    test = judged([*run[:-3], *moved, *run[-3:]])
+    assert {claim["verdict"] for claim in test["claims"] if claim["measure"] == "relapses"} == {"rejected"}
+
+
 def probed(kind: str, sid: str, *outages: tuple[float, float]) -> list[Entry]:
     """A further probe of the guest, which answers well except between these moments."""
     probe = f"{kind}:{sid}:9"
