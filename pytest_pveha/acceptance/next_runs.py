@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import json
+import re
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
+from datetime import timedelta
 from itertools import chain
 from pathlib import Path
 from typing import Final
@@ -21,7 +25,7 @@ from pytest_pveha.terms import purposes
 from pytest_pveha.terms.completeness import Kind, NextStep, State
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.production import exceeds, never_crashes
-from pytest_pveha.terms.pytest_ids import without_file
+from pytest_pveha.terms.pytest_ids import file_of, function_of, without_file, without_target
 
 _FAMILIES: Final = {"reboot": "maintenance", "network-loss": "network", "osd-failure": "storage", "restore": "restore"}
 """The kind of fault that a consent must grant for a classic test. The others may cut the power or the network."""
@@ -88,6 +92,7 @@ def steps(status: Status, commands: NextCommands) -> Iterator[NextStep]:
         return
     if site.runs and site.runs[-1].outcome is Outcome.DIRTY:
         yield NextStep("The last run left something broken. Repair that first:", (commands.heal(),))
+    yield from _waivers_of_deleted_tests(site)
     if waiting := [needed for needed in due if needed.way is None and needed.remedy]:
         yield _repair(waiting, commands)
     if any(needed.way == READINESS for needed in due):
@@ -99,6 +104,29 @@ def steps(status: Status, commands: NextCommands) -> Iterator[NextStep]:
         yield _decision(status, commands)
     if all(needed.way is None for needed in due):
         yield from _retries(status, commands)
+
+
+def _waivers_of_deleted_tests(site: Evidence) -> Iterator[NextStep]:
+    """Yield the inventory's lines for own tests that didn't pass, and that no run can repeat because they are gone."""
+    unpassed = {without_target(result.id) for result in site.fresh if not result.is_accepted}
+    expires = site.today + timedelta(days=365)
+    lines = []
+    for test in sorted(unpassed):
+        if "::" in test and not test.startswith("suites/") and not _is_defined(test, site.inventory):
+            lines.append(f'  - {{test: {json.dumps(test)}, reason: "WHY", owner: "WHO", expires: {expires}}}')
+    if lines:
+        text = "A deleted test still counts, and can't be repeated. If these are gone, waive them in the inventory:"
+        yield NextStep(text, ("waivers:", *lines))
+
+
+def _is_defined(test: str, inventory: InventoryFile) -> bool:
+    """Return whether the test's file names its function. The id is relative to pytest's root, which we must guess."""
+    name = re.compile(rf"\b{re.escape(function_of(test))}\b")
+    for root in (inventory.path.parent, Path.cwd(), *Path.cwd().parents):
+        with suppress(OSError, ValueError):
+            if name.search((root / file_of(test)).read_text(encoding="utf-8")):
+                return True
+    return False
 
 
 def _repair(waiting: Sequence[Requirement], commands: NextCommands) -> NextStep:

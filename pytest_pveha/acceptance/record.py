@@ -139,7 +139,7 @@ def _proofs(status: Status) -> Iterator[rows.ProofRow]:
 def _titles(site: Evidence) -> dict[str, str]:
     """Return what each test promises. A step such as ``return[pve1]`` names its node, so it keeps its whole id.
 
-    So does a test whose title says that a test guest stood in for an application.
+    So does a test whose title says what was measured instead of an application's recovery.
     """
     titles: dict[str, str] = {}
     for run in site.runs:

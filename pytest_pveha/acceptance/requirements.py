@@ -696,9 +696,7 @@ def _other_tests(site: Evidence) -> Iterator[Requirement]:
         if result.outcome is Outcome.NOT_PROVEN:  # only a lack of redundancy makes that a result
             yield test.unprovable(why, as_sentence(left_out.UNPROVABLE.remedy))
         elif result.outcome.is_failure:
-            may_be_gone = "::" in result.id and not site.runs[-1].has_test(result.id)
-            remedy = f"If the test no longer exists, name `{result.id}` in `waivers`." if may_be_gone else ""
-            yield test.failed(why, repetition(site, result), remedy)
+            yield test.failed(why, repetition(site, result))
         else:
             yield test.missing(why, repetition(site, result))
 

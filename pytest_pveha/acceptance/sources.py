@@ -354,8 +354,8 @@ class Result:
 
     @property
     def is_stand_in(self) -> bool:
-        """Whether it is a site's own test that measured a test guest instead of an application."""
-        return bool(self.stored.get("stand_in"))
+        """Whether it is a site's own test that measured something else than an application's recovery."""
+        return bool(self.stored.get("stand_in") or self.stored.get("notes"))
 
     @property
     def on_test_guests(self) -> bool:

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.judge.stand_ins import is_own
 from pytest_pveha.run.selection.waivers import expired, without_test
 from pytest_pveha.terms.updates import UPDATE
 
@@ -25,7 +26,8 @@ def unknown_tests(site: InventoryFile) -> Iterator[str]:
     today = LiveClock().utc().date()
     for index in without_test(site, known, today):
         waiver = site.model.waivers[index]
-        yield f"waivers[{index}].test: {waiver.test}: {_advice(waiver.test, known)}. If there is none, no run begins"
+        condition = "If there never was one" if is_own(waiver.test) else "If there is none"
+        yield f"waivers[{index}].test: {waiver.test}: {_advice(waiver.test, known)}. {condition}, no run begins"
     yield from expired(site, today)
 
 

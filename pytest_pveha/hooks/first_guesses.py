@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Generator, Iterable, Mapping
+from difflib import get_close_matches
 from typing import Final
 
 import pytest
@@ -75,6 +76,11 @@ def advice(error: AttributeError, nodes: Iterable[Node]) -> str:
         return f"{missing}. The run switches the node on again at the end of `with faults.power_cut(node):`"
     if owner == "a BMC" and name in _STATE:
         return f'{missing}. `bmc.power_state()` returns "on" or "off"'
+    if isinstance(error.obj, Faults):
+        verbs = [verb for verb in dir(error.obj) if not verb.startswith("_") and verb != "run"]
+        if closest := get_close_matches(error.name or "", verbs, n=1):
+            return f"{missing}; the closest is `faults.{closest[0]}`"
+        return f"{missing}. Use a fault from docs/reference/faults.md, or define it with `shell_fault` in conftest.py"
     return ""
 
 

@@ -19,7 +19,7 @@ from pytest_pveha.run.planning.coming_guests import homes_on
 from pytest_pveha.run.planning.decision import DecisionFacts
 from pytest_pveha.run.planning.live_facts import studied
 from pytest_pveha.run.planning.pace import read_pace
-from pytest_pveha.run.planning.pins import Pins, by_node, hits_production, with_test_guests, without_network
+from pytest_pveha.run.planning.pins import Pins, by_node, hits_production, why_spared, with_test_guests, without_network
 from pytest_pveha.run.planning.planner import Planner, only_plans
 from pytest_pveha.run.planning.trials import with_trials
 from pytest_pveha.run.selection import acceptance, preset, rest
@@ -29,7 +29,6 @@ from pytest_pveha.run.update import due, turns
 from pytest_pveha.run.update.request import UpdateRequest
 from pytest_pveha.staging.moves import held_settings
 from pytest_pveha.terms.finding import Finding, carried_by
-from pytest_pveha.terms.left_out import SPARES_PRODUCTION
 from pytest_pveha.terms.production import empties_nodes
 
 OPTION = "--pveha-production"
@@ -108,7 +107,7 @@ class PinnedTests:
                 with studied(inventory, history, own) as (site, known):
                     if any(guest.id not in inventory.own_ids for guest in known.scene.guests):
                         hitting = (test for test in tests if hits_production(test, inventory))
-                        gone |= dict.fromkeys(hitting, SPARES_PRODUCTION(mode=inventory.production))
+                        gone |= {test: why_spared(test, inventory) for test in hitting}
                         tests = by_node(tests, inventory.production) if reorder else tests
                         pins, staying = self._pins(site, known), [test for test in tests if test not in gone]
                         pins.give(staying)

@@ -43,7 +43,7 @@ from pytest_pveha.run.selection.rotation import Suits, guests_in_turn, restores_
 from pytest_pveha.run.selection.suite_files import every_test, installed_id, parametrised_again
 from pytest_pveha.run.selection.suite_test import NODE_OPTION, Pin, SuiteTest, needs_of, suite_test, uses_our
 from pytest_pveha.run.selection.targets import ROLES, left_out, targets
-from pytest_pveha.run.selection.waivers import refusal, without_test
+from pytest_pveha.run.selection.waivers import deleted_tests, refusal, without_test
 from pytest_pveha.scenario.footprint import PARAMETRISED
 from pytest_pveha.scenario.roles import place_of
 from pytest_pveha.scenario.target_needs import backup, ha_guests
@@ -700,7 +700,7 @@ class SelectedTests:
         finally:
             self._every_target = False
         unreadable = {row["id"] for row in self._left_out["not collected"]}
-        for place in without_test(inventory, known, today):
+        for place in without_test(inventory, known | deleted_tests(self._history, known), today):
             if files[place] not in unreadable:
                 raise pytest.UsageError(str(refusal(inventory, place, known)))
 

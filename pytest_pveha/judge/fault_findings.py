@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Final
 
 from pytest_pveha.judge.endings import HEAL
@@ -49,6 +50,26 @@ MARKED_OUT: Final = define(
     "Set mon_osd_down_out_interval above the time that a failover and a boot take together",
     "warning",
 )
+
+
+def explained(test: TestFacts, finding: Finding) -> Finding:
+    """Name ``resets_node`` in a finding about a node or guest that a shell fault was declared to leave running."""
+    if finding.code == "other-node-lost":
+        node, what = finding.subject, "dropped out of the cluster"
+    elif finding.code == "bystander-down":
+        node, what = str(finding.fields.get("node")), "went down"
+    else:
+        return finding
+    for fault in test.faults:
+        if fault.node == node and fault.params.get("resets_node") is False:
+            return replace(
+                finding,
+                headline=f"{finding.subject} {what} during your fault {fault.proves}, which has `resets_node=False`",
+                details="",
+                remedy="If the fault's command can cause that, write `resets_node=True` in its `shell_fault`, and "
+                f"repeat the test. Otherwise read the journal of {node}",
+            )
+    return finding
 
 
 def of_long_absence(test: TestFacts) -> list[Finding]:

@@ -69,12 +69,18 @@ def gather(lines: Sequence[Line]) -> RunFacts:
         if change.guest:
             facts.changed_guests.setdefault(change.guest, []).append(line.mono)
     faults_by_name: dict[str, FaultRecord] = {}
+    moves: dict[str, tuple[str, str]] = {}
     for line in lines:
         model = KINDS.get(line.kind)
-        if model is None or model is kinds.ChangeLine:
+        if model is None:
             continue
-        if issubclass(model, FaultLine):
+        if model is kinds.ChangeLine:
+            _track_move(moves, kinds.ChangeLine.from_json(line.data))
+        elif issubclass(model, FaultLine):
+            known_faults = len(facts.faults)
             _add_fault_line(facts, faults_by_name, line, model.from_json(line.data))
+            for new_fault in facts.faults[known_faults:]:
+                new_fault.evacuated = dict(moves.values())
         elif issubclass(model, kinds.AboutAlerts):
             _add_alert_line(facts.alerts, line, model)
         elif model in _RUN_LINES:
@@ -85,6 +91,15 @@ def gather(lines: Sequence[Line]) -> RunFacts:
         test.runs.sort(key=lambda streak: (streak.first, streak.last, streak.probe))
     _share_events(facts)
     return facts
+
+
+def _track_move(moves: dict[str, tuple[str, str]], change: kinds.ChangeLine) -> None:
+    """Update ``moves``, which has the guest and its own node for each move that the run hasn't undone."""
+    home = (change.params or {}).get("home")
+    if change.state != change.OPEN:
+        moves.pop(change.change, None)
+    elif isinstance(home, str):
+        moves[change.change] = change.guest, home
 
 
 def _share_events(facts: RunFacts) -> None:

@@ -35,6 +35,8 @@ from pytest_pveha.terms.verdicts import worst
 
 WITH_LEVELS: Final = 5
 """The first version of the rules for judging in which a finding can be a warning."""
+WITH_NOTES: Final = 9
+"""The first version in which a site's own test says what it didn't show of a production guest."""
 
 SPOILT: Final = define(
     "journal-damaged",
@@ -81,6 +83,8 @@ class TestVerdict:
     takeovers: tuple[TakeoverTurn, ...] = ()
     stand_in: bool = False
     """Whether it is a site's own test that measured a test guest instead of an application."""
+    notes: tuple[str, ...] = ()
+    """What a site's own test didn't show of production guests, whatever its title promises."""
 
     @classmethod
     def of(cls, test: str, title: str, findings: Sequence[Finding], accepted: str = "") -> TestVerdict:
@@ -115,6 +119,7 @@ class TestVerdict:
         only_if_set = {
             "means": list(self.means),
             "stand_in": self.stand_in,
+            "notes": list(self.notes),
             "content_checked": self.content_checked,
             "content_checks": list(self.content_checks),
             "takeovers": [turn.to_json() for turn in self.takeovers],
@@ -142,6 +147,10 @@ def judged(test: TestFacts, version: int, levels: Levels, test_guests: Collectio
     claims = []
     for claim in test.claims:
         claims.append(_at_level(_judge_claim(test, claim), version, levels))
+    notes = []
+    if version >= WITH_NOTES:
+        claims = [stand_ins.explained(test, claim, test_guests) for claim in claims]
+        notes = stand_ins.notes_on_production(test, claims, test_guests)
     rule_results = []
     for result in rules.judged(test, version):
         rule_results.append(_at_level(result, version, levels))
@@ -153,6 +162,7 @@ def judged(test: TestFacts, version: int, levels: Levels, test_guests: Collectio
     if proves_nothing and not _counting(findings):
         findings += _why_nothing_is_proven(test)
     findings = [slow_phase.explained(test, finding) for finding in findings]
+    findings = [fault_findings.explained(test, finding) for finding in findings]
     forecasts = checked(test)
     for forecast in forecasts:
         findings.extend(forecast.findings)
@@ -168,6 +178,8 @@ def judged(test: TestFacts, version: int, levels: Levels, test_guests: Collectio
         content_checks=content_checks(test),
         takeovers=tuple(test.turns),
     )
+    if notes:
+        verdict = replace(verdict, title=f"{verdict.title} ({' '.join(notes)})", notes=tuple(notes))
     return _with_test_guests_marked(verdict, test, test_guests)
 
 

@@ -65,6 +65,8 @@ class FaultRecord:
     """The nodes and guests that run on, and need not answer meanwhile."""
     left_down: tuple[str, ...] = ()
     """The guests that stay down until the heal, as the consent allows."""
+    evacuated: Mapping[str, str] = field(default_factory=dict)
+    """Guest → its own node, for the guests that the run had moved away when it planned the fault."""
     bites_when_seen: bool = False
     """Whether the fault may take effect after its command, so that the effect is timed by observation. Any other fault
     takes effect during its command, although the evidence, such as a new membership, comes seconds later."""

@@ -298,6 +298,7 @@ def _test() -> dict[str, Any]:
             "repaired": {"type": "array", "items": _TEXT},
             "means": {"type": "array", "items": _TEXT},
             "stand_in": {"type": "boolean"},
+            "notes": _TEXTS,
             "content_checked": {"type": "boolean"},
             "content_checks": _TEXTS,
             "forecasts": {"type": "array", "items": _forecast()},
@@ -308,7 +309,16 @@ def _test() -> dict[str, Any]:
                 ),
             },
         },
-        optional=("repaired", "findings", "means", "forecasts", "content_checked", "content_checks", "stand_in"),
+        optional=(
+            "repaired",
+            "findings",
+            "means",
+            "forecasts",
+            "content_checked",
+            "content_checks",
+            "stand_in",
+            "notes",
+        ),
     )
 
 

@@ -12,7 +12,7 @@ from pytest_pveha.clock import Clock, LiveClock
 from pytest_pveha.errors import Unrecorded, UsageError
 from pytest_pveha.judge.verdict import Verdict, judge
 from pytest_pveha.record.journal import Journal, Line, of_kind, read
-from pytest_pveha.record.kinds import EventLine, FaultArm, FaultPlan, ProductionLine, RunOpen
+from pytest_pveha.record.kinds import ChangeLine, EventLine, FaultArm, FaultPlan, ProductionLine, RunOpen
 from pytest_pveha.terms.sealed import sealed_around
 
 
@@ -92,7 +92,8 @@ class RunJournal:
     def verdict_of(self, test: str) -> dict[str, Any] | None:
         """Judge that test by its own lines, and those of its event."""
         parts = {test, *(judges.event for line, judges in of_kind(self._lines, EventLine) if line.test == test)}
-        lines = [line for line in self._lines if line.kind in (RunOpen.KIND, ProductionLine.KIND) or line.test in parts]
+        of_the_run = (RunOpen.KIND, ProductionLine.KIND, ChangeLine.KIND)
+        lines = [line for line in self._lines if line.kind in of_the_run or line.test in parts]
         rows: list[dict[str, Any]] = judge(lines).to_json()["tests"]
         return next((row for row in rows if row["id"] == test), None)
 

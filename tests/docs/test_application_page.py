@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from pytest_pveha.judge.stand_ins import NOTE
+from pytest_pveha.judge.stand_ins import MOVED_AWAY, NOTE
 from tests.support import whole_run
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("file_in_process")]
@@ -51,6 +51,19 @@ def test_the_examples_prove_the_shop(here: whole_run.Place, command: list[str], 
     results = [(test["verdict"], test["claims"][0]["subject"]) for test in own_tests(outcome)]
     assert results == [("accepted", "vm:101")] * tests
     assert NOTE not in " ".join(outcome.output.split())
+
+
+def test_every_output_says_that_the_shop_was_moved_away(here: whole_run.Place) -> None:
+    outcome = whole_run.outcome_of(here.type(*SPARING, "-k", "keeps_serving", "--node", "pve2"), here)
+    assert outcome.exit_code == 0, outcome.output
+    here.type("acceptance", "shop.yml")
+    (record,) = here.reports.glob("shop/acceptance/2*/acceptance.html")
+
+    outputs = {"terminal": " ".join(outcome.output.split()), "record": record.read_text()}
+    for name in ("report.html", "pytest.html", "junit.xml", "summary.md"):
+        outputs[name] = (outcome.folder / name).read_text()
+    note = re.compile(MOVED_AWAY.format(guests="(vm:101|shop-web).*"))
+    assert [name for name, text in outputs.items() if not note.search(text)] == []
 
 
 def test_a_slow_shop_fails_for_its_boot(here: whole_run.Place) -> None:

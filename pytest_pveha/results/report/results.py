@@ -151,7 +151,7 @@ def of_test(test: Json) -> ResultRow:
     """Return the result of a test or step in verdict.json."""
     lacking, claim = caveat(test), main_claim(test)
     felt = classic.longest_downtime([test], claim) if claim and claim["measure"] == "time_after_return" else None
-    note = words.joined(lacking, stand_ins.NOTE if test.get("stand_in") else "")
+    note = words.joined(lacking, stand_ins.NOTE if test.get("stand_in") else "", *test.get("notes", ()))
     return _result(with_target(test["id"]), word_of(test["verdict"], lacking), claim, felt, note)
 
 

@@ -21,6 +21,7 @@ from pytest_pveha.results.report.warnings import main_warnings, warnings
 from pytest_pveha.terms import durations
 from pytest_pveha.terms.completeness import NextStep
 from pytest_pveha.terms.levels import chosen_by_site
+from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.pasting import shell_word
 from pytest_pveha.terms.production import never_crashes
 from pytest_pveha.terms.updates import WATCH, is_steered
@@ -294,7 +295,19 @@ def _watched(verdict: Json, environment: Json) -> Iterator[results.ResultRow]:
         yield results.ResultRow(one.name, results.word(one.verdict), one.figure, one.objective, f"Guests: {one.about}.")
 
 
+def _notes_of_own_tests(verdict: Json) -> Iterator[str]:
+    """Yield what the site's own accepted tests didn't show, each sentence once."""
+    tests_by_note: dict[str, set[str]] = {}
+    for test in verdict["tests"]:
+        if test["verdict"] == "accepted":
+            for note in test.get("notes", ()):
+                tests_by_note.setdefault(note, set()).add(f"“{results.name(test['id'])}”")
+    for note, tests in tests_by_note.items():
+        yield f"{listed(sorted(tests), MOST_CAUSES)}: {note}"
+
+
 def _notes(verdict: Json, environment: Json, names: GuestNames) -> Iterator[str]:
+    yield from _notes_of_own_tests(verdict)
     compared = since(environment.get("comparison"), verdict["verdict"])
     if compared is not None and compared.state == "worse":
         yield words.joined(f"{compared.sentence}.", compared.changes and f"{compared.changes}.")

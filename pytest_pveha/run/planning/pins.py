@@ -11,6 +11,7 @@ from typing import NamedTuple
 from pytest_pveha.faults.guest import BridgeDown, GuestMoved
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile, grants
+from pytest_pveha.judge.stand_ins import is_own
 from pytest_pveha.observe.failover.evacuation import Evacuation
 from pytest_pveha.results.history import plain
 from pytest_pveha.results.history.turns import node_turns
@@ -82,6 +83,20 @@ def hits_production(test: SuiteTest, inventory: InventoryFile) -> bool:
         return taken.guest not in inventory.own_ids or taken.hits_a_node
     one_node = test.role in LED or place_of(test.role) > 0 or bool(taken.node)
     return taken.hits_a_node and (taken.losses > 1 or not one_node)
+
+
+def why_spared(test: SuiteTest, inventory: InventoryFile) -> Finding:
+    """Return why a test that hits production is left out. A site's own test may do no more than move guests."""
+    finding = left_out.SPARES_PRODUCTION(mode=inventory.production)
+    kinds = test.footprint.kinds
+    if not is_own(test.id) or not kinds or not kinds <= {"maintenance", GuestMoved.kind}:
+        return finding
+    if "maintenance" in kinds:
+        why = "maintenance moves all HA guests of a node and restarts its containers, so it needs `--production all`"
+    else:
+        why = 'only a VM with `needs(target="other-nodes")` may be moved without `--production all`'
+    remedy = "Have `production: all` granted, or migrate one VM live as in docs/how-to/test-your-application.md"
+    return replace(finding, headline=f"{why} (production: {inventory.production})", remedy=remedy)
 
 
 def _only_migrates_live(test: SuiteTest) -> bool:

@@ -10,7 +10,9 @@ from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import InventoryError
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.workload import Waiver
-from pytest_pveha.terms.pytest_ids import without_target
+from pytest_pveha.judge.stand_ins import is_own
+from pytest_pveha.results.history import History
+from pytest_pveha.terms.pytest_ids import function_of, without_target
 
 PACKAGE = "pytest_pveha/"
 """The ids of installed suites begin with it, and those of a clone don't."""
@@ -42,6 +44,16 @@ def without_test(inventory: InventoryFile, tests: Collection[str], today: date) 
         for place, waiver in enumerate(inventory.model.waivers)
         if waiver.expires >= today and not any(waives(waiver, test) for test in tests)
     ]
+
+
+def deleted_tests(history: History, tests: Collection[str]) -> set[str]:
+    """Return the own tests that didn't pass when they last ran, and are gone. Only a waiver ends their failure.
+
+    A test that has only moved to another file isn't gone: its old waiver would let it run.
+    """
+    functions = {function_of(test) for test in tests}
+    unpassed = {test for test, at in history.tried.items() if history.accepted.get(test) != at}
+    return {test for test in unpassed.union(history.failed) if is_own(test) and function_of(test) not in functions}
 
 
 def refusal(inventory: InventoryFile, place: int, tests: Collection[str]) -> InventoryError:

@@ -13,6 +13,7 @@ from pytest_pveha.faults.fault import Danger
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.faults.safety.heal_fault import heal as heal_fault
 from pytest_pveha.faults.safety.heal_fault import record_fired
+from pytest_pveha.faults.shell_fault import TYPE_PREFIX
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.questions import Contact
@@ -139,7 +140,7 @@ def _heal_all(
     _refuse_another(run_dir, observer, lines)
     failed: list[Exception] = []
     for fault in by_danger(open_faults(lines)):
-        tell(f"healing {fault.fault} ({fault.type} of {fault.params}), which was {fault.state}")
+        tell(f"healing {fault.fault} ({described(fault)}), which was {fault.state}")
         try:
             heal_fault(from_plan(fault.type, fault.params, fault.package), fault.fault, observer, dead_men)
         except Interrupted:
@@ -266,3 +267,10 @@ def site_as_found(lines: list[Line]) -> Snapshot | None:
             except (KeyError, TypeError, ValueError, AttributeError) as error:
                 raise EvidenceError(f"the snapshot in the journal cannot be used: {error}") from error
     return None
+
+
+def described(fault: OpenFault) -> str:
+    """Return what the fault is, for the line that announces its healing."""
+    if fault.type.startswith(TYPE_PREFIX):
+        return f"on {fault.params.get('node')}, with `{fault.params.get('undo_command')}`"
+    return f"{fault.type} of {fault.params}"

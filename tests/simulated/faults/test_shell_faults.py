@@ -9,10 +9,12 @@ from pytest_pveha.api import shell_fault
 from pytest_pveha.errors import NoEffect, PreflightRefused, UnsafeTarget, UsageError
 from pytest_pveha.faults.catalogue import FAULTS, Faults, from_plan
 from pytest_pveha.faults.fault import about
+from pytest_pveha.record.open_runs import open_faults
 from pytest_pveha.run.approval import not_covered
 from pytest_pveha.run.planning.alerts import check_expected
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.footprint import footprint_of
+from pytest_pveha.staging.healing.heal_run import described
 from tests.proof.safeguards.scenario_kit import scenario_of
 from tests.proof.safeguards.test_around_a_fault import GRANTED, codes, planned
 from tests.simulated.staging.moves.night_kit import HOME, Night
@@ -104,6 +106,7 @@ def test_it_is_healed_without_its_definition(healer):
     def heal_from_outside():
         del FAULTS["shell-ours"]
         (plan,) = (line.data for line in night.lines if line.kind == "fault.plan")
+        assert described(*open_faults(night.lines)) == f"on {HOME}, with `{FILE['undo']}`"
         fault = from_plan(plan["type"], plan["params"])
         assert fault.healed(night.observer).verdict == "no"
         if healer == "plan":

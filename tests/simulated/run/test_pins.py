@@ -12,7 +12,7 @@ import pytest
 from pytest_pveha.inventory import load
 from pytest_pveha.run.plan import PlanScene
 from pytest_pveha.run.planning.consent_block import consent_block
-from pytest_pveha.run.planning.pins import Pins, hits_production
+from pytest_pveha.run.planning.pins import Pins, hits_production, why_spared
 from pytest_pveha.run.selection.covering import EVENT, WATCHDOG
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.roles import Fit
@@ -228,3 +228,19 @@ def test_an_acceptance_loses_each_open_node_once_and_the_master_last(tmp_path, r
     pins = pinned(site, *tests, asking=True, proven=proven, master="pve1")
     assert [evacuation.node for evacuation in pins.emptied] == emptied
     assert [test.pin.node for test in tests if test not in pins.left_out] == emptied
+
+
+@pytest.mark.parametrize(
+    ("file", "kind", "named"),
+    [
+        ("test_a.py", "maintenance", "--production all"),
+        ("test_a.py", "guest-moved", "other-nodes"),
+        ("test_a.py", "power-cut", "stop or freeze"),
+        ("suites/nodes/test_a.py", "maintenance", "stop or freeze"),
+    ],
+)
+def test_an_own_test_that_only_moves_guests_is_told_what_it_needs(file: str, kind: str, named: str) -> None:
+    test = SimpleNamespace(id=f"{file}::test_it", footprint=SimpleNamespace(kinds={kind}))
+    finding = why_spared(test, SimpleNamespace(production="spare"))
+    assert finding.code == "spares-production"
+    assert named in finding.text

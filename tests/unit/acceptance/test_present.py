@@ -7,17 +7,20 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
+import yaml
 
 from pytest_pveha.acceptance.document import NOT_SELECTED, document
 from pytest_pveha.acceptance.repetition import why_due
 from pytest_pveha.acceptance.rows import WarningRow
 from pytest_pveha.record.evidence.manifest import digest, write_manifest
 from pytest_pveha.results.comparison.changes import updates
+from pytest_pveha.results.history import History
 from pytest_pveha.run import run_list
 from pytest_pveha.run.present import PresentSite, unseen
 from pytest_pveha.run.run_list import ListedRun
+from pytest_pveha.run.selection.waivers import deleted_tests
 from tests.unit.acceptance.conftest import NODES, POWER, Lab
-from tests.unit.acceptance.test_completeness import turns
+from tests.unit.acceptance.test_completeness import finish, turns
 from tests.unit.acceptance.test_record import ACCEPTED, KILLED, power
 
 ELSEWHERE = ListedRun("e1", "20260101T090000Z-e1", "rejected", "0" * 64)
@@ -157,6 +160,26 @@ def test_a_removed_test_counts_only_if_it_was_rejected(lab: Lab, audit: str, lat
     lab.run(not_selected=later)
     record = lab.record()
     assert (record["verdict"], bool(record["removed_tests"])) == (verdict, verdict == ACCEPTED)
+
+
+@pytest.mark.parametrize("audit", ["no", "cant_tell"])
+def test_the_printed_waiver_ends_the_result_of_a_deleted_test(lab: Lab, audit: str) -> None:
+    lab.run()
+    lab.run(audit, test=MINE)
+    file = lab.inventory().path.with_name("test_mine.py")
+    file.write_text("def test_try(): ...")
+    assert "waivers:" not in finish(lab).steps[0].commands
+    file.write_text("def test_try_another(): ...")
+    assert lab.record()["verdict"] != ACCEPTED
+    lab.blocks.update(yaml.load("\n".join(finish(lab).steps[0].commands), yaml.BaseLoader))
+    assert lab.record()["verdict"] == ACCEPTED
+
+
+def test_a_waiver_may_name_a_missing_test_only_if_it_is_an_own_one_that_did_not_pass() -> None:
+    passed = {"test_mine.py::test_good": "today"}
+    history = History(tried={MINE: "today", KILLED: "today", **passed}, accepted=passed)
+    assert deleted_tests(history, []) == {MINE}
+    assert deleted_tests(history, ["test_moved.py::test_try"]) == set()
 
 
 def test_the_pages_have_nodes_ticket_and_sentences(lab: Lab) -> None:

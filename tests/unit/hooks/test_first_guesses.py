@@ -69,6 +69,8 @@ def test_only_restores_of_production_do_without_test_guests() -> None:
         ("node.reboot", "faults.clean_reboot(node)"),
         ("faults.power_off", "faults.power_cut(node)"),
         ("guest.migrate", "faults.guest_moved(guest, node)"),
+        ("faults.power_cutt", "`faults.power_cut`"),
+        ("faults.xyz", "`shell_fault`"),
         ("node.colour", ""),
         ("node.operator.power_off", ""),
         ("node.name.power_off", ""),
