@@ -20,6 +20,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import patch
 
 import asyncssh
 import paramiko
@@ -261,15 +262,13 @@ def test_a_command_gives_status_and_both_streams(bench: Bench) -> None:
 
 @pytest.mark.slow
 def test_one_connection_carries_many_commands(bench: Bench) -> None:
-    """Commands reuse the connection, and none waits for Nagle."""
+    """Commands reuse the connection. With Nagle's algorithm, each would wait 40 ms for a delayed acknowledgement."""
     client = bench.ssh()
-    client.run("true", deadline=bench.within())
-    took = []
-    for _ in range(20):
-        begun = time.monotonic()
-        client.run("true", deadline=bench.within())
-        took.append(time.monotonic() - begun)
-    assert min(took) < 0.04  # with Nagle's algorithm each waits so long for a delayed acknowledgement
+    with patch.object(paramiko, "Transport", wraps=paramiko.Transport) as opened:
+        for _ in range(5):
+            client.run("true", deadline=bench.within())
+    (connection,) = opened.call_args.args
+    assert connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
     assert bench.server.logins == 1
 
 
