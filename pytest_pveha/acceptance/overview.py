@@ -56,6 +56,7 @@ def site_row(status: Status) -> SiteStatus:
         due=_due(status),
         uncounted=len(site.gaps),
         extended=sum(run.entry.appended > 0 for run in runs),
+        unprovable=tuple(words.clean(f"{gap.name}: {gap.explanation}") for gap in status.unprovable),
     )
 
 

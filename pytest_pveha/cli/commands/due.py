@@ -70,6 +70,8 @@ def lines(standing: SiteStatus, until: datetime) -> list[str]:
         rows.append(f"OK          {site}: next test due on {_day(standing.next_due)}")
     for test in standing.due:
         rows.append(f"  {_day(test.moment)}  {', '.join(test.faults)}: {test.why}")
+    for gap in standing.unprovable:
+        rows.append(f"  unprovable  {gap}")
     if standing.uncounted:
         rows.append(f"  {standing.uncounted} runs don't count: missing, changed, never sealed, or of another cluster")
     if standing.extended:

@@ -80,6 +80,8 @@ class SiteStatus:
     """Number of runs that don't count, because they are missing, were changed or never sealed."""
     extended: int = 0
     """Number of runs that count only as far as they were sealed, because a heal has extended their journal."""
+    unprovable: tuple[str, ...] = ()
+    """What the acceptance lacks although no run is due, each with its reason and remedy."""
 
     @property
     def regression(self) -> str:
@@ -110,6 +112,7 @@ class SiteStatus:
             latest=None if data["latest"] is None else RunSummary(**data["latest"]),
             tested=tuple(RunSummary(**row) for row in data["tested"]),
             due=tuple(DueFaults(tuple(row["faults"]), row["at"], row["why"]) for row in data["due"]),
+            unprovable=tuple(data.get("unprovable", ())),
             **{name: data[name] for name in ("proof", "proven", "provable", "uncounted")},
             extended=data.get("extended", 0),
         )

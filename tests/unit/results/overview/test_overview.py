@@ -37,6 +37,13 @@ def test_a_site_without_any_proof_is_due() -> None:
     assert lines(standing(), NOW)[0] == "OK          berlin: next test due on 2026-06-11"
 
 
+def test_what_no_run_can_prove_is_listed_although_nothing_is_due() -> None:
+    site = standing(unprovable=("Clean reboot: The policy is freeze.",))
+    assert not site.overdue(NOW)
+    assert lines(site, NOW)[-1].endswith(site.unprovable[0])
+    assert SiteStatus.from_json(site.to_json()).unprovable == site.unprovable
+
+
 def test_the_calendar_can_be_read_by_others() -> None:
     """Each site has one event on its day; what is overdue is on today's; no character of a reason is lost."""
     why = "corosync.conf, ceph.conf; a \\ and a very long word: " + "ä€😀" * 40
