@@ -133,6 +133,7 @@ class GuestActs:
             return process
         boot = guest.spec.boot_seconds * self._rng.uniform(0.95, 1.05)
         boot = self._world.points.ask("boot_seconds", boot, guest, process)
+        process.boot_seconds = boot
         after = self._world.timeline.after
         after(boot * _AGENT, lambda: self._agent(guest, process), f"{guest.sid}: the agent answers")
         after(boot, lambda: self.answer(guest, process), f"{guest.sid}: the application answers")
@@ -383,12 +384,16 @@ class GuestActs:
     def _hand_over(self, guest: Guest, old: GuestProcess, new: GuestProcess) -> None:
         new.answering, new.agent_up = old.answering, old.agent_up
         new.recovered, new.booted_at = old.recovered, old.booted_at
+        new.boot_seconds = old.boot_seconds
         self._canaries.moved(guest, old, new)
-        if not old.answering:
-            # its boot goes on after the move; another full boot is a simple upper bound
-            boot = guest.spec.boot_seconds
-            self._world.timeline.after(boot * _AGENT, lambda: self._agent(guest, new), "the agent answers")
-            self._world.timeline.after(boot, lambda: self.answer(guest, new), "the application answers")
+        if old.answering:
+            return
+        timeline = self._world.timeline
+        boot, elapsed = old.boot_seconds, (timeline.now - old.booted_at) / SECOND
+        if elapsed >= boot:  # it has fallen silent after its boot, and takes as long to recover
+            boot, elapsed = guest.spec.boot_seconds, 0.0
+        timeline.after(max(0.0, boot * _AGENT - elapsed), lambda: self._agent(guest, new), "the agent answers")
+        timeline.after(boot - elapsed, lambda: self.answer(guest, new), "the application answers")
 
     def gone(self, guest: Guest, node: str, why: str, *, obeyed: bool = False, hard: bool = False) -> None:
         """Remove the guest's process from the node.

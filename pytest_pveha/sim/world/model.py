@@ -81,6 +81,8 @@ class GuestProcess:
     """When the guest's system booted (ns); a migration doesn't change it."""
     booted_on: str = field(default="", kw_only=True)
     """The node that started it, once it has migrated."""
+    boot_seconds: float = field(default=0.0, kw_only=True)
+    """How long its application takes to answer, from ``booted_at``."""
 
     def __post_init__(self) -> None:
         if self.booted_at < 0:

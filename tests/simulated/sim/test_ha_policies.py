@@ -353,3 +353,14 @@ def test_disarm_fence1() -> None:
     site.play(120)
     assert site.said("deferring disarm - service", "is in 'fence' state")
     assert site.during(start, "disarmed") > site.during(start, "recovery") > 118
+
+
+def test_a_live_migration_does_not_restart_a_boot() -> None:
+    site = Site(guest(101, "pve1"), guest(103, "pve3", boot_seconds=300))
+    start = site.now
+    site.world.guest_acts.run(site.world.guests[103], site.world.nodes["pve3"])
+    site.play(100)
+    site.command("migrate vm:103 pve1")
+    site.play(300)
+    assert moved(site, start) == ["pve1"]
+    assert 285 <= site.during(start, "guest_answers", vmid=103) <= 315
