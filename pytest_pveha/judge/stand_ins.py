@@ -99,6 +99,6 @@ def _why_not_hit(test: TestFacts, sid: str) -> str:
         return ""
     if any(fault.evacuated.get(sid) in hit for fault in test.faults):
         return MOVED_AWAY
-    if node and any(fault.node in fault.down for fault in test.faults):
+    if node and any(fault.node in (*fault.of, *fault.down) and not fault.restores for fault in test.faults):
         return ELSEWHERE
     return ""

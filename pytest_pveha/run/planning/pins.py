@@ -79,7 +79,7 @@ def hits_production(test: SuiteTest, inventory: InventoryFile) -> bool:
         return True
     if taken.storage_loss is StorageLoss.ALL_PATHS_OF_ONE_NODE or _only_migrates_live(test):
         return False
-    if taken.guest and taken.risk > Risk.RESTORE:
+    if taken.guest and taken.risk > Risk.RESTORE and not taken.spares_guests:
         return taken.guest not in inventory.own_ids or taken.hits_a_node
     one_node = test.role in LED or place_of(test.role) > 0 or bool(taken.node)
     return taken.hits_a_node and (taken.losses > 1 or not one_node)

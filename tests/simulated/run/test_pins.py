@@ -15,6 +15,7 @@ from pytest_pveha.run.planning.consent_block import consent_block
 from pytest_pveha.run.planning.pins import Pins, hits_production, why_spared
 from pytest_pveha.run.selection.covering import EVENT, WATCHDOG
 from pytest_pveha.run.selection.suite_test import SuiteTest
+from pytest_pveha.scenario.footprint import footprint_of
 from pytest_pveha.scenario.roles import Fit
 from tests.support.moves_kit import Moving, after, guest
 
@@ -244,3 +245,10 @@ def test_an_own_test_that_only_moves_guests_is_told_what_it_needs(file: str, kin
     finding = why_spared(test, SimpleNamespace(production="spare"))
     assert finding.code == "spares-production"
     assert named in finding.text
+
+
+@pytest.mark.parametrize(("kind", "hits"), [("link-loss", False), ("power-cut", True), ("guest-killed", True)])
+def test_a_fault_that_spares_guests_may_be_aimed_at_a_production_guests_node(kind: str, hits: bool) -> None:
+    declared = SimpleNamespace(breaks=(kind,), may=(), families=(), site_reset=False, combined=False)
+    test = SimpleNamespace(id="test_a.py::test_it", role="", footprint=footprint_of(declared, {"guest": "vm:101"}))
+    assert hits_production(test, SimpleNamespace(own_ids=frozenset())) is hits

@@ -80,6 +80,13 @@ def test_an_own_test_says_what_it_did_not_show(node, probe, before, notes):
     assert stand_ins.notes_on_production(replace(test, id=TEST), claims, ()) == []
 
 
+def test_a_fault_that_leaves_another_node_running_gets_the_note_too():
+    test = own_test("pve2")
+    test.faults[0].down = ()
+    notes = stand_ins.notes_on_production(test, [claimed(test, "downtime")], ())
+    assert notes == [stand_ins.ELSEWHERE.format(guests=SHOP)]
+
+
 def test_a_spared_guest_has_no_recovery_time():
     test = own_test("pve2", before=[MOVED])
     claim = stand_ins.explained(test, claimed(test, "recovery_time"), ())
