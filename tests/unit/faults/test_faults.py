@@ -299,7 +299,7 @@ def test_what_comes_up_while_it_is_armed_is_heard_before_anything_is_broken() ->
     dead_men = fake(
         DeadMen,
         plan=lambda: done.append("plan") or [],
-        kept="/kept",
+        base_path="/kept",
         arm=lambda: done.append("arm") or Armed((), 60.0, False),
         disarm=lambda: done.append("disarm") or [],
     )
