@@ -124,6 +124,7 @@ def serving(folder: Path, port: int, *words: str) -> Iterator[None]:
             daemon.kill()
 
 
+@pytest.mark.slow
 @needs_dummy
 def test_fence_dummy_is_switched(tmp_path: Path) -> None:
     """The exit status 2 of ``status`` means off, and a reset leaves the machine on."""

@@ -68,6 +68,7 @@ def pair(request: pytest.FixtureRequest) -> Iterator[Pair]:
         yield paired(request.param, stack)
 
 
+@pytest.mark.slow
 def test_it_is_asked_and_switched(pair: Pair) -> None:
     """Power state, identity and the command, each answered; what is typed holds no password."""
     here = Here()

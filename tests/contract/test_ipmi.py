@@ -592,6 +592,7 @@ finally:
 # ipmitool instead of pyghmi
 
 
+@pytest.mark.slow
 @needs_ipmitool
 def test_ipmitool_takes_over(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     """Where no helper can serve, ipmitool does, for every verb and with the same errors."""

@@ -20,6 +20,8 @@ from pytest_pveha.record.journal import Line, read
 from pytest_pveha.results.history.samples import NODE_BOOT, samples
 from pytest_pveha.terms.price import STOPS
 
+pytestmark = pytest.mark.slow
+
 HERE = Path(__file__).parent
 EXPECTED = tomllib.loads((HERE / "expected.toml").read_text())
 TRUTHS = [(name, *truth) for name, run in EXPECTED.items() for truth in run.get("truth", ())]
@@ -62,7 +64,6 @@ def test_every_journal_has_its_expected_results() -> None:
     assert all(run.keys() <= {"verdict", "tests", "truth", "recorded"} for run in EXPECTED.values())
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", EXPECTED)
 def test_a_real_run_gets_its_verdicts(name: str) -> None:
     run, expected = judged(name), EXPECTED[name]
@@ -78,7 +79,6 @@ def test_a_real_run_gets_its_verdicts(name: str) -> None:
         assert cause in run.tests[key]["reason"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("name", "test", "measure", "subject", "truth"), TRUTHS, ids=str)
 def test_the_bounds_contain_the_true_time(
     name: str, test: str, measure: str, subject: str, truth: float | list[float]
@@ -98,7 +98,6 @@ def test_the_downtime_of_an_isolated_guest_is_a_range() -> None:
     assert (claim["value"], round(claim["low"]), round(claim["high"])) == (None, 87, 167)
 
 
-@pytest.mark.slow
 def test_the_verdict_lists_each_outage_that_an_independent_probe_saw() -> None:
     """That probe's gap includes up to half a second between its own connects, and a process lacks its guest's boot."""
     rows = sorted(judged("67db87be").downtime + judged("6b6b3134").downtime, key=lambda row: row["guest"])
@@ -119,7 +118,6 @@ def test_the_verdict_lists_each_outage_that_an_independent_probe_saw() -> None:
     assert {row["cause"] for row in rows} == {"fault", "healing"}
 
 
-@pytest.mark.slow
 def test_the_verdict_counts_how_each_guest_stopped() -> None:
     """These are 41 of the 43 gaps in night_truth.txt. One migration left two, and one guest only lost its network."""
     assert judged("67db87be").stops == {

@@ -49,6 +49,7 @@ def test_seeds_drop_blocks_and_draw_unusual_designs() -> None:
     assert any(design.danger for design in designs)
 
 
+@pytest.mark.slow
 def test_updates_are_drawn_with_their_options() -> None:
     assert any(case.begins_with for case in drawn())
     assert any(case.if_due for case in drawn())
