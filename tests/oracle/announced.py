@@ -372,6 +372,8 @@ def _after_a_harmful_move(command: Command) -> Iterator[Violation]:
     harmed = list(harm.harmed_by_moves(command))
     for first, second in combinations(harmed, 2):
         showed_at_once = first.spell.begin - first.arrived <= _AT_ONCE
+        if _must_stay_together(command, first.guest, second.guest):  # HA moves neither of them alone
+            showed_at_once = False
         was_known = first.spell.begin + harm.NOTICED < second.asked
         if first.route == second.route and first.guest != second.guest and (showed_at_once or was_known):
             route = " to ".join(first.route)
@@ -383,6 +385,16 @@ def _after_a_harmful_move(command: Command) -> Iterator[Violation]:
                 what = f"{fault.kind} on {fault.target}"
                 yield Violation("further-harm", f"{one.guest} had failed after its move, and we went on with {what}.")
                 break
+
+
+def _must_stay_together(command: Command, *guests: str) -> bool:
+    settings = command.truth.beginning["settings"]
+    for name, value in settings.items():
+        if name.startswith("affinity of rule ") and value == "positive":
+            members = settings[name.replace("affinity", "resources", 1)].split(",")
+            if set(guests) <= set(members):
+                return True
+    return False
 
 
 def _repeated_harm(command: Command, run: Run) -> Iterator[Violation]:
