@@ -13,7 +13,7 @@ from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge import production, scene
 from pytest_pveha.judge.guest_outages import broken_tests, live_migrations, stays_of, without_doubles
 from pytest_pveha.judge.intervals import Span, ValuePeriod, changes, touches
-from pytest_pveha.judge.records import PROCESSES, FaultRecord, RunFacts, TestFacts
+from pytest_pveha.judge.records import PROCESSES, SECOND, FaultRecord, RunFacts, TestFacts
 from pytest_pveha.judge.stops_by_others import stopped_by_others
 from pytest_pveha.record.kinds import NEVER
 from pytest_pveha.terms.finding import Finding
@@ -31,6 +31,8 @@ _SHUTDOWNS: Final = ("clean-reboot", "clean-power-off", "update")
 """The kinds of fault in which a node shuts its guests down."""
 _WATCHDOG_EXPIRED: Final = "log-watchdog-expired"
 """The finding about that line of a node's journal."""
+_AGE_ERROR: Final = 2 * SECOND
+"""A process's start is calculated from its age in whole seconds."""
 
 
 def guest_stops(facts: RunFacts) -> list[dict[str, Any]]:
@@ -147,12 +149,25 @@ def _how(test: TestFacts, sid: str, node: str, stay: ValuePeriod, following: Spa
         return RESTART
     migrating = [*live_migrations(test, sid), *history.live_migrations(test, sid)]
     if following and any(touches(following, [span]) and touches(stay.end, [span]) for span in migrating):
-        return UNKNOWN if _migrated_from_elsewhere(test, guest, node, stay) else MIGRATION
+        was_without_process = following[0] > stay.end[1] + _AGE_ERROR
+        return UNKNOWN if was_without_process or _migrated_from_elsewhere(test, guest, node, stay) else MIGRATION
     if with_node and shut_down:
         return UNKNOWN if _was_reset(test, node) else RESTART
     if with_node:
         return CRASH
-    return RESTART if shut_down or touches(stay.end, history.moves(test, sid, history.ASKED_FOR)) else UNKNOWN
+    return RESTART if shut_down or _was_stopped_by_ha(test, sid, stay.end) else UNKNOWN
+
+
+def _was_stopped_by_ha(test: TestFacts, sid: str, end: Span) -> bool:
+    """Return whether HA's states show a clean stop. Any move stops a container, but a VM may have migrated or died."""
+    requests = [span for span in history.moves(test, sid, history.ASKED_FOR) if touches(end, [span])]
+    if not GuestId.of(sid).is_vm:
+        return bool(requests)
+    stopping = set(history.ASKED_FOR) - {"migrate"}
+    for change in test.told(f"service/{sid}"):
+        if Placement.of(change.new).state in stopping and touches((change.low, change.high), requests):
+            return True
+    return False
 
 
 def _was_reset(test: TestFacts, node: str) -> bool:
