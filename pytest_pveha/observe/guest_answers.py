@@ -66,6 +66,6 @@ class GuestAnswers:
         return self._slow.trouble(guest.sid) if self._slow is not None else ""
 
     def _of(self, guest: Guest) -> list[Probes]:
-        slowly = guest.has_slow_probes and guest.sid not in self.by_port_alone
+        slowly = guest.asked_slowly and guest.sid not in self.by_port_alone
         wanted = (self._connects if guest.probes else None, self._slow if slowly else None)
         return [probes for probes in wanted if probes is not None]

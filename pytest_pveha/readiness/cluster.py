@@ -471,7 +471,7 @@ def _answering(observer: Observer) -> Answer:
         else one
         for one in found
     ]
-    probed = [guest for guest in (*due, *observer.site.without_ha) if guest.probes or guest.has_slow_probes]
+    probed = [guest for guest in (*due, *observer.site.without_ha) if guest.probes or guest.asked_slowly]
     return unless(found, yes(counted(len(probed), "guest responds", "guests respond")))
 
 

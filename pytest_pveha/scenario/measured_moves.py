@@ -42,7 +42,7 @@ class MeasuredMoves:
         self._before = before
         self._watch = Watch(observer, run, before, objectives, addresses)
         listed = [*observer.site.guests, *observer.site.without_ha]
-        self._probed = [one for one in listed if one.sid in evacuation.guests and (one.probes or one.has_slow_probes)]
+        self._probed = [one for one in listed if one.sid in evacuation.guests and (one.probes or one.asked_slowly)]
 
     @contextmanager
     def watched(self) -> Iterator[None]:

@@ -455,7 +455,7 @@ def _guest_targets(guests: Iterable[Guest], *, slow: bool = False) -> list[PortT
     """Return a target for each probed port of the guests. Raises UsageError if a guest has no probe of any kind."""
     targets = []
     for guest in guests:
-        if not guest.probes and not guest.has_slow_probes:
+        if not guest.probes and not guest.asked_slowly:
             raise UsageError(f"guest {guest.sid} has no probe in the inventory; add one under guests.probes")
         for number, probe in enumerate(guest.probes, 1):
             name = f"tcp:{guest.sid}"

@@ -87,7 +87,7 @@ class Update:
         places = {sid: Placement.of(place) for sid, place in sorted(before.guests.items())}
         self._running = {sid: place.node for sid, place in places.items() if place.state == "running"}
         self._guests = [guest for guest in (*site.guests, *site.without_ha) if guest.sid in self._running]
-        self._probed = Guests(guest for guest in self._guests if guest.probes or guest.has_slow_probes)
+        self._probed = Guests(guest for guest in self._guests if guest.probes or guest.asked_slowly)
         self._responded: list[Guest] = []
         """The guests and the services' addresses that responded before the update."""
         self._checks = RepeatedChecks(observer, levels, since="the update")

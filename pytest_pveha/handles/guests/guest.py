@@ -77,7 +77,7 @@ class Guest:
         return self.cluster.guest_status(self.sid, listed.node) == "running"
 
     @property
-    def has_slow_probes(self) -> bool:
+    def asked_slowly(self) -> bool:
         """Return whether the guest has probes that take longer than a connection attempt."""
         return self.agent or self.process or bool(self.hosts) or self.served_slowly
 
