@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache
 from itertools import chain, filterfalse
@@ -90,6 +90,8 @@ class DecisionFacts:
     preflights: Callable[[SuiteTest, str], Sequence[Finding]] = lambda test, target: ()
     """Says why the test's fault itself refuses that target."""
     sharing: Sharing = lambda guest: ()
+    hardware_in_backup: Callable[[SuiteTest], Mapping[str, str]] = lambda test: {}
+    """Says which virtual hardware the copy of that restore test would have."""
     running: bool = False
     """Whether the test is about to begin. The interlock and the fault are then asked right before the injection, so
     they are asked here only about a test with several faults, which must not be refused half-way."""

@@ -6,9 +6,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import NamedTuple
 
+from pytest_pveha.handles.guests.guest_devices import boot_settings
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.judge.classic import CLASSICS, named_like
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.passes import in_parallel
 from pytest_pveha.readiness.responding import PROCESS_ONLY
 from pytest_pveha.results.report.plan import Gap
@@ -22,8 +24,10 @@ from pytest_pveha.scenario.target_needs import ha_guests
 from pytest_pveha.staging.moves.liveness import learn
 from pytest_pveha.staging.trials.frames import NetworkTrial
 from pytest_pveha.terms import left_out
+from pytest_pveha.terms.boot_settings import changed_settings
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.production import never_crashes
 
 NOT_LOST = define(
@@ -36,6 +40,12 @@ NOT_RESTORED = define(
     "no-restore-planned",
     "this run doesn't restore it, so its boot isn't timed",
     "Back it up, name it in consent.targets, and raise or remove backup.restore.budget",
+    "unknown",
+)
+BACKUP_OUTDATED = define(
+    "backup-has-other-hardware",
+    "its newest backup can't time its boot, because it lacks a change of its {settings}",
+    "Apply or revert what `qm pending {vmid}` lists as pending, and back the VM up before the run",
     "unknown",
 )
 BOOT_UNSEEN = define(
@@ -77,11 +87,12 @@ def foreseen_gaps(
 
     gaps = dict(_classic_tests(tests, obstacles))
     gaps.update(_nodes(known, asked.staging, tests, obstacles))
+    untimed_vms = dict(_vms(observer, known, tests, obstacles))
     if never_crashes(known.inventory.production):
         gaps.update(_untried(known.inventory, asked.staging))
-        gaps.update(_vms(known.inventory, tests, obstacles))
+        gaps.update(untimed_vms)
     else:
-        gaps.update(_after_crashes(observer, document, obstacles, dict(_vms(known.inventory, tests, obstacles))))
+        gaps.update(_after_crashes(observer, document, obstacles, untimed_vms))
     gaps.update(_containers(observer, asked.staging))
     return gaps
 
@@ -127,16 +138,23 @@ def _untried(inventory: InventoryFile, staging: Staging) -> Iterator[tuple[str, 
 
 
 def _vms(
-    inventory: InventoryFile, tests: Sequence[SuiteTest], obstacles: Mapping[str, Finding]
+    observer: Observer, known: DecisionFacts, tests: Sequence[SuiteTest], obstacles: Mapping[str, Finding]
 ) -> Iterator[tuple[str, Finding]]:
-    restores = {test.footprint.guest: test.id for test in tests if test.footprint.risk is Risk.RESTORE}
-    for guest in inventory.model.ha_guests:
+    """Yield the VMs whose boot no restore of this run will time."""
+    restores = {test.footprint.guest: test for test in tests if test.footprint.risk is Risk.RESTORE}
+    cluster = ClusterState(observer.site)
+    for guest in known.inventory.model.ha_guests:
         if not GuestId.of(guest.id).is_vm:
             continue
-        if guest.id not in restores:
+        restore = restores.get(guest.id)
+        if restore is None:
             yield guest.id, NOT_RESTORED(guest.id)
-        elif restores[guest.id] in obstacles:
-            yield guest.id, obstacles[restores[guest.id]]
+        elif restore.id in obstacles:
+            yield guest.id, obstacles[restore.id]
+        elif hardware := cluster.hardware(guest.id):
+            changed = changed_settings(known.hardware_in_backup(restore), boot_settings(hardware.config))
+            if changed:
+                yield guest.id, BACKUP_OUTDATED(guest.id, settings=listed(changed), vmid=GuestId.of(guest.id).number)
 
 
 def _after_crashes(

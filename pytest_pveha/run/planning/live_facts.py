@@ -86,6 +86,7 @@ def live_facts(
         lacks=cache(lambda need, target: lacked(survey, coming_guests, need, target)),
         preflights=lambda test, target: remaining(preflights.refusals(test, target), scene, coming_guests, target),
         sharing=cache(lambda guest: sharing_a_storage(observer.site, guest)),
+        hardware_in_backup=preflights.hardware_in_backup,
     )
 
 

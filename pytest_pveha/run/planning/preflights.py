@@ -11,6 +11,7 @@ import pytest
 
 from pytest_pveha.clock import READ
 from pytest_pveha.errors import NotMet, PreflightRefused, RuledOut, SiteError
+from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.faults.catalogue import Faults, by_kind
 from pytest_pveha.faults.fault import Fault, Reach
 from pytest_pveha.faults.means import POWER_CUT
@@ -183,6 +184,7 @@ class Preflights:
         self._objections = objections
         self._equipment = Equipment(observer.site)
         self._found: dict[tuple[Make, str, object], tuple[Finding, ...]] = {}
+        self._hardware_in_backups: dict[str, Mapping[str, str]] = {}
 
     def refusals(self, test: SuiteTest, target: str) -> tuple[Finding, ...]:
         """Return why the test's faults would refuse that target; nothing if they wouldn't, or nobody can tell."""
@@ -194,6 +196,12 @@ class Preflights:
         declared = [by_kind()[kind].prerequisites for kind in _injected_on(nodes[target], test)]
         lacking = [why for needs in declared for why in self._equipment.lacks(needs, nodes[target], unusable)]
         return tuple(dict.fromkeys([*own, *(why for why in lacking if why.level == "unsafe")]))
+
+    def hardware_in_backup(self, test: SuiteTest) -> Mapping[str, str]:
+        """Return the ``boot_settings`` of the backup that the test would restore; nothing if it can't be read."""
+        guest = test.footprint.guest
+        self._of_its_fault(test, guest)  # the dry run reads the backup, unless it has done so before
+        return self._hardware_in_backups.get(guest, {})
 
     def _of_its_fault(self, test: SuiteTest, target: str) -> tuple[Finding, ...]:
         maker = next((maker for kind, maker in MAKERS.items() if kind in test.footprint.kinds), None)
@@ -216,6 +224,8 @@ class Preflights:
             with make(Faults(dry), target, variant):
                 pass
             for fault in dry.faults:
+                if isinstance(fault, GuestRestored):
+                    self._hardware_in_backups[target] = dict(fault.boot_settings)
                 # only the fault knows the backup, its size and its storage, or the guests that hang with a storage
                 if fault.reach.restoring is not None or fault.reach.guests.hung:
                     yield from self._objections(fault.reach)

@@ -107,6 +107,13 @@ def test_the_record_lacks_what_the_plan_has_named() -> None:
         assert (ordered_run(site, "--pveha-if-due").returncode, site.latest) == (0, last)
 
 
+def test_the_plan_names_a_vm_whose_backup_has_other_hardware() -> None:
+    inventory = small_site(defects=["change-is-pending"])
+    with lasting_site(inventory) as site:
+        announced = grant(site, inventory)
+        assert announced == gaps_of(site, ordered_run(site)) == {"vm:101"}
+
+
 @pytest.mark.parametrize("remedy", ["without-dead-men", "isolation"])
 def test_each_remedy_for_bmcs_that_the_nodes_cannot_reach_proves_all_nodes(remedy: str) -> None:
     nodes = {"pve1", "pve2", "pve3"}
