@@ -62,6 +62,9 @@ LOST = 30.0
 RESETS = 0.5
 """Real seconds in which a client notices that its old connection was reset."""
 
+RESENDS = 5.0
+"""Real seconds in which a client sends a lost datagram again. pyghmi does that after 0.5 to 1 s, and then after 2 s."""
+
 _TCP_INFO = 11
 _TCP_ESTABLISHED = 1
 _UNOWNED_RANK = 5
@@ -123,6 +126,11 @@ class Scheduled:
         """Return how long the port takes to answer, in ns of site time."""
         del port
         return 0
+
+    def is_udp(self, port: int) -> bool:
+        """Return whether the port takes datagrams, so that nothing tells a client when it is back."""
+        del port
+        return False
 
     def needed(self) -> bool:
         """Return whether the site must stay although no participant is there: a run may still have to be healed."""
@@ -330,7 +338,9 @@ class Scheduler:
         """Return for how many real seconds a guarded participant may wait while time stands."""
         if holder.connects_in_vain:
             return 0
-        return RESETS if holder.woken else self._lost
+        if not holder.woken:
+            return self._lost
+        return RESENDS if any(map(self._site.is_udp, holder.peers)) else RESETS
 
     def _may_give_up(self, holder: Participant) -> bool:
         if holder.state != "guarded":

@@ -419,6 +419,10 @@ class SimulatedSite(Scheduled):
         vmid = self._guest_at.get(port)
         return 0 if vmid is None else self.world.guest_late(vmid)
 
+    def is_udp(self, port: int) -> bool:
+        watched = self._watched.get(port)
+        return watched is not None and isinstance(watched.port, UdpPort)
+
     def changed(self) -> None:
         for watched in self._watched.values():
             watched.refresh(self._unplugged)

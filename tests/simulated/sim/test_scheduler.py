@@ -25,6 +25,7 @@ from pytest_pveha.sim.servers.ports import PortState, TcpPort
 from pytest_pveha.sim.timeline import Timeline
 
 EPOCH = 1_767_340_800
+IPMI = 623
 
 
 class Ports(Scheduled):
@@ -35,6 +36,9 @@ class Ports(Scheduled):
 
     def silent(self, port: int) -> bool:
         return port in self._silent
+
+    def is_udp(self, port: int) -> bool:
+        return port == IPMI
 
 
 class Place:
@@ -194,6 +198,21 @@ def test_a_client_notices_a_reset_when_the_machine_boots(place: Place) -> None:
     place.timeline.at(3 * SECOND, boot, "the machine boots")
     with pytest.raises(ConnectionResetError), clock.guard(clock.deadline(5), reset.set, [4711]):
         wait()
+    assert clock.now().mono == 3 * SECOND
+    clock.close()
+
+
+def test_time_stands_until_a_datagram_is_sent_again_to_a_bmc_that_is_back(place: Place) -> None:
+    clock, answered = place.clock(), threading.Event()
+    place.silent.add(IPMI)
+
+    def boot() -> None:
+        place.silent.clear()
+        threading.Timer(1.0, answered.set).start()
+
+    place.timeline.at(3 * SECOND, boot, "the BMC boots")
+    with clock.guard(clock.deadline(5), answered.set, [IPMI]):
+        answered.wait()
     assert clock.now().mono == 3 * SECOND
     clock.close()
 
