@@ -96,9 +96,22 @@ def _stops(test: TestFacts, sid: str) -> Iterator[tuple[str, Span]]:
     for place, (node, stay) in enumerate(stays):
         if stay.end[0] != NEVER:
             following = next((later.begin for _, later in stays[place + 1 :]), None)
-            yield _how(test, sid, node, stay, following), stay.end
+            how = _how(test, sid, node, stay, following)
+            yield how, stay.end
+            if how == UNKNOWN and _was_leaving(test, sid, stay):  # it may have arrived, and died before we saw it
+                yield UNKNOWN, stay.end
         elif not _watched_to_the_end(test, node):
             yield UNKNOWN, stay.end
+
+
+def _was_leaving(test: TestFacts, sid: str, stay: ValuePeriod) -> bool:
+    """Return whether the process ended during a move that began while it ran."""
+    moves = [*_live_migrations(test, sid), *history.moves(test, sid, history.ASKED_FOR)]
+    return touches(stay.end, [(begin, end) for begin, end in moves if stay.begin[0] <= begin])
+
+
+def _live_migrations(test: TestFacts, sid: str) -> list[Span]:
+    return [*live_migrations(test, sid), *history.live_migrations(test, sid)]
 
 
 def _may_have_died_on_arrival(test: TestFacts, sid: str, stays: Sequence[tuple[str, ValuePeriod]]) -> bool:
@@ -147,7 +160,7 @@ def _how(test: TestFacts, sid: str, node: str, stay: ValuePeriod, following: Spa
         return CRASH
     if any(_shuts_down(task) for task in tasks):
         return RESTART
-    migrating = [*live_migrations(test, sid), *history.live_migrations(test, sid)]
+    migrating = _live_migrations(test, sid)
     if following and any(touches(following, [span]) and touches(stay.end, [span]) for span in migrating):
         was_without_process = following[0] > stay.end[1] + _AGE_ERROR
         return UNKNOWN if was_without_process or _migrated_from_elsewhere(test, guest, node, stay) else MIGRATION
