@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import timedelta
+from functools import partial
 from itertools import chain
 from pathlib import Path
 from typing import Final
@@ -18,11 +19,14 @@ from pytest_pveha.acceptance.model import QUICK, READINESS, READY, ProvingRun, R
 from pytest_pveha.acceptance.requirements import ACCEPT
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.inventory.consent import consent_refusal, purpose_refusal
+from pytest_pveha.judge.classic import RESTORE
+from pytest_pveha.judge.requirements import is_named
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.run.selection.preset import RESTORE_ALL
 from pytest_pveha.terms import purposes
 from pytest_pveha.terms.completeness import Kind, NextStep, State
+from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.production import exceeds, never_crashes
 from pytest_pveha.terms.pytest_ids import file_of, function_of, without_file, without_target
@@ -183,6 +187,8 @@ def _is_for_one_run(site: Evidence, way: ProvingRun) -> bool:
     is_wanted = consent.purpose == purposes.ACCEPTANCE if consent else not site.inventory.simulated
     if not is_wanted or way.production or way.scope:
         return False
+    if GuestId.of(way.restore).is_container and site.obstacle(partial(is_named, RESTORE)):
+        return False  # the preset restores only one container of each tier, and may choose a refused one again
     return not way.test or any(run.is_preset and way.test in map(without_file, run.selected) for run in site.runs)
 
 

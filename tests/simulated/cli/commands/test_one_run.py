@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import re
+import shlex
 from typing import Any
 
 import pytest
@@ -38,6 +40,18 @@ def pytest_runtest_logfinish(nodeid):
 
 def pytest_unconfigure():
     patch.undo()
+"""
+FULL_STORAGE = """
+from pathlib import Path
+from pytest_pveha.sim.defects import defect
+
+def used_bytes(used, storage, node, total):
+    is_full = storage.name == "local-lvm" and not Path("room-was-made").exists()
+    return total * 9 // 10 if is_full else used
+
+@defect("the storage for copies is full")
+def full(site):
+    site.replace("storage_used", used_bytes)
 """
 
 
@@ -112,6 +126,25 @@ def test_the_plan_names_a_vm_whose_backup_has_other_hardware() -> None:
     with lasting_site(inventory) as site:
         announced = grant(site, inventory)
         assert announced == gaps_of(site, ordered_run(site)) == {"vm:101"}
+
+
+def test_the_printed_commands_complete_the_record_after_a_full_storage_refused_all_restores(tmp_path) -> None:
+    (tmp_path / "full.py").write_text(FULL_STORAGE)
+    inventory = small_site(guests=[*GUESTS, {"id": "ct:104", "node": "pve3"}], defects=[str(tmp_path / "full.py")])
+    with lasting_site(inventory) as site:
+        announced = grant(site, inventory)
+        ended = ordered_run(site)
+        assert announced == gaps_of(site, ended) == {"restore", "vm:101", "vm:102"}
+
+        (site.folder / "room-was-made").touch()
+        for _ in range(2):  # the classic test comes first, and then the VMs
+            for command in re.findall(r"^  pveha (run .*)", ended.out, re.MULTILINE):
+                restored = site.type(*shlex.split(command))
+                assert restored.returncode == 0, restored.output
+            ended = site.type("acceptance", SITE)
+        record = max(site.reports.glob("*/acceptance/*/acceptance.json"))
+        requirements = json.loads(record.read_text())["completeness"]["requirements"]
+        assert {requirement["state"] for requirement in requirements} == {"proven"}, ended.output
 
 
 @pytest.mark.parametrize("remedy", ["without-dead-men", "isolation"])
