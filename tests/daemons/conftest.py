@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from ceph_lab import STEADY, TOOLS, CephCluster
 from clusters import Cluster, make_key
-from container import Container
+from container import RELEASES, Container
 from lab import Lab, lacking
 
 from pytest_pveha.faults import ceph as faults
@@ -63,6 +63,9 @@ def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> Any:
     class Together(LoadFileScheduling):  # type: ignore[misc]
         def _split_scope(self, nodeid: str) -> str:
             file = Path(super()._split_scope(nodeid))
+            for systemd in RELEASES.values():
+                if file.name == "test_dead_man.py" and systemd in nodeid:  # each has its own machine, and mostly waits
+                    return f"{file}[{systemd}]"
             test = f"{file.name}{nodeid.removeprefix(str(file)).partition('[')[0]}"
             return str(file.with_name(SHARED.get(test) or SHARED.get(file.name, file.name)))
 
