@@ -138,9 +138,9 @@ def home(site: Site, guest: Guest) -> Node:
 
 
 @pytest.fixture
-def protected(guest: Guest, site: Site, objectives: Objectives, request: pytest.FixtureRequest) -> Guest:
+def protected(guest: Guest, site: Site, request: pytest.FixtureRequest) -> Guest:
     """``guest``, if it must be backed up, and the run's budget for restores isn't used up."""
-    site_guests.protected(guest, site, objectives.restore_rto)
+    site_guests.protected(guest, site)
     whole, terms = open_run(request.config), site.backups.block.restore if site.backups else None
     unlimited = whole.asked.scope == "all" or request.config.getoption(RESTORE_ALL)
     if terms is not None and terms.budget is not None and not unlimited:
@@ -151,13 +151,13 @@ def protected(guest: Guest, site: Site, objectives: Objectives, request: pytest.
 
 
 @pytest.fixture
-def whole_tier(site: Site, objectives: Objectives, request: pytest.FixtureRequest) -> restores.RestoredTier:
+def whole_tier(site: Site, request: pytest.FixtureRequest) -> restores.RestoredTier:
     """One tier of ``backup.restore.whole_tiers``, with its guests in start order."""
     assert site.backups is not None
     assert site.backups.block.restore is not None
     within = site.backups.block.restore.whole_tiers[request.param]
     tier = restores.whole_tier(open_run(request.config).observer, request.param, within)
-    site_guests.protected(tier.guests[0], site, objectives.restore_rto)
+    site_guests.protected(tier.guests[0], site)
     return tier
 
 

@@ -225,7 +225,8 @@ class Objectives(Block):
     """Other objectives for one test. The name is the test function's without `test_`, such as
     `power_loss_of_one_node`; `update` is for `pveha watch`."""
     restore_rto: PositiveDuration | None = None
-    """Longest time from the request for a restore until the restored guest answers. Restore tests need it."""
+    """Longest time from the request for a restore until the restored guest responds. Without it, that time is only
+    measured."""
     alert_within: PositiveDuration | None = None
     """Longest time from a failure until its alert. The block `alerts` needs it."""
     migrate_before_reboot: bool = False

@@ -19,6 +19,7 @@ from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.faults.shell_fault import commands_of
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile, consent_refusals, grants, node_digest
+from pytest_pveha.observe.failover.model import running_guests
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.run.permission import UNSAID
 from pytest_pveha.scenario.destructive_marker import Declared
@@ -120,15 +121,13 @@ def live_scene(site: Site) -> PlanScene:
     """
     membership = site.cluster.membership()
     manager = site.cluster.leading()
-    resources = site.cluster.ha_rules().resources if site.cluster.proxmox else ()
-    rows = site.cluster.guests()
-    running = {sid: row for sid, row in rows.items() if row.status == "running"}
-    guests = [PlacedGuest(sid, row.name, row.node, ha=sid in resources) for sid, row in running.items()]
-    guests += [  # those that our token may not see are in no list but HA's own
-        PlacedGuest(sid, "", service.node, ha=True)
-        for sid, service in manager.services.items()
-        if sid not in rows and service.state == "started"
-    ]
+    rules = site.cluster.ha_rules() if site.cluster.proxmox else None
+    resources, wanted = (rules.resources, rules.recovered()) if rules else ({}, frozenset[str]())
+    rows = {sid: row for sid, row in site.cluster.guests().items() if not row.template}
+    guests = []
+    for sid, node in running_guests(rows, manager.services, wanted).items():
+        name = rows[sid].name if sid in rows else ""  # only HA lists a guest that our token may not see
+        guests.append(PlacedGuest(sid, name, node, ha=sid in resources))
     return PlanScene(
         membership.cluster,
         tuple(sorted(membership.online)),
@@ -146,7 +145,7 @@ def found_scene(inventory: InventoryFile, found: Snapshot) -> PlanScene:
     guests = tuple(
         PlacedGuest(sid, names.get(sid, ""), node, ha=sid in found.services)
         for sid, (status, node) in sorted(placed.items())
-        if status == "running"
+        if status != "stopped"
     )
     return PlanScene(found.cluster, tuple(sorted(found.nodes)), guests, connected=True)
 

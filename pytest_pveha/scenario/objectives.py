@@ -99,7 +99,7 @@ class Objectives:
         self.packet_loss = preferred(block, "packet_loss")
         """Per cent of the echoes."""
         self.settle = block.settle
-        self.restore_rto = block.restore_rto
+        self.restore_rto = block.restore_rto or UNSET
         oldest = preferred(inventory.model.backup, "max_age") if inventory.model.backup is not None else 0.0
         self.restore_rpo = Objective("restore_rpo", {name: tier.restore_rpo or oldest for name, tier in tiers.items()})
 

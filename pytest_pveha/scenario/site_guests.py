@@ -184,13 +184,11 @@ class SiteGuests(Guests):
         return dict(self._site.cluster.manager().services)
 
 
-def protected(guest: Guest, site: Site, restore_rto: float | None) -> Guest:
-    """Return the guest if it must be backed up, and restored in a certain time; otherwise skip the test."""
+def protected(guest: Guest, site: Site) -> Guest:
+    """Return the guest if it must be backed up; otherwise skip the test."""
     tiers = site.backups.block.tiers if site.backups is not None else ()
     if tiers and guest.tier not in tiers:
         pytest.skip(f"not applicable: guests of tier {guest.tier} need no backup (backup.tiers)")
-    if restore_rto is None:
-        pytest.skip("not proven: no time is promised for a restore; set objectives.restore_rto")
     return guest
 
 

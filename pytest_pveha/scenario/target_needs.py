@@ -104,7 +104,6 @@ _NO_HA_GUEST = _unproven("needs-ha-guest", "Put a guest there under HA and list 
 _NO_REPLICA = _unproven("needs-replica", "Add or enable a replication job for an HA guest of the inventory")
 _NO_BOND = _unproven("needs-bond", "Correct the switches under `networks` in the inventory")
 _NO_OTHER_NODE = _unproven("needs-other-node", "Remove what keeps the guest from moving to a second node")
-_NO_OBJECTIVE = _unproven("needs-restore-objective", "Write how long a restore may take into the inventory")
 _NO_DISK = _unproven("needs-guest-on-storage", "List an HA guest with a disk on that storage in the inventory")
 
 # --- of a node
@@ -182,11 +181,11 @@ def vm(asked: TargetSurvey, sid: str) -> object:
     return asked.guests.restorable_live(asked.guest(sid))
 
 
-@need("backup", "guest", "protected", "whole_tier", unproven=_NO_OBJECTIVE)
+@need("backup", "guest", "protected", "whole_tier")
 def backup(asked: TargetSurvey, sid: str) -> None:
     """It must be backed up, and has a backup."""
     site, guest = asked.site, asked.guest(sid)
-    site_guests.protected(guest, site, asked.inventory.objectives.restore_rto)
+    site_guests.protected(guest, site)
     if site.backups is not None and (row := site.cluster.guests().get(sid)) is not None:
         backups = backups_with(site, sid)
         newest_backup(site, backups, sid, node_with_newest(site, backups, sid, row.node))

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from pytest_pveha.inventory import load
-from pytest_pveha.run.planning.consent_block import _window
 from pytest_pveha.run.planning.estimate import Estimate
+from pytest_pveha.run.planning.proposed_consent import _window
 
 
 def test_the_range_is_rounded_outwards_to_minutes() -> None:

@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import argparse
-import json
 import os
 import shlex
 import subprocess
 import sys
 from pathlib import Path
 from tempfile import NamedTemporaryFile
+from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.output import say
 from pytest_pveha.terms.production import MODES
 from pytest_pveha.terms.purposes import PRESETS, SCOPES
+
+if TYPE_CHECKING:
+    from pytest_pveha.run.planning.handover import Handover
 
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -76,6 +79,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Print the plan, and return its exit code."""
+    from pytest_pveha.run.planning.handover import Handover
     from pytest_pveha.run.selection.rest import CONSENT_FILE
 
     if not (options.consent or options.standing) or not _is_at_a_terminal():
@@ -84,9 +88,9 @@ def run(options: argparse.Namespace) -> int:
         code = _plan(options, {CONSENT_FILE: proposal.name})
         handed_over = proposal.read()
     if code in (0, 1) and handed_over:
-        block, next_step, is_enough = json.loads(handed_over)
-        if _offer(options, block, next_step):
-            return 0 if is_enough else 1
+        handover = Handover.loads(handed_over)
+        if _offer(options, handover):
+            return 0 if handover.suffices else 1
     return code
 
 
@@ -102,14 +106,16 @@ def _is_at_a_terminal() -> bool:
     return sys.stdin is not None and sys.stdin.isatty() and sys.stdout.isatty()
 
 
-def _offer(options: argparse.Namespace, block: str, next_step: str) -> bool:
+def _offer(options: argparse.Namespace, handover: Handover) -> bool:
     from pytest_pveha.cli.grant_consent import offer
 
     say()
-    if not offer(options.inventory, block):
+    if handover.short_window:
+        say(f"warning: {handover.short_window}")
+    if not offer(options.inventory, handover.block):
         return False
     say(f"written: {options.inventory}")
-    say(f"next:    {next_step}")
+    say(f"next:    {handover.next_step}")
     return True
 
 

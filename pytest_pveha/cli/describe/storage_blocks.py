@@ -124,7 +124,7 @@ def restores_onto(source: Source, draft: Draft, onto: Defined) -> None:
     """Describe restores to that storage."""
     draft.put("backup", "restore", "ids", value=free_range(source, 9000, COPIES), guess="free numbers")
     draft.put("backup", "restore", "storage", value=onto.name, guess="it takes disks like those of HA guests")
-    draft.put("objectives", "restore_rto", value="1 h", guess="what you promise")
+    draft.note("objectives", line="restores are only timed; to promise a limit, add a line such as `restore_rto: 4 h`")
 
 
 def _with_backups(source: Source) -> list[Defined]:

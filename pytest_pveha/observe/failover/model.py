@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Literal
 
-from pytest_pveha.handles.cluster.cluster import GuestRow
+from pytest_pveha.handles.cluster.cluster import GuestRow, HaService
 from pytest_pveha.handles.guests.guest_devices import Hardware
 from pytest_pveha.handles.storage.storages import Defined
 from pytest_pveha.observe.failover.memory import Memory
@@ -42,11 +42,21 @@ class FailoverState:
 
     @cached_property
     def running(self) -> dict[str, str]:
-        """The guests that run, or that HA keeps running → their nodes. HA's word is newer than the list of guests."""
-        services, wanted = self.ha.services, self.ha.rules.recovered()
-        nodes = {sid: row.node for sid, row in self.guests.items() if row.status != "stopped" and sid not in services}
-        nodes |= {sid: service.node for sid, service in services.items() if sid in wanted}
-        return {sid: nodes[sid] for sid in sorted(nodes, key=_by_number)}
+        """The result of ``running_guests``."""
+        return running_guests(self.guests, self.ha.services, self.ha.rules.recovered())
+
+
+def running_guests(
+    guests: Mapping[str, GuestRow], services: Mapping[str, HaService], wanted: Collection[str]
+) -> dict[str, str]:
+    """Return the node of each guest that runs, or that HA keeps running. HA's word is newer than the list of guests.
+
+    Args:
+        wanted: the services that HA is asked to keep running.
+    """
+    nodes = {sid: row.node for sid, row in guests.items() if row.status != "stopped" and sid not in services}
+    nodes |= {sid: service.node for sid, service in services.items() if sid in wanted}
+    return {sid: nodes[sid] for sid in sorted(nodes, key=_by_number)}
 
 
 @dataclass(frozen=True, slots=True)

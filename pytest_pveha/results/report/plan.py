@@ -112,6 +112,8 @@ class PlanPage:
     """Findings that refuse nothing."""
     risks: Sequence[str] = ()
     """Sentences about harm to production that the document doesn't have."""
+    short_window: str | None = None
+    """The warning that the run may not fit into the consent's window. No screen is too full for it."""
     notices: Sequence[str] = ()
     """What else people must know."""
     remarks: Sequence[str] = ()
@@ -165,6 +167,8 @@ class PlanPage:
         yield from self.document.get("update", ())
         yield from self._faults(cut)
         yield from self._figures(cut)
+        if self.short_window:
+            yield self.short_window
         yield from (short(notice, width) for notice in self.notices) if cut >= Cut.ADVICE else self.notices
         if cut < Cut.REMARKS:
             yield from self.remarks

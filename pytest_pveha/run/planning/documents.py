@@ -1,4 +1,4 @@
-"""Requirements of a run besides the site: a key that signs its evidence, a runbook, and promised times."""
+"""Requirements of a run besides the site: a key that signs its evidence, and a runbook."""
 
 from __future__ import annotations
 
@@ -36,15 +36,6 @@ def ask_papers(inventory: InventoryFile, today: date, key: Key, *, unnamed: bool
         path = inventory.file(block.runbook)
         runbook = organisation.known(path, block.acknowledged_by, block.acknowledged_on, block.revalidate_every, today)
         yield PreflightAnswer(runbook.verdict, organisation.RUNBOOK, runbook.saw, blocks=False)
-    backup = inventory.model.backup
-    if backup is not None and backup.restore is not None and inventory.model.standby is None:
-        promised = inventory.model.objectives.restore_rto
-        answer = (
-            no("none, so a restore can't prove anything; set objectives.restore_rto")
-            if promised is None
-            else yes(f"within {promised:g} s")
-        )
-        yield PreflightAnswer(answer.verdict, "The inventory promises a time for restores", answer.saw, blocks=False)
 
 
 def must_sign(inventory: InventoryFile) -> bool:

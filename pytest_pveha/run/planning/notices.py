@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from math import ceil
 
 import pytest
 
@@ -18,9 +19,9 @@ from pytest_pveha.run.backup_jobs import due, moment
 from pytest_pveha.run.first_loss import GO_ON, will_ask
 from pytest_pveha.run.plan import Document
 from pytest_pveha.run.planning import watchdogs
-from pytest_pveha.run.planning.consent_block import families_asked
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.planning.planned_tests import event_of, has_work, targets_by_test
+from pytest_pveha.run.planning.proposed_consent import ProposedConsent, families_asked
 from pytest_pveha.run.selection import acceptance
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.run.stop_requests import WINDOW_END
@@ -98,16 +99,21 @@ def guest_remarks(inventory: InventoryFile, guests_before: Found | None) -> Iter
         yield f"changed guests: {some(changes, most=8)}"
 
 
-def short_window(config: pytest.Config, inventory: InventoryFile, seconds: float) -> Iterator[str]:
-    """Yield a line if tests of so many seconds don't fit into the consent's window."""
+def short_window(
+    config: pytest.Config, inventory: InventoryFile, seconds: float, proposed: ProposedConsent | None = None
+) -> str | None:
+    """Return a warning if tests of so many seconds don't fit into the window of the proposed or present consent."""
     consent = inventory.model.consent
-    if consent is None or inventory.simulated:
-        return
-    begin, end = consent.opening(LiveClock().utc())
-    window = (end - begin).total_seconds()
+    if proposed is not None:
+        window = proposed.opening
+    elif consent is not None and not inventory.simulated:
+        begin, end = consent.opening(LiveClock().utc())
+        window = (end - begin).total_seconds()
+    else:
+        return None
     usable = max(0.0, window - WINDOW_END)
     if window <= 0 or seconds <= usable:
-        return
+        return None
     if usable < 60:
         remedy = "ask for a longer window"
     elif acceptance.is_chosen(config):
@@ -116,9 +122,10 @@ def short_window(config: pytest.Config, inventory: InventoryFile, seconds: float
         remedy = "the update then ends between two nodes, and --continue goes on in the next window"
     else:
         remedy = f'--pveha-within "{usable // 60:.0f} min" distributes them over several runs'
-    yield (
-        f"the window has {length(window)}, of which the last {length(WINDOW_END)} are kept for healing, so the "
-        f"last tests may be refused; {remedy}"
+    needed = length(60 * ceil((seconds + WINDOW_END) / 60))
+    return (
+        f"the window has {length(window)}, and the run may need {needed}, of which the last {length(WINDOW_END)} are "
+        f"kept for healing, so the last tests may be refused; {remedy}"
     )
 
 

@@ -100,6 +100,10 @@ class Pace:
         """Return the pace of nodes that have only their test guests."""
         return replace(self, migrations={}, replicating=self.own_replicating)
 
+    def transfer(self, subject: str) -> float:
+        """Return the seconds in which the backup of that guest, or those of that tier, are read; 0 if unknown."""
+        return self.restores[subject] + MARKED_RESTORE if subject in self.restores else 0.0
+
     def evacuation(self, moves: Sequence[str], stops: Sequence[str], routes: int = 0) -> float:
         """Return the seconds in which these guests leave their node, live or by a stop, and later return."""
         workers = 1 if self.one_at_a_time else self.workers

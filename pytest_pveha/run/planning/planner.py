@@ -150,7 +150,7 @@ class Planner:
             )
 
     def missing_papers(self, tests: Iterable[SuiteTest], clock: Clock) -> list[PreflightAnswer]:
-        """Return what the sealed report will lack: a signing key, a runbook, an objective for restores.
+        """Return what the sealed report will lack: a signing key, or a runbook.
 
         A run without destructive tests needs only the key.
         """

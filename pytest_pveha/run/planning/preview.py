@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -23,10 +22,12 @@ from pytest_pveha.run.evacuations import MOVES_NOT_GRANTED
 from pytest_pveha.run.found_guests import unmatched
 from pytest_pveha.run.plan import Document, canonical, digest, refusals
 from pytest_pveha.run.planning import watchdogs
-from pytest_pveha.run.planning.consent_block import consent_block, goes_on_unasked, lacks_stops
+from pytest_pveha.run.planning.consent_block import as_yaml
 from pytest_pveha.run.planning.decision import GUESTS_NOT_GRANTED, Decision, DecisionFacts
 from pytest_pveha.run.planning.estimate import Estimate, estimate
 from pytest_pveha.run.planning.gaps import RecordOutlook
+from pytest_pveha.run.planning.handover import Handover
+from pytest_pveha.run.planning.limits import exceeded_limits
 from pytest_pveha.run.planning.next_steps import NextSteps
 from pytest_pveha.run.planning.notices import (
     also_approved,
@@ -44,6 +45,13 @@ from pytest_pveha.run.planning.planned_tests import (
     suits_scene,
 )
 from pytest_pveha.run.planning.planner import Planner
+from pytest_pveha.run.planning.proposed_consent import (
+    ConsentRequest,
+    ProposedConsent,
+    goes_on_unasked,
+    lacks_stops,
+    proposed_consent,
+)
 from pytest_pveha.run.planning.survey import PlanFindings, PlanSurvey
 from pytest_pveha.run.selection import acceptance
 from pytest_pveha.run.selection.rest import CONSENT_FILE
@@ -73,6 +81,7 @@ class Preview:
         self._findings = self._survey()
         self._running = running_tests(tests, self._findings.decisions)
         self._injecting = injecting_tests(self._running, self._findings.scene)
+        self._proposal = self._propose_consent() if self._proposes_consent else None
 
     def tell(
         self, width: int | None, foresee_record: Callable[[Mapping[str, Finding]], RecordOutlook]
@@ -104,8 +113,8 @@ class Preview:
         page = self._page(document, checksum, risks, consent_check, steps)
         proposal = []
         if self._proposes_consent:
-            proposal = ["", *self._consent_block()]
-            self._pass_proposal_to_command(proposal, steps)
+            proposal = ["", *as_yaml(self._proposal)]
+            self._hand_over(steps, document)
         lines = page.lines(details=self._config.get_verbosity() > 0, width=width, following=proposal)
         can_run = not (consent_check.approval_problem or consent_check.lacks_consent or findings.expects_trouble)
         return [*lines, *proposal], can_run
@@ -200,24 +209,22 @@ class Preview:
         document = self._planner.priced(findings.document, self._tests, facts, findings.pace, {}, self._asked.staging)
         return price_refusal(self._inventory, document.get("price", {}))
 
-    def _consent_block(self) -> Iterator[str]:
-        """Yield the proposed consent. Its window fits all tests, because a refusal may be resolved before the run."""
+    def _propose_consent(self) -> ProposedConsent | None:
+        """Return the proposed consent. Its window fits all tests, because a refusal may be resolved before the run."""
         findings = self._findings
         seconds = estimate(self._tests, self._asked.history.seconds, findings.pace, findings.scene).seconds
         if self._asked.staging.update:
             seconds += USUAL_COMMAND * len(self._asked.staging.emptied)
-        return consent_block(
-            self._inventory,
-            findings.document,
-            findings.scene,
+        request = ConsentRequest(
+            self._asked.purpose,
             seconds,
             LiveClock().utc().astimezone(),
-            purpose=self._asked.purpose,
             only=self._config.getoption(NODE_OPTION),
             hands_over=findings.hands_over,
             standing=self._standing_window,
             own_tests={acceptance.own_name(test) for test in acceptance.with_own_faults(self._tests)},
         )
+        return proposed_consent(self._inventory, findings.document, findings.scene, request)
 
     def _plan_understates_proposal(self) -> bool:
         """Return whether tests are refused for guests that the present consent lacks, and that a new one would name.
@@ -231,16 +238,17 @@ class Preview:
                     return True
         return False
 
-    def _pass_proposal_to_command(self, proposal: Sequence[str], steps: NextSteps) -> None:
+    def _hand_over(self, steps: NextSteps, document: Document) -> None:
         """Pass a complete proposal to the ``pveha`` command that started pytest, if it has named a file for that."""
         path = os.environ.get(CONSENT_FILE)
-        if not path or "consent:" not in proposal or self._plan_understates_proposal():
+        if not path or self._proposal is None or self._plan_understates_proposal():
             return
         needs_approval = needed(self._inventory)
         next_step = steps.after_grant(unsigned=needs_approval, hindered=self._findings.expects_trouble)
         consent_suffices = not (needs_approval or self._findings.expects_trouble)
-        consent_text = "\n".join(proposal).strip()
-        Path(path).write_text(json.dumps([consent_text, next_step, consent_suffices]), encoding="utf-8")
+        window_warning = self._short_window(document, self._proposal)
+        handover = Handover("\n".join(as_yaml(self._proposal)), next_step, consent_suffices, window_warning)
+        Path(path).write_text(handover.dumps(), encoding="utf-8")
 
     # --- the page --------------------------------------------------------------------------------------------------
 
@@ -250,13 +258,15 @@ class Preview:
         """Assemble the page that ``pveha plan`` prints. A proposed consent adds the risks that it would allow."""
         findings = self._findings
         guests_before = self._asked.history.guests(when_tested=True)
-        expected = estimate(self._running, self._asked.history.seconds, findings.pace, findings.scene, document)
+        expected = self._estimate(document)
+        slow = exceeded_limits(self._inventory, self._running, findings.pace)
         all_risks = list(risks)
         if self._proposes_consent:
             hands_over = findings.hands_over or self._standing_window is not None
             all_risks += also_granted(
                 self._inventory, self._asked, findings.document, findings.decisions, hands_over=hands_over
             )
+        proposed = self._proposal if self._advises_proposal(consent_check) else None
         return PlanPage(
             document,
             checksum,
@@ -266,17 +276,24 @@ class Preview:
             seconds=expected.each,
             trouble=findings.troubles,
             decisions=findings.decisions,
-            warnings=[*findings.warnings, *left_ha(guests_before, self._inventory.found)],
+            warnings=[*slow, *findings.warnings, *left_ha(guests_before, self._inventory.found)],
             risks=all_risks,
-            notices=list(self._notices(document, expected, consent_check)),
+            short_window=self._short_window(document, proposed),
+            notices=list(self._notices(document, consent_check)),
             remarks=[*guest_remarks(self._inventory, guests_before), *findings.remarks],
             proposes=self._proposes_consent and consent_check.lacks_consent,
             next_step=self._next_step(consent_check, steps),
         )
 
-    def _notices(self, document: Document, expected: Estimate, consent_check: _ConsentCheck) -> Iterator[str]:
-        """Yield the plan's practical notes, such as a short window, fencing e-mails, or a question during the run."""
-        yield from short_window(self._config, self._inventory, longest(expected.seconds))
+    def _estimate(self, document: Document) -> Estimate:
+        findings = self._findings
+        return estimate(self._running, self._asked.history.seconds, findings.pace, findings.scene, document)
+
+    def _short_window(self, document: Document, proposed: ProposedConsent | None) -> str | None:
+        return short_window(self._config, self._inventory, longest(self._estimate(document).seconds), proposed)
+
+    def _notices(self, document: Document, consent_check: _ConsentCheck) -> Iterator[str]:
+        """Yield the plan's practical notes, such as fencing e-mails, or a question during the run."""
         yield from fencing_mails(document, self._injecting)
         yield from self._findings.notices
         if not self._proposal_waives_question():
@@ -297,6 +314,10 @@ class Preview:
             return True
         return self._proposes_consent and goes_on_unasked(self._inventory, self._asked.purpose)
 
+    def _advises_proposal(self, consent_check: _ConsentCheck) -> bool:
+        """Return whether the run needs a new consent, or the user has asked for a recurring one."""
+        return consent_check.lacks_consent or bool(self._config.getoption("--pveha-plan-standing"))
+
     def _next_step(self, consent_check: _ConsentCheck, steps: NextSteps) -> str:
         """Return the advice with which the plan ends; empty if no test needs consent.
 
@@ -310,7 +331,7 @@ class Preview:
         if self._proposes_consent:
             if self._plan_understates_proposal():
                 return steps.after_limited_proposal()
-            if consent_check.lacks_consent or self._config.getoption("--pveha-plan-standing"):
+            if self._advises_proposal(consent_check):
                 return steps.after_proposal(standing=self._standing_window is not None, hindered=expects_trouble)
         unsigned = bool(consent_check.approval_problem)
         if not consent_check.lacks_consent:

@@ -19,7 +19,8 @@ from pytest_pveha.inventory.window import Window
 from pytest_pveha.results.report.words import named
 from pytest_pveha.run.found_guests import find_guests, unmatched
 from pytest_pveha.run.plan import PlacedGuest, PlanScene, permitted, plan
-from pytest_pveha.run.planning.consent_block import consent_block, lacks_stops
+from pytest_pveha.run.planning.consent_block import as_yaml
+from pytest_pveha.run.planning.proposed_consent import ConsentRequest, lacks_stops, proposed_consent
 from pytest_pveha.scenario.objectives import as_json
 from pytest_pveha.terms.found_guests import (
     OFF,
@@ -160,9 +161,7 @@ def test_a_pasted_standing_consent_grants_its_plan_and_no_heir_of_a_number() -> 
     document = plan(site, scene, "covering", [], emptied=[{"node": "pve1", "stops": {"ct:103": ""}}], price=price)
     now = datetime(2026, 2, 1, tzinfo=UTC)
 
-    block = consent_block(
-        site, document, scene, 900, now, purpose="quick", only=None, hands_over=False, standing=window
-    )
+    block = as_yaml(proposed_consent(site, document, scene, ConsentRequest("quick", 900, now, standing=window)))
     proposed = YAML(typ="safe").load("\n".join(block))["consent"]
     assert (proposed["granted_by"], proposed["ticket"]) == (None, None)
     pasted = inventory(consent=proposed | {"granted_by": "ops", "ticket": "CHG-2"}).with_found(site.found)

@@ -11,8 +11,9 @@ import pytest
 
 from pytest_pveha.inventory import load
 from pytest_pveha.run.plan import PlanScene
-from pytest_pveha.run.planning.consent_block import consent_block
+from pytest_pveha.run.planning.consent_block import as_yaml
 from pytest_pveha.run.planning.pins import Pins, hits_production, why_spared
+from pytest_pveha.run.planning.proposed_consent import ConsentRequest, proposed_consent
 from pytest_pveha.run.selection.covering import EVENT, WATCHDOG
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.footprint import footprint_of
@@ -164,7 +165,7 @@ def printed(site: Moving) -> str:
         "emptied": [{"node": "pve1", "stops": {"ct:110": ""}, "kept": ["vm:111"]}],
     }
     now = datetime(2026, 6, 1, tzinfo=UTC)
-    block = consent_block(site.inventory(), document, SCENE, 600, now, purpose="quick", only=None, hands_over=False)
+    block = as_yaml(proposed_consent(site.inventory(), document, SCENE, ConsentRequest("quick", 600, now)))
     return "\n".join(block)
 
 

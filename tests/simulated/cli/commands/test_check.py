@@ -218,10 +218,7 @@ backup: {storage: pbs1, restore: {ids: [9000, 9009], storage: local-lvm}}
     return path
 
 
-STUMBLES = {
-    "The runbook exists and was acknowledged in time: no-book.md cannot be read",
-    "The inventory promises a time for restores: none, so",
-}
+STUMBLES = {"The runbook exists and was acknowledged in time: no-book.md cannot be read"}
 """What that site lacks, although no test is refused for it."""
 
 

@@ -32,7 +32,7 @@ def test_restores_from_files_are_set_up(tmp_path: Path) -> None:
     assert model.backup.restore is not None
     assert (model.backup.storage, model.backup.restore.storage) == ("dumps", "shared")
     assert model.backup.restore.checksum_file is None
-    assert model.objectives.restore_rto is not None
+    assert model.objectives.restore_rto is None
 
 
 def test_a_rehearsal_keeps_backups_apart_from_disks() -> None:

@@ -19,6 +19,7 @@ from pytest_pveha.readiness.alike import _processors
 from pytest_pveha.readiness.host_settings import pending_changes
 from pytest_pveha.readiness.way_home import way_home
 from pytest_pveha.run.assignment import Staging
+from pytest_pveha.run.plan import live_scene
 from pytest_pveha.run.planning.trials import risks_of
 from pytest_pveha.scenario.site_guests import SiteGuests
 from pytest_pveha.sim.world.network import OUTSIDE
@@ -430,3 +431,12 @@ def test_a_vm_needs_the_memory_that_its_process_holds(tmp_path: Path, configured
     status = "".join(f"{name}:\t{size << 20} kB\n" for name, size in gib.items())
     site.replace("file", lambda text, node, path: status if path.endswith("/status") else text)
     assert site.refusals() == refusals
+
+
+def test_the_plan_has_a_guest_that_ha_runs_although_the_clusters_list_calls_it_stopped(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    site = Moving(tmp_path, guest(kind="ct", ha=True))
+    stale = {sid: replace(row, status="stopped") for sid, row in site.site.cluster.guests().items()}
+    monkeypatch.setattr(type(site.site.cluster), "guests", lambda cluster, deadline=None: stale)
+    assert [placed.id for placed in live_scene(site.site).guests] == list(moves(site)) == ["ct:110"]

@@ -1,0 +1,268 @@
+"""The consent that a plan needs, as a value. ``consent_block`` prints it."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from math import ceil
+from typing import Final, Literal
+
+from pytest_pveha.faults.ceph_load import CephLoad
+from pytest_pveha.faults.closed_network import ClosedNetwork
+from pytest_pveha.faults.fault import Fault
+from pytest_pveha.faults.process import ServiceStopped
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.inventory.people import FAULT_KINDS, Consent
+from pytest_pveha.inventory.values import is_selector
+from pytest_pveha.inventory.window import Window
+from pytest_pveha.run.plan import Document, PlanScene
+from pytest_pveha.run.stop_requests import WINDOW_END
+from pytest_pveha.terms.estimates import longest
+from pytest_pveha.terms.production import TEST_GUESTS, Mode, empties_nodes, never_crashes
+from pytest_pveha.terms.purposes import ACCEPTANCE, NIGHT
+
+STEP = timedelta(minutes=30)
+YEAR = timedelta(days=366)
+MAY_RESTART = "tag:pveha-restart"
+ALL: Final = ("all",)
+
+
+@dataclass(frozen=True, slots=True)
+class ConsentRequest:
+    """What a consent is asked for, besides the plan."""
+
+    purpose: str
+    seconds: float
+    """How long the plan takes."""
+    now: datetime
+    """With the time zone for the window."""
+    only: str | None = None
+    """The node for which the run is, if it is for one."""
+    hands_over: bool = False
+    """Whether a run may have to make another node CRM master, so that one that suits gets a role."""
+    standing: Window | None = None
+    """The recurring window, if the consent is also for the runs of the coming year."""
+    own_tests: Collection[str] = ()
+    """The names of the site's own tests that add a fault."""
+
+
+@dataclass(frozen=True, slots=True)
+class ProposedConsent:
+    """The values of a new block ``consent``; None or empty if it omits the key. A person adds approver and ticket."""
+
+    cluster: str
+    node_digest: str
+    purpose: str
+    scope: str | None
+    own_tests: tuple[str, ...]
+    not_before: datetime
+    not_after: datetime
+    window: Window | None
+    faults: tuple[str, ...]
+    targets: tuple[str, ...]
+    site_reset: bool
+    combined: bool
+    production: Mode | None
+    clean_stops: tuple[str, ...]
+    max_downtime: int | None
+    """Seconds."""
+    bystanders: tuple[str, ...] | None
+    """None if only a connection to the site could tell."""
+    stay_down: tuple[str, ...]
+    after_first_loss: Literal["ask", "continue"] | None
+    present: Consent | None
+    """The inventory's consent as it is written. The new one keeps its limits, such as ``never_touch``."""
+    is_for_standby: bool
+
+    @property
+    def opening(self) -> float:
+        """The seconds for which its window is open at a time."""
+        begin, end = self.window.opening(self.not_before) if self.window else (self.not_before, self.not_after)
+        return (end - begin).total_seconds()
+
+
+def proposed_consent(
+    inventory: InventoryFile, plan: Document, scene: PlanScene, request: ConsentRequest
+) -> ProposedConsent | None:
+    """Return the consent for that plan; None if all its targets are under ``never_touch``."""
+    model, never = inventory.model, inventory.never_touch
+    hit = _hit(inventory, plan, request)
+    if hit and hit <= never:
+        return None
+    tests = _destructive(plan)
+    begin, end = _window(inventory, request.seconds, request.now)
+    return ProposedConsent(
+        cluster=plan["cluster"],
+        node_digest=plan["node_digest"],
+        purpose=request.purpose,
+        scope=plan["scope"] if request.purpose == NIGHT else None,
+        own_tests=tuple(sorted(request.own_tests)) if request.purpose == ACCEPTANCE else (),
+        not_before=begin,
+        not_after=begin + YEAR if request.standing else end,
+        window=request.standing,
+        faults=_faults(inventory, plan, request),
+        targets=_targets(inventory, hit, request),
+        site_reset=any(test["site_reset"] for test in tests),
+        combined=any(test["combined"] for test in tests),
+        production=inventory.production if model.test_guests else None,
+        clean_stops=_clean_stops(inventory, plan, scene, request),
+        max_downtime=_max_downtime(inventory, plan, request),
+        bystanders=_bystanders(inventory, plan, scene, hit, request),
+        stay_down=_stay_down(inventory, scene),
+        after_first_loss=_after_first_loss(inventory, request),
+        present=inventory.written.consent,
+        is_for_standby=model.standby is not None,
+    )
+
+
+def goes_on_unasked(inventory: InventoryFile, purpose: str) -> bool:
+    """Return whether the consent for a single run lets it go on after the first loss of a node."""
+    return purpose == ACCEPTANCE and never_crashes(inventory.production)
+
+
+def families_asked(plan: Document, *, hands_over: bool) -> set[str]:
+    """Return the kinds of fault that the consent asks for the plan's tests."""
+    optional: list[type[Fault]] = [CephLoad, ClosedNetwork]
+    if hands_over:
+        optional.append(ServiceStopped)
+    families: set[str] = set()
+    for test in _destructive(plan):
+        families.update(test["families"])
+        families.update(fault.family for fault in optional if fault.kind in test.get("may", ()))
+    return families
+
+
+def lacks_stops(inventory: InventoryFile, plan: Document) -> bool:
+    """Return whether the plan stops guests that the present consent doesn't let it stop."""
+    consent = inventory.model.consent
+    if consent is None:
+        return False
+    return any(set(emptied["stops"]).difference(consent.clean_stops) for emptied in plan.get("emptied", ()))
+
+
+def _destructive(plan: Document) -> list[Document]:
+    return [test for test in plan["tests"] if test["destructive"]]
+
+
+def _evacuations(plan: Document) -> list[Document]:
+    return [*plan.get("emptied", ()), *plan.get("later_turns", ())]
+
+
+def _hit(inventory: InventoryFile, plan: Document, request: ConsentRequest) -> set[str]:
+    """Return the nodes, guests and storages that runs with this consent may hit."""
+    if request.only:
+        return {request.only}
+    model, tests = inventory.model, _destructive(plan)
+    hit = {emptied["node"] for emptied in _evacuations(plan)}
+    for test in tests:
+        hit.update(target["name"] for target in test["targets"])
+    has_open_roles = any(test["role"] and test["role"] not in hit for test in tests)
+    if request.standing or has_open_roles:  # nodes get their roles anew
+        hit.update(model.nodes)
+    in_turn = {guest.id for guest in model.ha_guests}
+    if hit & in_turn:  # the next run takes other guests
+        hit |= in_turn
+    return (hit - inventory.own_ids) | {guest["node"] for guest in plan.get("test_guests", ())}
+
+
+def _covers_new_guests(inventory: InventoryFile, request: ConsentRequest) -> bool:
+    return never_crashes(inventory.production) and bool(request.standing or inventory.model.find_guests)
+
+
+def _targets(inventory: InventoryFile, hit: set[str], request: ConsentRequest) -> tuple[str, ...]:
+    everything = {*inventory.model.nodes, *(guest.id for guest in inventory.model.ha_guests)}
+    is_whole_site = not request.only and (request.standing is not None or hit >= everything)
+    if is_whole_site and _covers_new_guests(inventory, request):
+        return ALL
+    return tuple(sorted(hit - inventory.never_touch))
+
+
+def _faults(inventory: InventoryFile, plan: Document, request: ConsentRequest) -> tuple[str, ...]:
+    families = families_asked(plan, hands_over=request.hands_over or request.standing is not None)
+    if inventory.model.test_guests:
+        families.add(TEST_GUESTS)
+    families.update(trial["consent"] for trial in plan.get("trials", ()))
+    return tuple(family for family in FAULT_KINDS if family in families)
+
+
+def _bystanders(
+    inventory: InventoryFile, plan: Document, scene: PlanScene, hit: set[str], request: ConsentRequest
+) -> tuple[str, ...] | None:
+    if _covers_new_guests(inventory, request):
+        return ALL
+    if not plan["connected"]:
+        return None
+    affected = hit & {guest.id for guest in inventory.model.ha_guests}
+    if hit & inventory.model.nodes.keys():
+        affected.update(guest.id for guest in scene.guests)
+    for emptied in _evacuations(plan):
+        affected.update(emptied.get("kept", ()))
+    return tuple(sorted(affected - inventory.implied - inventory.never_touch))
+
+
+def _stay_down(inventory: InventoryFile, scene: PlanScene) -> tuple[str, ...]:
+    written = inventory.written.consent
+    waiting = set(written.stay_down if written else ())
+    if not never_crashes(inventory.production):
+        waiting |= scene.stay_down
+    return tuple(sorted(waiting - inventory.never_touch))
+
+
+def _after_first_loss(inventory: InventoryFile, request: ConsentRequest) -> Literal["ask", "continue"] | None:
+    written = inventory.written.consent
+    if written is not None and written.after_first_loss is not None:
+        return written.after_first_loss
+    return "continue" if request.standing or goes_on_unasked(inventory, request.purpose) else None
+
+
+def _clean_stops(
+    inventory: InventoryFile, plan: Document, scene: PlanScene, request: ConsentRequest
+) -> tuple[str, ...]:
+    """Return the present entries of ``clean_stops``, and those that the plan's evacuations need besides.
+
+    A standing consent has names in place of ids, because Proxmox VE gives a retired guest's number to the next one.
+    """
+    written, granted = inventory.written.consent, inventory.model.consent
+    entries = set(written.clean_stops if written else ()) - inventory.never_touch
+    needed: set[str] = set()
+    for emptied in _evacuations(plan):
+        needed.update(emptied["stops"])
+    needed -= inventory.never_touch.union(granted.clean_stops if granted else ())
+    if not request.standing or not empties_nodes(inventory.production):
+        return tuple(sorted(entries | needed))
+    names = {guest.id: f"name:{guest.name}" for guest in scene.guests}
+    uses = Counter(names.values())
+    unique = {sid: name for sid, name in names.items() if uses[name] == 1 and is_selector(name)}
+    if not any(entry.startswith("tag:") for entry in entries):
+        entries.add(MAY_RESTART)
+    return tuple(sorted(entries | {unique.get(sid, sid) for sid in needed}))
+
+
+def _max_downtime(inventory: InventoryFile, plan: Document, request: ConsentRequest) -> int | None:
+    """Return the present limit if it suffices; otherwise twice the price in steps of 10 min, because boots vary."""
+    consent = inventory.model.consent
+    present = consent.max_downtime if consent else None
+    if present is None and not request.standing:
+        return None
+    downtimes = [row["downtime"] for row in plan.get("price", {}).get("guests", ())]
+    for later in plan.get("later_turns", ()):
+        downtimes += later["downtime"].values()
+    needed: int = max([1, *downtimes])
+    if present is not None and present >= needed:
+        return ceil(present)
+    return 600 * ceil(2 * needed / 600)
+
+
+def _window(inventory: InventoryFile, seconds: float, now: datetime) -> tuple[datetime, datetime]:
+    """Return the consent's window if it is still to come and long enough; otherwise one that begins now.
+
+    That one is long enough for a run that starts by the next full hour.
+    """
+    given = inventory.model.consent
+    needed = STEP * ceil(timedelta(seconds=longest(seconds) + WINDOW_END) / STEP)
+    if given is not None and now < given.not_before:
+        return given.not_before, max(given.not_after, given.not_before + needed)
+    begin = now.replace(second=0, microsecond=0)
+    return begin, begin.replace(minute=0) + timedelta(hours=1) + needed

@@ -1,0 +1,58 @@
+"""A plan warns if its own estimate exceeds a limit or the window. A limit that nobody has set is none."""
+
+from __future__ import annotations
+
+import json
+from datetime import UTC, datetime
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from pytest_pveha.inventory import InventoryFile, load
+from pytest_pveha.inventory.window import Window
+from pytest_pveha.run.plan import declared_scene, plan
+from pytest_pveha.run.planning.limits import exceeded_limits
+from pytest_pveha.run.planning.notices import short_window
+from pytest_pveha.run.planning.pace import MARKED_RESTORE, Pace
+from pytest_pveha.run.planning.proposed_consent import ConsentRequest, proposed_consent
+from pytest_pveha.scenario.footprint import Risk
+from pytest_pveha.scenario.objectives import UNSET, Objectives
+from tests.support.moves_kit import INVENTORY
+
+HOUR = 3600
+RESTORE: Any = SimpleNamespace(footprint=SimpleNamespace(targets={}, risk=Risk.RESTORE, guest="vm:101"))
+CONFIG: Any = SimpleNamespace(option=SimpleNamespace(pveha_preset="acceptance"))
+
+
+def site(**objectives: str) -> InventoryFile:
+    blocks = {
+        "backup": {"storage": "pbs1", "restore": {"ids": [9000, 9009], "storage": "local-lvm"}},
+        "objectives": INVENTORY["objectives"] | objectives,
+    }
+    return load(Path("site.yml"), json.dumps(INVENTORY | blocks).encode())
+
+
+def test_a_restore_without_a_limit_is_only_measured() -> None:
+    assert Objectives(site(), "restored_beside_itself").restore_rto is UNSET
+
+
+@pytest.mark.parametrize(("limit", "warned"), [(None, []), ("1 h", ["vm:101"]), ("3 h", [])])
+def test_a_restore_that_may_miss_its_limit_gets_a_warning(limit: str | None, warned: list[str]) -> None:
+    inventory = site(restore_rto=limit) if limit else site()
+    warnings = list(exceeded_limits(inventory, [RESTORE], Pace(restores={"vm:101": 2 * HOUR - MARKED_RESTORE})))
+    assert [warning.subject for warning in warnings] == warned
+    assert all((warning.level, warning.fields["seconds"]) == ("warning", 2 * HOUR) for warning in warnings)
+
+
+@pytest.mark.parametrize(
+    ("hours", "is_short"), [("sat 22:00-23:00 UTC", True), ("sat 22:00-04:00 UTC", False), (None, False)]
+)
+def test_a_proposed_window_that_is_too_short_is_named(hours: str | None, *, is_short: bool) -> None:
+    inventory = site()
+    scene = declared_scene(inventory)
+    standing = Window.parse(hours) if hours else None
+    request = ConsentRequest("acceptance", HOUR, datetime(2026, 6, 1, tzinfo=UTC), standing=standing)
+    proposed = proposed_consent(inventory, plan(inventory, scene, "covering", []), scene, request)
+    assert (short_window(CONFIG, inventory, 1.5 * HOUR, proposed) is not None) == is_short
