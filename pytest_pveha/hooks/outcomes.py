@@ -27,12 +27,13 @@ from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.planning.estimate import Estimate, seconds_of
 from pytest_pveha.run.planning.live_facts import before_a_test, foresee
 from pytest_pveha.run.planning.pace import Pace
-from pytest_pveha.run.planning.planned_tests import subject_of
+from pytest_pveha.run.planning.planned_tests import judging_with, subject_of
 from pytest_pveha.run.planning.reaches import ways
 from pytest_pveha.run.run import Run
-from pytest_pveha.run.selection import acceptance
 from pytest_pveha.run.selection.hazards import EarlierResult
+from pytest_pveha.run.selection.next_step import next_emptied, pass_on_evacuation
 from pytest_pveha.run.selection.suite_test import SuiteTest, suite_test
+from pytest_pveha.scenario.roles import Fit
 from pytest_pveha.scenario.ruled_out import skip_for
 from pytest_pveha.terms.finding import Finding, carried_by, carrying, in_words, some
 from pytest_pveha.terms.refusals import TOO_LATE, lacks_prerequisite
@@ -141,7 +142,7 @@ class Outcomes:
                 lambda: target_nodes(test.footprint, run.cast.of_test.get(test.id, ()), run.found_by_test),
             )
             if declared is not None and not happened:
-                self._refuse(run, test, takes)
+                self._prepare(run, test, takes)
             return (yield)
         except BaseException as caught:
             error = finish(run, self._interruptions.or_timeout(caught)) or caught
@@ -186,6 +187,36 @@ class Outcomes:
             rest = f"; new estimate: {estimate}" if estimate.tests else ""
             self._progress.prose(f"{left} test{'s' * (left > 1)} will be refused or skipped{rest}")
 
+    def _prepare(self, run: Run, test: SuiteTest, takes: float) -> None:
+        """Get the site ready for a destructive test. Raises as ``_refuse`` does, unless another node can take it."""
+        try:
+            self._refuse(run, test, takes)
+        except PreflightRefused:
+            if not self._take_next_node(run, test):
+                raise
+            self._prepare(run, test, seconds_of(test, run.asked.history.seconds, self.pace))
+
+    def _take_next_node(self, run: Run, test: SuiteTest) -> bool:
+        """Give a classic test whose node couldn't be emptied to the next node. Return whether that was possible."""
+        later, old = _tests_after(test), test.pin
+        step = judging_with(test, later)
+        pin = next_emptied(step, later, run.stage.not_emptied)
+        if pin is None or run.over:
+            return False
+        for evacuation in run.asked.staging.emptied:
+            if evacuation.node == pin.node and evacuation.shutdowns:
+                return False  # those guests would be down for longer than the plan has said
+        for judging in step:
+            judging.pin = pin
+        with run.deciding.open():
+            suits = self._decision_facts(run).fits(step)(pin.node) <= Fit.PARTLY
+        if suits:
+            self._progress.prose(f"  {old.node} couldn't be emptied, so this test takes {pin.node}")
+            return True
+        for judging in step:
+            judging.pin = old
+        return False
+
     def _refuse(self, run: Run, test: SuiteTest, takes: float) -> None:
         """Raise as ``Run.refuse_destructive`` does, or if the test is skipped or refused on all of its targets."""
         run.guard.endangered = ()
@@ -196,8 +227,8 @@ class Outcomes:
         except PreflightRefused as error:
             if run.guard.gate.shut:
                 self._foresee(run, test)
-            if acceptance.is_chosen(self._config) and any(why.code == TOO_LATE.name for why in carried_by(error)):
-                test.item.session.shouldfail = "the consent's window is too short for the next step"
+            if any(why.code == TOO_LATE.name for why in carried_by(error)):
+                pass_on_evacuation(test, _tests_after(test))
             raise
         self._foresee(run, test)
         if lacks_prerequisite(self._foreseen(test).refused):  # the fault would notice that only when it is armed
@@ -240,9 +271,9 @@ class Outcomes:
         """Say which later tests the result of this one stops, and why."""
         if not self._judged or self._judged[-1].test is not test or self._judged[-1].verdict == "accepted":
             return
-        known, items = self._decision_facts(run), test.item.session.items
+        known = self._decision_facts(run)
         stopped: dict[str, list[Finding]] = {}
-        for later in suite_tests(items[items.index(test.item) + 1 :]):
+        for later in _tests_after(test):
             reasons = [why for why in known.stops(later, self._judged) if why.fields.get("test") == test.id]
             if reasons and self._runs(later) and later.id not in self._cancelled:
                 stopped[later.id] = reasons
@@ -350,6 +381,11 @@ class Outcomes:
             crash = getattr(report.longrepr, "reprcrash", None)
             why = crash.message if crash is not None else report.longreprtext
             run.record_late_failure(report.nodeid, "", f"pytest calls it failed: {why}")
+
+
+def _tests_after(test: SuiteTest) -> list[SuiteTest]:
+    items = test.item.session.items
+    return suite_tests(items[items.index(test.item) + 1 :])
 
 
 def _result(run: Run, test: SuiteTest, verdict: Mapping[str, Any]) -> EarlierResult:

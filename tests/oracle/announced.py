@@ -132,15 +132,18 @@ def _storage_cuts(command: Command, run: Run) -> Iterator[Violation]:
 def _plan(run: Run) -> Iterator[Violation]:
     for fault in run.faults if run.plan else ():
         tests = [test for test in run.planned(fault.test) if not run.refused_by_plan(test["id"])]
-        if not any(_announces(test, fault, run.plan["nodes"]) for test in tests):
+        if not any(_announces(test, fault, run) for test in tests):
             what = f"{fault.kind} on {fault.target or 'the site'}"
             yield Violation("not-planned", f"The plan doesn't announce {what} in {fault.test}.")
 
 
-def _announces(test: Line, fault: Fault, nodes: list[str]) -> bool:
+def _announces(test: Line, fault: Fault, run: Run) -> bool:
     if not test["breaks"]:  # on a simulated site, a user's test needn't name its faults
         return test["destructive"]
-    targets = {target["name"] for target in test["targets"]}
+    nodes, targets = run.plan["nodes"], {target["name"] for target in test["targets"]}
+    if targets & {note["data"].get("not_emptied") for note in run.of("note")}:
+        # Source: docs/reference/acceptance-run.md, "If a node can't be emptied"
+        targets |= {evacuation["node"] for evacuation in run.plan["emptied"]}
     belongs_together = any({*test["breaks"]} <= kinds for kinds in ({fault.kind}, *_ON_ONE_NODE))
     has_one_victim = belongs_together and not test["second_node"] and targets <= set(nodes)
     if has_one_victim and fault.kind in test["breaks"] and fault.target in nodes and fault.takes_down:

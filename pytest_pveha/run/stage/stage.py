@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Set
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
@@ -141,10 +141,10 @@ class Stage:
         self.servicing.awaits_reboot = False  # `pveha update` runs the trials after the reboot
         return self.trials.run_all(node, self._checkpoint)
 
-    def repeat_trials(self, node: str) -> None:
-        """Repeat the node's trials that must pass before a move, if they aborted or a fault followed them.
+    def repeat_trials(self, node: str | None) -> None:
+        """Repeat the trials that must pass before a move, if they aborted or a fault may have changed their result.
 
-        Raises PvehaError if they can't be completed.
+        None means all nodes. Raises PvehaError if they can't be completed.
         """
         self.trials.repeat_due(node, self._checkpoint)
         self.trials.mark_up_to_date()
@@ -269,6 +269,11 @@ class Stage:
             raise self._refusals[node]
         self._on_change()
 
+    @property
+    def not_emptied(self) -> Set[str]:
+        """The nodes that this run has given up emptying."""
+        return self._refusals.keys()
+
     def _production_on(self, node: str) -> set[str]:
         """Return the production guests that have a process on the node."""
         processes = self._observer.processes(self._site.nodes[node])
@@ -283,7 +288,7 @@ class Stage:
         began = self._site.clock.now().mono
         self._checkpoint()
         if self._production_on(node):
-            self.trials.repeat_due(None, self._checkpoint)  # on all nodes, because the guests may go to any
+            self.repeat_trials(None)  # on all nodes, because the guests may go to any
             self.require_unharmed()
 
         leaving = self._plan_evacuation(node)

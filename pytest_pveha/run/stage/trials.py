@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from pytest_pveha.clock import heed_interrupt
 from pytest_pveha.errors import PreflightRefused, SiteError, Unreachable
+from pytest_pveha.faults.backup_restore import GuestRestored
+from pytest_pveha.faults.ceph import NooutSet, OsdKilled, OsdLost, OsdNooutSet
+from pytest_pveha.faults.guest import GuestKilled, GuestMoved
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge import trials
-from pytest_pveha.record.journal import of_kind
+from pytest_pveha.record.journal import Line, of_kind
 from pytest_pveha.record.kinds import FaultInject, FaultPlan, TestOpen, Trial
 from pytest_pveha.run.assignment import Staging
 from pytest_pveha.run.run_journal import RunJournal
@@ -20,6 +23,19 @@ from pytest_pveha.terms.finding import Finding
 
 Checkpoint = Callable[[], None]
 """A function that a trial calls between its steps. It raises if the trial must end."""
+
+_SPARE_NODES_AND_NETWORKS = frozenset(
+    fault.__name__ for fault in (GuestRestored, GuestKilled, GuestMoved, OsdKilled, OsdLost, NooutSet, OsdNooutSet)
+)
+
+
+def may_change_networks(lines: Sequence[Line]) -> bool:
+    """Return whether these lines of a journal have a fault after which a node may reach other networks than before."""
+    harmless = set()
+    for _, plan in of_kind(lines, FaultPlan):
+        if plan.type in _SPARE_NODES_AND_NETWORKS:
+            harmless.add(plan.fault)
+    return any(injection.fault not in harmless for _, injection in of_kind(lines, FaultInject))
 
 
 class Trials:
@@ -72,23 +88,15 @@ class Trials:
     def due(self) -> list[PlannedTrial]:
         """Return the trials to repeat before a production guest moves.
 
-        Only trials on which moves depend count: all of them after a new fault, otherwise those that an error aborted.
+        Only trials on which moves depend count: all of them after a new fault of a node or a network, otherwise those
+        that an error aborted.
         """
-        after_fault = self._has_new_fault()
+        after_fault = may_change_networks(self._journal.lines[self._up_to_date_at :])
         due = []
         for trial in self.planned:
             if trial.guards_moves and (after_fault or trial.name in self._aborted):
                 due.append(trial)
         return due
-
-    def _has_new_fault(self) -> bool:
-        """Return whether a fault was injected since the results were up to date. A backup's restore doesn't count."""
-        lines = self._journal.lines[self._up_to_date_at :]
-        restores = set()
-        for _, plan in of_kind(lines, FaultPlan):
-            if plan.about and plan.about.restores:
-                restores.add(plan.fault)
-        return any(injection.fault not in restores for _, injection in of_kind(lines, FaultInject))
 
     def repeat_due(self, node: str | None, checkpoint: Checkpoint) -> None:
         """Repeat the outdated or aborted trials on the node, or with None on all. An abort gets a second attempt.

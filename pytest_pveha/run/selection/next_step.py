@@ -1,0 +1,51 @@
+"""Adapts the rest of a run that spares production when a node can't be emptied, or a step doesn't fit the window."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+
+from pytest_pveha.judge.classic import CLASSICS
+from pytest_pveha.run.selection.covering import EVENT
+from pytest_pveha.run.selection.suite_test import Pin, SuiteTest
+
+
+def next_emptied(step: Sequence[SuiteTest], later: Sequence[SuiteTest], given_up: Collection[str]) -> Pin | None:
+    """Return the pin of the node that is emptied next, if that node should take this classic test as well.
+
+    No guest moves more often for that. Power losses stay, because each node has its own.
+
+    Args:
+        step: a test, followed by those that judge its event.
+        given_up: the nodes that couldn't be emptied.
+    """
+    test = step[0]
+    if test.pin.node not in given_up or test.role != "other-1" or EVENT in test.fixtures:
+        return None
+    if not any(_is_classic(judging) for judging in step):
+        return None
+    for other in later:
+        if other.pin.all_at_home:
+            return None
+        if other.pin.node and other.pin.node not in given_up and not other.pin.refused:
+            return other.pin if other.pin.emptied else None
+    return None
+
+
+def pass_on_evacuation(skipped: SuiteTest, later: Sequence[SuiteTest]) -> None:
+    """Let the node's next step count the time of the moves that the skipped one would have made."""
+    pin = skipped.pin
+    if not (pin.moves or pin.stops):
+        return
+    on_node = [test for test in later if test.pin.node == pin.node and _step_of(test) != _step_of(skipped)]
+    for test in on_node:
+        if _step_of(test) == _step_of(on_node[0]):
+            test.pin = replace(test.pin, moves=pin.moves, stops=pin.stops, routes=pin.routes)
+
+
+def _is_classic(test: SuiteTest) -> bool:
+    return any(classic.is_in_preset(test.id) for classic in CLASSICS)
+
+
+def _step_of(test: SuiteTest) -> str:
+    return test.event or test.id
