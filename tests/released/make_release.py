@@ -95,7 +95,7 @@ def _imports() -> Iterator[tuple[str, str | None]]:
         blocks += re.findall(r"^ +(from pytest_pveha\S* import .*)", text, re.M)
         blocks += [f"from {of} import {name}" for name, of in re.findall(r"`@(\w+)\S*` from `(pytest_pveha\S+)`", text)]
         names = {name for block in blocks for name in _imported(block)}
-        names.update(re.findall(r"`(pytest_pveha(?:\.\w+)+)(?:\(\))?`", text))
+        names.update(re.findall(r"(?<!logger )`(pytest_pveha(?:\.\w+)+)(?:\(\))?`", text))
         words = set(WORD.findall(" ".join([*blocks, *re.findall(r"`([^`\n]+)`", text)])))
         for name in names:
             yield name, described(resolved(name))

@@ -23,6 +23,7 @@ SITES = {
     "a6ed539": ("office", "prod"),
     "58f7dd6e": ("office", "pveha-demo"),
     "cd5e6294": ("office", "pveha-demo"),
+    "7ad88293": ("office", "pveha-demo"),
 }
 """The names of the site and of the cluster on which each release made its runs."""
 
