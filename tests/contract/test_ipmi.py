@@ -191,7 +191,7 @@ def test_dead_port(taken: bool) -> None:
         sock.bind(("127.0.0.1", 0))
         port = sock.getsockname()[1]
         if not taken:
-            sock.close()
+            sock.connect(sock.getsockname())  # it keeps the port, and the kernel refuses all other senders
         clock = LiveClock()
         with client(port) as bmc:
             for call in (bmc.power_state, bmc.fresh_power_state, bmc.identity, lambda d: bmc.set_power("off", d)):

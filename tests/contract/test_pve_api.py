@@ -21,6 +21,7 @@ from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, UnknownCe
 from pytest_pveha.handles.wire import pve_api
 from pytest_pveha.handles.wire.pve_api import Endpoint, PveApi, Trust, api_path
 from tests.contract.https_kit import Answer, Server, Site, drip, reply, reset, stall
+from tests.support.closed_ports import closed_port
 
 SECRET = "canary-5b1e4c7a-0d0f"
 TOKEN = "root@pam!pveha"
@@ -436,7 +437,7 @@ def test_a_port_without_tls_is_a_protocol_error(bench: Bench) -> None:
 
 def test_the_environment_decides_nothing(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     """Proxies and CA bundles of the environment are ignored."""
-    monkeypatch.setenv("HTTPS_PROXY", "http://127.0.0.1:1")
+    monkeypatch.setenv("HTTPS_PROXY", f"http://127.0.0.1:{closed_port()}")
     monkeypatch.setenv("REQUESTS_CA_BUNDLE", "/nonexistent")
     assert bench.api(bench.server(data(1))).get("/version", deadline=bench.within()).value == 1
 

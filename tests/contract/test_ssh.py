@@ -35,6 +35,7 @@ from pytest_pveha.handles.wire import streams
 from pytest_pveha.handles.wire.first_contact import host_key_behind
 from pytest_pveha.handles.wire.ssh import Ssh, SshTarget, _authenticate, quote
 from pytest_pveha.handles.wire.testinfra_host import host_over
+from tests.support.closed_ports import closed_port
 
 
 class Server:
@@ -515,9 +516,8 @@ def test_nobody_there(bench: Bench) -> None:
         with pytest.raises(Unreachable, match=r"deadline; `true` was not sent"):
             bench.ssh(port=mute.getsockname()[1]).run("true", deadline=bench.within(0.3))
         assert time.monotonic() - begun < 2
-        port = mute.getsockname()[1]
     with pytest.raises(Unreachable, match=r"pve1 \(root@127\.0\.0\.1:\d+\) cannot be reached: Connection refused"):
-        bench.ssh(port=port).run("true", deadline=bench.within())
+        bench.ssh(port=closed_port()).run("true", deadline=bench.within())
     with pytest.raises(Unreachable, match="deadline had passed"):
         bench.ssh().run("true", deadline=bench.within(0))
 

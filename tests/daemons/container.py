@@ -21,6 +21,7 @@ from packages import PACKAGES, lacks
 from ruamel.yaml import YAML
 
 from pytest_pveha.clock import Deadline, LiveClock
+from tests.support.closed_ports import closed_endpoints
 
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "pveha-tests"
 """Where the root file system is kept between runs; the only thing that stays."""
@@ -183,15 +184,16 @@ class Container:
 
     def inventory(self) -> Path:
         """A site of this one node; its API is not there."""
+        endpoints = closed_endpoints()
         content = {
             "site": {"name": "one-machine"},
             "cluster": {
                 "name": "none",
                 "api": {
-                    "endpoints": ["127.0.0.1:1", "127.0.0.1:2"],
+                    "endpoints": endpoints,
                     "token_id": "nobody@pve!none",
                     "token_secret": "env:PVEHA_NO_SUCH_TOKEN",
-                    "fingerprints": dict.fromkeys(("127.0.0.1:1", "127.0.0.1:2"), ":".join(["00"] * 32)),
+                    "fingerprints": dict.fromkeys(endpoints, ":".join(["00"] * 32)),
                 },
             },
             "nodes": {

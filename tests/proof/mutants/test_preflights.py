@@ -33,6 +33,7 @@ from pytest_pveha.inventory import load
 from pytest_pveha.record.open_runs import open_runs
 from pytest_pveha.run.run import Run
 from tests.support import refusing, whole_run
+from tests.support.closed_ports import closed_port
 from tests.support.refusing import (
     Meanwhile,
     Wish,
@@ -335,7 +336,7 @@ RESTING = by_hand(
     ("ha-manager", "crm-command", "node-maintenance", "disable", "pve3"),
     wait=180,
 )
-HERE = (("127.0.0.1", 1),)
+HERE = (("127.0.0.1", closed_port()),)
 
 
 def split(*addresses: str, tag: str = "pveha-00000000-cut-1") -> Partition:

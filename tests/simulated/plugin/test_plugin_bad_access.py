@@ -15,6 +15,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from pytest_pveha.handles.sim_client.process import Embedded
 from tests.support import real_style
+from tests.support.closed_ports import closed_endpoints
 from tests.support.warm_start import run_pytest
 
 Described = dict[str, Any]
@@ -43,7 +44,7 @@ def wrong_token(described: Described, place: Path) -> None:
 
 
 def nobody_there(described: Described, place: Path) -> None:
-    described["cluster"]["api"]["endpoints"] = ["127.0.0.1:1", "127.0.0.1:2"]
+    described["cluster"]["api"]["endpoints"] = closed_endpoints()
 
 
 def changed_host_key(described: Described, place: Path) -> None:

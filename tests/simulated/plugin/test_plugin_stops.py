@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.simulated.plugin.plugin_kit import CALM, SITE, Bench, Result
+from tests.support.closed_ports import closed_endpoints, closed_port
 
 CUT_SHORT = '''
 from pytest_pveha.faults.power import PowerCut
@@ -261,26 +262,28 @@ def test_gate_refuses_a_site_that_is_not_fit(unfit: Bench) -> None:
     complete(result)
 
 
-REAL = """\
-site: {name: real}
+FIRST, SECOND = closed_endpoints()
+FINGERPRINT = ":".join(["0F"] * 32)
+REAL = f"""\
+site: {{name: real}}
 cluster:
   name: prod1
   api:
-    endpoints: ["127.0.0.1:1", "127.0.0.1:2"]
+    endpoints: ["{FIRST}", "{SECOND}"]
     token_id: pveha@pve!run
     token_secret: env:TOKEN
     fingerprints:
-      "127.0.0.1:1": "PRINT"
-      "127.0.0.1:2": "PRINT"
+      "{FIRST}": "{FINGERPRINT}"
+      "{SECOND}": "{FINGERPRINT}"
 nodes:
   pve1:
     address: 127.0.0.1
-    ssh: {user: root, key_file: key, known_hosts: known_hosts}
-    bmc: {address: 127.0.0.1, port: 1, user: root, password: env:BMC}
+    ssh: {{user: root, port: {closed_port()}, key_file: key, known_hosts: known_hosts}}
+    bmc: {{address: 127.0.0.1, port: {closed_port()}, user: root, password: env:BMC}}
 guests:
-  - {id: "vm:101", name: shop, tier: gold, probes: [{tcp: {host: 127.0.0.1, port: 1}}]}
-objectives: {tiers: {gold: {rto: 5 min}}}
-""".replace("PRINT", ":".join(["0F"] * 32))
+  - {{id: "vm:101", name: shop, tier: gold, probes: [{{tcp: {{host: 127.0.0.1, port: {closed_port()}}}}}]}}
+objectives: {{tiers: {{gold: {{rto: 5 min}}}}}}
+"""
 
 
 @pytest.mark.slow

@@ -24,6 +24,7 @@ from pytest_pveha.handles.wire.ssh import CommandResult
 from pytest_pveha.observe.condition import ask
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.boots import SLOWEST, BootTime
+from tests.support.closed_ports import closed_port
 from tests.support.fake_site import (
     EPOCH,
     NOW,
@@ -36,6 +37,8 @@ from tests.support.fake_site import (
     printed,
     state,
 )
+
+CLOSED_PORT = closed_port()
 
 IDENTITY = "journalctl -b -o cat --no-pager -u watchdog-mux"
 
@@ -91,7 +94,7 @@ class Victim:
             bmc=self.bmc and self.bmc.handle(),
             pdu=self.pdu,
             bmc_identity=BmcIdentity(mac="02:00:00:00:00:01"),
-            addresses=(("127.0.0.1", 9),),
+            addresses=(("127.0.0.1", CLOSED_PORT),),
             units=dict(active=lambda unit: unit in self.active_units),
             watchdog_has_clients=lambda: self.clients,
             pids=frozenset({640, 990}),

@@ -16,6 +16,7 @@ from pytest_pveha.handles.guests.application import Host, Page
 from pytest_pveha.observe.watchers import applications
 from pytest_pveha.observe.watchers.applications import EchoProbe, PageProbe
 from pytest_pveha.sim.servers.certs import Authority
+from tests.support.closed_ports import closed_port
 from tests.support.fake_site import fake_observer
 
 OBSERVER = fake_observer(clock=LiveClock())
@@ -97,9 +98,7 @@ def test_silence_ends_at_the_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_a_closed_port_is_no_answer() -> None:
     """Nobody listens there."""
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        port = server.getsockname()[1]
-    assert asked(port) == ("bad", "Connection refused")
+    assert asked(closed_port()) == ("bad", "Connection refused")
 
 
 def test_whose_certificate_it_is_does_not_matter(tmp_path: Path) -> None:

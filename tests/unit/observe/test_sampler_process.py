@@ -16,6 +16,7 @@ import pytest
 from pytest_pveha.clock import SECOND, Decided, Instant, LiveClock
 from pytest_pveha.observe.watchers.sampler import PortTarget, Sampler
 from pytest_pveha.observe.watchers.sampler_process import SamplerProcess, sampler
+from tests.support.closed_ports import closed_port
 
 
 class Heard:
@@ -43,8 +44,8 @@ def test_an_outage_is_heard_with_its_moments() -> None:
     clock, heard = LiveClock(), Heard()
     asking = SamplerProcess(heard)
     begin = clock.now().mono
-    with socket.create_server(("127.0.0.1", 0)) as server:
-        port = server.getsockname()[1]
+    port = closed_port()
+    with socket.create_server(("127.0.0.1", port)):
         asking.watch([PortTarget("tcp:vm:101", "vm:101", "127.0.0.1", port)])
         asking.fast()
         deadline = clock.deadline(30)
@@ -104,7 +105,7 @@ def test_a_sampler_that_dies_is_missed() -> None:
     """A killed child is no longer alive, and the journal says that its probes are not covered."""
     heard = Heard()
     asking = SamplerProcess(heard)
-    asking.watch([PortTarget("tcp:vm:101", "vm:101", "127.0.0.1", 9)])
+    asking.watch([PortTarget("tcp:vm:101", "vm:101", "127.0.0.1", closed_port())])
     assert asking.alive
     assert asking._process is not None
     asking._process.send_signal(signal.SIGKILL)

@@ -17,6 +17,7 @@ from pytest_pveha.run.plan import canonical, digest
 from pytest_pveha.sim.defects import DEFECTS
 from pytest_pveha.terms.price import DAMAGE
 from tests.simulated.cli.commands.cli_kit import ROOT, SIMULATED, Done, Realish, Shell
+from tests.support.closed_ports import closed_endpoints
 from tests.support.real_style import write
 from tests.support.spared_site import SPARE
 
@@ -295,7 +296,7 @@ def test_another_cluster_is_not_planned_for(realish: Realish, project: Shell) ->
 def test_a_site_that_does_not_answer(realish: Realish, project: Shell) -> None:
     """It cannot be planned for, and what can be done is said; the inventory alone still gives a plan."""
     described = realish.describe()
-    described["cluster"]["api"]["endpoints"] = ["127.0.0.1:1", "127.0.0.1:2"]
+    described["cluster"]["api"]["endpoints"] = closed_endpoints()
     inventory = write(described, project.place / "real.yml")
     done = project.pveha("plan", inventory)
     assert done.code == 6, done.out + done.err

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import socket
 import subprocess
 import time
 from collections.abc import Callable
@@ -15,6 +14,7 @@ from pytest_pveha.judge.verdict import dump, judge
 from pytest_pveha.record.evidence.seal import seal
 from pytest_pveha.record.journal import read
 from tests.simulated.cli.commands.cli_kit import Done, Shell
+from tests.support.closed_ports import closed_port
 from tests.support.timestamp_authority import DAY, Authority, serving
 
 
@@ -125,8 +125,7 @@ def test_no_answer_is_told(shell: Shell, sealed: Path, authority: Authority) -> 
     """Exit code 6 for an error page and for a port where nobody listens."""
     with serving(lambda _: b"<html>Not here", status=404) as url:
         refused(shell.pveha("timestamp", sealed, "--url", url, "--ca", authority.root), sealed, 6, "answered 404")
-    with socket.create_server(("127.0.0.1", 0)) as closed:
-        url = f"http://127.0.0.1:{closed.getsockname()[1]}"
+    url = f"http://127.0.0.1:{closed_port()}"
     refused(shell.pveha("timestamp", sealed, "--url", url, "--ca", authority.root), sealed, 6, "Connection refused")
 
 

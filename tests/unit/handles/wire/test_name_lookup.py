@@ -19,6 +19,7 @@ from pytest_pveha.handles.wire.tcp import Address, Hold
 from pytest_pveha.observe.site_facts import reachable
 from pytest_pveha.observe.site_facts.reachable import answering
 from pytest_pveha.observe.watchers.sampler import PortTarget, Sampler
+from tests.support.closed_ports import closed_port
 
 PACKAGE = Path(__file__).parents[4] / "pytest_pveha"
 
@@ -131,8 +132,7 @@ def six() -> Iterator[socket.socket]:
 def test_ipv6_is_reached(six: socket.socket) -> None:
     """A place at an IPv6 address answers, refuses and is connected to as any other."""
     port = six.getsockname()[1]
-    with socket.create_server(("::1", 0), family=socket.AF_INET6) as closed:
-        nobody = closed.getsockname()[1]
+    nobody = closed_port("::1")
     assert answering(LiveClock(), [("::1", port), ("::1", nobody)]) == [("::1", port), ("::1", nobody)]
     assert heard(PortTarget("p", "s", "::1", port)) == [("good", "connected")]
     assert heard(PortTarget("p", "s", "::1", nobody)) == [("bad", "ECONNREFUSED")]
@@ -146,8 +146,12 @@ def test_a_name_of_both_kinds_is_probed_one_way(resolver: Resolver, six: socket.
     port = six.getsockname()[1]
     resolver.knows = {"six.example": ["::1"], "both.example": ["::1", "127.0.0.1"]}
     assert answering(LiveClock(), [("six.example", port)]) == [("six.example", port)]
-    name_lookup.ways("both.example", port)
-    assert heard(PortTarget("p", "s", "both.example", port)) == [("bad", "ECONNREFUSED")]
+    with socket.create_server(("127.0.0.1", 0)) as four:
+        port = four.getsockname()[1]
+        name_lookup.ways("both.example", port)
+        assert heard(PortTarget("p", "s", "both.example", port)) == [("good", "connected")]
+        four.settimeout(5)
+        four.accept()[0].close()  # the probe came by IPv4
 
 
 def test_an_answer_of_the_network_is_nobodys(monkeypatch: pytest.MonkeyPatch) -> None:
