@@ -13,10 +13,10 @@ from pytest_pveha.observe.site_facts import routes
 from pytest_pveha.record.kinds import AuditLine, Note, Seen
 from pytest_pveha.staging.moves import planned_moves
 from pytest_pveha.staging.moves.changes import Created, Moved, Silent, Stopped
-from pytest_pveha.staging.moves.held_settings import hold, out_of_ha, release
+from pytest_pveha.staging.moves.held_settings import Held, hold, out_of_ha, release
 from pytest_pveha.staging.moves.later_watch import LateHarm, LaterWatch
 from pytest_pveha.staging.moves.move_watch import SILENCE, MoveWatch
-from pytest_pveha.staging.moves.mover import Goal, Mover
+from pytest_pveha.staging.moves.mover import SHOWS, Goal, Mover
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.moves.planned_moves import PlannedMove
 from pytest_pveha.staging.provision.own_guest import OwnGuest
@@ -83,7 +83,7 @@ class GuardedMoves:
                 self._note(f"no test guest can try the route between {node} and {other}")
         for sid, tour in tours.items():
             self.changes.open(held := out_of_ha(sid))
-            hold(self._site, held)
+            self._take_out_of_ha(held, node)
             legs = []
             for target in (stop for other in tour for stop in (other, node)):
                 may_go()
@@ -167,6 +167,26 @@ class GuardedMoves:
         now = self._site.clock.now()
         low, high = (round(moment * SECOND) - now.utc + now.mono for moment in (harm.since, harm.missed))
         Seen(f"responds/{harm.move.sid}", "yes", "no", low, high, "move").write_to(self._observer.write)
+
+    def _take_out_of_ha(self, held: Held, home: str) -> None:
+        """Hold the test guest's setting, and wait until a move is over that HA may have begun, such as its failback.
+
+        HA drops the guest in the CRM's next round, but its node's LRM may carry out an earlier order one round later.
+        """
+        service = self._site.cluster.manager().services.get(held.sid)
+        hold(self._site, held)
+        if service is None or (service.state, service.node) == ("started", home):
+            return
+        orders_shown = self._site.clock.deadline(SHOWS)
+        mover = Mover(self._observer, self.changes.dead_men, {})
+
+        def undecided() -> list[str]:
+            if orders_shown.expired():
+                return []
+            mover.goals[held.sid] = Goal()
+            return [f"HA may still move {held.sid}"]
+
+        mover.reach(f"{held.sid} is at rest", watch=undecided)
 
     def _there_and_back(self, node: str, others: set[str]) -> list[str]:
         """Return the nodes to which a guest may go, and from which it may return. A trial tries a one-way route."""

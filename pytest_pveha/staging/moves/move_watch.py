@@ -10,7 +10,7 @@ from pytest_pveha.staging.moves.colleagues import interrupted_on_purpose
 from pytest_pveha.staging.moves.planned_moves import PlannedMove
 from pytest_pveha.terms.finding import Code, Finding
 from pytest_pveha.terms.move_harm import CRASHED, NOT_BACK, SILENCED
-from pytest_pveha.terms.tasks import MIGRATIONS, ChangeKind
+from pytest_pveha.terms.tasks import MIGRATIONS, STARTS, ChangeKind
 
 SILENCE = 45.0
 """Seconds for which a VM may not respond after a live migration. A switch port with spanning tree needs 30."""
@@ -20,6 +20,9 @@ SELDOM = 15.0
 
 _SAVING = ("backup", "snapshot")
 """The locks under which a guest may be silent for any time."""
+
+_LONGEST_MIGRATION = 3600.0
+"""Seconds before the watch in which we look for the start of a migration that was still under way."""
 
 SLACK, DRIFT = 3.0, 0.001
 """Seconds, and the share of its age, by which a process may look younger than it is."""
@@ -104,8 +107,7 @@ class MoveWatch:
             SiteError: its node doesn't say.
         """
         if row.node != self.node:
-            if row.node != self.move.target:
-                self._suffers(CRASHED if self._boots is None else SILENCED, f"HA took it to {row.node}", left=True)
+            if row.node != self.move.target and not self._has_only_migrated(row):
                 return None
             self.node, self._there_since = row.node, self._clock.now().mono
         if self._boots is not None:
@@ -117,6 +119,29 @@ class MoveWatch:
         if ended and self._site.cluster.guests().get(row.sid, row).node == row.node:
             self._suffers(CRASHED, f"its process ended on {row.node}", how=ChangeKind.DOWN | ChangeKind.ASKED_OFF)
         return None if ended else state
+
+    def _has_only_migrated(self, row: GuestRow) -> bool:
+        """Return whether a mere migration, such as HA's failback, has taken the guest to an unexpected node.
+
+        Otherwise note the harm, or that it is somebody else's now.
+
+        Raises:
+            SiteError: nothing shows how it got there.
+        """
+        cluster, tasks = self._site.cluster, []
+        online = cluster.online_nodes()
+        for node in sorted({self.node, self.move.target}.intersection(online)):
+            tasks += cluster.guest_tasks(row.sid, node, self._began - _LONGEST_MIGRATION)
+        tasks = [task for task in tasks if task.took is None or task.began + task.took >= self._began - SLACK]
+        if self.node not in online or any(task.type in STARTS and task.error for task in tasks):
+            self._suffers(CRASHED if self._boots is None else SILENCED, f"HA took it to {row.node}", left=True)
+        elif self._is_asked_for(ChangeKind.INTERRUPTED, left=True):
+            self.theirs = True
+        elif any(task.type in MIGRATIONS and task.node == self.node and not task.error for task in tasks):
+            return True
+        else:
+            raise SiteError(f"no task shows how it has left {self.node}")
+        return False
 
     def _check_liveness(
         self, row: GuestRow, asked: Instant, state: GuestState | None, *, moving: bool, may_wait: bool

@@ -26,6 +26,9 @@ from pytest_pveha.terms.tasks import BACKUP, task_type
 AGAIN = 6 * ha_timers.ROUND
 """Seconds after which a request is repeated that had no effect. HA needs a round of the CRM and one of the LRM."""
 
+SHOWS = 3 * ha_timers.ROUND
+"""Seconds after which a request shows on the site. Until then a guest may look as if it had never left."""
+
 EVERY = 2.0
 """Seconds between two looks."""
 

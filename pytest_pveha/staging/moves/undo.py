@@ -31,15 +31,11 @@ from pytest_pveha.staging.moves.failback import barred_from_home, keep_ha_away
 from pytest_pveha.staging.moves.guarded_moves import GuardedMoves, MoveTrouble
 from pytest_pveha.staging.moves.held_settings import Held, is_held, release
 from pytest_pveha.staging.moves.liveness import learn
-from pytest_pveha.staging.moves.mover import Goal, Mover
+from pytest_pveha.staging.moves.mover import SHOWS, Goal, Mover
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.provision.removal import remove
-from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.startup import start_delay, start_order
 from pytest_pveha.terms.tasks import MIGRATIONS, ChangeKind
-
-SHOWS = 3 * ha_timers.ROUND
-"""Seconds after which a request shows on the site. Until then a guest may look as if it had never left."""
 
 RETRY = 60.0
 """Seconds for which a step is repeated if the site doesn't respond."""

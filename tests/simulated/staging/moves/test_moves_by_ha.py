@@ -1,0 +1,65 @@
+"""HA also moves guests by itself, as in a failback. A crash needs more evidence than an unexpected node."""
+
+from dataclasses import replace
+
+import pytest
+
+from pytest_pveha.handles.cluster.cluster import Cluster
+from pytest_pveha.staging.moves import planned_moves
+from pytest_pveha.staging.moves.guarded_moves import GuardedMoves
+from pytest_pveha.staging.moves.move_watch import MoveWatch
+from pytest_pveha.terms.move_harm import CRASHED
+from tests.simulated.staging.moves.night_kit import HOME, TEST_GUEST, Night, guest
+from tests.support.provision_kit import Played
+
+
+@pytest.mark.parametrize("seconds", [0, 4, 8, 12, 16, 20])
+def test_a_test_guest_tries_the_routes_once_its_failback_is_over(seconds):
+    night = Night(guest(110))
+    night.world.requests.migrate(TEST_GUEST, "pve3", "root@pam")
+    while night.where(TEST_GUEST) != "pve3":  # its rule prefers its home, so HA takes it back
+        night.gate.park(1)
+    night.gate.park(seconds)
+    assert not str(GuardedMoves(night.changes, {}).try_routes(HOME, ["pve1"]))
+    stops = [event["node"] for event in night.truth if event["kind"] == "guest_migrated"]
+    assert (night.harm, stops[-2:]) == ([], ["pve1", HOME])
+
+
+def found_on_a_third_node(played):
+    """Return the watch of a move from pve1 to pve2, and the guest's row after HA has migrated it to pve3."""
+    cluster = played.site.cluster
+    move = planned_moves.prepare(played.observer, cluster.guests()["vm:101"], "pve2")
+    watch = MoveWatch(played.observer, move, settles=0, boots=None)
+    played.world.requests.migrate(101, "pve3", "root@pam")
+    played.gate.park(90)
+    return watch, cluster.guests()["vm:101"]
+
+
+def test_a_vm_that_has_migrated_to_a_third_node_is_watched_there():
+    watch, row = found_on_a_third_node(Played())
+    watch.look(row, moving=False)
+    assert (watch.harm, watch.works, watch.node) == (None, True, "pve3")
+
+
+def test_a_failed_start_shows_that_ha_has_relocated_a_crashed_vm(monkeypatch):
+    played, guest_tasks = Played(), Cluster.guest_tasks
+    watch, row = found_on_a_third_node(played)
+
+    def with_failed_start(*words):
+        tasks = [task for task in guest_tasks(*words) if task.type == "qmigrate"]
+        return [*tasks, *(replace(task, type="qmstart", error="start failed") for task in tasks)]
+
+    monkeypatch.setattr(Cluster, "guest_tasks", with_failed_start)
+    watch.look(row, moving=False)
+    assert watch.harm.code == CRASHED.name
+
+
+def test_without_any_task_we_cannot_tell_how_a_vm_has_left(monkeypatch):
+    played = Played()
+    watch, row = found_on_a_third_node(played)
+    monkeypatch.setattr(Cluster, "guest_tasks", lambda *words: [])
+    watch.look(row, moving=False)
+    played.gate.park(60)
+    watch.look(row, moving=False)
+    assert (watch.harm, watch.works) == (None, False)
+    assert "no task shows how it has left pve1" in watch.unseen
