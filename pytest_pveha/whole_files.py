@@ -9,6 +9,8 @@ from pathlib import Path
 
 from pytest_pveha.terms.sealed import sealed_around
 
+_WRITABLE = stat.S_IWUSR | stat.S_IWGRP | stat.S_IWOTH
+
 
 def write_whole(path: Path, content: bytes, mode: int = 0o666, *, new: bool = False, of_seal: bool = False) -> None:
     """Write the file and sync it to the disk. An existing file or link is replaced, unless ``new``.
@@ -22,10 +24,16 @@ def write_whole(path: Path, content: bytes, mode: int = 0o666, *, new: bool = Fa
     """
     if not of_seal:
         _refuse_sealed(path)
+    _write_by_draft(path, content, mode, new=new)
+
+
+def _write_by_draft(path: Path, content: bytes, mode: int, *, new: bool = False, keep_access: bool = False) -> None:
     draft = path.with_name(f".{path.name[:100]}-{os.getpid()}.new")
     try:
         draft.unlink(missing_ok=True)
         with os.fdopen(os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode), "wb") as file:
+            if keep_access:
+                _copy_access(path, file.fileno())
             file.write(content)
             file.flush()
             os.fsync(file.fileno())
@@ -41,21 +49,41 @@ def write_whole(path: Path, content: bytes, mode: int = 0o666, *, new: bool = Fa
 
 
 def rewrite(path: Path, content: bytes) -> None:
-    """Write a file that the user named: follow links, and keep the permissions of an existing file.
+    """Write a file that the user named: follow links, and keep owner, group and permissions of an existing file.
 
-    What can't be replaced is written in place: a device, a pipe, a mounted file, a file in a read-only folder.
+    What can't be replaced like that is written in place: a device, a pipe, a mounted file, a file in a read-only
+    folder, or another user's file.
+
+    Raises:
+        PermissionError: the file is read-only. That also holds for root.
     """
     if path.absolute().is_relative_to("/dev") or (path.exists() and not path.is_file()):
         path.write_bytes(content)
         return
     target = Path(os.path.realpath(path))
     _refuse_sealed(target)
+    exists = target.exists()
+    if exists and not (target.stat().st_mode & _WRITABLE and os.access(target, os.W_OK)):
+        raise PermissionError(errno.EACCES, "the file is read-only", str(path))
     try:
-        write_whole(target, content, stat.S_IMODE(target.stat().st_mode) if target.exists() else 0o666)
+        _write_by_draft(target, content, 0o600 if exists else 0o666, keep_access=exists)
     except OSError as error:
         if error.errno not in (errno.EACCES, errno.EPERM, errno.EROFS, errno.EBUSY):
             raise
         path.write_bytes(content)
+
+
+def _copy_access(original: Path, draft: int) -> None:
+    """Give the open draft the original's owner, group, mode, access control list and other extended attributes."""
+    status = original.stat()
+    os.fchown(draft, status.st_uid, status.st_gid)
+    os.fchmod(draft, stat.S_IMODE(status.st_mode))
+    try:
+        for name in os.listxattr(original):
+            os.setxattr(draft, name, os.getxattr(original, name))
+    except OSError as error:
+        if error.errno != errno.EOPNOTSUPP:
+            raise
 
 
 def _refuse_sealed(path: Path) -> None:

@@ -15,6 +15,7 @@ from pytest_pveha.run.planning.consent_block import approved
 from pytest_pveha.whole_files import rewrite
 
 _CONSENT_KEY = re.compile(r"""\ufeff?["']?consent["']?[ \t]*:""")
+_QUOTED_OR_COMMENT = re.compile(r""""(?:\\.|[^"\\])*"|(?<!\w)'(?:''|[^'])*'|(?<!\S)(?P<comment>#.*)""")
 _END_OF_DOCUMENT = re.compile(r"\.\.\.(\s|$)")
 
 
@@ -72,11 +73,40 @@ def _with_block(text: str, block: str) -> str:
     line_end = "\r\n" if "\r\n" in text else "\n"
     lines = re.findall(r"[^\n]*\n", text if text.endswith("\n") else text + line_end)
     first, end = _lines_of_consent(lines)
-    key, *values = (line + line_end for line in block.splitlines())
+    old = [line.removeprefix("\ufeff").rstrip() for line in lines[first:end]]
+    new = [line + line_end for line in _with_comments(block.splitlines(), old)]
     if first == 0 and text.startswith("\ufeff"):
-        key = f"\ufeff{key}"
-    comments = [line for line in lines[first:end] if line.lstrip().startswith("#") and line not in values]
-    return "".join([*lines[:first], key, *comments, *values, *lines[end:]])
+        new[0] = f"\ufeff{new[0]}"
+    return "".join([*lines[:first], *new, *lines[end:]])
+
+
+def _with_comments(new: list[str], old: list[str]) -> list[str]:
+    """Return the new block's lines with the comments of the old one.
+
+    A comment stays behind a value that hasn't changed. All others go to the top, with the value that they were about.
+    """
+    lines, at_the_top = list(new), []
+    values = [_split_comment(line)[0] for line in new]
+    comments = {_split_comment(line)[1] for line in new}
+    for line in old:
+        value, comment = _split_comment(line)
+        if not comment or comment in comments:
+            continue
+        if not value:
+            at_the_top.append(line)
+        elif value in values:
+            lines[values.index(value)] = line
+        else:
+            at_the_top.append(f"  # before: {line.strip()}")
+    return [lines[0], *at_the_top, *lines[1:]]
+
+
+def _split_comment(line: str) -> tuple[str, str]:
+    """Return a line of YAML without its comment, and that comment."""
+    for token in _QUOTED_OR_COMMENT.finditer(line):
+        if token["comment"]:
+            return line[: token.start()].rstrip(), token["comment"]
+    return line, ""
 
 
 def _lines_of_consent(lines: list[str]) -> tuple[int, int]:

@@ -63,6 +63,26 @@ def test_a_named_file_keeps_its_link_and_its_mode(tmp_path: Path) -> None:
     assert (link.is_symlink(), target.read_bytes(), target.stat().st_mode & 0o777) == (True, b"new", 0o600)
 
 
+def test_a_named_file_keeps_who_may_read_and_write_it(tmp_path: Path) -> None:
+    path = tmp_path / "site.yml"
+    path.touch()
+    owner = (1234, 4321) if os.geteuid() == 0 else (os.geteuid(), os.getegid())
+    os.chown(path, *owner)
+    path.chmod(0o666)  # more than any usual umask allows
+    rewrite(path, b"new")
+    status = path.stat()
+    assert (status.st_uid, status.st_gid, status.st_mode & 0o777, path.read_bytes()) == (*owner, 0o666, b"new")
+
+
+def test_a_read_only_file_stays(tmp_path: Path) -> None:
+    path = tmp_path / "site.yml"
+    path.write_text("old")
+    path.chmod(0o444)
+    with pytest.raises(PermissionError):
+        rewrite(path, b"new")
+    assert path.read_text() == "old"
+
+
 def test_a_pipe_is_written_in_place(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "pipe")
     with os.fdopen(os.open(tmp_path / "pipe", os.O_RDONLY | os.O_NONBLOCK), "rb") as reader:

@@ -62,6 +62,20 @@ def test_the_file_keeps_its_other_lines(answered, text, line_end, encoding):
     assert after.count("\n") == after.count(line_end)
 
 
+def test_comments_behind_the_old_values_are_kept(answered):
+    old = grant_consent.approved(BLOCK, "Old #1", "T-1").replace("consent:", "consent:  # see the wiki")
+    old = old.replace("[power]", "[power]  # never the network").replace("T-1", "T-1  # Ann's mail")
+    _, inventory = answered((HEAD + old + "\n" + TAIL).encode(), "y\nBo\nT-2\nprod\n")
+    commented = [
+        line for line in inventory.read_text().removeprefix(HEAD).removesuffix(TAIL).split("\n") if "#" in line
+    ]
+    assert commented == [
+        "consent:  # see the wiki",
+        "  # before: ticket: T-1  # Ann's mail",
+        "  faults: [power]  # never the network",
+    ]
+
+
 @pytest.mark.parametrize("answers", ["\n", "n\n", "y\nAnn\n", "y\nAnn\nT-2\n\n", "y\nAnn\nT-2\nlab\n"])
 def test_nothing_is_written_without_the_name_of_the_cluster(answered, answers):
     written, inventory = answered((HEAD + TAIL).encode(), answers)
