@@ -18,7 +18,7 @@ import pytest
 SCOPES = ("one-per-role", "covering", "one-per-room", "all")
 
 MARKERS = (
-    "destructive(blast=…, expected=…, breaks=…, site_reset=…, combined=…): breaks something on purpose, and heals it",
+    "destructive(blast=…, expected=…, breaks=…, site_reset=…, combined=…, in_a_row=…): breaks something, and heals it",
     "readiness: only looks at the site, and breaks nothing",
     "roles(*names): the roles that the victim plays; the test runs once for each",
     "needs(**what): what the site must have for the test to apply",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Collection, Generator, Mapping, Set
+from collections.abc import Collection, Generator, Iterator, Mapping, Set
 from contextlib import suppress
 from functools import cached_property
 from itertools import pairwise
@@ -99,6 +99,7 @@ class SelectedTests:
         self._not_drawn: set[str] = set()
         self._asked: list[SuiteTest] = []
         """The selected tests, before they are distributed over nights and fitted to the site."""
+        self._own_tests: set[str] = set()
         self._deselected: list[SuiteTest] = []
         self._left_out: dict[_Heading, list[dict[str, Any]]] = defaultdict(list)
         self._unsuited: dict[str, set[str]] = {}
@@ -269,6 +270,7 @@ class SelectedTests:
     def _interpret(self, config: pytest.Config, items: list[pytest.Item]) -> None:
         """Mark tests as destructive unless they only look, and remove those that do not apply or are waived."""
         tests = suite_tests(items)
+        self._own_tests.update(without_target(test.id) for test in tests if acceptance.is_own(test))
         for test in tests:
             if not test.only_looks and test.item.get_closest_marker("destructive") is None:
                 test.item.add_marker(pytest.mark.destructive())
@@ -592,6 +594,16 @@ class SelectedTests:
     def lacks_redundancy(self) -> bool:
         """Whether selected tests are not proven for that reason. They get a verdict even if no other test is left."""
         return bool(self._left_out["unprovable"])
+
+    def own_tests_left_out(self, selected: list[SuiteTest]) -> Iterator[str]:
+        """Yield a sentence for each of the site's own tests that won't run, although no option has deselected it."""
+        missing = self._own_tests - {without_target(test.id) for test in selected}
+        for rows in self._left_out.values():
+            for row in rows:
+                name = without_target(row["id"])
+                if name in missing:
+                    missing.remove(name)
+                    yield f"your test {name} is left out: {row['reason']}"
 
     def explain_empty(self, progress: Progress) -> None:
         """Print why no test is left to run: a run that ends with pytest's exit code 5 has no report."""

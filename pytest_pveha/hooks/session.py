@@ -125,6 +125,9 @@ class RunSession:
             if not only_plans(session.config):
                 self._notify(self._inventory, "not proven", 6, [f"{self._inventory.name}: not proven: {clean(why)}"])
             pytest.exit(f"not proven: {clean(why)}. Nothing was touched.", returncode=6)
+        if tests and (only_plans(session.config) or not option.collectonly):
+            for line in self._selected.own_tests_left_out(tests):
+                self._progress.prose(f"warning: {line}", "yellow")
         nothing_is_due = not tests and self._inventory is not None and self._inventory.updating
         if only_plans(session.config) and not not_collected and self._inventory is not None and not nothing_is_due:
             self._tell_expired(self._inventory)

@@ -1,10 +1,12 @@
 """Refuse a fault that would cost the guests more than the plan has announced for its test.
 
 A plan knows a test only by its marks and fixtures (``run/planning/strikes.py``). The test's body can ask for any node.
+Only a test with ``in_a_row`` is held to its price. For a site's other tests, the plan says that it has no limit.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from typing import NoReturn
 
@@ -16,6 +18,7 @@ from pytest_pveha.terms.placement import Placement
 from pytest_pveha.terms.refusals import TEST_INCOMPLETE, refusal
 
 _STOPS_GUESTS = (Effect.CRASH, Effect.REBOOT, Effect.POWER_OFF)
+_RAISE = "raise in_a_row in the test's mark destructive, and plan again"
 
 
 def target_nodes(footprint: Footprint, role_nodes: Collection[str], site: Snapshot) -> frozenset[str]:
@@ -35,16 +38,21 @@ class AnnouncedTargets:
 
     Args:
         targets: returns the test's ``target_nodes``. Roles get their nodes only after the test has begun.
-        runs_production: returns whether a production guest runs on a node now.
+        production_of: returns the production guests that a fault on these nodes and guests would hit now.
     """
 
     def __init__(
-        self, footprint: Footprint, targets: Callable[[], frozenset[str]], runs_production: Callable[[str], bool]
+        self,
+        footprint: Footprint,
+        targets: Callable[[], frozenset[str]],
+        production_of: Callable[[Collection[str], Collection[str]], Collection[str]],
     ) -> None:
         self._footprint = footprint
         self._targets = targets
-        self._runs_production = runs_production
-        self._effects_by_node: dict[str, set[Effect]] = {}
+        self._production_of = production_of
+        self._in_a_row = footprint.in_a_row or 0
+        self._hit_nodes: set[str] = set()
+        self._stops: Counter[tuple[str, Effect]] = Counter()
 
     def admit(self, fault: Fault, standing: Sequence[Reach]) -> None:
         """Count the fault, or raise PreflightRefused if the plan doesn't cover it.
@@ -52,30 +60,30 @@ class AnnouncedTargets:
         Args:
             standing: what the test's active faults take away.
         """
-        if not self._footprint.kinds:  # only on a simulated site may a test say nothing about its faults
+        if not self._in_a_row or fault.spares_guests:
             return
         self._check_guest(fault)
-        nodes = fault.reach.nodes | fault.reach.guests.emptied
-        if not nodes or fault.reach.act.undone_by or fault.spares_guests:
+        if fault.reach.act.undone_by:
             return
         effect = fault.effect
-        if isinstance(fault, ServiceStopped):
+        nodes = fault.reach.nodes | fault.reach.guests.emptied
+        if nodes and isinstance(fault, ServiceStopped):
             self._check_reset(fault)
             effect = Effect.RESET
         if effect is Effect.NONE:
             return
-
-        self._check_nodes(fault, nodes)
-        for node in sorted(nodes):
-            is_down_already = any(node in reach.nodes for reach in standing)
-            if effect in _STOPS_GUESTS and not is_down_already:
-                self._check_repetition(fault, node)
-        for node in nodes:
-            self._effects_by_node.setdefault(node, set()).add(effect)
+        if nodes:
+            self._check_nodes(fault, nodes)
+        if effect is Effect.RESET and self._footprint.crashes_a_node:
+            effect = Effect.CRASH
+        if effect in _STOPS_GUESTS:
+            down_already = {node for reach in standing for node in reach.nodes}
+            self._count_stops(fault, effect, self._production_of(nodes - down_already, fault.reach.guests.down))
+        self._hit_nodes |= nodes
 
     def _check_guest(self, fault: Fault) -> None:
         planned = self._footprint.guest
-        if not planned or fault.hits != "sid" or fault.family == "restore" or fault.spares_guests:
+        if not planned or fault.hits != "sid" or fault.family == "restore":
             return
         guest = getattr(fault, fault.hits)
         if guest != planned:
@@ -95,27 +103,26 @@ class AnnouncedTargets:
         footprint, targets = self._footprint, self._targets()
         if footprint.resets_all_nodes:
             return
-        all_hit = nodes.union(self._effects_by_node)
-        if footprint.losses > 1:
-            most = max(footprint.losses, len(targets))
-            if len(all_hit) > most:
-                _refuse(
-                    f"with {fault.kind}, the test would hit {len(all_hit)} nodes, but the plan announced {most}",
-                    f"give the test the mark needs(losses={len(all_hit)})",
-                )
-        elif targets and not nodes <= targets:
+        if not targets and footprint.losses <= 1:  # the plan has announced every node
+            return
+        if footprint.losses <= 1 and self._in_a_row == 1 and not nodes <= targets:
             others, announced = ", ".join(sorted(nodes - targets)), ", ".join(sorted(targets))
             _refuse(
                 f"{fault.kind} would hit {others}, but the plan announced only {announced}",
-                "give the test the mark needs(losses=2), or take all its nodes from the fixture `nodes`",
+                "give the test in_a_row=2 for one node after the other, or the mark needs(losses=2) for two at once",
+            )
+        all_hit = nodes | self._hit_nodes
+        most = self._in_a_row * max(footprint.losses, len(targets))
+        if len(all_hit) > most:
+            _refuse(
+                f"with {fault.kind}, the test would hit {len(all_hit)} nodes, but the plan announced {most}", _RAISE
             )
 
-    def _check_repetition(self, fault: Fault, node: str) -> None:
-        if fault.effect in self._effects_by_node.get(node, ()) and self._runs_production(node):
-            _refuse(
-                f"{fault.kind} would stop the guests of {node} a second time, but the plan announced that once",
-                "repeat the test with pytest.mark.parametrize instead",
-            )
+    def _count_stops(self, fault: Fault, effect: Effect, guests: Collection[str]) -> None:
+        spent = [guest for guest in sorted(guests) if self._stops[guest, effect] >= self._in_a_row]
+        if spent:
+            _refuse(f"{fault.kind} would stop {', '.join(spent)} more often than the plan announced", _RAISE)
+        self._stops.update((guest, effect) for guest in guests)
 
 
 def _refuse(problem: str, correction: str) -> NoReturn:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -107,16 +107,19 @@ class Guard:
 
     def begin_test(self, footprint: Footprint, targets: Callable[[], frozenset[str]]) -> None:
         """Hold the following faults to what the plan has announced for this test; see ``AnnouncedTargets``."""
-        self._announced = AnnouncedTargets(footprint, targets, self._runs_production)
+        self._announced = AnnouncedTargets(footprint, targets, self._production_of)
 
     def keep_to_plan(self, fault: Fault, active_faults: Sequence[Reach]) -> None:
         """Raise PreflightRefused if the fault would cost the guests more than the plan has announced."""
         if self._announced is not None:
             self._announced.admit(fault, active_faults)
 
-    def _runs_production(self, node: str) -> bool:
-        running = self._observer.processes(self._observer.site.nodes[node]).ages
-        return bool(running.keys() - self._inventory.own_ids)
+    def _production_of(self, nodes: Collection[str], guests: Collection[str]) -> set[str]:
+        """Return the production guests among these, and those that run on these nodes by their process tables."""
+        reached = set(guests)
+        for node in self._observer.site.nodes.named(nodes):
+            reached.update(self._observer.processes(node).ages)
+        return reached - self._inventory.own_ids
 
     def interlock(self, reach: Reach, active_faults: Sequence[Reach]) -> SiteSurvey:
         """Check that the site can survive this loss on top of the active faults, and return the survey.

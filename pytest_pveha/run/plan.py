@@ -101,7 +101,7 @@ def proves(kind: str) -> tuple[str, str]:
 def usual_time(declared: Declared) -> float:
     """Return the seconds that a test with these faults usually takes; 0 where it doesn't say which."""
     known = by_kind()
-    return sum(known[kind].takes for kind in declared.breaks)
+    return (declared.in_a_row or 1) * sum(known[kind].takes for kind in declared.breaks)
 
 
 def declared_scene(inventory: InventoryFile) -> PlanScene:
@@ -232,6 +232,7 @@ def _tests(inventory: InventoryFile, scene: PlanScene, subjects: Sequence[Planne
             "combined": said.combined,
             "targets": [{"name": name} for name in targets],
             "second_node": taken.losses > 1,
+            **({"in_a_row": taken.in_a_row} if taken.in_a_row else {}),
             **({"emptied": True} if subject.emptied else {}),
             **({"shell_faults": shell_faults} if shell_faults else {}),
             "event": subject.event,

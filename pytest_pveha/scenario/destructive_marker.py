@@ -14,7 +14,9 @@ from pytest_pveha.faults.means import injected
 from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.inventory import Inventory, parse_duration
 
-WORDS = ("blast", "expected", "breaks", "may", "site_reset", "combined")
+WORDS = ("blast", "expected", "breaks", "may", "site_reset", "combined", "in_a_row")
+
+MOST_IN_A_ROW = 100
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +35,8 @@ class Declared:
     """Whether more than the victim may be reset."""
     combined: bool = False
     """Whether it injects a second fault while the site still recovers from the first."""
+    in_a_row: int | None = None
+    """How often at most it injects its faults, one after the other; None if the marker does not say."""
 
     @classmethod
     def of(cls, words: Mapping[str, Any]) -> Declared:
@@ -53,7 +57,10 @@ class Declared:
             expected = parse_duration(words["expected"]) if "expected" in words else 0.0
         except ValueError as error:
             raise UsageError(f"expected={words['expected']!r}: {error}") from None
-        return cls(str(words.get("blast", "")), expected, kinds, may, **flags)
+        in_a_row = words.get("in_a_row")
+        if in_a_row is not None and (type(in_a_row) is not int or not 1 <= in_a_row <= MOST_IN_A_ROW):
+            raise UsageError(f"in_a_row={in_a_row!r}: expected a number from 1 to {MOST_IN_A_ROW}")
+        return cls(str(words.get("blast", "")), expected, kinds, may, **flags, in_a_row=in_a_row)
 
     def on_site(self, inventory: Inventory) -> Declared:
         """Return the same with this site's stand-ins for a power cut, and without what it lacks or has switched off."""

@@ -89,6 +89,8 @@ class Footprint:
     site_reset: bool = False
     combined: bool = False
     """Whether a second fault comes while the site recovers from the first."""
+    in_a_row: int | None = None
+    """How often at most it injects its faults, if its marker says so."""
     targets: Mapping[str, str] = field(default_factory=dict, hash=False)
     """Fixture → the role, node, guest, storage or other target that it names."""
     risk: Risk = Risk.NOTHING
@@ -198,6 +200,7 @@ def footprint_of(
         families=declared.families,
         site_reset=declared.site_reset,
         combined=declared.combined,
+        in_a_row=declared.in_a_row,
         targets=targets,
         storage_loss=_storage_loss(faults, of_one_node=target_needs.disks_of_one_node in needs),
         losses=losses,

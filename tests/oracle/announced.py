@@ -276,9 +276,14 @@ def _starts(command: Command) -> Iterator[Violation]:
             yield Violation("not-planned", f"{guest} was off, and runs since the boot after our fault.")
 
 
+def _has_no_limit(run: Run) -> bool:
+    """Return whether the plan has said that a site's own test may cost production more than its price."""
+    return bool(run.plan.get("price", {}).get("without_limit")) and run.plan.get("production", "all") == "all"
+
+
 def _price(command: Command, run: Run) -> Iterator[Violation]:
     """On a healthy site the price bounds all that guests suffer. With a defect, it bounds what we do to them."""
-    if run.plan is None:
+    if run.plan is None or _has_no_limit(run):
         return
     stops = command.of_production("guest_process_stop")
     suffered = {
@@ -312,7 +317,7 @@ def _priced_downtime(command: Command, run: Run) -> Iterator[Violation]:
     The guest's own boot is an assumption of the plan. For a crash, a node's shutdown and a restart on another node the
     price is an estimate, and the tests hold the guest to its RTO. These count up to the least that a plan estimates.
     """
-    if run.plan is None or command.truth.is_disturbed or command.exit_code != 0:
+    if run.plan is None or _has_no_limit(run) or command.truth.is_disturbed or command.exit_code != 0:
         return
     for row in run.plan.get("price", {}).get("guests", ()):
         guest = row["id"]

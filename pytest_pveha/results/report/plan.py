@@ -470,6 +470,8 @@ def _test(document: Row, number: int, test: Row, seconds: float, refused: Sequen
             yield f"     {where}may go down: {guests or 'no guest'}"
     if test.get("second_node"):
         yield "     so may the guests of any second node"
+    if test.get("in_a_row", 1) > 1:
+        yield f"     it injects up to {test['in_a_row']} faults in a row, which may hit any node"
     if test["site_reset"]:
         yield "     may reset more than its victim (site_reset)"
     if test.get("may"):

@@ -11,7 +11,7 @@ from pytest_pveha.results.report.one_screen import COLUMNS, Cut, with_short_list
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.price import DAMAGE, LIVE, STOPS, WITHOUT_QUORUM
-from pytest_pveha.terms.production import MODES
+from pytest_pveha.terms.production import MODES, empties_nodes
 
 Row = Mapping[str, Any]
 
@@ -55,11 +55,21 @@ def production_lines(
             yield from price_lines(price, cut, width)
         if not document["connected"]:
             yield _UNLISTED
+        for test in price.get("without_limit", ()):
+            yield _no_limit(test, document.get("production", "all"))
     yield from _shutdowns(document, cut)
     yield from _side_effects(tests)
     yield from _crowded(document)
     yield from _later_runs(document.get("later_turns", ()))
     yield from map(with_short_lists, risks) if cut >= Cut.LISTS else risks
+
+
+def _no_limit(test: str, production: str) -> str:
+    kept = f" Even so, {MODES[production]}." if empties_nodes(production) else ""
+    return (
+        f"The plan can't limit what {test} costs, because the test doesn't say how many faults it injects.{kept} "
+        "Add in_a_row=1, or the true number, to its mark destructive."
+    )
 
 
 # --- the price

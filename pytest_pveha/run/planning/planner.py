@@ -40,6 +40,7 @@ from pytest_pveha.run.planning.strikes import Strikes
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.terms.estimates import longest
 from pytest_pveha.terms.production import empties_nodes
+from pytest_pveha.terms.pytest_ids import without_target
 from pytest_pveha.terms.shutdown_policies import POLICIES
 from pytest_pveha.terms.updates import USUAL_COMMAND
 
@@ -106,6 +107,8 @@ class Planner:
         rates = _rates(scene, pace, known.history)
         evacuations = _evacuation_times(staging, injecting, known.history.seconds, pace)
         priced = {**document, "price": price(hits, rates, evacuations)}
+        if without_limit := sorted({without_target(test.id) for test in injecting if test.has_no_limit}):
+            priced["price"]["without_limit"] = without_limit
         if proposes_consent and staging.later_turns:
             # The proposed consent must also cover the nodes that later runs will empty.
             longest_evacuation = max((seconds for _, seconds in evacuations), default=0.0)

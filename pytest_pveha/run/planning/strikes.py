@@ -54,7 +54,11 @@ class Strikes:
                 continue
             strike, place = self._strike(test, subject), place_of(test.role)
             if test.pin.emptied or test.footprint.guest in self.inventory.own_ids:
-                yield replace(strike, nodes=frozenset(), guests=frozenset())
+                stalls = strike.stalls * (test.footprint.in_a_row or 1)
+                yield replace(strike, nodes=frozenset(), guests=frozenset(), stalls=stalls)
+                continue
+            if (rounds := self._rounds(test)) > 1:
+                yield from self._in_a_row(strike, rounds)
                 continue
             earlier = in_turn.get(test.of_all_roles)
             if not place or strike.count > 1 or strike.guests or (earlier and place == 1):
@@ -69,6 +73,26 @@ class Strikes:
             else:
                 in_turn[test.of_all_roles] = strike
         yield from in_turn.values()
+
+    def _rounds(self, test: SuiteTest) -> int:
+        """Return how many faults in a row the price counts for the test.
+
+        A site's own test that names neither that number nor a target may loop over all nodes. That is a guess, so it
+        must not make a consent's ``max_downtime`` refuse the run.
+        """
+        taken, consent = test.footprint, self.inventory.model.consent
+        may_loop = test.has_no_limit and taken.on_nodes and not taken.targets and not taken.site_reset
+        if may_loop and (consent is None or consent.max_downtime is None):
+            return len(self.inventory.model.nodes)
+        return taken.in_a_row or 1
+
+    def _in_a_row(self, strike: Strike, rounds: int) -> list[Strike]:
+        """Return a strike for each round. Guests move in between, so a round may hit those of all earlier ones."""
+        if strike.taken.on_nodes:
+            nodes = frozenset(filter(self._may_hit, self.inventory.model.nodes))
+            stalls = strike.stalls if strike.taken.targets else min(strike.stalls, 1)
+            strike = replace(strike, nodes=nodes, count=strike.count * rounds, stalls=stalls)
+        return [strike] * rounds
 
     def _strike(self, test: SuiteTest, subject: PlannedTest) -> Strike:
         assert test.declared is not None

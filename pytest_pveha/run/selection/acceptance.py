@@ -13,12 +13,11 @@ import pytest
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.run.selection import preset
 from pytest_pveha.run.selection.covering import EVENT
-from pytest_pveha.run.selection.suite_files import SUITES
+from pytest_pveha.run.selection.suite_files import is_built_in
 from pytest_pveha.run.selection.suite_test import Pin, SuiteTest
 from pytest_pveha.scenario.footprint import Risk
 from pytest_pveha.scenario.roles import place_of
 from pytest_pveha.terms.purposes import ACCEPTANCE
-from pytest_pveha.terms.pytest_ids import file_of
 
 _FENCE_PATHS: Final = "fencing/test_fence_paths.py::test_every_node_reaches_every_bmc"
 """The only readiness test that the preset needs. The gate and the record ask the other checks themselves."""
@@ -71,7 +70,7 @@ def covers(asked: Sequence[SuiteTest], every: Sequence[SuiteTest]) -> bool:
 
 def is_own(test: SuiteTest) -> bool:
     """Return whether the site wrote the test. A copy of one of our files counts as ours."""
-    return not (SUITES / file_of(test.place)).is_file()
+    return not is_built_in(test.item.path)
 
 
 def own_name(test: SuiteTest) -> str:

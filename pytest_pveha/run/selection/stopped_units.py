@@ -1,7 +1,7 @@
 """Foresee whether a test stops a service without which its node resets itself.
 
 The mark ``destructive`` says only ``service-stopped``, and most services cost the guests nothing. So we look for the
-service's name in the test. If we miss it, ``run/announced_targets.py`` refuses the fault, and names the mark to add.
+service's name in the test. If we miss it in a test with ``in_a_row``, ``run/announced_targets.py`` refuses the fault.
 """
 
 from __future__ import annotations

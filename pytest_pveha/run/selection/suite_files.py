@@ -21,6 +21,11 @@ SUITES = INSTALLED if INSTALLED.is_dir() else _PACKAGE.parent / "suites"
 _FOR_US = re.compile(rb"mark\.(readiness|destructive|roles|needs)\b|pytest_pveha")
 
 
+def is_built_in(path: Path) -> bool:
+    """Return whether that file is one of the suites, or a copy of one."""
+    return (SUITES / path.parent.name / path.name).is_file()
+
+
 def default_paths(folder: Path) -> list[str]:
     """Return the test paths of a folder without our configuration: the suites, and its own tests for this plugin.
 

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import inspect
 import re
 from collections.abc import Mapping, Set
 from dataclasses import dataclass, replace
 from functools import cached_property
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -23,6 +25,7 @@ from pytest_pveha.run.selection.needs import (
     without_means,
 )
 from pytest_pveha.run.selection.stopped_units import names_vital_unit
+from pytest_pveha.run.selection.suite_files import is_built_in
 from pytest_pveha.run.selection.targets import ROLE
 from pytest_pveha.run.selection.waivers import waives
 from pytest_pveha.scenario.destructive_marker import Declared
@@ -134,6 +137,14 @@ class SuiteTest:
         return footprint_of(
             self.declared, self.params, self.needs, self._losses, stops_vital_unit=self._stops_vital_unit
         )
+
+    @property
+    def has_no_limit(self) -> bool:
+        """Whether the site's own code injects the faults, and doesn't say how many. A plan can't limit their cost."""
+        taken, event = self.footprint, self._kind_of_event
+        if taken.in_a_row or "faults" not in self.fixtures or not (taken.on_nodes or taken.on_guests):
+            return False
+        return not is_built_in(Path(inspect.getfile(event.steps)) if event else self.item.path)
 
     @property
     def _stops_vital_unit(self) -> bool:

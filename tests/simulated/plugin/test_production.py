@@ -250,18 +250,19 @@ def test_canaries_are_read_before_the_first_of_several_faults_even_after_a_long_
 
 
 @pytest.mark.slow
-def test_a_fault_is_refused_on_another_node_than_the_emptied_one(here: Place) -> None:
+@pytest.mark.parametrize(("mark", "code"), [("", "production-in-reach"), (", in_a_row=1", "test-incomplete")])
+def test_a_fault_is_refused_on_another_node_than_the_emptied_one(here: Place, mark: str, code: str) -> None:
     suite = here.folder / "test_own.py"
     suite.write_text(
         "import pytest\n"
-        "@pytest.mark.destructive(breaks='power-cut')\n"
+        f"@pytest.mark.destructive(breaks='power-cut'{mark})\n"
         "@pytest.mark.roles('other')\n"
         "def test_wrong_node(victim, nodes, faults):\n"
         "    with faults.power_cut(next(iter(nodes - {victim}))):\n"
         "        pass\n"
     )
     outcome = whole_run.run(here.inventory(SPARE), here, suites=suite)
-    assert [one["code"] for one in outcome.test("other-1")["findings"]] == ["test-incomplete"]
+    assert [one["code"] for one in outcome.test("other-1")["findings"]] == [code]
     assert crashes(outcome.truth) == []
 
 

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.errors import PreflightRefused, UsageError
 from pytest_pveha.faults.catalogue import Faults
 from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.faults.process import ServiceRestarted, ServiceStopped
@@ -20,10 +20,18 @@ from tests.unit.faults.test_faults import SAMPLES
 UNITS = ("cron", "pve-cluster.service")
 
 
-def admitted(faults, *, targets=("n1",), production=True, standing=(), **about_the_test):
-    """Return how many of these faults one test may inject before the first is refused."""
-    footprint = footprint_of(Declared(breaks=(faults[0].kind,)), **about_the_test)
-    announced = AnnouncedTargets(footprint, lambda: frozenset(targets), lambda node: production)
+def admitted(faults, *, targets=("n1",), in_a_row=1, guests=None, standing=(), **about_the_test):
+    """Return how many of these faults one test may inject before the first is refused.
+
+    ``guests`` has the production guests that each fault would hit. By default each node keeps a guest of its own.
+    """
+    footprint = footprint_of(Declared(breaks=(faults[0].kind,), in_a_row=in_a_row), **about_the_test)
+    hit = iter(guests or ())
+
+    def production_of(nodes, aimed_at):
+        return next(hit) if guests else {*aimed_at, *(f"guest of {node}" for node in nodes)}
+
+    announced = AnnouncedTargets(footprint, lambda: frozenset(targets), production_of)
     for count, fault in enumerate(faults):
         try:
             announced.admit(fault, standing)
@@ -40,12 +48,23 @@ def admitted(faults, *, targets=("n1",), production=True, standing=(), **about_t
         ("n1 n2 n3", {"losses": 2}, 2),
         ("n1 n2 n3", {"targets": ()}, 3),
         ("n1 n1", {}, 1),
-        ("n1 n1", {"production": False}, 2),
+        ("n1 n1", {"guests": [(), ()]}, 2),
         ("n1 n1", {"standing": [PowerCut("n1").reach]}, 2),
+        ("n1 n2 n3", {"in_a_row": 2}, 2),
+        ("n1 n1 n1", {"in_a_row": 2}, 2),
+        ("n1 n2 n3", {"targets": (), "guests": [["vm:1"], ["vm:1", "vm:2"], ["vm:3"]]}, 1),
+        ("n1 n2 n3", {"targets": (), "in_a_row": 2, "guests": [["vm:1"], ["vm:1"], ["vm:1"]]}, 2),
+        ("n2 n2 n3", {"in_a_row": None}, 3),
     ],
 )
 def test_only_announced_power_cuts_are_admitted(nodes, test, count):
     assert admitted([PowerCut(node) for node in nodes.split()], **test) == count
+
+
+@pytest.mark.parametrize("value", [0, -1, 101, True, "2", 1.5])
+def test_the_number_of_faults_is_a_small_whole_number(value):
+    with pytest.raises(UsageError, match="in_a_row"):
+        Declared.of({"in_a_row": value})
 
 
 @pytest.mark.parametrize(
@@ -65,6 +84,7 @@ def test_a_service_that_resets_its_node_must_be_priced(fault, priced, count):
 def test_a_test_of_one_guest_kills_no_other():
     kill = next(fault for fault in SAMPLES if fault.kind == "guest-killed")
     assert [admitted([kill], params={"guest": guest}) for guest in (kill.sid, "vm:999")] == [1, 0]
+    assert [admitted([kill] * 3, params={"guest": kill.sid}, in_a_row=times) for times in (1, 2)] == [1, 2]
 
 
 @pytest.mark.parametrize(
@@ -101,7 +121,8 @@ def test_the_unit_is_found_in_parameters_code_and_helpers(value, found):
 def test_an_unannounced_fault_is_never_begun():
     night = Night()
     run = scenario_of(night, "clean-reboot")
-    run._injection._guard.begin_test(footprint_of(Declared(breaks=("clean-reboot",))), lambda: frozenset({"pve1"}))
+    footprint = footprint_of(Declared(breaks=("clean-reboot",), in_a_row=1))
+    run._injection._guard.begin_test(footprint, lambda: frozenset({"pve1"}))
     with pytest.raises(PreflightRefused) as caught, Faults(run).clean_reboot(night.site.nodes[HOME]):
         pass
     assert (codes(caught), planned(night)) == ({"test-incomplete"}, [])
