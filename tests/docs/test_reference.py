@@ -203,9 +203,8 @@ def test_every_key_of_the_plan_is_documented() -> None:
     scene = PlanScene(
         "cluster", ("pve1", "pve2", "pve3"), (PlacedGuest("vm:101", "web", "pve1", ha=True),), connected=True
     )
-    subject = planned(
-        "test.py::test_power[pve1]", "It is fenced.", Declared("one node", 60.0, ("power-cut",)), node="pve1"
-    )
+    declared = Declared("one node", 60.0, ("power-cut",), in_a_row=1)
+    subject = planned("test.py::test_power[pve1]", "It is fenced.", declared, node="pve1")
     document = plan(site, scene, "all", [subject])
     upper, _, lower = section("plan.md", "## The plan as a file").partition("Each of `tests`:")
     listed = {"not_selected", "not_applicable", "waived", "unprovable", "not_granted", "price"}  # from the plugin

@@ -39,8 +39,9 @@ NONE = (0, 0, 0)
 def breaking(*breaks: str, role: str = "", needs: tuple[Any, ...] = (), fit: Any = any_node, **more: Any) -> Any:
     """A test with these faults, and its subject."""
     named = {key: more.pop(key) for key in ("node", "guest") if key in more}
+    has_no_limit = more.pop("has_no_limit", False)
     declared = Declared(breaks=breaks, **more)
-    test = stand_in(declared, named, needs, role=role, of_all_roles=str(breaks))
+    test = stand_in(declared, named, needs, role=role, of_all_roles=str(breaks), has_no_limit=has_no_limit)
     test.marked = lambda word: False
     return test, planned("t", "t", declared, role=role or None, fit=fit, **named)
 
@@ -68,6 +69,9 @@ def counts(priced: Any) -> list[tuple[int, ...]]:
         (breaking("power-cut", role="other-1"), [(1, 0, 1), (1, 1, 0), (1, 0, 0), (2, 1, 1)]),
         (breaking("power-cut", "mains-cut", "isolation", role="other-1"), [(1, 0, 1), (1, 1, 0), (1, 0, 0), (2, 1, 1)]),
         (breaking("power-cut", node="pve2"), [NONE, NONE, (1, 0, 0), (1, 0, 0)]),
+        (breaking("power-cut", node="pve2", in_a_row=2), [(2, 0, 2), (2, 2, 0), (2, 0, 0), (6, 2, 2)]),
+        (breaking("power-cut", has_no_limit=True), [(2, 0, 2), (2, 2, 0), (2, 0, 0), (6, 2, 2)]),
+        (breaking("guest-killed", guest="vm:101", in_a_row=3), [(3, 0, 0), NONE, NONE, (3, 0, 0)]),
         (breaking("partition", site_reset=True), [(1, 0, 1), (1, 1, 0), (1, 0, 0), (3, 1, 1)]),
         (breaking(), [(1, 0, 1), (1, 1, 0), (1, 0, 0), (3, 1, 1)]),
         (breaking("partition", role="other-1", needs=(harmless_cut,)), [NONE] * 4),
