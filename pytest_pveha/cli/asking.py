@@ -9,7 +9,7 @@ from functools import partial
 from itertools import starmap
 
 from pytest_pveha.cli.asking_backups import ask_backups
-from pytest_pveha.cli.causes import Causes, cut_off, nodes_down, token_refusals
+from pytest_pveha.cli.causes import Causes, cut_off, nodes_down, ssh_blocked, token_refusals
 from pytest_pveha.cli.local_programs import ask_local_programs
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PreflightRefused, SiteError
@@ -69,7 +69,7 @@ def ask_site(inventory: InventoryFile) -> Generator[PreflightAnswer, None, None]
             down = nodes_down(logins, views, powers)
             silence = cut_off(replies, logins, down)
             causes = Causes(down, is_cut_off=silence is not None)
-            yield from filter(None, [*down.values(), silence])
+            yield from filter(None, [*down.values(), silence, ssh_blocked(logins, views)])
             if refusals:
                 yield PreflightAnswer("no", "The API accepts our token", str(next(iter(refusals.values()))))
             others = {name: reply for name, reply in replies.items() if name not in refusals}

@@ -8,6 +8,7 @@ from dataclasses import replace
 from pytest_pveha.errors import AuthRefused, SiteError, UnknownCertificate, Unreachable
 from pytest_pveha.handles.bmc import PowerReading
 from pytest_pveha.handles.cluster.cluster import Membership
+from pytest_pveha.handles.wire.ssh import BANNED
 from pytest_pveha.readiness.check import REGISTERED
 from pytest_pveha.readiness.storage import OFFLINE, REACTIVATE
 from pytest_pveha.run.planning.answer import PreflightAnswer
@@ -36,6 +37,19 @@ def nodes_down(
             saw = "it has left the cluster, and doesn't respond. Look at its power, its console and its network"
         down[name] = PreflightAnswer("no", f"{name} is down", f"{saw}, and don't reboot another node meanwhile")
     return down
+
+
+def ssh_blocked(logins: Mapping[str, str | SiteError], views: Sequence[Membership]) -> PreflightAnswer | None:
+    """Return the answer that names a ban, if SSH to members of the cluster fails with an error that doesn't."""
+    blocked = []
+    for name, login in logins.items():
+        is_member = any(view.online.get(name) for view in views)
+        if is_member and isinstance(login, Unreachable) and BANNED not in str(login):
+            blocked.append(name)
+    if not blocked:
+        return None
+    advice = f"A firewall may block it, or {BANNED}"
+    return PreflightAnswer("cant_tell", f"SSH doesn't respond on running nodes: {', '.join(blocked)}", advice)
 
 
 def token_refusals(replies: Mapping[str, Membership | SiteError]) -> dict[str, AuthRefused]:

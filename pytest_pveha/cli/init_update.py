@@ -104,6 +104,7 @@ def access(inventory: InventoryFile, forwards: Path | None, renewed: str | None)
         ssh_port=SSH_PORT if forwards else nodes[0].ssh.port,
         ssh_jump=nodes[0].ssh.jump or "",
         known_hosts=str(nodes[0].ssh.known_hosts or KNOWN_HOSTS),
+        host_keys=tuple(node.ssh.host_key for node in nodes if node.ssh.host_key),
         **login,
     )
 

@@ -19,7 +19,7 @@ from pytest_pveha.handles.pdu import Pdu
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.observer import Observer, View
-from pytest_pveha.observe.site_facts.reachable import answering
+from pytest_pveha.observe.site_facts.reachable import responding
 from pytest_pveha.terms.refusals import INVENTORY_INCOMPLETE, POWER_CONTROL_UNCONFIRMED, POWER_CONTROL_UNUSABLE, refusal
 
 BMC_BOOTS = 180.0
@@ -136,7 +136,7 @@ def without_mains(observer: Observer, node: Node, view: View) -> Answer:
 
 def has_left(observer: Observer, node: Node, view: View) -> Answer:
     """Whether the node is silent on all its addresses, and no member in that view."""
-    if open_ports := answering(observer.site.clock, node.addresses):
+    if open_ports := responding(observer.site.clock, node):
         return no(f"{node.name} still responds at {', '.join(f'{host}:{port}' for host, port in open_ports)}")
     if view.membership is None:
         return view.unseen()
@@ -209,7 +209,7 @@ def switch_on(observer: Observer, node: Node) -> None:
 def has_mains(observer: Observer, node: Node) -> Answer:
     """Whether the BMC says on or, without a BMC, the node answers."""
     if node.bmc is None:
-        open_ports = answering(observer.site.clock, node.addresses)
+        open_ports = responding(observer.site.clock, node)
         return yes(f"{node.name} responds again") if open_ports else no(f"{node.name} responds nowhere yet")
     reading = node.bmc.fresh_power_state(observer.site.clock.deadline(BMC))
     return yes(f"the BMC of {node.name} says on") if reading.wholly_on else lacks_power(node.name, reading)

@@ -33,7 +33,7 @@ from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.identity import BMC as BMC
 from pytest_pveha.observe.site_facts.identity import own_bmc
-from pytest_pveha.observe.site_facts.reachable import answering
+from pytest_pveha.observe.site_facts.reachable import responding
 from pytest_pveha.terms.refusals import POWER_CONTROL_UNCONFIRMED, POWER_CONTROL_UNUSABLE, refusal
 
 TWICE = 2.0
@@ -124,7 +124,7 @@ class PowerCut(Fault):
             observer.look()  # gives the membership's loss a lower bound
             site.clock.sleep(TWICE)
 
-        open_ports = answering(site.clock, node.addresses)
+        open_ports = responding(site.clock, node)
         if open_ports:
             addresses = ", ".join(f"{host}:{port}" for host, port in open_ports)
             return no(f"{self.node} still responds at {addresses}")
@@ -211,7 +211,7 @@ def _refuse_wrong_machine(observer: Observer, node: Node) -> None:
     site = observer.site
     for attempt in range(_STILL_UP_PROBES):
         site.clock.sleep(1.0 if attempt > 0 else 0.0)
-        if not answering(site.clock, node.addresses):
+        if not responding(site.clock, node):
             return
 
     went_off = _other_silent_nodes(site, node)
@@ -232,6 +232,6 @@ def _other_silent_nodes(site: Site, victim: Node) -> list[str]:
     for node in site.nodes:
         if node.name == victim.name or node.name in site.cluster.shunned:
             continue
-        if node.addresses and not answering(site.clock, node.addresses):
+        if node.addresses and not responding(site.clock, node):
             silent.append(node.name)
     return sorted(silent)

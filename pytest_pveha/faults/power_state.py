@@ -17,10 +17,10 @@ from pytest_pveha.handles.bmc import Bmc, PowerOnly, PowerReading
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.beside import ask_beside
-from pytest_pveha.observe.life import SSH, answers
+from pytest_pveha.observe.life import answers
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.identity import BMC
-from pytest_pveha.observe.site_facts.reachable import answering
+from pytest_pveha.observe.site_facts.reachable import responding
 
 PENDING = 120.0
 """Seconds for which a node must keep running until we trust that no "off" is pending. A hard off takes 1 to 6 s."""
@@ -89,19 +89,17 @@ def timing_the_loss(observer: Observer, names: Sequence[str]) -> Iterator[None]:
 
 def _probe_until_off(observer: Observer, node: Node, ended: threading.Event) -> None:
     """Record whether the node responds, until the node is silent with its chassis off, or ``ended`` is set."""
-    _, port = node.addresses[0]
-    period = 1.0 if port == SSH else _PROBE
     with suppress(SiteError):  # without these probes, the bounds of the loss are only wider
         while not ended.is_set():
             if not answers(observer, node) and observer.last(f"chassis/{node.name}") == "off":
                 return
             if not ended.is_set():
-                observer.site.clock.sleep(period)
+                observer.site.clock.sleep(_PROBE)
 
 
 def is_silent(observer: Observer, name: str) -> bool:
     """Return whether the node responds at none of its addresses."""
-    return not answering(observer.site.clock, observer.site.nodes[name].addresses)
+    return not responding(observer.site.clock, observer.site.nodes[name])
 
 
 def moment_of_loss(observer: Observer, name: str) -> tuple[int, int]:

@@ -18,7 +18,7 @@ from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.life import answers
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.operator import LOOK, NOBODY, ask_operator
-from pytest_pveha.observe.site_facts.reachable import answering
+from pytest_pveha.observe.site_facts.reachable import responding
 from pytest_pveha.terms.refusals import ALREADY_DOWN, INVENTORY_INCOMPLETE, POWER_CONTROL_UNUSABLE, refusal
 
 
@@ -129,7 +129,7 @@ class CordPulled(Fault):
     def heal(self, observer: Observer) -> None:
         """Tell operators which cords to plug in, and switch the node on at its BMC if it has power and stays off."""
         node, operator = observer.site.nodes[self.node], self._operator(observer)
-        if owed(observer, self._step("pull")) or not answering(observer.site.clock, node.addresses):
+        if owed(observer, self._step("pull")) or not responding(observer.site.clock, node):
             text = f"put ALL power cables of {self.node} in again, and leave them in from now on."
             observer.questions.remind(self._step("plug"), text, operator, operator.answer_within)
         for other in self._others_without_power(observer):
@@ -144,7 +144,7 @@ class CordPulled(Fault):
         plugged = self._is_plugged_in(observer)
         if plugged.verdict != "yes":
             return plugged
-        if not answering(observer.site.clock, observer.site.nodes[self.node].addresses):
+        if not responding(observer.site.clock, observer.site.nodes[self.node]):
             return no(f"{plugged.saw}, but {self.node} doesn't respond yet")
         return plugged
 
@@ -177,7 +177,7 @@ class CordPulled(Fault):
         try:
             return observer.look()
         except HarmSeen as harm:
-            if not answering(observer.site.clock, observer.site.nodes[self.node].addresses):
+            if not responding(observer.site.clock, observer.site.nodes[self.node]):
                 raise
             wrong = frozenset(other.name for other in self._others_without_power(observer))
             if not wrong:
@@ -191,7 +191,7 @@ class CordPulled(Fault):
     def _others_without_power(self, observer: Observer) -> list[Node]:
         """Return the other nodes that are silent together with their BMCs. No crash does that."""
         others = [node for node in observer.site.nodes if node.name not in (self.node, *self.silent)]
-        silent = [node for node in others if not answering(observer.site.clock, node.addresses)]
+        silent = [node for node in others if not responding(observer.site.clock, node)]
         return [node for node in silent if note_bmc(observer, node) in ("silent", "none")]
 
 
@@ -204,7 +204,7 @@ def cord_pulled(faults: Faults, victim: Node, *, at_most: str = "45 min") -> Bro
     """
     site = faults.run.site
     walk = victim.operator.answer_within if victim.operator is not None else 0.0
-    silent = tuple(node.name for node in site.nodes - {victim} if not answering(site.clock, node.addresses))
+    silent = tuple(node.name for node in site.nodes - {victim} if not responding(site.clock, node))
     return faults.run.break_with(
         lambda tag: CordPulled(victim.name, tag.split("-", 2)[2], silent),
         CordPulled.kind,

@@ -51,7 +51,7 @@ from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.beside import ask_beside
 from pytest_pveha.observe.ceph_facts.ceph_map import ASK, told_by
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.site_facts.reachable import answering
+from pytest_pveha.observe.site_facts.reachable import responding
 from pytest_pveha.terms.packages import PACKET_FILTER, SYSTEMD_RUN
 from pytest_pveha.terms.refusals import NO_SPARE_PATH, WRONG_TARGET, refusal
 
@@ -174,7 +174,7 @@ class RoomPowerCut(Fault):
             observer.look()
             clock.sleep(TWICE)
         for name in self.nodes:
-            if open_ports := answering(clock, site.nodes[name].addresses):
+            if open_ports := responding(clock, site.nodes[name]):
                 return no(f"{name} still responds at {', '.join(f'{host}:{port}' for host, port in open_ports)}")
         view = observer.look()
         if view.membership is None:
@@ -202,7 +202,7 @@ class RoomPowerCut(Fault):
 
         def ask(name: str) -> tuple[str, Instant, Instant]:
             asked = clock.now()
-            on = answering(clock, observer.site.nodes[name].addresses)
+            on = responding(clock, observer.site.nodes[name])
             return ("on", asked, clock.now()) if on else ("off", asked, asked)
 
         for name, seen in (ask_beside(observer, self.by_pdu, ask, every=TWICE) if self.by_pdu else {}).items():

@@ -222,8 +222,7 @@ def _node(
     ssh = _ssh(inventory, name, block, clock)
     ports = [(endpoint.host, endpoint.port)] if endpoint else []
     if block.address:
-        if endpoint is None:
-            # only to see whether the node answers, once a second: sshd would block us for that (PVE 9, seen)
+        if endpoint is None:  # only to see whether the node responds
             ports.append((split(block.address, API_PORT)[0], API_PORT))
         ports.append((split(block.address, 22)[0], block.ssh.port))
     declared = block.bmc.identity if block.bmc else None
@@ -233,6 +232,7 @@ def _node(
     bmc = _bmc(inventory, block, place)
     machine = block.bmc.machine if block.bmc else ""
     node = Node(name, ssh, bmc, clock, tuple(ports), identity, block.room or "", at, machine)
+    node.shows_api_port = endpoint is not None
     if block.pdu is not None:
         _refuse_unusable(inventory, f"nodes.{name}.pdu", block.pdu)
         assert isinstance(block.pdu, PduDriver)

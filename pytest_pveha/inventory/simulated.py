@@ -228,6 +228,14 @@ class Simulator(Block):
     """Connections between rooms. Others take 0.08 ms."""
     way_through: NodeName | None = None
     """The node through which the run reaches the others."""
+    firewall: bool = False
+    """Proxmox's firewall is on with its default rules, so nodes don't respond to pings."""
+    fail2ban: bool = False
+    """After two SSH connections without a login within an hour, a node bans the test machine for nine hours."""
+    umask: Literal["022", "027", "077"] = "022"
+    """The umask of SSH logins, in quotes."""
+    ssh_forwarding: bool = True
+    """`false`: sshd forbids forwarding, so no VM can migrate live."""
     ceph: SimulatedCeph = SimulatedCeph()
     """Properties of Ceph."""
     backup: SimulatedBackup = SimulatedBackup()
@@ -367,6 +375,10 @@ def simulator_spec(inventory: Inventory, folder: Path = Path()) -> dict[str, Any
         "arc_max_bytes": simulator.zfs_arc_max or 0,
         "removed_nodes": [name for name in simulator.removed_nodes if name not in names],
         "two_node": simulator.two_node,
+        "firewall": simulator.firewall,
+        "fail2ban": simulator.fail2ban,
+        "umask": int(simulator.umask, 8),
+        "ssh_forwarding": simulator.ssh_forwarding,
         "way_through": simulator.way_through or "",
         "qdevice": inventory.quorum_device.algorithm if inventory.quorum_device else simulator.quorum_device or "",
         **_qdevice(inventory),

@@ -11,7 +11,7 @@ from pytest_pveha.observe import limits, progress
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.site_facts.reachable import answering
+from pytest_pveha.observe.site_facts.reachable import responding
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.finding import Premise
 
@@ -21,21 +21,16 @@ CONNECT_TIMEOUT = 0.25
 HALF_A_PERIOD = 0.5
 """Seconds between two looks within one period of a wait."""
 
-SSH = 22
-"""Connect to it once a second at most: OpenSSH locks out clients that connect more often (PerSourcePenalties)."""
-
 
 def answers(observer: Observer, node: Node) -> bool:
-    """Ask whether the node answers at any of its addresses, and note that. The first answer is enough.
+    """Ask whether the node responds, and note that.
 
-    A silence begins when the last question was sent: a live node would have answered it.
+    A silence begins when the question was sent: a live node would have answered it.
     """
     asked = observer.site.clock.now()
-    for address in node.addresses:
-        asked = observer.site.clock.now()
-        if answering(observer.site.clock, [address], CONNECT_TIMEOUT):
-            observer.note(f"answering/{node.name}", "yes", asked, observer.site.clock.now(), "tcp")
-            return True
+    if responding(observer.site.clock, node, CONNECT_TIMEOUT):
+        observer.note(f"answering/{node.name}", "yes", asked, observer.site.clock.now(), "tcp")
+        return True
     observer.note(f"answering/{node.name}", "no", asked, asked, "tcp")
     return False
 
@@ -50,11 +45,9 @@ def silent(victim: Node) -> Condition:
     """The node answers at none of its addresses."""
 
     def ask(observer: Observer) -> Answer:
-        for _ in range(2):  # the moment is measured, so ask twice a second where that is harmless
+        for _ in range(2):  # the moment is measured, so ask twice a second
             if not answers(observer, victim):
                 return yes(f"{victim.name} is silent at all its addresses")
-            if victim.addresses[0][1] == SSH:
-                break
             observer.site.clock.sleep(HALF_A_PERIOD)
         return no(f"{victim.name} still responds")
 

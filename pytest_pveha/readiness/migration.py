@@ -12,12 +12,14 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check_of_nodes
+from pytest_pveha.terms.guest_id import GuestId
 
 
 @check_of_nodes(
     "migration",
     "Each node can migrate guests to each other node",
-    "For an unknown host key, run `pvecm updatecerts` on that node. Otherwise check the migration network "
+    "For an unknown host key, run `pvecm updatecerts` on that node. If its sshd forbids forwarding, allow that for "
+    "the other nodes in its sshd_config. Otherwise check the migration network "
     "(datacenter.cfg), its cables, and that its NICs and switch ports have one MTU (`ping -M do -s 8972` for 9000)",
     short="Migration paths",
     headline="guests can't migrate between some nodes, so maintenance and failback would fail",
@@ -47,9 +49,16 @@ def ways(observer: Observer, nodes: Nodes) -> Answer:
             addresses[name] = at
     by_file = site.nodes.named(addresses).each(migration.known_by_file)
 
+    def peers(node: Node) -> dict[str, str]:
+        return {
+            other: at for other, at in addresses.items() if other != node.name and (node in nodes or other in nodes)
+        }
+
     def ask(node: Node) -> dict[str, str]:
-        others = [other for other in addresses if other != node.name and (node in nodes or other in nodes)]
-        return migration.refusals(node, {other: (addresses[other], by_file[other]) for other in others})
+        return migration.refusals(node, {other: (at, by_file[other]) for other, at in peers(node).items()})
+
+    def ask_sshd(node: Node) -> list[str]:
+        return migration.forwarding_refusals(node, addresses[node.name], peers(node).values())
 
     refusals = site.nodes.each(ask)
     wrong += [
@@ -58,4 +67,8 @@ def ways(observer: Observer, nodes: Nodes) -> Answer:
         for name in refusals
         if (why := refusals[name].get(other))
     ]
+    has_vms = any(not GuestId.of(sid).is_container for sid in site.cluster.guests())
+    if has_vms and migration.is_tunnelled(site.cluster):
+        for refused in site.nodes.named(addresses).each(ask_sshd).values():
+            wrong += refused
     return no("; ".join(wrong)) if wrong else yes(f"each of {len(site.nodes)} nodes can log in to each other")

@@ -1261,6 +1261,8 @@ class Echo(LineData):
     """The average round trip that corosync measured, in ms."""
     ring_longest: float | None = None
     saw: str = ""
+    link_down: Omitted[bool] = False
+    """Whether corosync said that its link to that address is down."""
 
     @property
     def is_sound(self) -> bool:

@@ -29,7 +29,7 @@ from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.copies import RestoredCopy, keep_apart
 from pytest_pveha.observe.logs.news import expected
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.site_facts.reachable import answering
+from pytest_pveha.observe.site_facts.reachable import responding
 from pytest_pveha.observe.site_facts.room_latency import measure
 from pytest_pveha.observe.state.addresses import Addresses
 from pytest_pveha.observe.state.before_a_fault import remember_peoples_changes
@@ -139,7 +139,7 @@ class Scenario:
 
         reachable = []
         for node in self._site.nodes:
-            if node.name not in taken_down or answering(self._clock, node.addresses):
+            if node.name not in taken_down or responding(self._clock, node):
                 reachable.append(node)
         return Nodes(reachable)
 

@@ -413,6 +413,14 @@ class SiteSpec:
     """corosync's mode in which each of two nodes is quorate alone."""
     way_through: str = ""
     """The node through which clients come; empty: they come from outside."""
+    firewall: bool = field(default=False, kw_only=True)
+    """Whether Proxmox's firewall is on. Its default rules accept corosync, SSH and the API, but no ping."""
+    fail2ban: bool = field(default=False, kw_only=True)
+    """Whether the nodes ban clients that connect to SSH without logging in."""
+    umask: int = field(default=0o022, kw_only=True)
+    """The umask with which an SSH login begins."""
+    ssh_forwarding: bool = field(default=True, kw_only=True)
+    """sshd's AllowTcpForwarding."""
     ceph: CephSpec | None = None
     shutdown_policy: str = "conditional"
     crs: str = "basic"

@@ -32,7 +32,7 @@ from pytest_pveha.clock import Deadline, LiveClock
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError, Unreachable, UsageError
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.wire import streams
-from pytest_pveha.handles.wire.first_contact import host_key_behind
+from pytest_pveha.handles.wire.first_contact import host_key, host_key_behind
 from pytest_pveha.handles.wire.ssh import Ssh, SshTarget, _authenticate, quote
 from pytest_pveha.handles.wire.testinfra_host import host_over
 from tests.support.closed_ports import closed_port
@@ -280,6 +280,15 @@ def test_words_are_quoted(bench: Bench) -> None:
     assert done.stdout.decode() == f"{nasty}|7|"
 
 
+@pytest.mark.parametrize("how", [{"acts": True}, {"reads": True}, {}])
+def test_commands_dont_get_the_umask_of_the_login(bench: Bench, how: dict[str, Any]) -> None:
+    usual = os.umask(0o077)
+    try:
+        assert bench.ssh().run("umask", deadline=bench.within(), **how).stdout == b"0022\n"
+    finally:
+        os.umask(usual)
+
+
 def test_commands_speak_english_wherever_the_node_is(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     """A node that was set up in German says "Datei oder Verzeichnis nicht gefunden", and that is read."""
     monkeypatch.setenv("LANG", "C.UTF-8")
@@ -516,7 +525,7 @@ def test_nobody_there(bench: Bench) -> None:
         with pytest.raises(Unreachable, match=r"deadline; `true` was not sent"):
             bench.ssh(port=mute.getsockname()[1]).run("true", deadline=bench.within(0.3))
         assert time.monotonic() - begun < 2
-    with pytest.raises(Unreachable, match=r"pve1 \(root@127\.0\.0\.1:\d+\) cannot be reached: Connection refused"):
+    with pytest.raises(Unreachable, match=r"pve1 \(root@127\.0\.0\.1:\d+\) cannot be reached: .*refused.*fail2ban"):
         bench.ssh(port=closed_port()).run("true", deadline=bench.within())
     with pytest.raises(Unreachable, match="deadline had passed"):
         bench.ssh().run("true", deadline=bench.within(0))
@@ -699,6 +708,14 @@ def test_a_jump_host_leads_on(bench: Bench) -> None:
     assert time.monotonic() - begun < 2
     with pytest.raises(Unreachable, match=r"jump host jump .* cannot connect to it"):
         bench.ssh(jump=jump, port=1).run("true", deadline=bench.within())
+
+
+def test_asking_for_a_host_key_ends_with_a_login_only_if_we_trust_it(bench: Bench) -> None:
+    where = ("127.0.0.1", bench.server.port, bench.clock)
+    assert host_key(*where, bench.within(), bench.target(host_keys=())) == public(bench.server.host_key)
+    assert bench.server.logins == 0
+    assert host_key(*where, bench.within(), bench.target()) == public(bench.server.host_key)
+    assert bench.server.logins == 1
 
 
 def test_a_host_key_is_read_only_through_a_known_jump_host(bench: Bench) -> None:

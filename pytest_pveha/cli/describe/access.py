@@ -14,7 +14,7 @@ from pytest_pveha.cli.describe.forwards import Forwards, Place
 from pytest_pveha.cli.describe.node_addresses import API_PORT as API_PORT
 from pytest_pveha.cli.describe.node_addresses import CONTACT as CONTACT
 from pytest_pveha.cli.describe.node_addresses import AddressSearch
-from pytest_pveha.clock import Clock
+from pytest_pveha.clock import READ, Clock
 from pytest_pveha.errors import AuthRefused, SiteError, UsageError
 from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.handles.json_reply import some_rows
@@ -32,7 +32,7 @@ SITE_TIMEOUT = 20.0
 SSH_PORT = 22
 KNOWN_HOSTS = "~/.ssh/known_hosts"
 
-_OTHER_PORT = "Its API responds, so SSH may need --ssh-port or --ssh-jump"
+_OTHER_PORT = "Its API responds, so SSH may need --ssh-port or --ssh-jump, or fail2ban has banned this machine"
 _OTHER_ADDRESS = (
     "If the node has another address, give the token SDN.Audit so that we can see its bridges, or write that address "
     "into the inventory. Otherwise use --ssh-jump or --forwards"
@@ -64,6 +64,8 @@ class Access:
     """The file that has the jump host's key."""
     known_addresses: Mapping[str, str] = field(default_factory=dict)
     """The nodes' addresses as an earlier look found them."""
+    host_keys: tuple[str, ...] = ()
+    """The nodes' host keys in an existing inventory."""
 
     def file(self, name: str) -> Path:
         return self.base / Path(name).expanduser()
@@ -154,15 +156,24 @@ def _is_verified(access: Access, place: Place, clock: Clock) -> bool:
 
 def _host_key(access: Access, host: str, port: int, clock: Clock) -> str:
     """Return a node's host key. Raises UsageError if the jump host refuses us: more attempts may get us banned."""
-    if not access.ssh_jump:
-        return host_key(host, port, clock, clock.deadline(CONTACT))
-    user, _, place = access.ssh_jump.rpartition("@")
     key = access.file(access.ssh_key) if access.ssh_key else None
-    jump = SshTarget(
-        "the jump host", *host_port(place, SSH_PORT), user, key, access.file(access.known_hosts), agent=key is None
+    known_hosts = access.file(access.known_hosts)
+    login = SshTarget(
+        host,
+        host,
+        port,
+        access.ssh_user,
+        key,
+        known_hosts if known_hosts.is_file() else None,
+        access.host_keys,
+        agent=key is None,
     )
+    if not access.ssh_jump:
+        return host_key(host, port, clock, clock.deadline(READ), login)
+    user, _, place = access.ssh_jump.rpartition("@")
+    jump = SshTarget("the jump host", *host_port(place, SSH_PORT), user, key, known_hosts, agent=key is None)
     try:
-        return host_key_behind(jump, host, port, clock, clock.deadline(SITE_TIMEOUT))
+        return host_key_behind(jump, host, port, clock, clock.deadline(SITE_TIMEOUT), login)
     except AuthRefused as error:
         raise UsageError(str(error)) from None
 

@@ -14,8 +14,6 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.guests.application import Client, Page
 from pytest_pveha.inventory.values import joined
 
-SSH: Final = 22
-
 QUICK: Final = 1.5
 """Seconds in which a trial must be answered. The probe allows more than twice as long, so that load is no outage."""
 
@@ -30,8 +28,6 @@ class _Recipe:
     line: str
     contains: str = ""
     timeout: str = "5 s"
-    risk: str = ""
-    """Why a healthy site may fail it even after a good trial."""
     alone: bool = False
     """Whether the server blocks an address that keeps connecting without a word, as a `tcp` probe does."""
 
@@ -50,13 +46,6 @@ _RECIPES: Final = {
     25: _Recipe("SMTP", "curl", "curl -q --silent --noproxy * --request NOOP smtp://{place}", timeout="15 s"),
     # any reply ends with status 0; over TCP a lost packet is sent again
     53: _Recipe("DNS", "bind9-dnsutils", "dig +tcp +tries=1 +time=5 @{host} -p {port} version.bind CH TXT"),
-    SSH: _Recipe(
-        "SSH",
-        "openssh-client",
-        "ssh-keyscan -t ed25519 -p {port} {host}",
-        contains="ssh-ed25519",
-        risk="unless fail2ban or a firewall limits its connections",
-    ),
 }
 _SCHEMES: Final = {443: "https", 8443: "https", 80: "http", 8080: "http", 8000: "http", 3000: "http", 9000: "http"}
 
@@ -97,11 +86,11 @@ def _command(recipe: _Recipe, place: Place, clock: Clock) -> Proposal | None:
         return Proposal(recipe.application, place, probe, f"after you have installed {recipe.package} here")
     client = Client(tuple(words), Path(), contains=recipe.contains, timeout=QUICK)
     try:
-        if client.trouble(clock) or (not recipe.risk and client.trouble(clock)):
+        if client.trouble(clock) or client.trouble(clock):
             return None
     except SiteError:
         return None
-    return Proposal(recipe.application, place, probe, recipe.risk, recipe.alone)
+    return Proposal(recipe.application, place, probe, alone=recipe.alone)
 
 
 def _page(scheme: str | None, place: Place, clock: Clock) -> Proposal | None:

@@ -9,7 +9,7 @@ from dataclasses import replace
 from ipaddress import ip_address
 from typing import Any
 
-from pytest_pveha.cli.describe.applications import SSH, Proposal, proposal
+from pytest_pveha.cli.describe.applications import Proposal, proposal
 from pytest_pveha.cli.describe.draft import Draft
 from pytest_pveha.cli.describe.forwards import Place
 from pytest_pveha.cli.describe.source import Source
@@ -26,8 +26,8 @@ from pytest_pveha.passes import in_parallel
 from pytest_pveha.terms.guest_id import GuestId
 
 PORTS = (443, 80, 8443, 8080, 5432, 3306, 1433, 6379, 389, 636, 445, 25, 993, 53, 3389, 8000, 3000, 9000)
-"""Ports of usual applications, in the order of preference. Not port 22: OpenSSH 9.8 blocks addresses that only
-connect."""
+"""Ports of usual applications, in the order of preference. Not port 22: fail2ban and OpenSSH 9.8 block addresses
+that don't log in."""
 MOST_COMMANDS, MOST_PAGES = 20, 100
 """Probes of applications that are written. Many more would slow this machine down, which looks like an outage."""
 _KNOCKING, _PINGING = 2.0, 2.0
@@ -48,14 +48,14 @@ def guests(source: Source, draft: Draft) -> None:
             (address, port): place
             for some in addresses.values()
             for address in some
-            for port in (*PORTS, SSH)
+            for port in PORTS
             if (place := source.access.forwards.to(address, port)) is not None
         }
         answering = _open_ports(reached.values(), source.clock, _KNOCKING)
         doors = {
             sid: [
                 (port, reached[address, port])
-                for port in (*PORTS, SSH)
+                for port in PORTS
                 for address in addresses[sid]
                 if reached.get((address, port)) in answering
             ]
@@ -70,7 +70,7 @@ def guests(source: Source, draft: Draft) -> None:
             _tier(source, draft, sid)
             if sid in homes:
                 draft.put("guests", sid, "preferred_node", value=homes[sid])
-            door = next((place for port, place in doors[sid] if port != SSH), None)
+            door = next((place for _, place in doors[sid]), None)
             _probes(source, draft, sid, addresses[sid], door, proposals.get(sid))
 
 

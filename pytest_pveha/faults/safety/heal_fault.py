@@ -21,7 +21,7 @@ from pytest_pveha.observe.condition import Condition, Met, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.progress import STALLED
 from pytest_pveha.observe.site_facts.boots import boot_time
-from pytest_pveha.observe.site_facts.reachable import answering
+from pytest_pveha.observe.site_facts.reachable import responding
 from pytest_pveha.record.journal import Write
 from pytest_pveha.record.kinds import (
     SWITCHED_POWER,
@@ -115,7 +115,7 @@ def _responding_nodes(observer: Observer) -> tuple[str, ...]:
     names = []
     for node in observer.site.nodes:
         with suppress(SiteError):
-            if answering(observer.site.clock, node.addresses):
+            if responding(observer.site.clock, node):
                 names.append(node.name)
     return tuple(names)
 

@@ -13,7 +13,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.life import CONNECT_TIMEOUT
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.quorum import GLANCE
-from pytest_pveha.observe.site_facts.reachable import answering
+from pytest_pveha.observe.site_facts.reachable import responding
 from pytest_pveha.terms.finding import Premise, carrying, define
 from pytest_pveha.terms.placement import seen_name
 
@@ -84,7 +84,7 @@ class QuorumGuard:
     def _votes(self) -> corosync.Quorum | None:
         """Return None while it boots. SSH to a dead node would hold up the looks that time the failover."""
         clock = self._observer.site.clock
-        if not any(answering(clock, [address], CONNECT_TIMEOUT) for address in self._node.addresses):
+        if not responding(clock, self._node, CONNECT_TIMEOUT):
             return None
         try:
             return corosync.quorum(self._node, clock.deadline(GLANCE))

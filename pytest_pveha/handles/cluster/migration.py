@@ -6,7 +6,7 @@ Source: pve-cluster, SSHInfo.pm and pvecm.pm (mtunnel); the option ``migration``
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
@@ -26,6 +26,13 @@ HANGS = "8"
 _ENDED = 124
 """Exit status of timeout(1) if it had to end the command."""
 _LIMIT = re.compile(r"(\w+)=(\d+(?:\.\d+)?)")
+_FORWARDING = {
+    "AllowTcpForwarding": ("yes", "all", "local"),
+    "AllowStreamLocalForwarding": ("yes", "all", "local"),
+    "DisableForwarding": ("no",),
+    "PermitOpen": ("any",),
+}
+"""The values with which sshd forwards a connection to a Unix socket. It applies its limits for TCP to those too."""
 _ADDRESS = re.compile(r"ip: '(?P<ip>[0-9A-Fa-f.:]+)'\n")
 
 
@@ -33,6 +40,13 @@ def network(cluster: Cluster, deadline: Deadline | None = None) -> str:
     """Return the network for migrations as a CIDR; empty if it is the cluster's own."""
     options = cluster.options(deadline, "migration").get("migration", "")
     return options.get("network", "") if isinstance(options, dict) else ""
+
+
+def is_tunnelled(cluster: Cluster) -> bool:
+    """Return whether a VM's memory goes through a socket that SSH forwards (qemu-server 9, QemuMigrate.pm)."""
+    options = cluster.options(None, "migration").get("migration", "")
+    kind = options.get("type") if isinstance(options, dict) else options
+    return kind != "insecure"
 
 
 def limit(cluster: Cluster, deadline: Deadline | None = None) -> float:
@@ -92,6 +106,33 @@ def refusals(node: Node, ways: Mapping[str, tuple[str, bool]]) -> dict[str, str]
     """
     lines = [_login(other, at, by_file=by_file) for other, (at, by_file) in ways.items()]
     return dict(zip(ways, map(_refused, node.run_each(lines) if lines else ()), strict=True))
+
+
+def forwarding_refusals(node: Node, at: str, sources: Iterable[str]) -> list[str]:
+    """Return why this node's sshd forbids the forwarding of a live migration; nothing if it allows it or doesn't say.
+
+    sshd is asked about each connection, because a Match block may allow the nodes what it forbids others (sshd(8), -C).
+
+    Args:
+        at: this node's address for migrations.
+        sources: the other nodes' addresses.
+    """
+    lines = []
+    for source in sources:
+        lines.append(quote("/usr/sbin/sshd", "-T", "-C", f"user=root,host={source},addr={source},laddr={at},lport=22"))
+    refused = set()
+    for result in node.run_each(lines) if lines else ():
+        if setting := _forbidding_setting(result.stdout.decode(errors="replace")):
+            refused.add(f"the sshd of {node.name} has `{setting}`, but a live migration needs a forwarded socket")
+    return sorted(refused)
+
+
+def _forbidding_setting(settings: str) -> str | None:
+    for name, allowing in _FORWARDING.items():
+        line = re.search(rf"^{name} (.+)$", settings, re.IGNORECASE | re.MULTILINE)
+        if line and line[1] not in allowing:
+            return f"{name} {line[1]}"
+    return None
 
 
 def ssh_to(other: str, at: str, *more: str, by_file: bool) -> tuple[str, ...]:

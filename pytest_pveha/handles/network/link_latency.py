@@ -83,3 +83,9 @@ def latencies(node: Node, deadline: Deadline | None = None) -> dict[int, LinkLat
         if peer not in slowest or link.average > slowest[peer].average:
             slowest[peer] = link
     return slowest
+
+
+def links_down(node: Node, deadline: Deadline | None = None) -> set[tuple[int, int]]:
+    """Return the links that this node's corosync says are down, each as the other node's id and the link's number."""
+    stats = link_keys(node.command(deadline, "corosync-cmapctl", "-m", "stats"))
+    return {link for link, keys in stats.items() if keys.get("connected") == 0}

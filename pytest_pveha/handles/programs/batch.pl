@@ -16,6 +16,7 @@ use POSIX ();
 my ($verb, $folder, $commands) = @ARGV;
 my $JSON = JSON::PP->new->ascii->canonical;
 my $TAIL = 2000;
+umask 022;    # pct can't unpack an unprivileged container with a stricter one; the folder is private
 
 sub content {
     my ($name) = @_;

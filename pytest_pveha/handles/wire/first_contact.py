@@ -1,4 +1,4 @@
-"""How an unknown server identifies itself: its TLS certificate, its SSH host key. Nothing else is sent to it."""
+"""How an unknown server identifies itself: its TLS certificate, its SSH host key. It gets no secret."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from pytest_pveha.clock import Clock, Deadline, LiveClock
 from pytest_pveha.errors import AuthRefused, PvehaError, Unreachable, UsageError
 from pytest_pveha.handles.wire import transcript
 from pytest_pveha.handles.wire.name_lookup import ways
-from pytest_pveha.handles.wire.ssh import SshTarget, tunnel
-from pytest_pveha.handles.wire.tcp import BACKSTOP, Address, Hold, reason
+from pytest_pveha.handles.wire.ssh import SshTarget, shown_host_key, tunnel
+from pytest_pveha.handles.wire.tcp import Address, Hold, reason
 from pytest_pveha.handles.wire.tls import Trust
 
 _ASKING = bytes.fromhex("0600ff07 00 00000000 00000000 09 2018c8 81 00 38 8e 04 b5")
@@ -52,30 +52,29 @@ def _fingerprint(host: str, port: int, context: ssl.SSLContext, clock: Clock, de
     return ":".join(digits[i : i + 2] for i in range(0, len(digits), 2)).upper()
 
 
-def host_key(host: str, port: int, clock: Clock, deadline: Deadline) -> str:
+def host_key(host: str, port: int, clock: Clock, deadline: Deadline, login: SshTarget | None = None) -> str:
     """Return the SSH server's host key as ``ssh-keyscan`` prints it, without the host: ``ssh-ed25519 AAAA…``.
+
+    If ``login`` already trusts that key, the connection ends with a login.
 
     Raises:
         Unreachable: there is no SSH server.
     """
-    return _at("ssh", "show the host key", host, port, clock, deadline, lambda plain, hold: _shown_key(plain))
+    return _at(
+        "ssh", "show the host key", host, port, clock, deadline, lambda plain, hold: shown_host_key(plain, login)
+    )
 
 
-def host_key_behind(jump: SshTarget, host: str, port: int, clock: Clock, deadline: Deadline) -> str:
+def host_key_behind(
+    jump: SshTarget, host: str, port: int, clock: Clock, deadline: Deadline, login: SshTarget | None = None
+) -> str:
     """Do the same through a jump host. Raises AuthRefused if its own key is unknown, or if it refuses ours."""
 
     def shown(plain: socket.socket, hold: Hold) -> str:
         with tunnel(plain, jump, host, port) as channel:
-            return _shown_key(channel)
+            return shown_host_key(channel, login)
 
     return _at("ssh", f"show the host key of {host}:{port}", jump.host, jump.port, clock, deadline, shown)
-
-
-def _shown_key(connection: socket.socket | paramiko.Channel) -> str:
-    with paramiko.Transport(connection) as transport:
-        transport.start_client(timeout=BACKSTOP)
-        key = transport.get_remote_server_key()
-        return f"{key.get_name()} {key.get_base64()}"
 
 
 def is_known(host: str, port: int, key: str) -> bool:

@@ -21,7 +21,7 @@ from pytest_pveha.clock import READ, Clock, Deadline, seconds_left
 from pytest_pveha.errors import AuthRefused, SiteError, TimedOut, Unreachable, UsageError
 from pytest_pveha.handles.wire import transcript
 from pytest_pveha.handles.wire.persistent_shell import KeptShell
-from pytest_pveha.handles.wire.ssh import CommandResult, Ssh, killed_after, logged_command, quote
+from pytest_pveha.handles.wire.ssh import PRELUDE, CommandResult, Ssh, killed_after, logged_command, quote
 from pytest_pveha.handles.wire.streams import CHUNK
 from pytest_pveha.inventory.values import joined
 from pytest_pveha.passes import once_per_pass
@@ -287,7 +287,7 @@ class _Session:
     def __init__(self, who: str, words: Sequence[str], clock: Clock) -> None:
         self._who, self._clock = who, clock
         self._pipes = _Pipes(words)
-        self._shell = KeptShell(cast("paramiko.Channel", self._pipes), "export LC_ALL=C; ")
+        self._shell = KeptShell(cast("paramiko.Channel", self._pipes), PRELUDE)
 
     def run(self, line: str, deadline: Deadline) -> tuple[int, bytes, bytes]:
         self._pipes.complaint = b""

@@ -46,13 +46,17 @@ KEPT_OFF = (
     "(PerSourcePenalties in its sshd_config): wait ten minutes, or exempt this machine there"
 )
 """Since OpenSSH 9.8: sshd says "Not allowed at this time" and hangs up (captured from OpenSSH 10.0p2, Debian 13)."""
+BANNED = "fail2ban may have banned this machine (see `fail2ban-client status sshd` on the node, and its ignoreip)"
 ShellLine = NewType("ShellLine", str)
 """A shell command in which every value is quoted: by ``quote``, and by what joins such lines (handles/shell.py)."""
 
 _LOG = "pytest_pveha.handles.wire.ssh.transport"
-ENGLISH = "export LC_ALL=C; "
-"""We read the commands' messages, so they must be in English; LC_ALL=C also overrules LANGUAGE (gettext(3)). Not every
-sshd accepts a client's environment (AcceptEnv)."""
+PRELUDE = "umask 022; export LC_ALL=C; "
+"""Stands before all that we run on a node, so that the login's own settings don't matter.
+
+Proxmox's tools expect Debian's umask: with 027, an unprivileged container can't be unpacked. A private file needs its
+own mode. We read the commands' messages, so they must be in English; LC_ALL=C also overrules LANGUAGE (gettext(3)).
+"""
 _SUDO = "sudo --preserve-env=SSH_CONNECTION -n sh"
 """Root's shell. -n never asks for a password; SSH_CONNECTION tells faults which path they must not cut (sudo(8))."""
 _PRIVATE_OUTPUT = re.compile(
@@ -262,6 +266,8 @@ class Ssh:
         if not late and not isinstance(error, EOFError | OSError | paramiko.SSHException):
             raise error
         what = "did not answer within the deadline" if late else f"cannot be reached: {_why(error)}"
+        if isinstance(error, ConnectionRefusedError):  # so the machine is up; fail2ban rejects by default
+            what += f". Unless its sshd is stopped, {BANNED}"
         if link.sent:
             after = (
                 f"{_short(command)} had gone out: it is unknown whether it ran, and it is not repeated"
@@ -360,7 +366,7 @@ class _Link:
         if shell is None:
             channel = self._channel = self._transports[-1].open_session(timeout=BACKSTOP)
             self._start(channel, self._sh)
-            shell = self._shell = KeptShell(channel, ENGLISH)
+            shell = self._shell = KeptShell(channel, PRELUDE)
         self._channel = shell.channel
         self.sent = True
         try:
@@ -378,7 +384,7 @@ class _Link:
         channel = self._channel = transport.open_session(timeout=BACKSTOP)
         try:
             self.sent = True
-            self._start(channel, login_greeting.under_sh(f"{ENGLISH}{command}", self._sh))
+            self._start(channel, login_greeting.under_sh(f"{PRELUDE}{command}", self._sh))
             out, err = Stream("stdout"), Stream("stderr")
             _converse(channel, input or b"", out, err)
             status = channel.recv_exit_status()
@@ -487,6 +493,23 @@ def _log_in(transport: paramiko.Transport, target: SshTarget) -> None:
         raise ProtocolError(f"{target.who} speaks no SSH that we understand: {error}") from None
     _check_host_key(transport.get_remote_server_key(), known, target)
     _authenticate(transport, target)
+
+
+def shown_host_key(sock: paramiko.Channel | socket.socket, login: SshTarget | None) -> str:
+    """Return the host key of the server at that socket, as ``TYPE BASE64``.
+
+    If ``login`` expects that key, also log in: fail2ban may count a connection without a login as an attack.
+    """
+    _quieten()
+    with _transport(sock) as transport:
+        transport.start_client(timeout=BACKSTOP)
+        key = transport.get_remote_server_key()
+        if login is not None:
+            # the first command reports why we can't log in
+            with contextlib.suppress(AuthRefused, UsageError, EOFError, paramiko.SSHException):
+                _check_host_key(key, _host_keys(login), login)
+                _authenticate(transport, login)
+        return f"{key.get_name()} {key.get_base64()}"
 
 
 def _authenticate(transport: paramiko.Transport, target: SshTarget) -> None:

@@ -41,7 +41,7 @@ def judge_round_trip(test: TestFacts, subject: str, params: Mapping[str, Any]) -
     percentiles = {}
     for echo in _all(test, params):
         if not echo.times:
-            raise Inconclusive(f"{_name(echo)}: none of {echo.sent} echoes came back")
+            raise _unanswered(echo)
         percentiles[_name(echo)] = _percentile(sorted(echo.times), 0.99), _middle(echo.times)
     name = max(percentiles, key=lambda way: percentiles[way][0][1])
     low = max(bounds[0] for bounds, _ in percentiles.values())
@@ -72,6 +72,8 @@ def judge_jitter(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Me
     del subject
     jitters = {}
     for echo in _all(test, params):
+        if not echo.times:
+            raise _unanswered(echo)
         steps = [abs(time - next_time) for time, next_time in zip(echo.times, echo.times[1:], strict=False)]
         if len(steps) < 2:
             raise Inconclusive(f"{_name(echo)}: {len(echo.times)} of {echo.sent} echoes came back, too few to compare")
@@ -97,14 +99,23 @@ def jitter(ways: Iterable[Way]) -> Measure:
 def judge_packet_loss(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return the percentage of echoes that didn't come back on the worst way. It is exact for those that were sent.
 
+    A way without any reply counts only if corosync says that its link is down. Otherwise a firewall may drop pings, and
+    the other ways give only a lower bound.
+
     Raises:
-        Inconclusive: a way was not measured.
+        Inconclusive: a way was not measured, or pings may be blocked and no other way lost any.
     """
     del subject
     every = _all(test, params)
-    worst = max(every, key=lambda echo: (echo.sent - len(echo.times)) / echo.sent)
+    blocked = [echo for echo in every if not echo.times and not echo.link_down]
+    measured = [echo for echo in every if echo not in blocked]
+    if blocked and all(len(echo.times) == echo.sent for echo in measured):
+        raise _unanswered(blocked[0])
+    worst = max(measured, key=lambda echo: (echo.sent - len(echo.times)) / echo.sent)
     percent = 100 * (worst.sent - len(worst.times)) / worst.sent
-    about = f"{_name(worst)}, {worst.sent - len(worst.times)} of {worst.sent}; the worst of {len(every)} ways"
+    about = f"{_name(worst)}, {worst.sent - len(worst.times)} of {worst.sent}; the worst of {len(measured)} ways"
+    if blocked:
+        return Measured(None, percent, None, "%", about=f"{about}; {_unanswered(blocked[0])}")
     return Measured(percent, percent, percent, "%", about=about)
 
 
@@ -165,6 +176,16 @@ def _all(test: TestFacts, params: Mapping[str, Any]) -> list[Echo]:
     if absent:
         raise Inconclusive(abridged(absent, NAMED, clauses=True))
     return echoes
+
+
+def _unanswered(echo: Echo) -> Inconclusive:
+    """Return why a way without any reply has no figures. Proxmox's default rules accept no ping (pve-firewall)."""
+    silence = f"{_name(echo)}: none of {echo.sent} echoes came back"
+    if echo.link_down:
+        return Inconclusive(f"{silence}, and corosync says that this link is down")
+    return Inconclusive(
+        f"{silence}. A firewall may drop pings, as Proxmox's does by default. Allow the macro Ping from the nodes"
+    )
 
 
 def _name(echo: Echo) -> str:

@@ -22,7 +22,7 @@ from pytest_pveha.handles.node import BmcIdentity, Node
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.site_facts.reachable import answering
+from pytest_pveha.observe.site_facts.reachable import responding
 
 BMC = 20.0
 """Seconds that a BMC may take for one request. Most need 0.3 to 2, and slow ones 8."""
@@ -165,7 +165,7 @@ def _is_dead(observer: Observer, node: Node) -> bool:
     """Return whether the node has left the cluster and doesn't answer. Each command on it would wait ten seconds."""
     if observer.last(f"membership/{node.name}") != "offline" or not node.addresses:
         return False
-    return not answering(observer.site.clock, node.addresses)
+    return not responding(observer.site.clock, node)
 
 
 def _at_the_same_address(observer: Observer, node: Node) -> Node | None:

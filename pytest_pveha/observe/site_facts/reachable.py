@@ -1,4 +1,4 @@
-"""Ask several addresses at once whether anything answers there."""
+"""Ask whether a node responds, or anything at several addresses."""
 
 from __future__ import annotations
 
@@ -7,13 +7,43 @@ import socket
 from collections.abc import Sequence
 
 from pytest_pveha.clock import SECOND, Clock
-from pytest_pveha.errors import Unreachable
+from pytest_pveha.errors import SiteError, Unreachable
 from pytest_pveha.handles.network.port_probe import knock, learn
+from pytest_pveha.handles.node import Node
 
 Place = tuple[str, int]
 
 _SPOKEN = (0, errno.ECONNREFUSED, errno.ECONNRESET)
 """Results of a connect that come from the other machine. All others come from the network, or from this machine."""
+
+_LOGIN = 5.0
+"""Seconds for a login and one command."""
+
+
+def responding(clock: Clock, node: Node, patience: float = 1.0) -> list[Place]:
+    """Return the address at which the node responds, as a list that is empty if the node is silent.
+
+    We connect only to the API's port, because fail2ban and sshd count a connection to SSH without a login as an attack.
+    Where a firewall may hide that port from us, its silence proves nothing, so we also try to log in.
+
+    Raises:
+        Unreachable: its name cannot be resolved.
+    """
+    api, ssh = list(node.addresses[:1]), list(node.addresses[1:])
+    if answering(clock, api, patience):
+        node.shows_api_port = True
+        return api
+    if ssh and not node.shows_api_port and _sshd_responds(clock, node):
+        return ssh
+    return []
+
+
+def _sshd_responds(clock: Clock, node: Node) -> bool:
+    try:
+        node.boot_id(clock.deadline(_LOGIN))
+    except SiteError as error:  # only a running node refuses a login
+        return not isinstance(error, Unreachable)
+    return True
 
 
 def answering(clock: Clock, places: Sequence[Place], patience: float = 1.0) -> list[Place]:

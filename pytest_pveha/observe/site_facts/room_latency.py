@@ -13,7 +13,7 @@ from functools import partial
 from pytest_pveha.clock import Instant
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.layout import DEVICE, RoomConnections
-from pytest_pveha.handles.network.link_latency import PING_TIMEOUT, Echoes, LinkLatency, echoes, latencies
+from pytest_pveha.handles.network.link_latency import PING_TIMEOUT, Echoes, LinkLatency, echoes, latencies, links_down
 from pytest_pveha.handles.node import Node
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.kinds import Echo
@@ -51,6 +51,8 @@ class _Survey:
     """Machine → the addresses at which it is measured."""
     asked: list[_Asked] = field(default_factory=list)
     ring: dict[str, dict[int, LinkLatency]] = field(default_factory=dict)
+    down: dict[str, set[tuple[int, int]]] = field(default_factory=dict)
+    """Node → the links that its corosync says are down."""
     stop: threading.Event = field(default_factory=threading.Event)
 
     def run(self, ways: Iterable[tuple[str, str]]) -> None:
@@ -80,6 +82,7 @@ class _Survey:
         deadline = self.observer.site.clock.deadline
         try:
             self.ring[node.name] = latencies(node)
+            self.down[node.name] = links_down(node)
         except SiteError:  # corosync's own figures are then missing
             self.ring[node.name] = {}
         for target in targets:
@@ -105,14 +108,18 @@ def measure(observer: Observer, ways: RoomConnections) -> None:
     begin = site.clock.now()
     addresses = {**site.cluster.ring_addresses(), DEVICE: (site.layout.device,)}
     ids = site.cluster.node_ids()
+    links = site.cluster.links()
     survey = _Survey(observer, addresses)
     survey.run([*ways.between, *ways.to_device])
     for asked in survey.asked:
         own = survey.ring.get(asked.source, {}).get(ids.get(asked.target, 0))
-        _write(observer, asked, own, begin)
+        numbers = [number for number, ends in links.items() if asked.target in ends]
+        link = dict(zip(addresses.get(asked.target, ()), numbers, strict=False)).get(asked.host)
+        is_down = (ids.get(asked.target), link) in survey.down.get(asked.source, ())
+        _write(observer, asked, own, begin, link_down=is_down)
 
 
-def _write(observer: Observer, asked: _Asked, own: LinkLatency | None, begin: Instant) -> None:
+def _write(observer: Observer, asked: _Asked, own: LinkLatency | None, begin: Instant, *, link_down: bool) -> None:
     layout, result = observer.site.layout, asked.echoes
     there = layout.device_room if asked.target == DEVICE else layout.room_of(asked.target)
     Echo(
@@ -126,5 +133,6 @@ def _write(observer: Observer, asked: _Asked, own: LinkLatency | None, begin: In
         after=(result.answered_at if result else begin).mono,
         ring_average=own.average if own else None,
         ring_longest=own.longest if own else None,
+        link_down=link_down,
         saw=asked.trouble,
     ).write_to(observer.write)

@@ -11,7 +11,7 @@ from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node, Processes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.process_tables import ANEW, begun
-from pytest_pveha.observe.site_facts.reachable import answering
+from pytest_pveha.observe.site_facts.reachable import responding
 from pytest_pveha.observe.watchers.registry import Watchers, watcher
 from pytest_pveha.observe.watchers.streaks import Streaks
 from pytest_pveha.record.kinds import Seen
@@ -98,7 +98,7 @@ class GuestProcesses:
     def _ask(self, node: Node) -> None:
         asked = self._clock.now().mono
         try:
-            if node.name in self._silent and node.addresses and not answering(self._clock, node.addresses):
+            if node.name in self._silent and node.addresses and not responding(self._clock, node):
                 raise Unreachable(f"{node.name} is still silent")
             processes = node.processes(self._clock.deadline(PROCESSES_TIMEOUT))
         except SiteError:

@@ -114,13 +114,14 @@ class Process:
         commands: Mapping[str, Command],
         stdin: Stdin,
         env: Mapping[str, str] | None = None,
+        umask: int = 0o022,
     ) -> None:
         self._world = world
         self._node = node
         missing = world.points.ask("missing_tools", frozenset(node.spec.missing_tools), node)
         self._commands = {name: commands[name] for name in commands if name not in missing} if missing else commands
         self._stdin = stdin
-        self._umask = 0o022
+        self._umask = umask
         self._env = dict(env or {})
 
     def line(self, text: str, depth: int = 0) -> Steps:
@@ -354,7 +355,7 @@ class Shell:
         with self._gate.acting(self._sock) as world:
             self._boot = self._alive(world)
             node = world.nodes[self._node_name]
-            steps = Process(world, node, self._commands, Stdin(None), _login(world, node)).line(line)
+            steps = Process(world, node, self._commands, Stdin(None), _login(world, node), world.spec.umask).line(line)
             if lost := world.points.ask("ssh_call_loses", "", node, line):
                 steps = _unanswered(steps, acts=lost == "answer")
             need = self._next(steps, None)

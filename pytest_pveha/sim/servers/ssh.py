@@ -109,6 +109,7 @@ class SshServers:
         async def command(process: asyncssh.SSHServerProcess[str]) -> None:
             await self._command(name, sock, process)
 
+        connection = None
         try:
             connection = await asyncssh.run_server(
                 sock,
@@ -128,6 +129,8 @@ class SshServers:
             await connection.wait_closed()
         except (OSError, asyncssh.Error) as error:
             log.debug("%s: SSH connection ended: %s", name, error)
+            if connection is None:
+                note_missing_login(self._gate, name)
         finally:
             port.forget(sock)
 
@@ -208,6 +211,15 @@ class SshServers:
 
         threading.Thread(target=run, name="ssh-command", daemon=True).start()
         return await future
+
+
+def note_missing_login(gate: WorldGate, node: str) -> None:
+    """Tell the node's fail2ban, if it has one, that a connection has ended without a login."""
+    if not gate.world.spec.fail2ban:
+        return
+    with contextlib.suppress(Gone), gate.acting() as world:
+        if world.ssh_reachable(node):
+            world.fail2ban.count(node)
 
 
 @contextmanager

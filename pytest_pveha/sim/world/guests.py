@@ -291,6 +291,8 @@ class GuestActs:
             return f"ERROR: Problem found while scanning volumes - {trouble}"
         if guest.kind == "vm" and node.name in guest.processes and not self._has_memory(there, guest):
             return "ERROR: online migrate failure - remote command failed: Cannot allocate memory"
+        if guest.kind == "vm" and node.name in guest.processes and not self._world.spec.ssh_forwarding:
+            return "ERROR: online migrate failure - aborting"  # its memory goes through a socket that ssh forwards
         # a live migration starts the VM on the target first (qemu-server 9.2.6, QemuMigrate.pm, phase2)
         if node.name in guest.processes and there.name in guest.processes:
             return f"ERROR: online migrate failure - remote command failed: VM {guest.vmid} already running"

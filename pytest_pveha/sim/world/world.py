@@ -21,6 +21,7 @@ from pytest_pveha.sim.world.canaries import Canaries
 from pytest_pveha.sim.world.ceph import Ceph
 from pytest_pveha.sim.world.corosync import Corosync
 from pytest_pveha.sim.world.crm import Crm
+from pytest_pveha.sim.world.fail2ban import Fail2ban
 from pytest_pveha.sim.world.files import NodeFiles
 from pytest_pveha.sim.world.frames import Frames
 from pytest_pveha.sim.world.guests import GuestActs
@@ -69,6 +70,7 @@ class World(Hosting):
         planted = plant(spec.defects, Site(self))
         self.pmxcfs = Pmxcfs(self)
         self.files = {name: NodeFiles(self, self.pmxcfs.store.files, name) for name in self.nodes}
+        self.fail2ban = Fail2ban(self)
         self.switches = Switches(self)
         self.bonds = Bonds(self)
         self.network = Network(self, self.switches, self.bonds)
@@ -106,7 +108,7 @@ class World(Hosting):
 
     def ssh_reachable(self, node: str) -> bool:
         """Return whether SSH on the node answers."""
-        return self.nodes[node].running and self.nodes[node].units["sshd"].active
+        return self.nodes[node].running and self.nodes[node].units["sshd"].active and not self.fail2ban.bans(node)
 
     def api_reachable(self, node: str) -> bool:
         """Return whether the node's pveproxy answers."""

@@ -11,7 +11,7 @@ from itertools import count
 from typing import Any
 
 from pytest_pveha.clock import Decided
-from pytest_pveha.handles.wire.ssh import ENGLISH
+from pytest_pveha.handles.wire.ssh import PRELUDE
 from pytest_pveha.handles.wire.transport import DirectTransport
 from pytest_pveha.sim.gate import Gone
 from pytest_pveha.sim.servers import ipmi_session
@@ -20,6 +20,7 @@ from pytest_pveha.sim.servers.https_api import BASE
 from pytest_pveha.sim.servers.https_server import HttpRequest
 from pytest_pveha.sim.servers.ports import PortState, Silence
 from pytest_pveha.sim.servers.shell import Shell
+from pytest_pveha.sim.servers.ssh import note_missing_login
 from tests.support.in_process.kernel import Kernel, Participant, reset_by_peer
 from tests.support.in_process.wiring import Directory
 
@@ -141,7 +142,7 @@ class Ssh(Connection):
 
         def serve() -> Any:
             self.sent = True
-            begun = Shell(gate, node, COMMANDS, None, (input or b"").decode).begin(ENGLISH + command)
+            begun = Shell(gate, node, COMMANDS, None, (input or b"").decode).begin(PRELUDE + command)
             try:
                 return begun() if callable(begun) else begun
             except Gone:  # sshd sends no exit status then, and leaves the channel open
@@ -193,6 +194,9 @@ class Knock:
         kernel, port = self._calls.kernel, self._calls.directory.ports[address[1]]
         if port.state is PortState.REFUSING or address[0] != port.host:
             self._error = errno.ECONNREFUSED
+        if port.state is PortState.OPEN and port.port in self._calls.directory.shells:
+            gate, node = self._calls.directory.shells[port.port]
+            note_missing_login(gate, node)
         ends = Decided(kernel.timeline.now + kernel.site.late(port.port), connected=not self._error)
         self._calls.knocks[self._descriptor] = None if port.state is PortState.SILENT else ends
         return errno.EINPROGRESS

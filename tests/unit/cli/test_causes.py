@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_pveha.cli.causes import Causes, cut_off, nodes_down, token_refusals
+from pytest_pveha.cli.causes import Causes, cut_off, nodes_down, ssh_blocked, token_refusals
 from pytest_pveha.cli.commands.check import Screen
 from pytest_pveha.errors import AuthRefused, SiteError, UnknownCertificate, Unreachable
 from pytest_pveha.handles.bmc import PowerReading
@@ -36,6 +36,14 @@ def test_a_node_is_down_only_if_two_signs_agree(
     login: str | SiteError, views: list, power: PowerReading | SiteError, is_down: bool
 ) -> None:
     assert ("n2" in nodes_down({"n2": login}, views, {"n2": power})) is is_down
+
+
+def test_a_ban_is_named_only_for_a_member_whose_ssh_is_silent() -> None:
+    answer = ssh_blocked({"n1": "boot id", "n2": SILENT}, [MEMBER])
+    assert answer is not None
+    assert "fail2ban" in answer.saw
+    assert ssh_blocked({"n2": SILENT}, [LEFT]) is None
+    assert ssh_blocked({"n2": AuthRefused("wrong key")}, [MEMBER]) is None
 
 
 def test_a_node_that_is_down_explains_the_quorum_but_not_a_wrong_clock() -> None:

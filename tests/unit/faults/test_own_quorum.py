@@ -18,7 +18,7 @@ FORCED = Quorum(True, 1, 1, 1, 1, frozenset({"Quorate"}), None)
 
 def watch(monkeypatch, *answers):
     """Look at the site once for each of the isolated node's answers."""
-    monkeypatch.setattr(own_quorum, "answering", lambda *_: True)
+    monkeypatch.setattr(own_quorum, "responding", lambda *_: True)
     monkeypatch.setattr(own_quorum.corosync, "quorum", asked := Mock(side_effect=answers))
     observer = fake_observer()
     with own_quorum.without_quorum(observer, Nodes([fake_node(addresses=(("192.0.2.1", 8006),))])):

@@ -93,14 +93,28 @@ def test_a_way_that_lacks_is_no_good_way(measure: Any) -> None:
             measure(facts(), "", params)
 
 
+@pytest.mark.parametrize(
+    "measure", [room_latency.judge_round_trip, room_latency.judge_jitter, room_latency.judge_packet_loss]
+)
+def test_blocked_pings_are_no_loss(measure: Any) -> None:
+    with pytest.raises(Inconclusive, match="firewall may drop pings"):
+        measure(facts(line("n1", "n3", times=[])), "", ALL)
+
+
+def test_blocked_pings_hide_no_loss_on_another_way() -> None:
+    test = facts(line("n1", "n3", times=[]), line("n3", "n1", times=EVEN[:398]))
+    loss = room_latency.judge_packet_loss(test, "", ALL)
+    assert (compare(loss, "at_most", 0), compare(loss, "at_most", 1)) == ("rejected", "inconclusive")
+
+
 def test_nothing_came_back() -> None:
-    """All lost is a loss of all, and no round trip."""
-    test = facts(line("n1", "n3", times=[]))
+    """On a link that is down, all lost is a loss of all, and no round trip."""
+    test = facts(line("n1", "n3", times=[], link_down=True))
     assert room_latency.judge_packet_loss(test, "", ALL).low == 100
     with pytest.raises(Inconclusive, match="none of 400 echoes came back"):
         room_latency.judge_round_trip(test, "", ALL)
     with pytest.raises(Inconclusive, match="too few to compare"):
-        room_latency.judge_jitter(test, "", ALL)
+        room_latency.judge_jitter(facts(line("n1", "n3", times=[1.0])), "", ALL)
     with pytest.raises(Inconclusive, match="corosync on n1 does not say how far n3 is"):
         room_latency.judge_ring_latency(facts(line("n1", "n3", ring_average=None)), "", ALL)
 

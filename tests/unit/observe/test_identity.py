@@ -224,7 +224,7 @@ def test_one_bmc_may_have_several_machines() -> None:
 @pytest.mark.parametrize(("answers", "verdict"), [(True, "cant_tell"), (False, "yes")])
 def test_a_dead_node_is_not_asked_for_its_board(answers: bool, verdict: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Nobody watches the site during that wait. A node that is only cut off from corosync is still asked."""
-    monkeypatch.setattr(identity, "answering", lambda clock, places: list(places) * answers)
+    monkeypatch.setattr(identity, "responding", lambda clock, node: list(node.addresses) if answers else [])
     twin = board({}, BmcIdentity(), "pve2", guid=GUID)
     twin.addresses = (("192.0.2.2", 22),)
     assert asked({"guid": GUID}, BmcIdentity(), twin, guid=GUID).verdict == verdict

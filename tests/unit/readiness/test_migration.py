@@ -8,7 +8,7 @@ from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.wire.ssh import CommandResult
 from pytest_pveha.readiness.migration import ways
-from tests.support.fake_site import NODES, fake_node, fake_observer, printed
+from tests.support.fake_site import NODES, fake_node, fake_observer, printed, rows
 
 CHANGED = b"@ WARNING: REMOTE HOST IDENTIFICATION HAS CHANGED! @\r\nHost key verification failed.\r\n"
 OVER = {"network": "10.1.2.0/24"}
@@ -19,6 +19,7 @@ class Peer:
     """A node with the address ``at`` in the migration network, whose logins to other nodes fail with ``fails``."""
 
     counted = b"65536\n"
+    sshd = b"allowtcpforwarding yes\ndisableforwarding no\nallowstreamlocalforwarding yes\npermitopen any\n"
 
     def __init__(self, name: str, at: str = "", fails: bytes = b"", *, status: int = 255, file: bool = False) -> None:
         self.typed: list[str] = []
@@ -35,16 +36,18 @@ class Peer:
 
     def _run(self, command: str) -> CommandResult:
         self.typed.append(command)
+        if command.startswith("/usr/sbin/sshd -T "):
+            return printed(self.sshd)
         if command.startswith("test "):
             return printed(status=0 if self._file else 1)
         return printed(self.counted, self._status if self._fails else 0, self._fails)
 
 
-def asked(*peers: Peer, known_to_all: bool = True, **options: dict[str, str]) -> tuple[str, str]:
+def asked(*peers: Peer, known_to_all: bool = True, guest: str = "vm:101", **options: dict[str, str]) -> tuple[str, str]:
     """Check a cluster of these nodes with these options."""
     nodes = [peer.node for peer in peers]
     known = {node.name: f"192.0.2.{number}" for number, node in enumerate(nodes, 1)} if known_to_all else {}
-    answer = ways.ask(fake_observer(nodes=nodes, cluster=dict(addresses=known, options=options)))
+    answer = ways.ask(fake_observer(nodes=nodes, cluster=dict(addresses=known, options=options, guests=rows(guest))))
     return answer.verdict, answer.saw
 
 
@@ -104,6 +107,31 @@ def test_a_node_that_greets_takes_no_vm_in(monkeypatch: pytest.MonkeyPatch, gree
     assert "n2 to n1 (192.0.2.1): the login shell there prints 'Welcome to n1' before" in saw
 
 
+@pytest.mark.parametrize(
+    ("setting", "verdict"),
+    [
+        (b"allowtcpforwarding no\n", "no"),
+        (b"allowtcpforwarding remote\n", "no"),
+        (b"allowstreamlocalforwarding no\n", "no"),
+        (b"disableforwarding yes\n", "no"),
+        (b"permitopen none\n", "no"),
+        (b"allowtcpforwarding local\n", "yes"),
+        (b"", "yes"),
+    ],
+)
+def test_the_target_must_forward_a_socket_for_the_source(setting: bytes, verdict: str) -> None:
+    source, target = Peer("n1"), Peer("n2")
+    target.sshd = setting
+    assert asked(source, target)[0] == verdict
+    assert "/usr/sbin/sshd -T -C user=root,host=192.0.2.1,addr=192.0.2.1,laddr=192.0.2.2,lport=22" in target.typed
+
+
+def test_containers_and_insecure_migrations_need_no_forwarding(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Peer, "sshd", b"disableforwarding yes\n")
+    assert asked(Peer("n1"), Peer("n2"), migration={"type": "insecure"})[0] == "yes"
+    assert asked(Peer("n1"), Peer("n2"), guest="ct:101")[0] == "yes"
+
+
 def test_a_node_that_is_nowhere_is_no_answer() -> None:
     """The inventory names one more than the cluster has, or PVE does not know its address yet."""
     assert asked(Peer("n1"), known_to_all=False) == ("cant_tell", "the cluster doesn't list an address of n1")
@@ -113,7 +141,7 @@ def test_after_a_boot_only_the_ways_from_and_to_that_node_are_tried() -> None:
     """All ways of 32 nodes would take minutes after every test."""
     peers = [Peer(name) for name in NODES]
     nodes = [peer.node for peer in peers]
-    observer = fake_observer(nodes=nodes, cluster=dict(addresses={name: name for name in NODES}, options={}))
+    observer = fake_observer(nodes=nodes, cluster=dict(addresses={name: name for name in NODES}, options={}, guests={}))
     assert ways.ask_nodes(observer, Nodes(nodes[:1])).verdict == "yes"
     tried = [[line.split()[-3] for line in peer.typed if " ssh " in line] for peer in peers]
     assert tried == [["root@n2", "root@n3"], ["root@n1"], ["root@n1"]]

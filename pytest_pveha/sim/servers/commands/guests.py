@@ -33,6 +33,9 @@ def _qm(call: Invocation) -> Result:
             return Result(out=_guest_table(facts, [guest for guest in here if guest.kind == "vm"]))
         case ["exec", vmid, "--", *words]:
             return _exec(call, vmid, words)
+        case ["create" | "restore", vmid, archive, *_] if call.umask & 0o005 and not archive.startswith("-"):
+            # the mapped root of an unprivileged container can't enter the folder that pct has made for it
+            return Result(255, err=f"unable to create CT {vmid} - tar: /var/lib/lxc/{vmid}/rootfs: Permission denied\n")
         case ["create", vmid, *options] if vmid.isdecimal():
             return _create(facts, int(vmid), options)
         case ["restore", vmid, archive, *options] if vmid.isdecimal():

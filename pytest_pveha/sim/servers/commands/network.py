@@ -1,4 +1,4 @@
-"""ping, ssh to another node, and corosync's statistics of its links.
+"""ping, ssh to another node, sshd's settings, and corosync's statistics of its links.
 
 Wording of ping: iputils 20240905 (Debian 13). Keys and types of the stats map: cmap_keys(7), corosync 3.1; a link's
 latency is the round trip in microseconds (libknet.h, struct knet_link_stats).
@@ -47,6 +47,8 @@ def _ping(call: Invocation) -> Result:
         room, heard = call.facts.node.spec.room, world.guest_answering(vmid)
     else:
         return Result(2, err=f"ping: {host}: Name or service not known\n")
+    if world.spec.firewall and _answering(call.facts, host) not in (None, call.facts.node):
+        heard = False
     rooms = call.facts.node.spec.room, room
     times = [paths.round_trip(*rooms) if heard else None for _ in range(count)]
     return _told(host, int(wanted["-s"] or 56), times, interval, float(wanted["-W"] or _PATIENCE))
@@ -69,6 +71,22 @@ def _ssh(call: Invocation) -> Result:
     if sent > _SMALL and not world.points.ask("large_packets_arrive", True, call.facts.node, node):
         return Result(wait=_FOR_GOOD)
     return Result(out=f"{sent}\n")
+
+
+@command("sshd")
+def _sshd(call: Invocation) -> Result:
+    """Print some of the effective settings, as ``sshd -T`` does (sshd(8))."""
+    if "-T" not in call.args:
+        return Result(255, err="sshd: only -T is played\n")
+    allowed = "yes" if call.facts.world.spec.ssh_forwarding else "no"
+    lines = [
+        "port 22",
+        f"allowtcpforwarding {allowed}",
+        "disableforwarding no",
+        "allowstreamlocalforwarding yes",
+        "permitopen any",
+    ]
+    return Result(out="\n".join(lines) + "\n")
 
 
 def _answering(facts: NodeFacts, host: str) -> Node | None:

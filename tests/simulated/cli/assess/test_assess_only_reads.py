@@ -19,7 +19,7 @@ from tests.simulated.cli.assess.assess_kit import Played, codes, played
 
 READS = re.compile(
     r"(cat|head|ls|stat|test|cmp|grep|cut|readlink|realpath|echo|true|hostname|printenv|uname|getent|ps|findmnt|lldpctl"
-    r"|pveversion|dpkg-query|zdb -C|date \+%s[ .%Nz]*$|sed -n"
+    r"|/usr/sbin/sshd -T|pveversion|dpkg-query|zdb -C|date \+%s[ .%Nz]*$|sed -n"
     r"|pvesh get|pvesm list|pvecm (status|mtunnel .*--get_migration_ip)|zfs list|zpool (list|get|status)"
     r"|corosync-cmapctl( -g| -m stats| runtime\S+)|corosync-cfgtool -[sn]$|corosync-quorumtool -s$"
     r"|systemctl (is-active|is-enabled|show|cat)|systemd-analyze .*verify|udevadm (info|test-builtin)"

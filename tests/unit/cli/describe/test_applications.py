@@ -55,13 +55,6 @@ def test_an_application_that_answers_only_once_gets_no_probe(programs: Path) -> 
     assert proposed(5432) is None
 
 
-def test_ssh_is_only_advice_because_servers_block_who_keeps_asking(programs: Path) -> None:
-    install(programs, "ssh-keyscan", "echo host ssh-ed25519 AAAA")
-    found = proposed(22)
-    assert found is not None
-    assert found.but
-
-
 @pytest.mark.parametrize(
     ("statuses", "keys"),
     [((200, 200), {}), ((302, 302), {"expect": 302}), ((200, 429), None), ((401, 401), None), ((503, 503), None)],
