@@ -10,11 +10,11 @@ from typing import Any, Final
 from pytest_pveha.acceptance.rows import Lowered, Relaxed, stamp
 from pytest_pveha.acceptance.sources import Result, SourceRun
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.judge.records import dicts, mapping
+from pytest_pveha.judge.records import mapping
 from pytest_pveha.results.report import words
+from pytest_pveha.results.report.stored_verdict import ChangedLevel, StoredVerdict
 from pytest_pveha.results.report.values import Claim, Outcome
 from pytest_pveha.scenario.objectives import as_json, tier_of_test_guest
-from pytest_pveha.terms.levels import chosen_by_site
 from pytest_pveha.terms.pytest_ids import without_target
 
 _FLOORS: Final = ("fence_margin", "migrate_before_reboot")
@@ -97,10 +97,12 @@ def lowered(runs: Sequence[SourceRun], inventory: InventoryFile) -> list[Lowered
     raised: set[str] = set()
     low: dict[str, str] = {}
     for run in (*runs, None):
-        levels = chosen_by_site(run.verdict) if run else inventory.levels.to_json()
-        failing = {row["code"] for row in dicts(levels) if row["level"] == "fail"}
+        levels = ChangedLevel.each(inventory.levels.to_json())
+        if run:
+            levels = StoredVerdict.from_json(run.verdict).levels_of_site
+        failing = {row.code for row in levels if row.level == "fail"}
         low = dict.fromkeys(raised - failing, "An earlier inventory had raised it to a failure.")
-        low |= {row["code"]: row["reason"] for row in dicts(levels) if row["level"] == "warning"}
+        low |= {row.code: row.reason for row in levels if row.level == "warning"}
         raised |= failing
         for code, reason in low.items():
             first = rows.get(code, Lowered(code, reason, in_force=True, **stamp(run)))

@@ -11,9 +11,10 @@ from typing import Any, Final
 from pytest_pveha.acceptance import standby
 from pytest_pveha.acceptance.page_one import limit, page_one, word, word_of_classic
 from pytest_pveha.acceptance.rows import ClassicRow, Incident, OfRun, ProofRow, Record, ResultRow, RunRow
-from pytest_pveha.acceptance.stored import Json, same_id
+from pytest_pveha.acceptance.stored import same_id
 from pytest_pveha.results.history.software import PACKAGE, PROXMOX
 from pytest_pveha.results.report import badges, come_back, results, stalls, words
+from pytest_pveha.results.report.stored_verdict import Stall
 from pytest_pveha.results.report.summary import Summary
 from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms.come_back import QUESTION
@@ -187,7 +188,7 @@ def _tested(record: Record, grouped: bool) -> Iterator[RecordTable]:
         groups = sorted(_groups(of_kind, grouped or kind == "Step", _remark), key=lambda rows: not rows[0].targets)
         cells = [[_tests(record, rows), _lines(word(rows[0]), _remark(rows[0])), _when(*rows)] for rows in groups]
         yield RecordTable(title, {kind: 59, RESULT: 22, "Date and run": 19}, cells, True)
-    longest_first = sorted(stalls.notable(record.stalls), key=lambda row: -row["low"])
+    longest_first = sorted(stalls.notable(Stall.each(record.stalls)), key=lambda stall: -stall.low)
     columns = {"Test": 42, "Lasted": 17, "Guests": 22, "Date and run": 19}
     yield RecordTable("Stalled writes on Ceph", columns, [_stall(row) for row in longest_first], True)
     cells = [[_lines(words.sentence(words.capital(row.headline)), row.code), _since(row)] for row in record.warnings]
@@ -285,9 +286,9 @@ def _run(record: Record, run: RunRow) -> list[str]:
     return [run.folder, badges.of_run(run.verdict).text, signed, f"{run.pveha}, {build}"]
 
 
-def _stall(row: Json) -> list[str]:
+def _stall(row: Stall) -> list[str]:
     cells = stalls.in_words(row)
-    return [cells["test"], cells["lasted"], cells["guests"], _when(OfRun(run=row["run"], at=row["at"]))]
+    return [cells.test, cells.lasted, cells.guests, _when(OfRun(run=row.run, at=row.at))]
 
 
 def _groups(rows: Sequence[ResultRow], grouped: bool, alike: Callable[[ResultRow], object]) -> list[list[ResultRow]]:

@@ -19,6 +19,7 @@ from pytest_pveha.results.report import results, words
 from pytest_pveha.results.report.compared import since
 from pytest_pveha.results.report.files import environment_of
 from pytest_pveha.results.report.key_figures import figures
+from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
 
 MOST_RUNS: Final = 6
@@ -81,11 +82,11 @@ def _due(status: Status) -> tuple[DueFaults, ...]:
 
 
 def _in_short(run: SourceRun, *, with_page_one: bool = False) -> RunSummary:
-    environment, verdict = environment_of(run.path, ()), run.entry.past.verdict
-    compared = since(environment.get("comparison"), verdict)
+    stored, verdict = StoredRun.read(run.verdict, environment_of(run.path, ())), run.entry.past.verdict
+    compared = since(stored.environment.comparison, verdict)
     worse = f"{compared.sentence}. {compared.changes}." if compared and compared.state == "worse" else ""
-    short = RunSummary(run.id, run.folder, run.began.isoformat(), verdict, figures(run.verdict), worse)
+    short = RunSummary(run.id, run.folder, run.began.isoformat(), verdict, figures(stored.verdict), worse)
     if not with_page_one:
         return short
-    summary = summarise(run.verdict, environment)
+    summary = summarise(stored)
     return replace(short, sentence=summary.sentence, scope={fact.label: fact.value for fact in summary.scope})

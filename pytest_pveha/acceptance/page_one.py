@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict, replace
+from dataclasses import replace
 
 from pytest_pveha.acceptance import standby
 from pytest_pveha.acceptance.model import READY
@@ -12,6 +12,7 @@ from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.results.report import come_back, results, scope, summary, words
 from pytest_pveha.results.report.causes import GuestNames, VerdictReason, causes
 from pytest_pveha.results.report.compared import day
+from pytest_pveha.results.report.stored_verdict import GuestStops, JudgedTest, Outage, Stall
 from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms import durations
 from pytest_pveha.terms.completeness import Completeness, Kind, NextStep, State
@@ -23,7 +24,7 @@ def page_one(record: Record) -> summary.Summary:
     """Return the summary of a record whose texts are printable."""
     names = GuestNames({**come_back.names(record.forecasts), **record.guests}, record.test_guest_ids)
     progress, is_accepted = record.completeness, record.outcome is Outcome.ACCEPTED
-    found = [] if is_accepted else causes(map(asdict, record.results), names)
+    found = [] if is_accepted else causes(map(_as_test, record.results), names)
     needed = [row for row in record.classic if row.verdict is not Outcome.NOT_APPLICABLE]
     absent = [row for row in record.classic if row not in needed and row.id not in record.undescribed]
     answers = [results.ResultRow(question.name, question.word, note=question.note) for question in record.questions]
@@ -47,6 +48,10 @@ def page_one(record: Record) -> summary.Summary:
         },
         is_interim=is_accepted and not progress.is_complete,
     )
+
+
+def _as_test(row: ResultRow) -> JudgedTest:
+    return JudgedTest(row.id, verdict=row.verdict, reason=row.reason, findings=row.findings)
 
 
 def word(row: ResultRow) -> str:
@@ -101,12 +106,22 @@ def _state_of_its_classic(progress: Completeness, test: str) -> State | None:
 
 def _scope(record: Record, classics: int, names: GuestNames) -> Iterator[scope.Fact]:
     tests = list(_words_of_tests(record))
-    for fact in scope.facts(tests, classics, record.completeness.requirements, record.to_json(), names.guests):
+    for fact in scope.facts(tests, classics, record.completeness.requirements, record.forecasts):
         yield fact
         if fact.label == scope.NODES and record.lost_as_master:
             yield scope.Fact("Lost as CRM master", listed(record.lost_as_master))
         elif fact.label == scope.NODES:
             yield scope.Fact("Lost as CRM master", "no node", "That failover is the slowest, and wasn't measured.")
+    yield from scope.production(_harm(record), names.guests)
+
+
+def _harm(record: Record) -> scope.Harm:
+    stops, hit_production = GuestStops.each(record.stops), set()
+    for row in record.results:
+        if not row.test_guests and any(target in record.nodes for target in row.targets):
+            hit_production.add(row.run)
+    uncounted = hit_production - {row.run for row in stops}
+    return scope.Harm(stops, Outage.each(record.downtime), Stall.each(record.stalls), len(uncounted))
 
 
 def _verdict(record: Record) -> str:
@@ -120,7 +135,7 @@ def _verdict(record: Record) -> str:
 def _sentence(record: Record, found: Sequence[VerdictReason]) -> str:
     progress = record.completeness
     if found and found[0].verdict == record.outcome:
-        return summary.what_failed(found[0], [asdict(row) for row in record.results])
+        return summary.what_failed(found[0], [_as_test(row) for row in record.results])
     if any((open_.kind, open_.id) == (Kind.OTHER, READY) for open_ in progress.open):
         return "The site is not ready for a failure." if record.outcome.is_failure else "The site may not be ready."
     if failed := [open_.name for open_ in progress.open if open_.state is State.FAILED]:

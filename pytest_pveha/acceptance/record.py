@@ -26,6 +26,7 @@ from pytest_pveha.record.evidence.manifest import MANIFEST, SIGNATURE, digest
 from pytest_pveha.results.overview.site import DeclaredSite
 from pytest_pveha.results.report.files import environment_of
 from pytest_pveha.results.report.results import caveat
+from pytest_pveha.results.report.stored_verdict import JudgedTest
 from pytest_pveha.results.report.values import ClassicTest, InTime, Outcome
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.verdicts import GATE
@@ -203,7 +204,7 @@ def _row(site: Evidence, result: Result) -> rows.ResultRow:
         reason=result.reason,
         code=result.cause.code if result.cause else "",
         findings=[finding for finding in result.findings if finding.counts],
-        caveat=caveat(result.stored),
+        caveat=caveat(JudgedTest.read(result.stored)),
         targets=sorted(result.targets),
         test_guests=result.on_test_guests,
         stale=site.stale.get(result, ""),

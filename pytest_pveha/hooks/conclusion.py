@@ -21,8 +21,10 @@ from pytest_pveha.record.journal import of_kind, read
 from pytest_pveha.record.kinds import FaultInject, NodeUpdate, RunClose
 from pytest_pveha.record.open_runs import open_changes, open_faults
 from pytest_pveha.results.report import terminal, words
+from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import Summary, summarise
 from pytest_pveha.results.report.terminal import Styled, by_hand
+from pytest_pveha.results.report.verbose import detail_lines
 from pytest_pveha.run.planning.estimate import Estimate
 from pytest_pveha.run.run import Run
 from pytest_pveha.run.selection import rest
@@ -120,12 +122,12 @@ def conclude(
 
 
 def _tell_results(progress: Progress, verdict: Verdict, environment: Mapping[str, Any]) -> Summary:
-    judged = verdict.to_json()
-    summary = summarise(judged, environment)
-    details = map(Styled, terminal.detail_lines(judged) if progress.verbose else ())
+    stored = StoredRun.read(verdict.to_json(), environment)
+    summary = summarise(stored)
+    details = map(Styled, detail_lines(stored.verdict) if progress.verbose else ())
     for line in (
         *details,
-        *terminal.before(judged, environment, brief=not progress.verbose),
+        *terminal.before(stored, brief=not progress.verbose),
         *terminal.page_one(summary),
     ):
         progress.prose(line.text, line.style)

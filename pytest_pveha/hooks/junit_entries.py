@@ -10,6 +10,7 @@ import pytest
 from pytest_pveha.judge.one_test import TestVerdict
 from pytest_pveha.judge.verdict import Verdict
 from pytest_pveha.results.report.junit import message, properties
+from pytest_pveha.results.report.stored_verdict import JudgedTest
 from pytest_pveha.results.report.summary import Summary
 from pytest_pveha.terms.updates import HARMFUL, PROVEN, STATES, UNPROVEN
 from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, RUN, UNCOUNTED
@@ -23,9 +24,10 @@ def _is_entry(test: TestVerdict) -> bool:
 
 def _cases(verdict: Verdict) -> Iterator[tuple[str, str | None, Iterable[tuple[str, object]]]]:
     """Yield the name, the failure and the properties of each case."""
-    for entry in (test.to_json() for test in verdict.tests if _is_entry(test)):
-        failure = None if entry["verdict"] == "accepted" else message(entry)
-        yield entry["id"], failure, properties(entry, simulated=verdict.simulated)
+    for test in filter(_is_entry, verdict.tests):
+        entry = JudgedTest.read(test.to_json())
+        failure = None if entry.is_accepted else message(entry)
+        yield entry.id, failure, properties(entry, simulated=verdict.simulated)
     for row in verdict.updated_nodes:
         if row.state in (UNPROVEN, PROVEN, HARMFUL):
             reasons = [why for name, why in verdict.not_proven if name == RUN]

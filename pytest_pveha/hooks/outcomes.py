@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Generator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Any, TypeGuard
+from typing import TypeGuard
 
 import pytest
 
@@ -18,6 +18,7 @@ from pytest_pveha.passes import one_pass
 from pytest_pveha.record.kinds import PlanLine
 from pytest_pveha.results.report.junit import message, properties
 from pytest_pveha.results.report.results import of_test, target, word
+from pytest_pveha.results.report.stored_verdict import JudgedTest
 from pytest_pveha.run.announced_targets import target_nodes
 from pytest_pveha.run.current import OPEN_RUN
 from pytest_pveha.run.ending import Ending, class_name, finish
@@ -312,7 +313,7 @@ class Outcomes:
             raise error
         if run.unrecorded:
             pytest.fail(f"not proven: {run.unrecorded}", pytrace=False)
-        verdict = run.verdict_of(test.id)
+        verdict = _verdict_of(run, test.id)
         self._end_campaign(run, test, verdict)
         if verdict is None:
             self._judged.append(EarlierResult(test, "inconclusive"))
@@ -322,14 +323,14 @@ class Outcomes:
         item.user_properties += properties(verdict, simulated=run.declared.simulated)
         if _is_bug(error):
             raise error
-        if isinstance(error, pytest.skip.Exception) and verdict["verdict"] in ("not applicable", "not proven"):
+        if isinstance(error, pytest.skip.Exception) and verdict.verdict in ("not applicable", "not proven"):
             raise error
-        if verdict["verdict"] != "accepted":
+        if verdict.verdict != "accepted":
             pytest.fail(message(verdict), pytrace=False)
 
-    def _end_campaign(self, run: Run, test: SuiteTest, verdict: Mapping[str, Any] | None) -> None:
+    def _end_campaign(self, run: Run, test: SuiteTest, verdict: JudgedTest | None) -> None:
         """End a campaign with the first test after which the site is dirty or was harmed."""
-        why = run.over or (verdict is not None and verdict["verdict"] == "dirty" and "the site is dirty")
+        why = run.over or (verdict is not None and verdict.verdict == "dirty" and "the site is dirty")
         if self._selected.campaign is not None and why:
             step = self._selected.steps.get(test.id, 0)
             test.item.session.shouldstop = f"the campaign ends at step {step}: {why}"
@@ -355,9 +356,9 @@ class Outcomes:
                 report = yield
                 report.longrepr = f"not proven: {run.unrecorded}"
                 return report
-            verdict = run.verdict_of(test.id)
+            verdict = _verdict_of(run, test.id)
             if verdict is not None:
-                did_harm = verdict["verdict"] in ("rejected", "invalid", "dirty")  # a fixture may inject faults too
+                did_harm = verdict.verdict in ("rejected", "invalid", "dirty")  # a fixture may inject faults too
                 if did_harm or test.footprint.tries_watchdog or test.id in run.asked.history.failed:
                     self._judged.append(_result(run, test, verdict))
                 self._progress.result(verdict)
@@ -388,13 +389,17 @@ def _tests_after(test: SuiteTest) -> list[SuiteTest]:
     return suite_tests(items[items.index(test.item) + 1 :])
 
 
-def _result(run: Run, test: SuiteTest, verdict: Mapping[str, Any]) -> EarlierResult:
-    findings = [*map(Finding.from_json, verdict["findings"])]
-    return EarlierResult(test, verdict["verdict"], findings, run.cast.of_test.get(test.id, ()))
+def _verdict_of(run: Run, test: str) -> JudgedTest | None:
+    stored = run.verdict_of(test)
+    return None if stored is None else JudgedTest.read(stored)
+
+
+def _result(run: Run, test: SuiteTest, verdict: JudgedTest) -> EarlierResult:
+    return EarlierResult(test, verdict.verdict, verdict.findings, run.cast.of_test.get(test.id, ()))
 
 
 def _word(run: Run, result: EarlierResult) -> str:
-    verdict = run.verdict_of(result.test.id)
+    verdict = _verdict_of(run, result.test.id)
     return word(result.verdict) if verdict is None else of_test(verdict).word
 
 
@@ -414,8 +419,8 @@ def _forget(fixture: str, item: pytest.Item) -> None:
 
 def _judged_better(run: Run, test: str) -> bool:
     """Return whether the judge does not know of this failure: a subtest, soft assertion or other hook reported it."""
-    verdict = run.verdict_of(test)
-    return run.in_test or (verdict is not None and verdict["verdict"] == "accepted")
+    verdict = _verdict_of(run, test)
+    return run.in_test or (verdict is not None and verdict.verdict == "accepted")
 
 
 def _is_bug(error: BaseException | None) -> TypeGuard[BaseException]:

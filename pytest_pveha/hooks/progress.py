@@ -10,7 +10,7 @@ import contextlib
 import os
 import shutil
 import sys
-from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -24,6 +24,7 @@ from pytest_pveha.record.journal import Line
 from pytest_pveha.record.kinds import AboutFault, FaultClose, FaultInject, FaultPlan
 from pytest_pveha.results.report import results
 from pytest_pveha.results.report.junit import PROPERTY
+from pytest_pveha.results.report.stored_verdict import JudgedTest
 from pytest_pveha.results.report.terminal import colour
 from pytest_pveha.results.report.words import short
 from pytest_pveha.results.report.wrapping import wrapped
@@ -147,16 +148,16 @@ class Progress:
         else:
             self.line(heading)
 
-    def result(self, test: Mapping[str, Any]) -> None:
-        """Print the line of a test that was judged; ``test`` is its object in verdict.json."""
-        if test["verdict"] == "not applicable":
+    def result(self, test: JudgedTest) -> None:
+        """Print the line of a test that was judged."""
+        if test.verdict == "not applicable":
             self.leave_out(self._present)
         else:
             self._count_present()
-        if self.verbose or (self._present_is_update and test["verdict"] == "accepted"):
+        if self.verbose or (self._present_is_update and test.verdict == "accepted"):
             return
-        verdict, result = test["verdict"], results.of_test(test)
-        warned = any(finding["level"] == "warning" for finding in test["findings"])
+        verdict, result = test.verdict, results.of_test(test)
+        warned = bool(test.warnings)
         if verdict == "accepted":
             self._last_reason = ""
         if self._only_looks and verdict == "accepted":
@@ -166,7 +167,7 @@ class Progress:
             self._held_title = ""
             return
         self._print_held_title()
-        said = ", ".join(filter(None, [result.figure, "with a warning" * warned]))
+        said = ", ".join(filter(None, [result.figure, "with a warning" if warned else ""]))
         said = ". ".join(filter(None, [said, result.note]))
         if self._can_change:
             text = f"{result.word:<{_WORD}}{result.name}{f': {said}' if said else ''}"

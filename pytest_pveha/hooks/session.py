@@ -32,6 +32,7 @@ from pytest_pveha.inventory.consent import consent_refusal, purpose_refusal, unn
 from pytest_pveha.judge.verdict import Verdict
 from pytest_pveha.observe.site_facts.renewals import expiring, unknown_certificates
 from pytest_pveha.results.report.plan import not_granted
+from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
 from pytest_pveha.results.report.terminal import summary_lines
 from pytest_pveha.results.report.words import clean
@@ -397,7 +398,7 @@ class RunSession:
                 record = FinalRecord.write(self._config, run.declared, self._progress)
                 if session.exitstatus in (0, conclusion.REGRESSION, conclusion.WARNED):
                     session.exitstatus = record.exit_code or session.exitstatus
-            summary = [*self._tell_renewals(), *summary_lines(verdict.to_json(), self._environment)]
+            summary = [*self._tell_renewals(), *summary_lines(StoredRun.read(verdict.to_json(), self._environment))]
             self._notify(run.declared, verdict.verdict, session.exitstatus, summary, run.folder)
             is_complete = record is not None and record.is_complete and verdict.exit_code == 0
             conclusion.conclude(
@@ -464,7 +465,9 @@ class RunSession:
         )
         add_entries(self._config, verdict)
         self._environment = run_folder.write(run, verdict, LiveClock().now().iso(), outlook)
-        summary = self._config.stash[conclusion.SUMMARY] = summarise(verdict.to_json(), self._environment)
+        summary = self._config.stash[conclusion.SUMMARY] = summarise(
+            StoredRun.read(verdict.to_json(), self._environment)
+        )
         add_summary(self._config, summary)
         dirty = verdict.exit_code == conclusion.DIRTY
         if dirty or session.exitstatus not in KEPT:

@@ -160,7 +160,7 @@ class UpdateSession(Steering):
         *_, last = (other for other in self._tests if other.pin.node == node)
         if test is last or rollout.run.over:
             rollout.bring_back(node)
-            self._progress.line(f"{node}: {result_of(rollout.record.nodes[node].to_json())}", green=True)
+            self._progress.line(f"{node}: {result_of(rollout.record.nodes[node])}", green=True)
             if not self._has_watched and node in rollout.run.stage.watched_nodes and not rollout.run.over:
                 self._watch_first(node)
         return rollout.run.over

@@ -7,19 +7,11 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from pytest_pveha.terms.finding import Finding, Level
-from pytest_pveha.terms.updates import is_steered
 
 OF_UPDATE: dict[str, tuple[Level, str]] = {
     "one-way-migration": ("warning", "An update migrates no guest to an older version.")
 }
 """The levels that ``pveha update`` sets itself."""
-
-
-def chosen_by_site(verdict: Mapping[str, Any]) -> list[dict[str, str]]:
-    """Return the changed levels of a verdict.json, without those that an update sets itself."""
-    changed = Levels.from_json(verdict.get("levels")).changed
-    ours = OF_UPDATE if is_steered(verdict) else {}
-    return Levels({code: level for code, level in changed.items() if ours.get(code) != level}).to_json()
 
 
 @dataclass(frozen=True, slots=True)

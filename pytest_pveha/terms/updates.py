@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 WATCH: Final = "watch"
 """The scope of a run that only watches."""
@@ -51,10 +51,3 @@ _KERNEL: Final = re.compile(r"kernel$|(proxmox|pve)-kernel-\d|linux-image-")
 def has_another_kernel(before: Mapping[str, str], after: Mapping[str, str]) -> bool:
     """Return whether a node runs or has installed another kernel, going by its versions around an update."""
     return any(_KERNEL.match(part) and version not in ("", before.get(part)) for part, version in after.items())
-
-
-def is_steered(verdict: Mapping[str, Any]) -> bool:
-    """Return whether a verdict.json is that of ``pveha update``, even if it was refused before its first node."""
-    if verdict.get("updated_nodes"):
-        return True
-    return any(f"suites/{STEPS}::" in test["id"] for test in verdict.get("tests", ()))

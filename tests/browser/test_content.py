@@ -9,11 +9,14 @@ import pytest
 from pytest_pveha.judge.registry import MEASURES
 from pytest_pveha.results.report import margins, scenarios
 from pytest_pveha.results.report.findings import Problem, findings
-from pytest_pveha.results.report.html import render
+from pytest_pveha.results.report.stored_run import StoredRun
+from pytest_pveha.results.report.stored_verdict import JudgedTest
+from pytest_pveha.results.report.values import Claim
 from pytest_pveha.terms import durations, figures, left_out
 from pytest_pveha.terms.finding import Code
 from tests.browser.made_runs import made_run
 from tests.support import report_samples as samples
+from tests.support.report_samples import report_html
 
 
 def claim(value: float | None, objective: float | None, **more: Any) -> dict[str, Any]:
@@ -24,7 +27,7 @@ def claim(value: float | None, objective: float | None, **more: Any) -> dict[str
 def found(**changes: Any) -> list[Problem]:
     """The findings of the made-up run, in which other keys of verdict.json are as given."""
     verdict, _, environment = made_run()
-    return findings({**verdict, **changes}, environment)
+    return findings(StoredRun.read({**verdict, **changes}, environment))
 
 
 @pytest.mark.parametrize(
@@ -57,33 +60,37 @@ def test_every_part_of_the_page_names_guests() -> None:
     """Findings, the statements and a test's details all have the name beside the id."""
     verdict, timelines, environment = made_run(scenarios=4)
     reason = verdict["requirements"][0]["reason"] = verdict["tests"][6]["reason"]
-    page = render(verdict, timelines, environment)
+    page = report_html(verdict, timelines, environment)
     assert page.count(reason.replace("vm:101", "registry.internal.example.org (vm:101)")) == 3
+
+
+def measured(*values: Any, **more: Any) -> Claim:
+    return Claim.from_json(claim(*values, **more))
 
 
 def test_the_tightest_margin_is_the_one_nearest_to_its_objective() -> None:
     """The greatest share of an objective counts; a count has no share, and what failed comes before all."""
-    near, far = claim(290, 300), claim(1.1, 1.5, unit="times")
-    moved = claim(1, 1, unit="count")
+    near, far = measured(290, 300), measured(1.1, 1.5, unit="times")
+    moved = measured(1, 1, unit="count")
     assert margins.tightest([far, near, moved]) is near
     assert margins.tightest([moved]) is None
-    failed = claim(301, 300, verdict="rejected")
-    endless = claim(None, 300, low=600, verdict="rejected", censored=True)
+    failed = measured(301, 300, verdict="rejected")
+    endless = measured(None, 300, low=600, verdict="rejected", censored=True)
     assert margins.tightest([near, failed]) is failed
     assert margins.tightest([failed, endless]) is endless
 
 
 def test_a_margin_counts_what_the_error_bounds_allow() -> None:
     """The bound that is nearer to the objective counts, for a ceiling and for a floor."""
-    assert margins.used(claim(100, 200, low=50, high=150)) == 0.75
-    assert margins.used(claim(100, 40, low=80, high=120, op="at_least")) == 0.5
+    assert margins.used(measured(100, 200, low=50, high=150)) == 0.75
+    assert margins.used(measured(100, 40, low=80, high=120, op="at_least")) == 0.5
 
 
 def test_the_runs_of_a_scenario_share_a_row() -> None:
     """Roles and guests of one test are one scenario, with the worst verdict and all places."""
     verdict, timelines, _ = made_run()
     ran = [test for test in verdict["tests"] if test["verdict"] != "not applicable"]
-    table = scenarios.table(ran, {each.test: each for each in timelines}, {}, {})
+    table = scenarios.table([*map(JudgedTest.read, ran)], {each.test: each for each in timelines}, {}, {})
     assert len(table.scenarios) == 24
     slow = table.scenarios[3]
     assert (slow.verdict.text, slow.what, slow.where, slow.counts) == (
@@ -145,28 +152,28 @@ def test_a_cause_has_one_finding_and_one_open_test() -> None:
     other |= samples.ended(
         samples.missed({**slow["claims"][0], "subject": "vm:102", "value": 400.0}), samples.found("more")
     )
-    (finding,) = findings(verdict, environment)
+    (finding,) = findings(StoredRun.read(verdict, environment))
     assert (finding.title, finding.tests) == (f"Failed: {slow['title']}", (slow["id"], other["id"]))
-    assert render(verdict, timelines, environment).count('<details class="test" open>') == 1
+    assert report_html(verdict, timelines, environment).count('<details class="test" open>') == 1
 
 
 @pytest.mark.slow
 def test_what_the_run_repaired_is_told() -> None:
     """What the run brought back itself is in the report, once with the number of tests."""
-    assert "vm:101 was on pve2, so it was moved to pve1 (after 23 tests)" in render(*made_run())
+    assert "vm:101 was on pve2, so it was moved to pve1 (after 23 tests)" in report_html(*made_run())
 
 
 @pytest.mark.slow
 def test_what_does_not_apply_has_a_line_for_each_reason() -> None:
     """Thirty-four tests that don't apply for twelve reasons take twelve lines."""
-    page = render(*made_run())
+    page = report_html(*made_run())
     assert page.count("rooms, and the inventory has none") == 12
 
 
 @pytest.mark.slow
 def test_of_many_guests_the_worst_are_shown_and_the_others_counted() -> None:
     """Of 1,000 guests, charts have 16, a table 40, and the page says how many more there are."""
-    page = render(*made_run(scenarios=4, guests=1000))
+    page = report_html(*made_run(scenarios=4, guests=1000))
     assert page.count(' data-th="Measured" class="n strong">5 min 12 s') == 40
     assert "984 more were watched, and none was without a response for longer" in page
     assert "and 900 more, none with a worse result" in page

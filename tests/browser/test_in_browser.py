@@ -12,10 +12,11 @@ import pytest
 
 from pytest_pveha.judge.timeline import timelines
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.results.report.html import STYLE, render, style
+from pytest_pveha.results.report.html import STYLE, style
 from tests.browser.browser import Browser
 from tests.browser.made_runs import Run, made_run
 from tests.corpus.journals import journal
+from tests.support.report_samples import report_html
 
 AXE = Path(__file__).with_name("node_modules") / "axe-core" / "axe.min.js"
 A4 = 695
@@ -48,7 +49,7 @@ SHOWN = "[...document.querySelectorAll('.scenarios tbody tr')].filter(row => row
 def written(folder: Path, name: str, run: Run) -> str:
     """Write the run's page and style, and return the path of the page on the server."""
     (folder / name).mkdir(exist_ok=True)
-    (folder / name / "report.html").write_text(render(*run), encoding="utf-8")
+    (folder / name / "report.html").write_text(report_html(*run), encoding="utf-8")
     (folder / name / STYLE).write_text(style(), encoding="utf-8")
     return f"/{name}/report.html"
 

@@ -9,8 +9,10 @@ import pytest
 
 from pytest_pveha.judge.schema import verdict_schema
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.results.report import html, terminal
+from pytest_pveha.results.report import terminal
+from pytest_pveha.results.report.stored_run import StoredRun
 from tests.corpus.journals import journal
+from tests.support.report_samples import report_html
 
 
 def verdict_of(name: str) -> dict[str, Any]:
@@ -26,7 +28,7 @@ def test_each_guest_is_listed_with_its_restore_and_the_estimate_is_marked() -> N
     assert [row["guest"] for row in guests if not row["proven"]] == ["ct:102", "ct:104", "ct:106"]
     assert tier["seconds"] == pytest.approx(sum(row["seconds"] or 0 for row in guests))
     assert tier["estimate"] == {"guests": 6, "seconds": pytest.approx(2 * tier["seconds"])}  # all are alike
-    for text in (html.render(verdict, [], {}), "\n".join(terminal.summary_lines(verdict))):
+    for text in (report_html(verdict, [], {}), "\n".join(terminal.summary_lines(StoredRun.read(verdict)))):
         assert "3 of 6 guests have a proven restore" in text
         assert "Estimate, not measured: all 6 guests" in text
 

@@ -16,8 +16,8 @@ from packages import PACKAGES, lacks
 
 from pytest_pveha.record.evidence.seal import seal
 from pytest_pveha.record.evidence.sshsig import throwaway_key
-from pytest_pveha.results.report.html import render
 from tests.support import report_samples
+from tests.support.report_samples import report_html
 
 pytestmark = pytest.mark.daemons
 
@@ -168,7 +168,7 @@ def test_a_report_opens_in_a_browser(tmp_path: Path, rejected: bool) -> None:
         test["title"] += NASTY[index % len(NASTY)]
         for number, claim in enumerate(test["claims"]):
             claim["subject"] += NASTY[number % len(NASTY)]
-    found = opened(render(verdict, timelines, environment), tmp_path)
+    found = opened(report_html(verdict, timelines, environment), tmp_path)
     assert found.console == []
     assert found.hosts == set()
     assert found.title not in ("", "executed")

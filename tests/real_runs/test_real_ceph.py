@@ -23,6 +23,7 @@ from pytest_pveha.judge import caveats
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.record.journal import Line, read
 from pytest_pveha.results.report import results, stalls
+from pytest_pveha.results.report.stored_verdict import JudgedTest, Stall, StoredVerdict
 from pytest_pveha.run.planning.price import STALL
 
 HERE = Path(__file__).with_name("ceph")
@@ -70,17 +71,17 @@ def test_every_true_stall_is_announced_and_reported(name: str, shortest: int, co
 
 
 def test_the_summary_has_the_three_long_stalls() -> None:
-    assert [round(row["low"]) for row in stalls.notable(verdict(QUICK)["stalls"])] == [12, 25, 22]
-    assert stalls.in_short(verdict(QUICK)["stalls"]) == "writes stalled for up to 24.6 s"
+    assert [round(row.low) for row in stalls.notable(Stall.each(verdict(QUICK)["stalls"]))] == [12, 25, 22]
+    assert stalls.in_short(StoredVerdict.read(verdict(QUICK)).stalls) == "writes stalled for up to 24.6 s"
 
 
 def test_without_a_canary_elsewhere_a_stall_has_no_upper_bound() -> None:
-    rows = stalls.notable([*verdict(CUTS)["stalls"], *verdict(LOSSES)["stalls"]])
-    assert [(int(row["low"]), row["high"]) for row in rows] == [(23, None), (26, None), (0, None), (25, None)]
+    rows = stalls.notable(Stall.each([*verdict(CUTS)["stalls"], *verdict(LOSSES)["stalls"]]))
+    assert [(int(row.low), row.high) for row in rows] == [(23, None), (26, None), (0, None), (25, None)]
 
 
 def test_writes_elsewhere_are_accepted_only_if_they_were_measured() -> None:
-    assert results.of_test(named(verdict(QUICK), HOST_LOSS)).word == results.PROVEN
+    assert results.of_test(JudgedTest.read(named(verdict(QUICK), HOST_LOSS))).word == results.PROVEN
     for test in (named(verdict(LOSSES), HOST_LOSS), named(verdict(CUTS), "other-1-public")):
         assert (test["verdict"], test["findings"][0]["code"]) == ("not proven", "ceph-writes-not-measured")
 

@@ -1,6 +1,7 @@
 """Runs of the unattended job on Proxmox VE 9.2.11 with Ceph 18.2.7."""
 
 from pytest_pveha.judge.gathering import gather
+from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
 from pytest_pveha.staging.provision.batches import BatchState
 from tests.real_runs.test_real_ceph import HERE, journal, verdict
@@ -12,7 +13,9 @@ DEFECTS = "c14e1f6b"
 
 
 def test_three_defects_are_each_named_before_production_moves() -> None:
-    vlan, mtu, firmware, *_ = (f"{one.sentence} {one.details}" for one in summarise(verdict(DEFECTS), {}).causes)
+    vlan, mtu, firmware, *_ = (
+        f"{one.sentence} {one.details}" for one in summarise(StoredRun.read(verdict(DEFECTS))).causes
+    )
     assert "VLAN 30 doesn't work on pve3" in vlan
     assert "also concerns" not in vlan
     assert "Small frames pass between pve1 and pve2, pve3, but none at the MTU of 1500" in mtu

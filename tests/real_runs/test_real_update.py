@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
 from tests.real_runs.test_real_ceph import HERE, moment, verdict
 
@@ -38,7 +39,7 @@ def test_the_repaired_update_is_accepted_with_its_packages_and_eases_nothing():
     assert judged["verdict"] == "accepted (partial, test guests)"
     rows = [(row["state"], row["before"]["tree"], row["after"]["tree"]) for row in judged["updated_nodes"]]
     assert rows == [("done", "2.1.0-1", "2.2.1-1")] * 3
-    assert not any("level" in note for note in summarise(judged, {}).notes)
+    assert not any("level" in note for note in summarise(StoredRun.read(judged)).notes)
 
 
 @pytest.mark.parametrize("name", [BROKEN, REPAIRED])

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
 from pytest_pveha.judge.registry import MEASURES
 from pytest_pveha.judge.timeline import ChartedAnswers, Expectation, ProbeTimeline, TestTimeline
+from pytest_pveha.results.report.html import render
+from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.terms import figures, left_out
 from pytest_pveha.terms.finding import Code, Finding, in_words, literal
 
@@ -28,6 +31,11 @@ NAMES = (
     ("node back", "api"),
     ("quorum whole", "every node's view"),
 )
+
+
+def report_html(verdict: Mapping[str, Any], timelines: Sequence[TestTimeline], environment: Mapping[str, Any]) -> str:
+    """The page of a run with that verdict.json and environment.json."""
+    return render(StoredRun.read(verdict, environment), timelines)
 
 
 def claim(

@@ -67,6 +67,7 @@ def _compare(old: Path, new: Path) -> int:
     from pytest_pveha.results.comparison.comparison import between
     from pytest_pveha.results.history import read_runs
     from pytest_pveha.results.report.compared import row_in_words, since
+    from pytest_pveha.results.report.stored_run import StoredComparison
 
     before, after = _entry(old), _entry(new)
     same = [
@@ -75,9 +76,9 @@ def _compare(old: Path, new: Path) -> int:
         if (entry.site, entry.cluster, entry.simulated) == (before.site, before.cluster, before.simulated)
     ]
     comparison = between(new, after, old, before, same)
-    content = comparison.to_json()
-    for compared in content["rows"]:
-        row(compared["state"], row_in_words(compared))
+    content = StoredComparison.from_json(comparison.to_json())
+    for compared in content.rows:
+        row(compared.state, row_in_words(compared))
     for change in comparison.changes:
         row("changed", change)
     if (short := since(content, after.past.verdict)) is not None:

@@ -45,7 +45,9 @@ def run(options: argparse.Namespace) -> int:
     from pytest_pveha.judge.verdict import dump
     from pytest_pveha.record.evidence.manifest import extended_by_heal
     from pytest_pveha.record.rules import other_rules, rules_of
-    from pytest_pveha.results.report.terminal import detail_lines, summary_lines
+    from pytest_pveha.results.report.stored_run import StoredRun
+    from pytest_pveha.results.report.terminal import summary_lines
+    from pytest_pveha.results.report.verbose import detail_lines
 
     folder = folder_of(options.run_folder)
     verdict = judged(folder)
@@ -56,7 +58,8 @@ def run(options: argparse.Namespace) -> int:
     if options.print_json:
         sys.stdout.buffer.write(again)
     else:
-        for line in [*detail_lines(verdict.to_json()), *summary_lines(verdict.to_json())]:
+        stored = StoredRun.read(verdict.to_json())
+        for line in [*detail_lines(stored.verdict), *summary_lines(stored)]:
             say(line)
     if extended := extended_by_heal(folder):
         report(str(extended))

@@ -131,11 +131,12 @@ class _Pool:
         new = sorted(set(run_folders(folder)) - before)
         if not new:
             return ReadinessResult(site.name, process.returncode, "", _trouble(printed), None)
+        from pytest_pveha.results.report.stored_run import StoredRun
         from pytest_pveha.results.report.summary import summarise
         from pytest_pveha.results.report.words import short
 
         verdict = json.loads((new[-1] / "verdict.json").read_bytes())
-        why = short(summarise(verdict, {}).sentence)
+        why = short(summarise(StoredRun.read(verdict)).sentence)
         return ReadinessResult(site.name, process.returncode, verdict["verdict"], why, new[-1])
 
 

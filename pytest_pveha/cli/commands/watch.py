@@ -158,11 +158,12 @@ def _seal(opened: Run, evidence: ResultFiles, verdict: Verdict) -> list[str]:
     """Write and seal the reports. Return the lines for the terminal."""
     from pytest_pveha.acceptance.overview import list_site
     from pytest_pveha.clock import LiveClock
+    from pytest_pveha.results.report.stored_run import StoredRun
     from pytest_pveha.results.report.terminal import summary_lines
 
     environment = evidence.write(opened, verdict, LiveClock().now().iso())
     sealed = [*evidence.seal(opened), *list_site(evidence.root, opened.declared)]
-    *lines, last = summary_lines(verdict.to_json(), environment)
+    *lines, last = summary_lines(StoredRun.read(verdict.to_json(), environment))
     return [*lines, f"report:  {opened.folder / 'report.html'}", *sealed, last]
 
 

@@ -11,6 +11,7 @@ from typing import Any, Final
 from pytest_pveha.results.comparison.changes import updates
 from pytest_pveha.results.history.entry import HistoryEntry
 from pytest_pveha.results.report.key_figures import figures
+from pytest_pveha.results.report.stored_verdict import StoredVerdict
 
 _RUNS: Final = 10
 
@@ -32,7 +33,8 @@ def trend(site: Path, earlier: Sequence[HistoryEntry], now: HistoryEntry) -> lis
         row: dict[str, Any] = {"run": entry.past.run, "finished": entry.past.at, "figures": {}}
         if entry is not now:
             with suppress(OSError, ValueError, KeyError, TypeError):  # removed since the run began
-                row["figures"] = figures(json.loads((site / entry.folder / "verdict.json").read_bytes()))
+                stored = json.loads((site / entry.folder / "verdict.json").read_bytes())
+                row["figures"] = figures(StoredVerdict.read(stored))
         rows.append({**row, "updates": updates(before, entry.software) if before else []})
         before = entry.software
     return rows

@@ -6,50 +6,64 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from pytest_pveha.results.report import badges, words
+from pytest_pveha.results.report.stored_verdict import AlertedFault, Alerts
 from pytest_pveha.terms import durations
 
 _ORDER: Final = ("rejected", "inconclusive", "warning", "not proven", "accepted", "not applicable")
 _MOST_ROWS: Final = 100
 
 
-def _worst_first(alerts: Mapping[str, Any]) -> list[Mapping[str, Any]]:
-    return sorted(alerts["faults"], key=lambda row: (_ORDER.index(row["verdict"]), -(row["high"] or 0)))
-
-
-def told(verdict: Mapping[str, Any]) -> str:
+def told(alerts: Alerts | None) -> str:
     """Return the worst result of each kind of fault that needs an alert; empty if the run has none."""
-    kinds: dict[str, list[Mapping[str, Any]]] = {}
-    for row in _worst_first(verdict.get("alerts") or {"faults": ()}):
-        if row["verdict"] != "not applicable":
-            kinds.setdefault(row["fault"].replace("-", " "), []).append(row)
-    results = [
-        f"{kind}: {rows[0]['result']}" + f", the worst of {len(rows)}" * (len(rows) > 1) for kind, rows in kinds.items()
-    ]
-    return "; ".join(results) + f" (objective: {durations.limit(verdict['alerts']['within'])})" if results else ""
+    if alerts is None:
+        return ""
+    kinds: dict[str, list[AlertedFault]] = {}
+    for fault in _worst_first(alerts):
+        if fault.verdict != "not applicable":
+            kinds.setdefault(_kind(fault), []).append(fault)
+    results = []
+    for kind, faults in kinds.items():
+        among = f", the worst of {len(faults)}" if len(faults) > 1 else ""
+        results.append(f"{kind}: {faults[0].result}{among}")
+    if not results:
+        return ""
+    return f"{'; '.join(results)} (objective: {durations.limit(alerts.within)})"
 
 
-def table(verdict: Mapping[str, Any], names: Mapping[str, str]) -> dict[str, Any] | None:
+def table(alerts: Alerts | None, names: Mapping[str, str]) -> dict[str, Any] | None:
     """Return the template's variables; None if no fault has a result."""
-    alerts = verdict.get("alerts")
-    if not alerts or not alerts["faults"]:
+    if alerts is None or not alerts.faults:
         return None
     return {
-        "source": alerts["source"],
-        "within": durations.limit(alerts["within"]),
-        "rows": [
-            {
-                "fault": row["fault"].replace("-", " "),
-                "test": words.scenario(row["test"]),
-                "subject": words.short(words.named(row["subject"], names), 60),
-                "result": row["result"],
-                "bounds": ""
-                if row["high"] is None
-                else f"{durations.tenth(row['low'])} to {durations.seconds(row['high'])}",
-                "alert": (row["alert"] or "") + " (silenced)" * row["silenced"],
-                "details": words.named((row["finding"] or {}).get("details", ""), names),
-                "verdict": badges.answer(row["verdict"]),
-            }
-            for row in _worst_first(alerts)[:_MOST_ROWS]
-        ],
-        "more": max(0, len(alerts["faults"]) - _MOST_ROWS),
+        "source": alerts.source,
+        "within": durations.limit(alerts.within),
+        "rows": [_row(fault, names) for fault in _worst_first(alerts)[:_MOST_ROWS]],
+        "more": max(0, len(alerts.faults) - _MOST_ROWS),
+    }
+
+
+def _worst_first(alerts: Alerts) -> list[AlertedFault]:
+    return sorted(alerts.faults, key=lambda fault: (_ORDER.index(fault.verdict), -(fault.high or 0)))
+
+
+def _kind(fault: AlertedFault) -> str:
+    return fault.fault.replace("-", " ")
+
+
+def _row(fault: AlertedFault, names: Mapping[str, str]) -> dict[str, Any]:
+    bounds = ""
+    if fault.low is not None and fault.high is not None:
+        bounds = f"{durations.tenth(fault.low)} to {durations.seconds(fault.high)}"
+    alert = fault.alert or ""
+    if fault.silenced:
+        alert += " (silenced)"
+    return {
+        "fault": _kind(fault),
+        "test": words.scenario(fault.test),
+        "subject": words.short(words.named(fault.subject, names), 60),
+        "result": fault.result,
+        "bounds": bounds,
+        "alert": alert,
+        "details": words.named(fault.finding.details, names) if fault.finding else "",
+        "verdict": badges.answer(fault.verdict),
     }

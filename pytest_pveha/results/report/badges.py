@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
-from typing import Any, Final
+from typing import Final
 
 from pytest_pveha.results.report import results, words
+from pytest_pveha.results.report.stored_verdict import JudgedTest
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,7 +26,7 @@ _RESULTS: Final = (
     Badge(results.PROVEN, "✓", "accepted"),
     Badge(results.NO_RESULT, "·", "other"),
 )
-WORST_FIRST: Final = tuple(one.css for one in _RESULTS)
+WORST_FIRST: Final = tuple(result.css for result in _RESULTS)
 """The CSS classes of results."""
 WARNING: Final = Badge("warning", "△", "warning")
 """For a finding that changes no result."""
@@ -48,12 +49,11 @@ def badge(result: str) -> Badge:
     """Return the badge of a stored verdict, or of one of the five words."""
     if result == results.EXCEPTED:
         return replace(badge(results.OPEN), text=results.EXCEPTED)
-    return next(one for one in _RESULTS if one.text == results.word(result))
+    return next(known for known in _RESULTS if known.text == results.word(result))
 
 
-def of_test(test: Mapping[str, Any]) -> Badge:
-    """Return the badge of a test in verdict.json."""
-    return badge(results.word_of(test["verdict"], results.caveat(test)))
+def of_test(test: JudgedTest) -> Badge:
+    return badge(results.word_of_test(test))
 
 
 def of_run(verdict: str) -> Badge:

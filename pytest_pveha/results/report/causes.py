@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
-from typing import Any, Final
+from dataclasses import dataclass, replace
+from typing import Final, NamedTuple
 
-from pytest_pveha.judge.classic import CLASSICS
+from pytest_pveha.judge.classic import CLASSICS, named_like
 from pytest_pveha.results.report import results, words
+from pytest_pveha.results.report.stored_verdict import JudgedTest
+from pytest_pveha.results.report.values import Claim
+from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.verdicts import GATE, WORST_FIRST
-
-Json = Mapping[str, Any]
 
 _TEST_GUEST: Final = "a test guest"
 _LOOK_IT_UP: Final = "Read the test's details in the run's report, and the nodes' logs for that time."
@@ -62,58 +63,76 @@ class VerdictReason:
         return f"{first} (and {len(self.entries) - 1} more): " if len(self.entries) > 1 else f"{first}: "
 
 
-def causes(tests: Iterable[Json], names: GuestNames) -> list[VerdictReason]:
+class _Found(NamedTuple):
+    test: JudgedTest
+    finding: Finding
+
+
+def causes(tests: Iterable[JudgedTest], names: GuestNames) -> list[VerdictReason]:
     """Return the causes: the worst verdict first, then the readiness checks, then the most frequent one."""
-    groups: dict[tuple[object, ...], list[tuple[Json, Json]]] = {}
+    groups: dict[tuple[str, str, str], list[_Found]] = {}
     for test in tests:
         for finding in _decisive(test):
-            groups.setdefault((test["verdict"], *words.alike(finding)), []).append((test, finding))
-    found = [_cause(group, names) for group in groups.values()]
-    return sorted(found, key=lambda one: (WORST_FIRST.index(one.verdict), GATE not in one.entries, -len(one.entries)))
+            groups.setdefault((test.verdict, *words.alike(finding)), []).append(_Found(test, finding))
+    return sorted((_cause(group, names) for group in groups.values()), key=_rank)
 
 
-def _decisive(test: Json) -> list[Json]:
+def _rank(cause: VerdictReason) -> tuple[int, bool, int]:
+    return WORST_FIRST.index(cause.verdict), GATE not in cause.entries, -len(cause.entries)
+
+
+def _decisive(test: JudgedTest) -> list[Finding]:
     """Return the finding that caused the others. Each failed readiness check, network or kind of hardware has one."""
-    if test["verdict"] not in WORST_FIRST[:-1]:
+    if test.verdict not in WORST_FIRST[:-1]:
         return []
-    if (first := words.cause(test)) is None:  # verdicts of the first release have only a reason
-        empty = dict.fromkeys(("code", "subject", "details", "remedy"), "")
-        return [{**empty, "headline": test["reason"], "verdict": test["verdict"], "level": "unknown", "fields": {}}]
+    first = test.cause
+    if first is None:  # verdicts of the first release have only a reason
+        return [Finding("", "unknown", test.verdict, test.reason)]
     by_topic = {words.topic(first): first}
-    for finding in test["findings"]:
-        stands_alone = test["id"] == GATE or "tried" in finding["fields"]
-        if stands_alone and finding["level"] == first["level"]:
+    for finding in test.findings:
+        stands_alone = test.id == GATE or "tried" in finding.fields
+        if stands_alone and finding.level == first.level:
             by_topic.setdefault(words.topic(finding), finding)
     return list(by_topic.values())
 
 
-def _cause(group: Sequence[tuple[Json, Json]], names: GuestNames) -> VerdictReason:
-    first = group[0][1]
-    findings = [one for test, _ in group for one in test.get("findings", ()) if one["verdict"] == first["verdict"]]
-    alike = [one for one in findings if words.alike(one) == words.alike(first)]
+def _cause(group: Sequence[_Found], names: GuestNames) -> VerdictReason:
+    first = group[0].finding
+    findings: list[Finding] = []
+    for test, _ in group:
+        findings += [finding for finding in test.findings if finding.verdict == first.verdict]
+    alike = [finding for finding in findings if words.alike(finding) == words.alike(first)]
     shown = _worst(alike or [first])
-    related = [*alike, *(one for one in findings if words.topic(one) == words.topic(shown))]
-    others = sorted({one["subject"] for one in related} - {shown["subject"], ""})
+    related = [*alike, *(finding for finding in findings if words.topic(finding) == words.topic(shown))]
+    others = sorted({finding.subject for finding in related} - {shown.subject, ""})
     details = words.joined(
-        shown["details"] and words.sentence(words.short(words.capital(shown["details"]), _LONGEST)),
+        words.as_sentence(words.short(shown.details, _LONGEST)),
         f"It also concerns {listed(others)}." if others else "",
     )
     return VerdictReason(
-        first["verdict"],
-        tuple(sorted(dict.fromkeys(test["id"] for test, _ in group), key=_classic_first)),
-        words.short(names.sentence(shown["headline"]), _LONGEST),
-        names.remedy(shown["remedy"]),
-        words.named(details, names.guests),
+        first.verdict,
+        entries=tuple(sorted(dict.fromkeys(test.id for test, _ in group), key=_classic_first)),
+        sentence=words.short(names.sentence(shown.headline), _LONGEST),
+        remedy=names.remedy(shown.remedy),
+        details=words.named(details, names.guests),
     )
 
 
 def _classic_first(entry: str) -> int:
-    names = [one.name for one in CLASSICS]
-    return names.index(results.name(entry)) if results.name(entry) in names else len(names)
+    classic = named_like(entry)
+    return CLASSICS.index(classic) if classic else len(CLASSICS)
 
 
-def _worst(findings: Sequence[Json]) -> Json:
+def _worst(findings: Sequence[Finding]) -> Finding:
     """Return the one of these similar findings that missed its objective by most; else the first."""
-    claims = [{**one["fields"], "verdict": one["verdict"], "of": one} for one in findings if "low" in one["fields"]]
-    worst: Json = words.worst(claims)[0][0]["of"] if claims else findings[0]
-    return worst
+    measured = [finding for finding in findings if "low" in finding.fields]
+    if not measured:
+        return findings[0]
+    measure = claim_in(measured[0]).measure
+    comparable = [finding for finding in measured if claim_in(finding).measure == measure]
+    return max(comparable, key=lambda finding: claim_in(finding).strain)
+
+
+def claim_in(finding: Finding) -> Claim:
+    """Return the measurement that a finding is about. It is empty if there is none."""
+    return replace(Claim.from_json(finding.fields), verdict=finding.verdict)

@@ -8,11 +8,10 @@ from typing import Any, Final, NamedTuple
 from pytest_pveha.judge.shown_on_nodes import FAILED, PASSED, UNSEEN
 from pytest_pveha.record.kinds import RecoveryTimes, Timed
 from pytest_pveha.results.report import results, words
-from pytest_pveha.results.report.values import Forecast, InTime, Outcome, forecasts_of
+from pytest_pveha.results.report.stored_run import StoredRun
+from pytest_pveha.results.report.values import Forecast, InTime, Outcome
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind
 from pytest_pveha.terms.durations import length, limit, span
-
-Json = Mapping[str, Any]
 
 COLUMNS: Final = {"Guest": 17, "Result": 24, "Restarts on": 11, "Proven there": 20, "Expected recovery": 28}
 """Heading → percent of the width."""
@@ -65,20 +64,20 @@ def names(guests: Iterable[Forecast]) -> dict[str, str]:
 
 def words_of(needs: Iterable[AcceptanceCriterion]) -> dict[str, str]:
     """Return the word for each guest among these requirements, which page one counts."""
-    return {one.id: results.word(one.state) for one in needs if one.kind == Kind.GUEST}
+    return {need.id: results.word(need.state) for need in needs if need.kind is Kind.GUEST}
 
 
-def section(verdict: Json, known: Mapping[str, str], needs: Iterable[AcceptanceCriterion]) -> dict[str, Any] | None:
+def section(run: StoredRun, known: Mapping[str, str], needs: Iterable[AcceptanceCriterion]) -> dict[str, Any] | None:
     """Return the report's section; None if the run has no answers. ``known`` are the guests' names."""
-    if not (answers := verdict.get("come_back")):
+    if run.verdict.come_back is None:
         return None
-    forecasts = forecasts_of(verdict)
-    every_name = {**names(forecasts), **known}
-    failovers = [_told(_FAILOVERS.get(lost, ""), Timed.from_json(row)) for lost, row in answers["failovers"].items()]
+    every_name = {**names(run.forecasts), **known}
+    failovers = [_told(_FAILOVERS.get(lost, ""), timed) for lost, timed in run.verdict.come_back.failovers.items()]
+    guests = rows(run.forecasts, words_of(needs))
     return {
         "failovers": " ".join(failovers) or "No run has measured a failover, so HA's timers stand in for it.",
         "columns": COLUMNS,
-        "rows": [row._replace(guest=words.named(row.guest, every_name)) for row in rows(forecasts, words_of(needs))],
+        "rows": [row._replace(guest=words.named(row.guest, every_name)) for row in guests],
     }
 
 

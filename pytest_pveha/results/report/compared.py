@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
 from pytest_pveha.results.report import words
+from pytest_pveha.results.report.stored_run import ComparedFigure, StoredComparison
 from pytest_pveha.terms.figures import quantity
 from pytest_pveha.terms.lists import abridged
 
@@ -26,21 +27,17 @@ class RunComparison:
     """What changed on the site between the runs; empty if nothing did, or if nothing differs in the results."""
 
 
-def since(comparison: Mapping[str, Any] | None, verdict: str) -> RunComparison | None:
-    """Return the comparison of environment.json in words; None without one.
+def since(comparison: StoredComparison | None, verdict: str) -> RunComparison | None:
+    """Return the comparison in words; None without one.
 
     Only an accepted run is called better or no worse: what failed in another one often has no figure to compare.
     """
-    if not comparison:
+    if comparison is None:
         return None
-    baseline, rows = comparison["baseline"], comparison["rows"]
-    than = f"run {baseline['run']} of {day(baseline['finished'])}"
-    state = next(
-        (state for state in ("worse", "watch", "better") if any(row["state"] == state for row in rows)), "same"
-    )
-    shown = [row for row in rows if row["state"] == state]
-    named = abridged([row_in_words(row) for row in shown], _ROWS, clauses=True)
-    compared = [words.measure(row["of"]) for row in rows if row["state"] not in ("new", "missing")]
+    rows, state = comparison.rows, _state(comparison.rows)
+    than = f"run {comparison.baseline.run} of {day(comparison.baseline.finished)}"
+    named = abridged([row_in_words(row) for row in rows if row.state == state], _ROWS, clauses=True)
+    compared = [words.measure(row.of) for row in rows if row.state not in ("new", "missing")]
     figures = f"{len(compared)} of {len(rows)} figures ({abridged(compared, _ROWS, clauses=True)})"
     sentence = {
         "worse": f"Worse than {than}: {named}",
@@ -55,33 +52,40 @@ def since(comparison: Mapping[str, Any] | None, verdict: str) -> RunComparison |
         sentence = f"Compared with {than}, one event was worse: {named}"
     elif not accepted and state in ("better", "same"):
         state, sentence = "same", f"The comparison with {than} covers {figures}, and doesn't explain the verdict"
-    changes = [words.short(change, _CHANGE) for change in comparison["changes"]]
-    told = (
-        f"Changed since then: {abridged(changes, _CHANGES, clauses=True)}"
-        if changes
-        else "Nothing is known to have changed since then"
-    )
-    return RunComparison(state, sentence, "" if state == "same" and accepted else told)
+    if state == "same" and accepted:
+        return RunComparison(state, sentence, "")
+    return RunComparison(state, sentence, _changes(comparison.changes))
 
 
-def table(comparison: Mapping[str, Any] | None) -> dict[str, Any] | None:
+def _state(rows: Sequence[ComparedFigure]) -> str:
+    states = {row.state for row in rows}
+    for state in ("worse", "watch", "better"):
+        if state in states:
+            return state
+    return "same"
+
+
+def _changes(changes: Sequence[str]) -> str:
+    if not changes:
+        return "Nothing is known to have changed since then"
+    shortened = [words.short(change, _CHANGE) for change in changes]
+    return f"Changed since then: {abridged(shortened, _CHANGES, clauses=True)}"
+
+
+def table(comparison: StoredComparison | None) -> dict[str, Any] | None:
     """Return every phase and measure with its values, and all changes, for the report; None without a comparison."""
-    if not comparison:
+    if comparison is None:
         return None
+    rows = []
+    for row in comparison.rows:
+        before, now = _value(row.before, row.unit), _value(row.now, row.unit)
+        rows.append({"name": words.measure(row.of), "state": row.state, "before": before, "now": now})
     return {
-        "run": comparison["baseline"]["run"],
-        "day": day(comparison["baseline"]["finished"]),
-        "runs": comparison["runs"],
-        "rows": [
-            {
-                "name": words.measure(row["of"]),
-                "state": row["state"],
-                "before": "–" if row["before"] is None else _value(row, "before"),
-                "now": "–" if row["now"] is None else _value(row, "now"),
-            }
-            for row in comparison["rows"]
-        ],
-        "changes": comparison["changes"],
+        "run": comparison.baseline.run,
+        "day": day(comparison.baseline.finished),
+        "runs": comparison.runs,
+        "rows": rows,
+        "changes": comparison.changes,
     }
 
 
@@ -90,14 +94,16 @@ def day(moment: str) -> str:
     return words.moment(moment).partition(",")[0]
 
 
-def row_in_words(row: Mapping[str, Any]) -> str:
+def row_in_words(row: ComparedFigure) -> str:
     """Return a phase or measure with its values: ``guest start 26.0 s instead of 20.0 s (+30 %)``."""
-    name = words.measure(row["of"])
-    if row["now"] is None or row["before"] is None:
-        return f"{name} {_value(row, 'before' if row['now'] is None else 'now')}"
-    percent = f" ({row['percent']:+d} %)" if row["percent"] is not None else ""
-    return f"{name} {_value(row, 'now')} instead of {_value(row, 'before')}{percent}"
+    name, before, now = words.measure(row.of), _value(row.before, row.unit), _value(row.now, row.unit)
+    if row.now is None:
+        return f"{name} {before}"
+    if row.before is None:
+        return f"{name} {now}"
+    percent = "" if row.percent is None else f" ({row.percent:+d} %)"
+    return f"{name} {now} instead of {before}{percent}"
 
 
-def _value(row: Mapping[str, Any], key: str) -> str:
-    return quantity(row[key], row["unit"])
+def _value(value: float | None, unit: str) -> str:
+    return "–" if value is None else quantity(value, unit)

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import tomllib
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from pytest_pveha.judge.requirements import is_named
 from pytest_pveha.results.report.badges import badge, of_test
 from pytest_pveha.results.report.statements import statement
+from pytest_pveha.results.report.stored_verdict import JudgedTest, StoredVerdict
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,11 +60,10 @@ def _frozen(value: Any) -> Any:
     return tuple(value) if isinstance(value, list) else value
 
 
-def supported(verdict: Mapping[str, Any], chosen: str | None) -> list[dict[str, Any]]:
+def supported(verdict: StoredVerdict, chosen: str | None) -> list[dict[str, Any]]:
     """Return the chosen framework for the page, with its requirements and the results that support them.
 
     Args:
-        verdict: verdict.json.
         chosen: its name; without one nothing is returned.
     """
     return [
@@ -78,39 +78,43 @@ def supported(verdict: Mapping[str, Any], chosen: str | None) -> list[dict[str, 
     ]
 
 
-def _control(control: Control, verdict: Mapping[str, Any]) -> dict[str, Any]:
-    tests = {test["id"]: test for test in verdict["tests"]}
-    rows = {row["id"]: row for row in verdict.get("requirements") or ()}
-    results = [
-        {
-            "text": rows[question]["question"],
-            "verdict": statement(rows[question], tests).word,
-            "tests": [tests[test["id"]] for test in rows[question]["tests"] if test["id"] in tests],
-        }
-        for question in control.questions
-        if question in rows
-    ]
-    for path in control.tests:
-        named = [test for test in tests.values() if is_named(path, test["id"])]
-        for title, verdict_of in Counter((test["title"] or test["id"], of_test(test).text) for test in named):
-            results.append({"text": title, "verdict": verdict_of, "tests": []})
+class _Support(NamedTuple):
+    """A statement or a test that supports a control."""
+
+    text: str
+    word: str
+    tests: Sequence[JudgedTest] = ()
+
+
+def _control(control: Control, verdict: StoredVerdict) -> dict[str, Any]:
+    supports = list(_supports(control, verdict))
+    counts = Counter(support.word for support in supports)
     return {
         "id": control.id,
         "asks": control.asks,
         "not_covered": control.not_covered,
         "recorded": control.recorded,
-        "counts": [
-            {"badge": badge(found), "times": times}
-            for found, times in Counter(result["verdict"] for result in results).items()
-        ],
-        "results": [
-            {"text": result["text"], "badge": badge(result["verdict"]), "tests": _tests(result["tests"])}
-            for result in results
-        ],
+        "counts": [{"badge": badge(word), "times": times} for word, times in counts.items()],
+        "results": [{"text": text, "badge": badge(word), "tests": _tests(tests)} for text, word, tests in supports],
     }
 
 
-def _tests(tests: list[Mapping[str, Any]]) -> list[dict[str, Any]]:
-    """Return the tests; those that differ only in their node or guest are one, with their number."""
-    found = Counter((test["title"] or test["id"], of_test(test).text) for test in tests)
-    return [{"title": title, "badge": badge(verdict), "times": times} for (title, verdict), times in found.items()]
+def _supports(control: Control, verdict: StoredVerdict) -> Iterator[_Support]:
+    tests = {test.id: test for test in verdict.tests}
+    rows = {row.id: row for row in verdict.requirements}
+    for question in control.questions:
+        if question in rows:
+            judged = statement(rows[question], tests)
+            yield _Support(judged.text, judged.word, judged.tests)
+    for path in control.tests:
+        for title, word in _counted(test for test in verdict.tests if is_named(path, test.id)):
+            yield _Support(title, word)
+
+
+def _counted(tests: Iterable[JudgedTest]) -> Counter[tuple[str, str]]:
+    """Count the tests by title and result. Those that differ only in their node or guest are one."""
+    return Counter((test.heading, of_test(test).text) for test in tests)
+
+
+def _tests(tests: Iterable[JudgedTest]) -> list[dict[str, Any]]:
+    return [{"title": title, "badge": badge(word), "times": times} for (title, word), times in _counted(tests).items()]

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any
+
+from pytest_pveha.results.report.stored_verdict import CoverageCell, CoverageMap
 
 DAY = 86400
 
@@ -31,42 +32,46 @@ def name(fault: str, role: str) -> str:
     return f"{fault} as {role}" if role else fault
 
 
-def rows(coverage: Mapping[str, Any]) -> list[CoverageRow]:
-    """Return the rows of verdict.json's ``coverage`` in its order."""
-    groups: dict[tuple[str, str], list[Mapping[str, Any]]] = {}
-    for cell in coverage["cells"]:
-        groups.setdefault((cell["fault"], cell["role"]), []).append(cell)
+def rows(coverage: CoverageMap) -> list[CoverageRow]:
+    """Return the map's rows in its order."""
+    groups: dict[tuple[str, str], list[CoverageCell]] = {}
+    for cell in coverage.cells:
+        groups.setdefault((cell.fault, cell.role), []).append(cell)
     return [
         CoverageRow(
             fault,
             role,
-            tuple(f"{cell['subject']} {age(cell)}" for cell in cells if cell["proven"] is not None),
-            tuple(f"{cell['subject']}{_here(cell)}" for cell in cells if cell["proven"] is None),
+            tuple(f"{cell.subject} {age(cell)}" for cell in cells if cell.proven is not None),
+            tuple(f"{cell.subject}{_here(cell)}" for cell in cells if cell.proven is None),
         )
         for (fault, role), cells in groups.items()
     ]
 
 
-def told(coverage: Mapping[str, Any]) -> str:
+def told(coverage: CoverageMap) -> str:
     """Return how many cells of the map are proven, in words."""
-    return f"{coverage['proven']} of {coverage['of']} proven"
+    return f"{coverage.proven} of {coverage.of} proven"
 
 
-def age(cell: Mapping[str, Any]) -> str:
+def age(cell: CoverageCell) -> str:
     """Return when a cell was proven: ``now``, ``3 days ago``; with this run's verdict if that was worse."""
-    days = int((cell["age"] or 0) // DAY)
-    when = "now" if cell["here"] == "accepted" else f"{days} day{'' if days == 1 else 's'} ago"
+    days = int((cell.age or 0) // DAY)
+    when = "now" if cell.here == "accepted" else f"{days} day{'' if days == 1 else 's'} ago"
     return f"{when}{_here(cell)}"
 
 
-def _here(cell: Mapping[str, Any]) -> str:
-    return f" ({cell['here']} in this run)" if cell["here"] not in (None, "accepted") else ""
+def _here(cell: CoverageCell) -> str:
+    return f" ({cell.here} in this run)" if cell.here not in (None, "accepted") else ""
 
 
-def lines(coverage: Mapping[str, Any]) -> Sequence[str]:
+def lines(coverage: CoverageMap) -> Sequence[str]:
     """Return a line for each row, for the terminal. Gaps come first, since they need attention."""
     texts = []
     for row in rows(coverage):
-        parts = [f"NEVER {', '.join(row.never)}"] * bool(row.never) + [", ".join(row.proven)] * bool(row.proven)
+        parts = []
+        if row.never:
+            parts.append(f"NEVER {', '.join(row.never)}")
+        if row.proven:
+            parts.append(", ".join(row.proven))
         texts.append(f"{row.name}: {'; '.join(parts)}")
     return texts

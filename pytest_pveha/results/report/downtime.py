@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from pytest_pveha.results.report import results, words
+from pytest_pveha.results.report.stored_verdict import GuestStops, Outage, Stall, StopCounts, StoredVerdict
 from pytest_pveha.terms import durations
-from pytest_pveha.terms.price import STOPS
-
-Row = Mapping[str, Any]
 
 _NAMED: Final = 5
 """How many guests the terminal names."""
@@ -17,7 +15,7 @@ _MOST_GUESTS, _MOST_OUTAGES = 100, 400
 """How many rows the report's tables have."""
 
 _CANT_TELL: Final = "can't tell"
-_UNCOUNTED: Final[Row] = {**dict.fromkeys(STOPS, 0), "complete": False}
+_UNCOUNTED: Final = GuestStops()
 """The stops of a guest in a verdict of an earlier version."""
 
 _UNSEEN: Final = "live migration only"
@@ -30,117 +28,129 @@ _SEEN_BY: Final = {
 }
 
 
-def table(verdict: Mapping[str, Any], names: Mapping[str, str]) -> dict[str, Any] | None:
+def table(verdict: StoredVerdict, names: Mapping[str, str]) -> dict[str, Any] | None:
     """Return the report's section, with the worst guests first; None if no guest was down and no fault injected."""
-    down, stops = _by_guest(verdict), {row["guest"]: row for row in our_stops(verdict)}
-    hit = [sid for sid, row in stops.items() if not row["complete"] or any(row[key] for key in STOPS)]
-    guests = sorted(dict.fromkeys([*down, *hit]), key=lambda sid: -stops.get(sid, _UNCOUNTED)["crashes"])
+    down = _by_guest(verdict.downtime)
+    stops = {row.guest: row for row in verdict.stops}
+    hit = [row.guest for row in verdict.stops if not row.complete or row.ours != StopCounts()]
+    guests = sorted(dict.fromkeys([*down, *hit]), key=lambda sid: -stops.get(sid, _UNCOUNTED).ours.crashes)
     if not guests and not stops:
         return None
     shown = guests[:_MOST_GUESTS]
-    outages = [row for sid in shown for row in down.get(sid, ())][:_MOST_OUTAGES]
-
-    def figures(sids: Sequence[str]) -> dict[str, str]:
-        rows, counts = [row for sid in sids for row in down.get(sid, ())], [stops.get(sid, _UNCOUNTED) for sid in sids]
-        whole = _total(
-            rows, unseen=any(sid not in down or not stops.get(sid, {}).get("complete", True) for sid in sids)
-        )
-        return {**{key: _count(counts, key) for key in STOPS}, "downtime": whole, "healing": _total(rows, "healing")}
-
+    outages = _outages_of(shown, down)[:_MOST_OUTAGES]
     return {
-        "guests": [{"guest": words.named(sid, names), **figures([sid])} for sid in shown],
-        "total": figures(guests),
+        "guests": [{"guest": words.named(sid, names), **_figures([sid], down, stops)} for sid in shown],
+        "total": _figures(guests, down, stops),
         "more_guests": len(guests) - len(shown),
         "spared": len(stops.keys() - {*guests}),
-        "outages": [
-            {
-                "guest": words.named(row["guest"], names),
-                "began": words.moment(row["began"]),
-                "lasted": lasted(row),
-                "cause": row["cause"],
-                "test": results.with_target(row["test"]),
-                "seen": _SEEN_BY.get(row["observed"], row["observed"]),
-            }
-            for row in outages
-        ],
+        "outages": [_outage_row(outage, names) for outage in outages],
         "more_outages": sum(map(len, down.values())) - len(outages),
     }
 
 
-def our_stops(source: Mapping[str, Any]) -> list[Row]:
-    """Return each guest's counts in a verdict or a record, without the stops that somebody else asked for."""
-    rows: list[Row] = []
-    for stored in source.get("stops") or ():
-        row = dict(stored)
-        for key, count in stored.get("by_others", {}).items():
-            row[key] -= count
-        rows.append(row)
-    return rows
-
-
-def our_outages(source: Mapping[str, Any]) -> list[Row]:
-    """Return the outages in a verdict or a record, without those of guests that somebody else stopped."""
-    return [row for row in source.get("downtime") or () if not row.get("by_others")]
-
-
-def lines(verdict: Mapping[str, Any]) -> list[str]:
+def lines(verdict: StoredVerdict) -> list[str]:
     """Return the terminal's line about the guests' downtime; none if no guest was down."""
-    guests = _by_guest(verdict)
-    told = [_in_short(sid, rows) for sid, rows in list(guests.items())[:_NAMED]]
-    told += [f"{len(guests) - _NAMED} more in the report"] * (len(guests) > _NAMED)
-    return [words.clean(f"downtime: {'; '.join(told)}")] if told else []
+    guests = _by_guest(verdict.downtime)
+    told = [_in_short(sid, outages) for sid, outages in list(guests.items())[:_NAMED]]
+    if len(guests) > _NAMED:
+        told.append(f"{len(guests) - _NAMED} more in the report")
+    return [f"downtime: {'; '.join(told)}"] if told else []
 
 
-def _count(stops: Sequence[Row], key: str) -> str:
-    """Return the sum of one column. What wasn't watched throughout is never 0."""
-    count = sum(row[key] for row in stops)
-    if all(row["complete"] for row in stops):
+def ours(outages: Iterable[Outage]) -> list[Outage]:
+    """Return the outages without those of guests that somebody else stopped."""
+    return [outage for outage in outages if not outage.by_others]
+
+
+def middle(time: Outage | Stall) -> float:
+    return time.low if time.high is None else (time.low + time.high) / 2
+
+
+def length(outages: Sequence[Outage], *, unseen: bool = False) -> str:
+    """Return the sum of these outages. Time in which we couldn't ask a guest makes it a range, and isn't counted in."""
+    low = sum(outage.low for outage in outages)
+    ends = [outage.high for outage in outages if outage.high is not None]
+    if unseen or len(ends) < len(outages):
+        return f"at least {durations.duration(low)}"
+    return durations.between(low, sum(ends))
+
+
+def lasted(time: Outage | Stall) -> str:
+    if time.high is None:
+        return f"at least {durations.duration(time.low)}" if time.low else "not measured"
+    low, high = durations.duration(time.low), durations.duration(time.high)
+    if not time.low:
+        return f"at most {high}"
+    return low if low == high else f"{low} to {high}"
+
+
+def _by_guest(outages: Iterable[Outage]) -> dict[str, list[Outage]]:
+    """Return each guest's outages, the guest with the longest sum first."""
+    guests: dict[str, list[Outage]] = {}
+    for outage in ours(outages):
+        guests.setdefault(outage.guest, []).append(outage)
+    longest_first = sorted(guests, key=lambda sid: -sum(map(middle, guests[sid])))
+    return {sid: guests[sid] for sid in longest_first}
+
+
+def _outages_of(sids: Iterable[str], down: Mapping[str, Sequence[Outage]]) -> list[Outage]:
+    outages: list[Outage] = []
+    for sid in sids:
+        outages += down.get(sid, ())
+    return outages
+
+
+def _figures(
+    sids: Sequence[str], down: Mapping[str, Sequence[Outage]], stops: Mapping[str, GuestStops]
+) -> dict[str, str]:
+    """Return the sums of these guests."""
+    outages = _outages_of(sids, down)
+    counted = [stops.get(sid, _UNCOUNTED) for sid in sids]
+    is_complete = all(row.complete for row in counted)
+    unwatched = [sid for sid in sids if sid in stops and not stops[sid].complete]
+    untimed = [sid for sid in sids if sid not in down]
+    return {
+        "crashes": _count(sum(row.ours.crashes for row in counted), is_complete=is_complete),
+        "restarts": _count(sum(row.ours.restarts for row in counted), is_complete=is_complete),
+        "migrations": _count(sum(row.ours.migrations for row in counted), is_complete=is_complete),
+        "downtime": _total(outages, unseen=bool(unwatched or untimed)),
+        "healing": _total(_by_healing(outages)),
+    }
+
+
+def _outage_row(outage: Outage, names: Mapping[str, str]) -> dict[str, str]:
+    return {
+        "guest": words.named(outage.guest, names),
+        "began": words.moment(outage.began),
+        "lasted": lasted(outage),
+        "cause": outage.cause,
+        "test": results.with_target(outage.test),
+        "seen": _SEEN_BY.get(outage.observed, outage.observed),
+    }
+
+
+def _count(count: int, *, is_complete: bool) -> str:
+    """What wasn't watched throughout is never 0."""
+    if is_complete:
         return str(count)
     return f"at least {count}" if count else _CANT_TELL
 
 
-def _in_short(sid: str, rows: Sequence[Row]) -> str:
-    total, healing = _total(rows), _total(rows, "healing")
-    return f"{sid} {total} (by healing: {healing})" if healing and total != _UNSEEN else f"{sid} {total}"
+def _in_short(sid: str, outages: Sequence[Outage]) -> str:
+    total, healing = _total(outages), _total(_by_healing(outages))
+    if healing and total != _UNSEEN:
+        return f"{sid} {total} (by healing: {healing})"
+    return f"{sid} {total}"
 
 
-def _by_guest(verdict: Mapping[str, Any]) -> dict[str, list[Row]]:
-    guests: dict[str, list[Row]] = {}
-    for row in our_outages(verdict):
-        guests.setdefault(row["guest"], []).append(row)
-    return dict(sorted(guests.items(), key=lambda guest: -sum(map(middle, guest[1]))))
+def _by_healing(outages: Iterable[Outage]) -> list[Outage]:
+    return [outage for outage in outages if outage.cause == "healing"]
 
 
-def middle(row: Row) -> float:
-    return float(row["low"] if row["high"] is None else (row["low"] + row["high"]) / 2)
-
-
-def _total(rows: Sequence[Row], cause: str | None = None, *, unseen: bool = False) -> str:
-    """Return the sum of the outages with that cause, or of all; empty if there is none.
-
-    Args:
-        unseen: whether there may be more.
-    """
-    rows = [row for row in rows if cause in (None, row["cause"])]
-    if all(row["observed"] == "migration" for row in rows):
-        return _CANT_TELL if unseen else _UNSEEN if rows else ""
-    rows = [row for row in rows if row["observed"] != "migration"]
-    return length(rows, unseen=unseen)
-
-
-def length(rows: Sequence[Row], *, unseen: bool = False) -> str:
-    """Return the sum of these outages. Time in which we couldn't ask a guest makes it a range, and isn't counted in."""
-    low = sum(row["low"] for row in rows)
-    if unseen or any(row["high"] is None for row in rows):
-        return f"at least {durations.duration(low)}"
-    high = sum(row["high"] for row in rows)
-    return durations.between(low, high)
-
-
-def lasted(row: Row) -> str:
-    if row["high"] is None:
-        return f"at least {durations.duration(row['low'])}" if row["low"] else "not measured"
-    low, high = durations.duration(row["low"]), durations.duration(row["high"])
-    if not row["low"]:
-        return f"at most {high}"
-    return low if low == high else f"{low} to {high}"
+def _total(outages: Sequence[Outage], *, unseen: bool = False) -> str:
+    """Return the sum of the outages; empty if there is none. ``unseen`` says that there may be more."""
+    if timed := [outage for outage in outages if outage.observed != "migration"]:
+        return length(timed, unseen=unseen)
+    if unseen:
+        return _CANT_TELL
+    return _UNSEEN if outages else ""

@@ -9,8 +9,9 @@ from typing import Any
 
 from pytest_pveha.judge.timeline import timelines
 from pytest_pveha.record.journal import Line
-from pytest_pveha.results.report import markdown, words
+from pytest_pveha.results.report import markdown
 from pytest_pveha.results.report.html import STYLE, render, style
+from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
 from pytest_pveha.results.report.terminal import remarks
 
@@ -23,10 +24,9 @@ def reports(verdict: Mapping[str, Any], lines: Sequence[Line], environment: Mapp
         lines: the journal.
         environment: environment.json, or what is known of it.
     """
-    page = render(verdict, timelines(lines), environment)
-    short = markdown.page(
-        summarise(verdict, environment), [*remarks(verdict, environment), f"run: {words.clean(verdict['run'])}"]
-    )
+    run = StoredRun.read(verdict, environment)
+    page = render(run, timelines(lines))
+    short = markdown.page(summarise(run), [*remarks(run), f"run: {run.verdict.run}"])
     return {
         "report.html": page.encode("utf-8", "replace"),
         STYLE: style().encode(),

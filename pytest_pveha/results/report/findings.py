@@ -3,20 +3,21 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Any, Final
+from typing import Final
 
 from pytest_pveha.judge.endings import HEAL
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.badges import WARNING, Badge, badge
+from pytest_pveha.results.report.stored_run import StoredRun
+from pytest_pveha.results.report.stored_verdict import JudgedTest, StoredVerdict
 from pytest_pveha.results.report.warnings import warnings
-from pytest_pveha.terms.finding import some
+from pytest_pveha.terms.finding import Finding, some
 from pytest_pveha.terms.left_out import WAIVED
 from pytest_pveha.terms.lists import abridged
 from pytest_pveha.terms.pytest_ids import function_of
-from pytest_pveha.terms.updates import WATCH
 from pytest_pveha.terms.verdicts import GATE, RUN
 
 _SEVERITY: Final = {"dirty": "high", "rejected": "high", "inconclusive": "medium", "invalid": "medium"}
@@ -53,105 +54,105 @@ class Problem:
     """Repeats these tests."""
 
 
-def findings(verdict: Mapping[str, Any], environment: Mapping[str, Any]) -> list[Problem]:
-    """Return the findings, the most severe first. Both arguments are printable.
-
-    Args:
-        verdict: verdict.json.
-        environment: environment.json; used where present: ``inventory_path`` or ``inventory`` (its file),
-            ``guests`` (id → name), and ``findings`` with ``owner`` and ``within`` (seconds).
-    """
-    policy = environment.get("findings") or {}
-    owner, due = str(policy.get("owner") or ""), _due(verdict["finished"], policy.get("within"))
+def findings(run: StoredRun) -> list[Problem]:
+    """Return the findings, the most severe first."""
+    policy = run.environment.findings
+    owner, due = policy.owner, _due(run.verdict.finished, policy.within)
     found = [
-        *_site(verdict, owner, due),
-        *_gate(verdict, owner, due),
-        *_tests(verdict, environment, owner, due),
-        *_warnings(verdict, environment, owner),
+        *_site(run.verdict, owner, due),
+        *_gate(run.verdict, owner, due),
+        *_tests(run, owner, due),
+        *_warnings(run, owner),
     ]
     return sorted(found, key=lambda finding: ("high", "medium", "low").index(finding.severity))
 
 
-def _site(verdict: Mapping[str, Any], owner: str, due: str) -> Iterator[Problem]:
+def _site(verdict: StoredVerdict, owner: str, due: str) -> Iterator[Problem]:
     """Yield the findings about the site and the run as a whole."""
-    left = verdict.get("left") or {"compared": False, "differences": []}
-    if (left["differences"] and verdict["scope"] != WATCH) or words.word(verdict["verdict"]) == "dirty":
-        saw = "; ".join(left["differences"]) or "The run could not put everything back."
+    differences = verdict.left.differences
+    if (differences and not verdict.is_watched) or verdict.verdict == "dirty":
+        saw = "; ".join(differences) or "The run could not put everything back."
         title = "The site was not left as it was found"
         yield Problem("high", badge("dirty"), title, saw, _IMPACT["dirty"], f"{HEAL}.", owner, due)
-    for item in verdict["not_proven"]:
-        if item["id"] == RUN:
+    for item in verdict.not_proven:
+        if item.id == RUN:
             impact = "What had not been tested by then is not proven."
-            title, remedy = "The run as a whole is not proven", _remedy(item["finding"])
-            yield Problem("medium", badge("not proven"), title, item["reason"], impact, remedy, owner, due)
+            title, remedy = "The run as a whole is not proven", words.as_sentence(item.remedy)
+            yield Problem("medium", badge("not proven"), title, item.reason, impact, remedy, owner, due)
 
 
-def _remedy(finding: Mapping[str, Any]) -> str:
-    remedy: str = finding["remedy"]
-    return remedy and words.sentence(words.capital(remedy))
-
-
-def _gate(verdict: Mapping[str, Any], owner: str, due: str) -> Iterator[Problem]:
+def _gate(verdict: StoredVerdict, owner: str, due: str) -> Iterator[Problem]:
     """Yield what the readiness checks before the first fault found."""
     impact = "The faults that this concerns were refused, so their tests prove nothing."
-    for finding in (found for test in verdict["tests"] if test["id"] == GATE for found in test["findings"]):
-        if finding["level"] == "warning":
-            continue
-        word, title, saw = finding["verdict"], words.capital(finding["headline"]), finding["details"]
-        yield Problem(_SEVERITY.get(word, "low"), badge(word), title, saw, impact, _remedy(finding), owner, due)
+    for finding in verdict.gate_findings:
+        if finding.counts:
+            severity, title = _SEVERITY.get(finding.verdict, "low"), words.capital(finding.headline)
+            remedy = words.as_sentence(finding.remedy)
+            yield Problem(severity, badge(finding.verdict), title, finding.details, impact, remedy, owner, due)
 
 
-def _tests(verdict: Mapping[str, Any], environment: Mapping[str, Any], owner: str, due: str) -> Iterator[Problem]:
+def _tests(run: StoredRun, owner: str, due: str) -> Iterator[Problem]:
     """Yield a finding for each cause for which tests weren't accepted. Causes that differ only in numbers are one."""
-    causes: dict[tuple[str, str, str], list[Mapping[str, Any]]] = {}
-    for test in verdict["tests"]:
-        if test["verdict"] != "not applicable" and test["id"] != GATE and (cause := words.cause(test)):
-            causes.setdefault((test["verdict"], *words.alike(cause)), []).append(test)
-    for (word, _, _), tests in causes.items():
-        first, cause = tests[0], words.cause(tests[0]) or {}
-        titles = list(dict.fromkeys(test["title"] or test["id"] for test in tests))
-        waiver = cause["fields"] if cause["code"] == WAIVED.name else {}
-        label = "Waived" if waiver else badge(word).text.capitalize()
-        yield Problem(
-            _SEVERITY.get(word, "low"),
-            badge(word),
-            f"{label}: {titles[0]}" if len(titles) == 1 else f"{label}: {len(tests)} tests, for the same reason",
-            waiver.get("why") or words.named(first["reason"], environment.get("guests")),
-            _impact(word, {test["id"] for test in tests}, verdict),
-            words.named(_remedy(cause), environment.get("guests")),
-            waiver.get("owner") or owner,
-            waiver.get("until") or due,
-            tuple(test["id"] for test in tests),
-            _command(tests, str(environment.get("inventory_path") or environment.get("inventory") or "")),
-        )
+    by_cause: dict[tuple[str, str, str], tuple[Finding, list[JudgedTest]]] = {}
+    for test in run.verdict.tests:
+        if test.cause is None or test.verdict == "not applicable" or test.id == GATE:
+            continue
+        _, alike = by_cause.setdefault((test.verdict, *words.alike(test.cause)), (test.cause, []))
+        alike.append(test)
+    for cause, tests in by_cause.values():
+        yield _of_tests(run, cause, tests, owner, due)
 
 
-def _warnings(verdict: Mapping[str, Any], environment: Mapping[str, Any], owner: str) -> Iterator[Problem]:
+def _of_tests(run: StoredRun, cause: Finding, tests: Sequence[JudgedTest], owner: str, due: str) -> Problem:
+    word, names = cause.verdict, run.environment.guests
+    label, observation = badge(word).text.capitalize(), words.named(tests[0].reason, names)
+    if cause.code == WAIVED.name:
+        label, observation = "Waived", cause.fields.get("why") or observation
+        owner, due = cause.fields.get("owner") or owner, cause.fields.get("until") or due
+    title = tests[0].heading
+    if any(test.heading != title for test in tests):
+        title = f"{len(tests)} tests, for the same reason"
+    ids = tuple(test.id for test in tests)
+    return Problem(
+        severity=_SEVERITY.get(word, "low"),
+        badge=badge(word),
+        title=f"{label}: {title}",
+        observation=observation,
+        impact=_impact(word, ids, run.verdict),
+        remedy=words.named(words.as_sentence(cause.remedy), names),
+        owner=owner,
+        due=due,
+        tests=ids,
+        command=_command(ids, run.environment.inventory_path or run.environment.inventory),
+    )
+
+
+def _warnings(run: StoredRun, owner: str) -> Iterator[Problem]:
     """Yield the warnings. They have no due date."""
-    for one in warnings(verdict, environment.get("guests") or {}):
+    for group in warnings(run.verdict, run.environment.guests):
         yield Problem(
-            "low",
-            WARNING,
-            words.short(one.texts[0], 100),
-            some(one.texts, _MOST_TEXTS),
-            "This is advice, or an inference that may be wrong. It doesn't change the verdict.",
-            one.remedy and words.sentence(one.remedy),
-            owner,
-            "",
-            one.tests,
-            f"pveha explain {shlex.quote(one.code)}",
+            severity="low",
+            badge=WARNING,
+            title=words.short(group.texts[0], 100),
+            observation=some(group.texts, _MOST_TEXTS),
+            impact="This is advice, or an inference that may be wrong. It doesn't change the verdict.",
+            remedy=words.as_sentence(group.remedy),
+            owner=owner,
+            due="",
+            tests=group.tests,
+            command=f"pveha explain {shlex.quote(group.code)}",
         )
 
 
-def _impact(word: str, tests: set[str], verdict: Mapping[str, Any]) -> str:
+def _impact(word: str, tests: Sequence[str], verdict: StoredVerdict) -> str:
     """Return what the tests' verdict means, with the statements that it leaves open."""
-    concerned = [
-        f"“{row['question']}”"
-        for row in verdict.get("requirements") or []
-        if row["verdict"] not in ("accepted", "warning", "not applicable")
-        and (word, row["verdict"]) != ("rejected", "not proven")
-        and any(test["id"] in tests for test in row["tests"])
-    ]
+    unaffected = ["accepted", "warning", "not applicable"]
+    if word == "rejected":
+        unaffected.append("not proven")
+    concerned = []
+    for statement in verdict.requirements:
+        if statement.verdict not in unaffected and any(test.id in tests for test in statement.tests):
+            concerned.append(f"“{statement.question}”")
     text = _IMPACT.get(word, _UNKNOWN)
     if not concerned:
         return text
@@ -159,16 +160,18 @@ def _impact(word: str, tests: set[str], verdict: Mapping[str, Any]) -> str:
     return f"{text} {'Not met' if word == 'rejected' else 'Not proven yet'}: {named}."
 
 
-def _command(tests: Sequence[Mapping[str, Any]], inventory: str) -> str:
-    names = dict.fromkeys(function_of(test["id"]) for test in tests)
-    if not inventory or not all(name.isidentifier() for name in names) or any("::" not in one["id"] for one in tests):
+def _command(tests: Sequence[str], inventory: str) -> str:
+    """Return the command that repeats these tests; empty if one of them is no test of pytest."""
+    functions = dict.fromkeys(map(function_of, tests))
+    are_functions = all("::" in test for test in tests) and all(name.isidentifier() for name in functions)
+    if not inventory or not are_functions:
         return ""
-    return shlex.join(["pveha", "run", inventory, "-m", "destructive or readiness", "-k", " or ".join(names)])
+    return shlex.join(["pveha", "run", inventory, "-m", "destructive or readiness", "-k", " or ".join(functions)])
 
 
-def _due(finished: str | None, within: object) -> str:
+def _due(finished: str | None, within: float | None) -> str:
     """Return the day until which findings must be remedied; empty if that is unknown."""
-    if not isinstance(within, (int, float)):
+    if within is None:
         return ""
     try:
         return (datetime.fromisoformat(finished or "") + timedelta(seconds=within)).date().isoformat()

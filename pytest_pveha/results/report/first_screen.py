@@ -5,33 +5,31 @@ Their colours come from the page's style sheet; the attributes count where that 
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
-
 from markupsafe import Markup
 
 from pytest_pveha.results.report.key_figures import KeyFigure
 from pytest_pveha.results.report.power_cut import TimelineBar
+from pytest_pveha.results.report.values import Claim
 from pytest_pveha.terms.figures import quantity
 
 _TREND_WIDTH, _TREND_HEIGHT, _EDGE = 120.0, 20.0, 4.0
 
 
-def bar(claim: Mapping[str, Any] | None) -> Markup:
+def bar(claim: Claim | None) -> Markup:
     """Return the claim's value as a bar that ends before or behind its objective; empty if there is nothing to draw.
 
     An open end, because a guest never responded, reaches the right edge.
     """
-    if claim is None or claim["low"] is None or not claim["objective"]:
+    if claim is None or claim.low is None or not claim.objective:
         return Markup("")
-    end = claim["high"] if claim["value"] is None else claim["value"]
-    reach = max(claim["objective"], claim["low"] * 1.25 if end is None else end) * 1.02
-    return _bar(0.0, 1.0 if end is None else end / reach, claim["verdict"], claim["objective"] / reach)
+    end = claim.high if claim.value is None else claim.value
+    reach = max(claim.objective, claim.low * 1.25 if end is None else end) * 1.02
+    return _bar(0.0, 1.0 if end is None else end / reach, claim.verdict, claim.objective / reach)
 
 
-def stage(one: TimelineBar, rto: float | None) -> Markup:
+def stage(stage: TimelineBar, rto: float | None) -> Markup:
     """Return a bar of the power cut's timeline."""
-    return _bar(one.begin, one.end, one.look, rto)
+    return _bar(stage.begin, stage.end, stage.look, rto)
 
 
 def _bar(begin: float, end: float, css: str, limit: float | None) -> Markup:

@@ -3,45 +3,53 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping
-from typing import Any
+from collections.abc import Iterator, Sequence
 
 from pytest_pveha.judge.tested_nodes import NO_TURN
 from pytest_pveha.results.report import words
+from pytest_pveha.results.report.stored_verdict import StoredVerdict
 from pytest_pveha.terms import left_out
-from pytest_pveha.terms.updates import is_steered
-from pytest_pveha.terms.verdicts import RUN, UNCOUNTED
+from pytest_pveha.terms.verdicts import RUN
 
 
-def gaps(verdict: Mapping[str, Any]) -> list[str]:
+def gaps(verdict: StoredVerdict) -> list[str]:
     """Return each gap with the way to close it, the most important first."""
-    return [" ".join(words.sentence(words.capital(text)) for text in pair if text) for pair in _gaps(verdict)]
+    return [words.joined(words.as_sentence(gap), words.as_sentence(remedy)) for gap, remedy in _gaps(verdict)]
 
 
-def _gaps(verdict: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
-    tests = [test for test in verdict["tests"] if test["verdict"] not in UNCOUNTED]
-    told = {RUN, *(test["id"] for test in tests)}
+def _gaps(verdict: StoredVerdict) -> Iterator[tuple[str, str]]:
+    told = {RUN, *(test.id for test in verdict.counted_tests)}
     unselected: Counter[tuple[str, str]] = Counter()
-    ungranted, unseen = set(), []
-    for item in (item for item in verdict["not_proven"] if item["id"] not in told):
-        finding = item["finding"]
-        if item["id"] == NO_TURN:
-            yield f"A node was passed over: {item['reason']}", finding["remedy"]
-        elif finding["code"] in left_out.NOT_SELECTED:
-            unselected[item["reason"], finding["remedy"]] += 1
-        elif finding["code"] == left_out.NOT_GRANTED.name:
-            ungranted.add(finding["fields"]["kind"])
+    ungranted, unmeasured = set(), []
+    for item in verdict.not_proven:
+        if item.id in told:
+            continue
+        if item.id == NO_TURN:
+            yield f"A node was passed over: {item.reason}", item.remedy
+        elif item.code in left_out.NOT_SELECTED:
+            unselected[item.reason, item.remedy] += 1
+        elif item.finding and item.code == left_out.NOT_GRANTED.name:
+            ungranted.add(item.finding.fields["kind"])
         else:
-            unseen.append(item["id"])
-    if not is_steered(verdict):  # an update selects its tests itself
-        yield from ((f"{words.count(count, 'test')} {why}", remedy) for (why, remedy), count in unselected.items())
+            unmeasured.append(item.id)
+    if not verdict.is_steered:  # an update selects its tests itself
+        for (why, remedy), count in unselected.items():
+            yield f"{words.count(count, 'test')} {why}", remedy
         reset = left_out.RESET_NOT_GRANTED
-        if any(reset.name in row.get("left_out", ()) for row in verdict.get("requirements") or ()):
+        if any(reset.name in statement.left_out for statement in verdict.requirements):
             yield "Tests that may reset the whole site didn't run", reset.remedy
     if ungranted:
         yield f"Trials that the consent doesn't grant: {', '.join(sorted(ungranted))}", left_out.NOT_GRANTED.remedy
-    if unseen:
-        measured = {claim["measure"] for test in tests for claim in test["claims"] if claim["verdict"] != "not proven"}
-        kinds = [words.measure(name) + " (in some tests)" * (name in measured) for name in unseen]
-        named = dict.fromkeys(words.GUEST.sub("a guest", kind) for kind in kinds)
-        yield words.short(f"Not measured: {'; '.join(named)}"), ""
+    if unmeasured:
+        yield _not_measured(unmeasured, verdict), ""
+
+
+def _not_measured(measures: Sequence[str], verdict: StoredVerdict) -> str:
+    measured: set[str] = set()
+    for test in verdict.counted_tests:
+        measured.update(claim.measure for claim in test.claims if claim.verdict != "not proven")
+    kinds = []
+    for measure in measures:
+        kind = words.GUEST.sub("a guest", words.measure(measure))
+        kinds.append(f"{kind} (in some tests)" if measure in measured else kind)
+    return words.short(f"Not measured: {'; '.join(dict.fromkeys(kinds))}")

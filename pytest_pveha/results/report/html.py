@@ -11,9 +11,10 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from functools import cache
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from markupsafe import Markup
@@ -22,7 +23,7 @@ from pytest_pveha.judge.outages import OUTAGE_MEASURES
 from pytest_pveha.judge.timeline import TestTimeline
 from pytest_pveha.record.evidence.manifest import AUTHORITY, TIMESTAMP, UNLISTED
 from pytest_pveha.record.evidence.sshsig import NAMESPACE
-from pytest_pveha.record.kinds import GateCheck
+from pytest_pveha.record.kinds import RecordedApproval
 from pytest_pveha.results.report import (
     alerts,
     come_back,
@@ -44,14 +45,14 @@ from pytest_pveha.results.report.gaps import gaps
 from pytest_pveha.results.report.glossary import GLOSSARY
 from pytest_pveha.results.report.key_figures import key_figures
 from pytest_pveha.results.report.single_test import details, has_details
-from pytest_pveha.results.report.statements import statements
+from pytest_pveha.results.report.statements import Statement, statements
+from pytest_pveha.results.report.stored_run import StoredRun
+from pytest_pveha.results.report.stored_verdict import CoverageMap, JudgedTest, SiteAtEnd, StoredVerdict
 from pytest_pveha.results.report.summary import COVERS, NEXT, NOTHING_NEXT, summarise
-from pytest_pveha.results.report.warnings import warnings
 from pytest_pveha.results.report.watched_update import steps, updated_nodes
 from pytest_pveha.terms import durations
 from pytest_pveha.terms.lists import abridged
-from pytest_pveha.terms.updates import WATCH
-from pytest_pveha.terms.verdicts import GATE, RUN, UNCOUNTED, is_test
+from pytest_pveha.terms.verdicts import GATE, RUN, is_test
 
 STYLE: Final = "report.css"
 """The name of the style's file beside the page."""
@@ -69,20 +70,10 @@ _PROBED: Final = (*OUTAGE_MEASURES, "service_downtime")
 """The measures that end when probes get good answers."""
 
 
-def render(verdict: Mapping[str, Any], timelines: Sequence[TestTimeline], environment: Mapping[str, Any]) -> str:
-    """Return the page for one run.
-
-    Args:
-        verdict: verdict.json.
-        timelines: the data of the charts, by ``judge.timeline``; a test may lack one.
-        environment: environment.json; shown where present: ``cluster`` (name), ``versions`` (node → version),
-            ``pveha``, ``python``, ``operator``, ``approver``, ``signer`` (who seals it; absent when nobody signs),
-            ``guests`` (subject → the name people use), ``inventory``, ``findings`` and ``timestamp_authority``.
-            ``pveha report`` adds ``rendered_again`` (when, and from what) and ``controls`` (the framework to show, see
-            ``report.controls``).
-    """
+def render(run: StoredRun, timelines: Sequence[TestTimeline]) -> str:
+    """Return the page for one run. ``timelines`` are the data of the charts; a test may lack one."""
     page = templates().get_template("report.html.j2")
-    return page.render(_Page(words.clean(verdict), timelines, words.clean(environment)).context())
+    return page.render(_Page(run, timelines).context())
 
 
 @cache
@@ -110,245 +101,233 @@ def templates() -> Environment:
 
 
 class _Page:
-    """Turns the three inputs into the template's variables."""
+    """Turns the run and its timelines into the template's variables."""
 
-    def __init__(self, verdict: dict[str, Any], timelines: Sequence[TestTimeline], environment: dict[str, Any]) -> None:
-        self._verdict = verdict
+    def __init__(self, run: StoredRun, timelines: Sequence[TestTimeline]) -> None:
         self._timelines = {words.clean(timeline.test): timeline for timeline in timelines}
-        for test in verdict["tests"]:
-            observed = self._timelines[test["id"]].observed if test["id"] in self._timelines else {}
-            for claim in (claim for claim in test["claims"] if claim["measure"] in _PROBED):
-                claim["observed"] = observed.get(claim["subject"], "")
-        self._environment = environment
-        self._names: dict[str, str] = dict(environment.get("guests") or {})
-        for sid in (verdict.get("production") or {}).get("test_guests", ()):
+        tests = [_with_observations(test, self._timelines.get(test.id)) for test in run.verdict.tests]
+        self._verdict = replace(run.verdict, tests=tests)
+        self._run = replace(run, verdict=self._verdict)
+        self._environment = run.environment
+        self._names = dict(run.environment.guests)
+        for sid in run.verdict.production.test_guests:
             self._names[sid] = f"test guest {sid}"
 
     def context(self) -> dict[str, Any]:
-        verdict = self._verdict
-        tests = [test for test in verdict["tests"] if test["id"] != GATE]
-        ran = [test for test in tests if self._ran(test)]
-        rows = [test for test in ran if is_test(test["id"]) and not _is_passed_check(test)]
-        detailed = self._detailed(ran)
-        anchors = {test["id"]: f"test-{number}" for number, test in enumerate(detailed, start=1)}
-        found: list[dict[str, Any]] = [
-            {"finding": finding, "anchors": [anchors[test] for test in finding.tests if test in anchors]}
-            for finding in findings(verdict, self._environment)
-        ]
+        run, verdict, environment = self._run, self._verdict, self._environment
         return {
+            **self._about_tests(),
             "style": Markup(style()),
-            "first": summarise(verdict, self._environment),
-            "watched": verdict["scope"] == WATCH,
+            "first": summarise(run),
+            "watched": verdict.is_watched,
             "moves": steps(verdict, self._names),
-            "key_figures": key_figures(verdict, self._environment),
-            "since": compared.since(self._environment.get("comparison"), verdict["verdict"]),
+            "key_figures": key_figures(run),
+            "since": compared.since(environment.comparison, verdict.verdict),
             "gaps": gaps(verdict),
-            "guest_changes": verdict.get("guest_changes", ()),
-            "steps": [_listed(test, anchors) for test in ran if not is_test(test["id"])],
+            "guest_changes": verdict.guest_changes,
             "updated_nodes": updated_nodes(verdict),
-            "compared": compared.table(self._environment.get("comparison")),
+            "compared": compared.table(environment.comparison),
             "trend_of": trend,
-            "simulated": verdict["simulated"],
-            "site": verdict["site"] or "unknown site",
-            "run": verdict["run"],
+            "simulated": verdict.simulated,
+            "site": verdict.site or "unknown site",
+            "run": verdict.run,
+            "alerts": alerts.table(verdict.alerts, self._names),
+            "repaired": list(verdict.repairs.items()),
+            "controls": [] if verdict.is_watched else controls.supported(verdict, environment.controls),
+            "coverage": _coverage(verdict.coverage),
+            "stalls": [stalls.in_words(stall) for stall in verdict.stalls],
+            "downtime": downtime.table(verdict, self._names),
+            "come_back": come_back.section(run, self._names, scope.requirements(run)),
+            "restores": restores.table(verdict.restores, self._names),
+            "facts": self._facts(),
+            "gate": _gate(verdict),
+            "levels": verdict.levels,
+            "left": _left(verdict.left),
+            "glossary": GLOSSARY,
+            "signer": environment.signer,
+            "rendered_again": environment.rendered_again,
+            "commands": verification_commands(environment.signer, stamped=bool(environment.timestamp_authority)),
+        }
+
+    def _about_tests(self) -> dict[str, Any]:
+        """Return the variables of the sections that list tests, and link to their details."""
+        tests = [test for test in self._verdict.tests if test.id != GATE]
+        ran = [test for test in tests if self._ran(test)]
+        rows = [test for test in ran if is_test(test.id) and not _is_passed_check(test)]
+        detailed = self._detailed(ran)
+        anchors = {test.id: f"test-{number}" for number, test in enumerate(detailed, start=1)}
+        found, opened = [], []
+        for finding in findings(self._run):
+            places = [anchors[test] for test in finding.tests if test in anchors]
+            found.append({"finding": finding, "anchors": places})
+            if places and finding.badge != WARNING:
+                opened.append(places[0])
+        return {
+            "steps": [_listed(test, anchors) for test in ran if not is_test(test.id)],
             "scenarios": scenarios.table(rows, self._timelines, anchors, self._names) if ran else None,
             "checks": [_listed(test, anchors) for test in ran if _is_passed_check(test)],
             "findings": found,
-            "alerts": alerts.table(verdict, self._names),
-            "tests": [
-                details(anchors[test["id"]], test, self._timelines.get(test["id"]), self._names) for test in detailed
-            ],
-            "opened": [
-                each["anchors"][0] for each in found if each["anchors"] and each["finding"].badge.css != "warning"
-            ][:_MOST_OPEN],
+            "tests": [details(anchors[test.id], test, self._timelines.get(test.id), self._names) for test in detailed],
+            "opened": opened[:_MOST_OPEN],
             "without_details": len(ran) - len(detailed),
             "untested": self._untested(tests, ran),
-            "repaired": self._repaired(tests),
-            "statements": self._statements(anchors),
-            "controls": []
-            if verdict["scope"] == WATCH
-            else controls.supported(verdict, self._environment.get("controls")),
-            "coverage": self._coverage(),
-            "stalls": [stalls.in_words(row) for row in verdict.get("stalls", ())],
-            "downtime": downtime.table(verdict, self._names),
-            "come_back": come_back.section(verdict, self._names, scope.requirements(verdict, self._environment)),
-            "restores": restores.table(verdict, self._names),
-            "facts": self._facts(),
-            "gate": self._gate(),
-            "levels": verdict["levels"],
-            "left": self._left(),
-            "glossary": GLOSSARY,
-            "signer": self._environment.get("signer"),
-            "rendered_again": self._environment.get("rendered_again"),
-            "commands": verification_commands(
-                self._environment.get("signer"), stamped=bool(self._environment.get("timestamp_authority"))
-            ),
+            "statements": [self._statement(row, anchors) for row in statements(self._verdict)],
         }
 
-    def _ran(self, test: Mapping[str, Any]) -> bool:
+    def _ran(self, test: JudgedTest) -> bool:
         """Return whether the test belongs into the table of scenarios: it was begun, or it has a verdict of its own."""
-        verdict = words.word(test["verdict"])
-        return verdict not in UNCOUNTED and (
-            verdict != "not proven" or has_details(test, self._timelines.get(test["id"]))
-        )
+        if test.verdict == "not proven":
+            return has_details(test, self._timelines.get(test.id))
+        return test.counts
 
-    def _detailed(self, ran: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
+    def _detailed(self, ran: Sequence[JudgedTest]) -> list[JudgedTest]:
         """Return the tests whose details are in the page, in the order of the run."""
-        groups = scenarios.by_function(test for test in ran if has_details(test, self._timelines.get(test["id"])))
-        chosen = {test["id"] for group in groups.values() for test in group[:_MOST_DETAILS]}
-        return [test for test in ran if test["id"] in chosen]
+        with_details = [test for test in ran if has_details(test, self._timelines.get(test.id))]
+        chosen: set[str] = set()
+        for worst_first in scenarios.by_function(with_details).values():
+            chosen.update(test.id for test in worst_first[:_MOST_DETAILS])
+        return [test for test in ran if test.id in chosen]
 
-    def _untested(self, tests: Sequence[Mapping[str, Any]], ran: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
+    def _untested(self, tests: Sequence[JudgedTest], ran: Sequence[JudgedTest]) -> list[dict[str, Any]]:
         """Return what was not put to the test, by its reason."""
-        shown = {test["id"] for test in ran}
-        rows = [
-            (words.word(test["verdict"]), test["reason"], "test", test["title"] or test["id"])
-            for test in tests
-            if test["id"] not in shown
-        ]
-        known = {RUN, *(test["id"] for test in tests)}
-        rows += [
-            ("not proven", item["reason"], "test" if "::" in item["id"] else "result", words.measure(item["id"]))
-            for item in self._verdict["not_proven"]
-            if item["id"] not in known
-        ]
-        reasons: dict[tuple[str, str, str], list[str]] = {}
-        for verdict, reason, kind, name in rows:
-            reasons.setdefault((verdict, reason or "no reason was given", kind), []).append(name)
-        return [
-            {
-                "verdict": badge(verdict),
-                "reason": words.named(reason, self._names),
-                "number": f"{len(names)} {kind}{'' if len(names) == 1 else 's'}",
-                "names": abridged(dict.fromkeys(names), _MOST_NAMES),
-            }
-            for (verdict, reason, kind), names in sorted(reasons.items(), key=lambda item: item[0][0] != "not proven")
-        ]
-
-    def _repaired(self, tests: Sequence[Mapping[str, Any]]) -> list[tuple[str, int]]:
-        """Return what the run repaired itself, with the number of tests after which it did."""
-        repairs = [repair for test in tests for repair in test.get("repaired") or ()]
-        return [(repair, repairs.count(repair)) for repair in dict.fromkeys(repairs)]
+        shown, known = {test.id for test in ran}, {RUN, *(test.id for test in tests)}
+        by_reason: dict[_Untested, list[str]] = {}
+        for test in tests:
+            if test.id not in shown:
+                by_reason.setdefault(_Untested(test.verdict, test.reason, "test"), []).append(test.heading)
+        for item in self._verdict.not_proven:
+            if item.id not in known:
+                kind = "test" if "::" in item.id else "result"
+                by_reason.setdefault(_Untested("not proven", item.reason, kind), []).append(words.measure(item.id))
+        rows = []
+        for why in sorted(by_reason, key=lambda why: why.verdict != "not proven"):
+            rows.append(
+                {
+                    "verdict": badge(why.verdict),
+                    "reason": words.named(why.reason or "no reason was given", self._names),
+                    "number": words.count(len(by_reason[why]), why.kind),
+                    "names": abridged(dict.fromkeys(by_reason[why]), _MOST_NAMES),
+                }
+            )
+        return rows
 
     def _facts(self) -> list[tuple[str, str]]:
-        verdict, known = self._verdict, self._environment
-        versions: dict[str, list[str]] = {}
-        for node, version in sorted((known.get("versions") or {}).items()):
-            versions.setdefault(str(version), []).append(node)
-        took = words.between(verdict["started"], verdict["finished"])
-        facts = [
-            ("Site", verdict["site"] + (" (simulated)" if verdict["simulated"] else "")),
-            ("Cluster", known.get("cluster")),
-            (
-                "Proxmox VE",
-                "; ".join(f"{version} on {abridged(nodes, _MOST_NAMES)}" for version, nodes in versions.items()),
-            ),
-            ("Started", words.moment(verdict["started"])),
-            ("Finished", words.moment(verdict["finished"])),
-            ("Took", durations.duration(took) if took is not None else None),
-            ("Scope", str(verdict["scope"])),
-            ("Campaign", _drawn(verdict.get("campaign"))),
-            ("Run", verdict["run"]),
-            ("Stored verdict", verdict["verdict"]),
-            ("Operator", known.get("operator")),
-            ("Approver", known.get("approver")),
-            ("Second signature", _second(verdict.get("approval"))),
-            ("Signer", known.get("signer") or "not signed"),
-            ("Made by", f"pytest-pveha {known['pveha']}" if known.get("pveha") else "pytest-pveha"),
-            ("Rendered again", known.get("rendered_again")),
-        ]
-        return [(name, str(value)) for name, value in facts if value]
+        verdict, environment = self._verdict, self._environment
+        facts = {
+            "Site": f"{verdict.site} (simulated)" if verdict.simulated else verdict.site,
+            "Cluster": environment.cluster,
+            "Proxmox VE": _versions(environment.versions),
+            "Started": words.moment(verdict.started),
+            "Finished": words.moment(verdict.finished),
+            "Took": "" if verdict.seconds is None else durations.duration(verdict.seconds),
+            "Scope": verdict.scope,
+            "Campaign": _drawn(verdict),
+            "Run": verdict.run,
+            "Stored verdict": verdict.verdict,
+            "Operator": environment.operator,
+            "Approver": environment.approver,
+            "Second signature": _second_signature(verdict.approval),
+            "Signer": environment.signer or "not signed",
+            "Made by": f"pytest-pveha {environment.pveha}".rstrip(),
+            "Rendered again": environment.rendered_again,
+        }
+        return [(name, value) for name, value in facts.items() if value]
 
-    def _statements(self, anchors: Mapping[str, str]) -> list[dict[str, Any]]:
-        """Return the statements, each with its tests."""
-        return [
-            {
-                "text": row.text,
-                "badge": badge(row.word),
-                "folded": not row.tested,
-                "note": row.note,
-                "reason": words.short(words.named(row.reason, self._names), _LONGEST_WHY),
-                "tests": [_listed(test, anchors) for test in row.tests[:_MOST_NAMES]],
-                "number": len(row.tests),
-            }
-            for row in statements(self._verdict)
-        ]
-
-    def _coverage(self) -> dict[str, Any] | None:
-        """Return the coverage map; None if it is empty."""
-        coverage_map = self._verdict.get("coverage")
-        if not coverage_map or not coverage_map["cells"]:
-            return None
+    def _statement(self, row: Statement, anchors: Mapping[str, str]) -> dict[str, Any]:
         return {
-            "told": coverage.told(coverage_map),
-            "rows": [
-                {
-                    "fault": row.fault.replace("-", " "),
-                    "role": row.role,
-                    "proven": abridged(row.proven, _MOST_NAMES),
-                    "never": abridged(row.never, _MOST_NAMES),
-                }
-                for row in coverage.rows(coverage_map)
-            ],
-            "uncounted": coverage_map["uncounted"],
+            "text": row.text,
+            "badge": badge(row.word),
+            "folded": not row.tested,
+            "note": row.note,
+            "reason": words.short(words.named(row.reason, self._names), _LONGEST_WHY),
+            "tests": [_listed(test, anchors) for test in row.tests[:_MOST_NAMES]],
+            "number": len(row.tests),
         }
 
-    def _gate(self) -> dict[str, Any]:
-        gate = self._verdict["gate"]
-        warned = {one.code for one in warnings(self._verdict, {}) if GATE in one.tests}
-        return {
-            "verdict": badge(gate["verdict"]),
-            "checks": [
-                {
-                    "title": check.get("title", check.get("id", "")),
-                    "badge": WARNING if _only_warns(check, warned) else answer(str(check.get("answer", ""))),
-                    "saw": str(check.get("saw", "")),
-                    "advice": check.get("advice", "") if check.get("answer") != "yes" else "",
-                }
-                for check in gate["checks"]
-            ],
-        }
 
-    def _left(self) -> dict[str, Any]:
-        """Return how the site was left. An old verdict doesn't say it, which counts as not compared."""
-        left = self._verdict.get("left") or {"compared": False, "differences": [], "surroundings": []}
-        return {**left, "badge": answer(("no" if left["differences"] else "yes") if left["compared"] else "cant_tell")}
+class _Untested(NamedTuple):
+    verdict: str
+    reason: str
+    kind: str
+    """``test`` or ``result``."""
 
 
-def _listed(test: Mapping[str, Any], anchors: Mapping[str, str]) -> dict[str, Any]:
-    """Return a test for a list that links to its details."""
-    name = test["id"]
+def _with_observations(test: JudgedTest, timeline: TestTimeline | None) -> JudgedTest:
+    """Return the test with claims that say what their probes saw."""
+    if timeline is None:
+        return test
+    claims = []
+    for claim in test.claims:
+        observed = timeline.observed.get(claim.subject, "") if claim.measure in _PROBED else ""
+        claims.append(replace(claim, observed=observed))
+    return replace(test, claims=claims)
+
+
+def _versions(of_nodes: Mapping[str, str]) -> str:
+    nodes_with: dict[str, list[str]] = {}
+    for node, version in sorted(of_nodes.items()):
+        nodes_with.setdefault(version, []).append(node)
+    return "; ".join(f"{version} on {abridged(nodes, _MOST_NAMES)}" for version, nodes in nodes_with.items())
+
+
+def _coverage(coverage_map: CoverageMap) -> dict[str, Any] | None:
+    """Return the coverage map; None if it is empty."""
+    if not coverage_map.cells:
+        return None
+    rows = []
+    for row in coverage.rows(coverage_map):
+        proven, never = abridged(row.proven, _MOST_NAMES), abridged(row.never, _MOST_NAMES)
+        rows.append({"fault": row.fault.replace("-", " "), "role": row.role, "proven": proven, "never": never})
+    return {"told": coverage.told(coverage_map), "rows": rows, "uncounted": coverage_map.uncounted}
+
+
+def _gate(verdict: StoredVerdict) -> dict[str, Any]:
+    warned = {finding.code for finding in verdict.gate_findings if not finding.counts}
+    checks = []
+    for check in verdict.gate.checks:
+        codes = {finding.code for finding in check.findings}
+        result = WARNING if codes and codes <= warned else answer(check.answer)
+        advice = "" if check.answer == "yes" else check.advice
+        checks.append({"title": check.title or check.id, "badge": result, "saw": check.saw, "advice": advice})
+    return {"verdict": badge(verdict.gate.verdict), "checks": checks}
+
+
+def _left(left: SiteAtEnd) -> dict[str, Any]:
+    """Return how the site was left. An old verdict doesn't say it, which counts as not compared."""
+    is_unchanged = "cant_tell"
+    if left.compared:
+        is_unchanged = "no" if left.differences else "yes"
     return {
-        "badge": of_test(test),
-        "title": test["title"] or name,
-        "role": results.target(name),
-        "anchor": anchors.get(name, ""),
+        "compared": left.compared,
+        "differences": list(left.differences),
+        "surroundings": list(left.surroundings),
+        "badge": answer(is_unchanged),
     }
 
 
-def _is_passed_check(test: Mapping[str, Any]) -> bool:
+def _listed(test: JudgedTest, anchors: Mapping[str, str]) -> dict[str, Any]:
+    """Return a test for a list that links to its details."""
+    role, anchor = results.target(test.id), anchors.get(test.id, "")
+    return {"badge": of_test(test), "title": test.heading, "role": role, "anchor": anchor}
+
+
+def _is_passed_check(test: JudgedTest) -> bool:
     """Return whether it is one of our readiness tests, and accepted. Dozens of them would hide the scenarios."""
-    return test["verdict"] == "accepted" and "/suites/readiness/" in f"/{test['id']}"
+    return test.is_accepted and "/suites/readiness/" in f"/{test.id}"
 
 
-def _only_warns(check: Mapping[str, Any], warned: set[str]) -> bool:
-    codes = {finding.code for finding in GateCheck.from_json(check).findings}
-    return bool(codes) and codes <= warned
+def _second_signature(approval: RecordedApproval | None) -> str:
+    if approval is None:
+        return ""
+    return f"{approval.approved_by}, key {approval.key}, under the plan {approval.plan_digest}"
 
 
-def _second(approval: Mapping[str, Any] | None) -> str | None:
-    """Return who gave the second signature, with the key and the plan; None if nobody did."""
-    if not approval:
-        return None
-    return f"{approval['approved_by']}, key {approval['key']}, under the plan {approval['plan_digest']}"
-
-
-def _drawn(campaign: Mapping[str, Any] | None) -> str | None:
-    """Return the options that repeat the draw of the tests; None if they weren't drawn."""
-    if not campaign:
-        return None
-    alone = [row["step"] for row in campaign["steps"]] if len(campaign["steps"]) < campaign["scenarios"] else []
-    return words.drawn(campaign) + (f", of which only step {', '.join(map(str, alone))}" if alone else "")
+def _drawn(verdict: StoredVerdict) -> str:
+    """Return the options that repeat the draw of the tests; empty if they weren't drawn."""
+    campaign = verdict.campaign
+    if campaign is None or not 0 < len(campaign.steps) < (campaign.scenarios or 0):
+        return verdict.campaign_options
+    return f"{verdict.campaign_options}, of which only step {', '.join(str(drawn.step) for drawn in campaign.steps)}"
 
 
 def verification_commands(signer: str | None, *, stamped: bool = False) -> list[tuple[str, str]]:

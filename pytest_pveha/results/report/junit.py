@@ -2,40 +2,33 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
-
 from pytest_pveha.results.report import results, words
-from pytest_pveha.terms import figures
+from pytest_pveha.results.report.stored_verdict import JudgedTest
 
 PROPERTY = "pveha.verdict"
 RESULT, MEASURED, NOTE = "pveha.result", "pveha.measured", "pveha.note"
 """What people read: the word for the result, the main figure with its objective, and what these don't say."""
 
 
-def properties(test: Mapping[str, Any], *, simulated: bool) -> list[tuple[str, str]]:
+def properties(test: JudgedTest, *, simulated: bool) -> list[tuple[str, str]]:
     """Return a test case's properties: its verdict, whether the site was simulated, its values and findings."""
-    test = words.clean(test)
-    values = []
-    for claim in test["claims"]:
-        statement = figures.statement(claim, exact=True)
-        if claim.get("test_guest"):
+    values = [(PROPERTY, test.verdict), ("pveha.simulated", str(simulated).lower())]
+    for claim in test.claims:
+        statement = claim.statement(exact=True)
+        if claim.test_guest:
             statement += ", for a test guest"
-        values.append((f"pveha.{claim['measure']}.{claim['subject']}", f"{statement}: {claim['verdict']}"))
-    values += [(f"pveha.{finding['level']}.{finding['code']}", words.told(finding)) for finding in test["findings"]]
+        values.append((f"pveha.{claim.measure}.{claim.subject}", f"{statement}: {claim.verdict}"))
+    for finding in test.findings:
+        values.append((f"pveha.{finding.level}.{finding.code}", finding.text))
     result = results.of_test(test)
     values += [(RESULT, result.word), (MEASURED, result.figure), (NOTE, result.note)]
-    return [
-        (PROPERTY, test["verdict"]),
-        ("pveha.simulated", str(simulated).lower()),
-        *(one for one in values if one[1]),
-    ]
+    return [(name, value) for name, value in values if value]
 
 
-def message(test: Mapping[str, Any]) -> str:
+def message(test: JudgedTest) -> str:
     """Return the line for a failure, error or skip: the verdict, its reason, and what to do first."""
-    test = words.clean(test)
-    reason = " ".join(str(test["reason"] or "").split())
-    said = f"{test['verdict']}: {reason}" if reason else str(test["verdict"])
-    remedy = (words.cause(test) or {}).get("remedy")
-    return f"{words.sentence(said)} {words.sentence(words.capital(remedy))}" if remedy else said
+    reason = " ".join(test.reason.split())
+    said = f"{test.verdict}: {reason}" if reason else test.verdict
+    if test.cause and test.cause.remedy:
+        return f"{words.sentence(said)} {words.as_sentence(test.cause.remedy)}"
+    return said

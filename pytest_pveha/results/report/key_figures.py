@@ -5,17 +5,18 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, Final
+from typing import Final
 
 from pytest_pveha.judge.classic import NOT_TESTED
 from pytest_pveha.judge.rules import RULES
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.compared import day
+from pytest_pveha.results.report.stored_run import Baseline, StoredComparison, StoredRun
+from pytest_pveha.results.report.stored_verdict import JudgedTest, StoredVerdict
+from pytest_pveha.results.report.values import Claim, worst_claims
 from pytest_pveha.terms import durations
-from pytest_pveha.terms.figures import figure, objective
 from pytest_pveha.terms.pytest_ids import target_of
-from pytest_pveha.terms.updates import UPDATE, WATCH
-from pytest_pveha.terms.verdicts import UNCOUNTED
+from pytest_pveha.terms.updates import UPDATE
 
 _RECOVERY: Final = ("recovery_time", "downtime")
 _TWICE: Final = ("runs_on_two_nodes", "double_runs", "overlaps")
@@ -51,118 +52,117 @@ class KeyFigure:
     """The figure in the last runs and this one, oldest first; empty if fewer than two measured it."""
 
 
-def key_figures(verdict: Mapping[str, Any], environment: Mapping[str, Any]) -> list[KeyFigure]:
-    """Return the figures that the run has tried to measure. Its verdict.json may be of any version."""
-    tests = [test for test in verdict["tests"] if test["verdict"] not in UNCOUNTED]
-    measured = _measured(verdict, tests, environment.get("guests") or {})
-    return [_with_past(one, environment.get("comparison") or {}) for one in measured if one.verdict != NOT_TESTED]
+def key_figures(run: StoredRun) -> list[KeyFigure]:
+    """Return the figures that the run has tried to measure."""
+    comparison = run.environment.comparison or StoredComparison()
+    measured = _measured(run.verdict, run.environment.guests)
+    return [_with_past(figure, comparison) for figure in measured if figure.verdict != NOT_TESTED]
 
 
-def figures(verdict: Mapping[str, Any]) -> dict[str, float]:
+def figures(verdict: StoredVerdict) -> dict[str, float]:
     """Return the values of those figures by their names."""
-    return {figure.name: figure.value for figure in key_figures(verdict, {}) if figure.value is not None}
+    return {figure.name: figure.value for figure in _measured(verdict, {}) if figure.value is not None}
 
 
-def _measured(
-    verdict: Mapping[str, Any], tests: Sequence[Mapping[str, Any]], names: Mapping[str, str]
-) -> Iterator[KeyFigure]:
-    others = [test for test in tests if _OTHER_NODE.match(target_of(test["id"]))]
-    master = [test for test in tests if target_of(test["id"]).startswith("crm-master")]
-    watched = verdict.get("scope") == WATCH
-    if watched:
+def _measured(verdict: StoredVerdict, names: Mapping[str, str]) -> Iterator[KeyFigure]:
+    tests = verdict.counted_tests
+    if verdict.is_watched:
         yield _slowest("Downtime of a guest", "downtime", tests, names)
         yield _slowest("Longest write stall", "write_stall", tests, names)
     else:
+        others = [test for test in tests if _OTHER_NODE.match(target_of(test.id))]
+        master = [test for test in tests if target_of(test.id).startswith("crm-master")]
         yield _slowest("Recovery after losing a node", "recovery_time", others, names)
         yield _slowest("Recovery after losing the CRM master", "recovery_time", master, names)
     # a warning's long downtime, as after a reset of the whole site, must not hide one that fails
-    judged = [{**test, "claims": [one for one in test["claims"] if one["verdict"] != "warning"]} for test in tests]
-    if any(claim["measure"] == "service_downtime" for test in judged for claim in test["claims"]):
+    judged = [_without_warnings(test) for test in tests]
+    if any(test.claims_of("service_downtime") for test in judged):
         yield _slowest("Downtime of a service", "service_downtime", judged, names)
     yield _lost_or_twice(tests, names)
-    if not watched:
+    if not verdict.is_watched:
         yield _slowest("Restore from backup", "restore_time", tests, names)
 
 
-def _with_past(figure: KeyFigure, comparison: Mapping[str, Any]) -> KeyFigure:
+def _without_warnings(test: JudgedTest) -> JudgedTest:
+    return replace(test, claims=[claim for claim in test.claims if claim.verdict != "warning"])
+
+
+def _with_past(figure: KeyFigure, comparison: StoredComparison) -> KeyFigure:
     """Return the figure with its change since the baseline, and with its values in the last runs."""
-    runs = comparison.get("trend") or []
-    baseline = comparison.get("baseline") or {}
-    before = next((run["figures"].get(figure.name) for run in runs if run["run"] == baseline.get("run")), None)
-    points = [
-        TrendPoint(
-            value=figure.value if run is runs[-1] else run["figures"].get(figure.name),
-            about="; ".join([day(run["finished"]), *run["updates"]]),
-            updated=bool(run["updates"]),
-        )
-        for run in runs
-    ]
-    measured = sum(point.value is not None for point in points)
-    return replace(figure, change=_change(figure, before, baseline), trend=tuple(points) if measured > 1 else ())
+    points, change = [], ""
+    for run in comparison.trend:
+        is_this_run = run is comparison.trend[-1]
+        value = figure.value if is_this_run else run.figures.get(figure.name)
+        points.append(TrendPoint(value, "; ".join([day(run.finished), *run.updates]), bool(run.updates)))
+        if run.run == comparison.baseline.run:
+            change = _change(figure, run.figures.get(figure.name), comparison.baseline)
+    measured = [point for point in points if point.value is not None]
+    return replace(figure, change=change, trend=tuple(points) if len(measured) > 1 else ())
 
 
-def _change(figure: KeyFigure, before: float | None, baseline: Mapping[str, Any]) -> str:
+def _change(figure: KeyFigure, before: float | None, baseline: Baseline) -> str:
     """Return the change since the baseline: ``12 s slower than on 2 January 2026``."""
     if before is None or figure.value is None:
         return ""
-    change, then = figure.value - before, day(baseline["finished"])
+    change, then = figure.value - before, day(baseline.finished)
     if abs(change) < 1:
         return f"as on {then}"
-    timers = figure.measure in _RECOVERY and abs(change) <= baseline["timers"]
-    explained = ", which Proxmox's timers can explain" if timers else ""
-    return f"{durations.length(abs(change))} {'slower' if change > 0 else 'faster'} than on {then}{explained}"
+    text = f"{durations.length(abs(change))} {'slower' if change > 0 else 'faster'} than on {then}"
+    if figure.measure in _RECOVERY and abs(change) <= baseline.timers:
+        return f"{text}, which Proxmox's timers can explain"
+    return text
 
 
-def _slowest(name: str, measure: str, tests: Sequence[Mapping[str, Any]], names: Mapping[str, str]) -> KeyFigure:
+def _judged_claims(tests: Sequence[JudgedTest], *measures: str) -> list[Claim]:
+    claims = []
+    for test in tests:
+        claims += [claim for claim in test.claims_of(*measures) if claim.verdict != "not proven"]
+    return claims
+
+
+def _slowest(name: str, measure: str, tests: Sequence[JudgedTest], names: Mapping[str, str]) -> KeyFigure:
     """Return the worst value of a measure in these tests."""
-    claims = [claim for test in tests for claim in test["claims"] if claim["measure"] == measure]
-    claims = [claim for claim in claims if claim["verdict"] != "not proven"]
-    ended_early = measure in _RECOVERY and any(_ended_early(test) for test in tests)
+    claims = _judged_claims(tests, measure)
+    ended_early = measure in _RECOVERY and any(map(_ended_early, tests))
+    if not claims and ended_early:
+        return KeyFigure(name, "inconclusive", "not measured", about="a test ended before it could measure it")
     if not claims:
-        why = "a test ended before it could measure it" if ended_early else "no test of this run measured it"
-        return KeyFigure(name, "inconclusive" if ended_early else NOT_TESTED, "not measured", about=why)
-    ((worst, count),) = words.worst(claims)
-    subject = words.subject(worst, names)
-    about = subject if count == 1 else f"{subject}, the worst of {count}"
-    about += f"; observed: {worst['observed']}" if worst.get("observed") else ""
-    unsure = ended_early and worst["verdict"] == "accepted"
-    return KeyFigure(
-        name,
-        "inconclusive" if unsure else worst["verdict"],
-        figure(worst),
-        objective(worst),
-        f"{about}; another test ended before it could measure it" if unsure else about,
-        worst["value"],
-        measure=measure,
-    )
+        return KeyFigure(name, NOT_TESTED, "not measured", about="no test of this run measured it")
+    ((worst, count),) = worst_claims(claims)
+    verdict, about = worst.verdict, words.subject(worst, names)
+    if count > 1:
+        about += f", the worst of {count}"
+    if worst.observed:
+        about += f"; observed: {worst.observed}"
+    if ended_early and verdict == "accepted":
+        verdict, about = "inconclusive", f"{about}; another test ended before it could measure it"
+    return KeyFigure(name, verdict, worst.figure, worst.objective_text, about, worst.value, measure=measure)
 
 
-def _lost_or_twice(tests: Sequence[Mapping[str, Any]], names: Mapping[str, str]) -> KeyFigure:
+def _lost_or_twice(tests: Sequence[JudgedTest], names: Mapping[str, str]) -> KeyFigure:
     """Return how many guests never answered again after a fault, or ran on two nodes at the same time."""
     name = "Guests lost or running twice"
-    claims = [claim for test in tests for claim in test["claims"] if claim["verdict"] != "not proven"]
-    recovered = [claim for claim in claims if claim["measure"] in _RECOVERY]
-    placed = [claim for claim in claims if claim["measure"] in _TWICE]
-    lost = {claim["subject"] for claim in recovered if claim["verdict"] == "rejected" and claim["high"] is None}
-    twice = {claim["subject"] for claim in placed if claim["verdict"] == "rejected"}
+    recovered, placed = _judged_claims(tests, *_RECOVERY), _judged_claims(tests, *_TWICE)
+    lost = {claim.subject for claim in recovered if claim.verdict == "rejected" and claim.high is None}
+    twice = {claim.subject for claim in placed if claim.verdict == "rejected"}
     if lost or twice:
-        kinds = ((lost, "lost"), (twice, "running twice"))
-        about = [
-            f"{', '.join(names.get(sid, sid) for sid in sorted(guests))} {kind}" for guests, kind in kinds if guests
-        ]
+        about = []
+        for guests, kind in ((lost, "lost"), (twice, "running twice")):
+            if guests:
+                about.append(f"{', '.join(names.get(sid, sid) for sid in sorted(guests))} {kind}")
         return KeyFigure(name, "rejected", str(len(lost | twice)), about=words.short("; ".join(about)))
     if not recovered or not placed:
         return KeyFigure(name, NOT_TESTED, "not measured", about="no test of this run measured both")
-    unknown = any(claim["low"] is None or claim["high"] is None for claim in (*recovered, *placed))
-    if unknown or any(_ended_early(test) for test in tests):
+    unknown = any(claim.low is None or claim.high is None for claim in (*recovered, *placed))
+    if unknown or any(map(_ended_early, tests)):
         return KeyFigure(name, "inconclusive", "none seen", about="not every test could tell")
-    watched = len({claim["subject"] for claim in recovered})
-    during = "the update" if any(test["id"] == UPDATE for test in tests) else "a fault"
+    watched = len({claim.subject for claim in recovered})
+    during = "the update" if any(test.id == UPDATE for test in tests) else "a fault"
     return KeyFigure(name, "accepted", "none", about=f"{watched} watched during {during}")
 
 
-def _ended_early(test: Mapping[str, Any]) -> bool:
+def _ended_early(test: JudgedTest) -> bool:
     """Return whether a test lost a node and then ended before its own claims."""
-    lost = any(phase["name"] == "membership lost" for phase in test["phases"])
-    own = [claim for claim in test["claims"] if claim["measure"] not in (*RULES, "service_downtime")]
-    return lost and test["verdict"] != "accepted" and not own
+    lost = any(phase.name == "membership lost" for phase in test.phases)
+    own = [claim for claim in test.claims if claim.measure not in (*RULES, "service_downtime")]
+    return lost and not test.is_accepted and not own

@@ -3,47 +3,49 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Final
+from collections.abc import Iterable, Sequence
+from typing import Final
 
-from pytest_pveha.terms.figures import direction
+from pytest_pveha.results.report.values import Claim
 
 _RANK: Final = {"accepted": 0, "rejected": 2}
 """Accepted claims come before all others, rejected ones after them."""
 
 
-def origin(claim: Mapping[str, Any]) -> float:
+def origin(claim: Claim) -> float:
     """Return the value of a site on which nothing happened: no second lost, an answer once as slow as before."""
-    return 1.0 if claim["unit"] == "times" else 0.0
+    return 1.0 if claim.unit == "times" else 0.0
 
 
-def used(claim: Mapping[str, Any]) -> float | None:
+def used(claim: Claim) -> float | None:
     """Return the share of the objective that the claim used up: 1 is the limit, more is past it.
 
     This counts the worst value that the error bounds allow. None if there is no such share, as of a count.
     """
-    low, high, limit, start = claim["low"], claim["high"], claim["objective"], origin(claim)
-    if claim["unit"] == "count" or limit is None or limit <= start or low is None or claim.get("op") == "none":
+    low, high, limit, start = claim.low, claim.high, claim.objective, origin(claim)
+    if claim.unit == "count" or claim.op == "none":
         return None
-    if direction(claim) == "at_least":
-        return float((limit - start) / (low - start)) if low > start else math.inf
-    return math.inf if high is None else float((high - start) / (limit - start))
+    if limit is None or limit <= start or low is None:
+        return None
+    if claim.is_minimum:
+        return (limit - start) / (low - start) if low > start else math.inf
+    return math.inf if high is None else (high - start) / (limit - start)
 
 
-def strain(claim: Mapping[str, Any]) -> tuple[int, float]:
+def strain(claim: Claim) -> tuple[int, float]:
     """Return a sort key that is greatest for the claim that is worst, or nearest to its objective."""
     share = used(claim)
-    return _RANK.get(claim["verdict"], 1), -1.0 if share is None else share
+    return _RANK.get(claim.verdict, 1), -1.0 if share is None else share
 
 
-def tightest(claims: Iterable[Mapping[str, Any]]) -> Mapping[str, Any] | None:
+def tightest(claims: Iterable[Claim]) -> Claim | None:
     """Return the claim that failed worst or else came nearest to its objective; None if none has a margin."""
     failed = ("rejected", "inconclusive")
-    with_margin = [claim for claim in claims if used(claim) is not None or claim["verdict"] in failed]
+    with_margin = [claim for claim in claims if used(claim) is not None or claim.verdict in failed]
     return max(with_margin, key=strain, default=None)
 
 
-def worst(claims: Sequence[Mapping[str, Any]], most: int) -> list[Mapping[str, Any]]:
+def worst(claims: Sequence[Claim], most: int) -> list[Claim]:
     """Return the claims in their order, but only the ``most`` worst if there are more."""
     if len(claims) <= most:
         return list(claims)

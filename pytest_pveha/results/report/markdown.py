@@ -27,8 +27,8 @@ def _lines(summary: Summary, more: Sequence[str]) -> Iterator[str]:
         yield from ("", _text(step.text), *(f"\n    {command}" for command in step.commands))
     if summary.results:
         yield from ("", "## What was measured", "", "| | result | measured | note |", "| --- | --- | --- | --- |")
-    for one in summary.results:
-        yield f"| {' | '.join(map(_text, (one.name, one.word, one.figure, one.note)))} |"
+    for row in summary.results:
+        yield f"| {' | '.join(map(_text, (row.name, row.word, row.figure, row.note)))} |"
     if summary.left_out:
         yield from ("", summary.left_out)
     if timeline := summary.timeline:

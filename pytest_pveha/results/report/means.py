@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from typing import Any, Final
+from typing import Final
 
-from pytest_pveha.results.report import words
+from pytest_pveha.results.report.stored_verdict import JudgedTest
 
 _SENTENCES: Final = {
     "bmc": "Power was cut at the BMC.",
@@ -17,7 +16,6 @@ _SENTENCES: Final = {
 }
 
 
-def told(tests: Iterable[Mapping[str, Any]]) -> str:
-    """Return a sentence for each means that these tests used; empty if none lost a node that way."""
-    used = sorted({means for test in tests for means in test.get("means") or ()})
-    return " ".join(_SENTENCES.get(means) or f"Power was cut by {words.clean(means)}." for means in used)
+def told(test: JudgedTest) -> str:
+    """Return a sentence for each means that the test used; empty if it lost no node that way."""
+    return " ".join(_SENTENCES.get(means) or f"Power was cut by {means}." for means in sorted(set(test.means)))

@@ -42,7 +42,7 @@ class LossTimeline:
 
 def timeline(row: ClassicTest) -> LossTimeline | None:
     """Return the timeline of the classic test's row; None if the cluster wasn't seen to miss a node."""
-    phases = {phase["name"]: phase["start"] for phase in row.phases if phase["start"] is not None}
+    phases = {phase.name: phase.start for phase in row.phases}
     if "membership lost" not in phases or row.verdict is Outcome.STALE:
         return None
     claim = row.claim if row.claim and row.claim.low is not None else None

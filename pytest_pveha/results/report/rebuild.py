@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import Any, Final
 
 from markupsafe import Markup
@@ -12,14 +11,15 @@ from pytest_pveha.judge.measures.rebuilds import BEFORE, DEGRADED, REBUILDING
 from pytest_pveha.judge.rebuild_timeline import RebuildTimeline
 from pytest_pveha.record.kinds import LoadLine
 from pytest_pveha.results.report import svg, words
+from pytest_pveha.results.report.stored_verdict import JudgedTest
 from pytest_pveha.terms import durations, figures
 
 _PHASES: Final = {BEFORE: "Before the fault", DEGRADED: "OSD down, not yet out", REBUILDING: "During the rebuild"}
 
 
-def section(anchor: str, test: Mapping[str, Any], rebuild: RebuildTimeline) -> dict[str, Any]:
+def section(anchor: str, test: JudgedTest, rebuild: RebuildTimeline) -> dict[str, Any]:
     """Return the template's variables."""
-    claims = {(claim["measure"], claim["subject"]): claim for claim in test["claims"]}
+    claims = {(claim.measure, claim.subject): claim for claim in test.claims}
     phases = [
         {
             "name": _PHASES[phase],
@@ -33,7 +33,7 @@ def section(anchor: str, test: Mapping[str, Any], rebuild: RebuildTimeline) -> d
         for phase, writes in rebuild.phases
     ]
     rows = [(claims[name, subject], remark) for name, subject, remark in rebuild.remarks if (name, subject) in claims]
-    unmeasured = [remark for claim, remark in rows if claim["unit"] != "s" and claim["low"] is None]
+    unmeasured = [remark for claim, remark in rows if claim.unit != "s" and claim.low is None]
     return {
         "load": "" if rebuild.load.why_not else _described(rebuild.load),
         "unmeasured": [words.clean(why) for why in dict.fromkeys(unmeasured)],
@@ -41,12 +41,12 @@ def section(anchor: str, test: Mapping[str, Any], rebuild: RebuildTimeline) -> d
         "phases": phases,
         "times": [
             {
-                "name": f"{words.measure(claim['measure']).capitalize()} of {words.clean(claim['subject'])}",
-                "figure": figures.figure(claim),
+                "name": f"{words.measure(claim.measure).capitalize()} of {claim.subject}",
+                "figure": claim.figure,
                 "remark": words.clean(remark),
             }
             for claim, remark in rows
-            if claim["unit"] == "s"
+            if claim.unit == "s"
         ],
     }
 

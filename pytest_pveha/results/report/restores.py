@@ -8,56 +8,57 @@ from typing import Any
 from pytest_pveha.judge.measures.restores import MIB
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.badges import badge
+from pytest_pveha.results.report.stored_verdict import GuestRestore, Restores, TierRestore
 from pytest_pveha.terms import durations
 
 
-def table(verdict: Mapping[str, Any], names: Mapping[str, str]) -> dict[str, Any] | None:
+def table(restores: Restores | None, names: Mapping[str, str]) -> dict[str, Any] | None:
     """Return the report's section, with the oldest proof first; None if the verdict lists no restores."""
-    if not (restores := verdict.get("restores")):
+    if restores is None:
         return None
+    oldest_first = sorted(restores.guests, key=lambda guest: guest.proven or "")
     return {
         "told": _proven(restores),
-        "rows": [
-            {
-                "guest": words.named(row["guest"], names),
-                "proven": words.moment(row["proven"]) if row["proven"] else "never",
-                "took": "" if row["seconds"] is None else durations.duration(row["seconds"]),
-                "run": row["run"] or "",
-                "here": row["here"] and badge(row["here"]),
-            }
-            for row in sorted(restores["guests"], key=lambda row: row["proven"] or "")
-        ],
-        "tiers": [
-            {
-                "badge": badge(tier["verdict"]),
-                "told": words.capital(_tier(tier)),
-                "order": words.named(", ".join(tier["order"]), names),
-            }
-            for tier in restores["tiers"]
-        ],
+        "rows": [_guest_row(guest, names) for guest in oldest_first],
+        "tiers": [_tier_row(tier, names) for tier in restores.tiers],
     }
 
 
-def lines(verdict: Mapping[str, Any]) -> list[str]:
+def lines(restores: Restores | None) -> list[str]:
     """Return the lines for the terminal."""
-    if not (restores := verdict.get("restores")):
+    if restores is None:
         return []
-    return [f"restores: {_proven(restores)}", *(f"  {words.clean(_tier(tier))}" for tier in restores["tiers"])]
+    return [f"restores: {_proven(restores)}", *(f"  {_tier(tier)}" for tier in restores.tiers)]
 
 
-def _proven(restores: Mapping[str, Any]) -> str:
-    guests = restores["guests"]
-    return f"{sum(row['proven'] is not None for row in guests)} of {len(guests)} guests have a proven restore"
+def _guest_row(guest: GuestRestore, names: Mapping[str, str]) -> dict[str, Any]:
+    return {
+        "guest": words.named(guest.guest, names),
+        "proven": words.moment(guest.proven) if guest.proven else "never",
+        "took": "" if guest.seconds is None else durations.duration(guest.seconds),
+        "run": guest.run or "",
+        "here": badge(guest.here) if guest.here else None,
+    }
 
 
-def _tier(tier: Mapping[str, Any]) -> str:
-    if tier["seconds"] is None:
-        return f"tier {tier['tier']} was not restored completely"
-    text = f"tier {tier['tier']} took {durations.duration(tier['seconds'])}"
-    if (estimate := tier["estimate"])["seconds"] is None:
+def _tier_row(tier: TierRestore, names: Mapping[str, str]) -> dict[str, Any]:
+    order = words.named(", ".join(tier.order), names)
+    return {"badge": badge(tier.verdict), "told": words.capital(_tier(tier)), "order": order}
+
+
+def _proven(restores: Restores) -> str:
+    proven = [guest for guest in restores.guests if guest.proven is not None]
+    return f"{len(proven)} of {len(restores.guests)} guests have a proven restore"
+
+
+def _tier(tier: TierRestore) -> str:
+    if tier.seconds is None:
+        return f"tier {tier.tier} was not restored completely"
+    text = f"tier {tier.tier} took {durations.duration(tier.seconds)}"
+    if tier.estimate.seconds is None or tier.bytes_per_second is None:
         return text
-    unsaved = f"; guests without a backup: {tier['without_backup']}" if tier["without_backup"] else ""
+    unsaved = f"; guests without a backup: {tier.without_backup}" if tier.without_backup else ""
     return (
-        f"{text} at {tier['bytes_per_second'] / MIB:.1f} MiB/s. Estimate, not measured: all {estimate['guests']} "
-        f"guests would take {durations.duration(estimate['seconds'])}, one after the other{unsaved}"
+        f"{text} at {tier.bytes_per_second / MIB:.1f} MiB/s. Estimate, not measured: all {tier.estimate.guests} "
+        f"guests would take {durations.duration(tier.estimate.seconds)}, one after the other{unsaved}"
     )

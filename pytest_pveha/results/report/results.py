@@ -7,21 +7,19 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final
 
 from pytest_pveha.judge import caveats, classic, stand_ins
 from pytest_pveha.judge.registry import MEASURES
-from pytest_pveha.judge.requirements import is_named
 from pytest_pveha.results.report import words
-from pytest_pveha.results.report.values import ClassicTest, Outcome
+from pytest_pveha.results.report.stored_verdict import JudgedTest
+from pytest_pveha.results.report.values import Claim, ClassicTest, Outcome, worst_claims
 from pytest_pveha.terms import figures
 from pytest_pveha.terms.completeness import State
 from pytest_pveha.terms.pytest_ids import target_of, without_target
 from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, GATE, is_test
-
-Json = Mapping[str, Any]
 
 PROVEN: Final = "proven"
 OPEN: Final = "not proven yet"
@@ -57,7 +55,7 @@ _STEPS: Final = {
     "return": "moving production back to {node}",
 }
 _ROLES: Final = {"crm-master": "CRM master", r"others?-1\b": "", r"others?-\d+": "another node", r"^all(-\d+)?$": ""}
-_MAIN_MEASURES: Final = frozenset(measure for one in classic.CLASSICS for measure in one.measures)
+_MAIN_MEASURES: Final = frozenset[str]().union(*(test.measures for test in classic.CLASSICS))
 
 ONLY_A_WARNING: Final = "It didn't meet its objective, which is only a warning here."
 UNSURE: Final = "We can't tell whether it met its objective, which is only a warning here."
@@ -73,7 +71,7 @@ class ResultRow:
     objective: str = ""
     note: str = ""
     """Whole sentences about what the word and the figure don't say."""
-    claim: Json | None = None
+    claim: Claim | None = None
     """The claim behind ``measured`` and ``objective``."""
 
     @property
@@ -87,20 +85,24 @@ def word(stored: str) -> str:
     return _WORDS.get(words.word(stored), OPEN)
 
 
-def caveat(test: Json) -> str:
+def caveat(test: JudgedTest) -> str:
     """Return why an accepted test hasn't proven what its name says; empty if it has."""
-    if test["verdict"] != "accepted":
+    if not test.is_accepted:
         return ""
-    warned = [claim for claim in test["claims"] if claim["verdict"] == "warning" and claim["measure"] in _MAIN_MEASURES]
-    return words.joined(_warning(warned) if warned else "", caveats.caveat(test))
+    warned = [claim for claim in test.claims_of(*_MAIN_MEASURES) if claim.verdict == "warning"]
+    return words.joined(_warning(warned) if warned else "", test.caveat)
 
 
-def _warning(claims: Iterable[Json]) -> str:
+def _warning(claims: Iterable[Claim]) -> str:
     """Return the sentence about main figures that only warn."""
     for claim in claims:
-        if claim["low"] is not None and claim["objective"] is not None and claim["low"] > claim["objective"]:
+        if claim.low is not None and claim.objective is not None and claim.low > claim.objective:
             return ONLY_A_WARNING
     return UNSURE
+
+
+def word_of_test(test: JudgedTest) -> str:
+    return word_of(test.verdict, caveat(test))
 
 
 def word_of(verdict: str, lacking: str) -> str:
@@ -116,19 +118,12 @@ def counted(results: Iterable[str]) -> str:
 
 def name(entry: str) -> str:
     """Return what page one calls a test or a step."""
-    if shown := _classic_of(entry):
+    if shown := classic.named_like(entry):
         return shown.name
     if is_test(entry):
         return "a readiness check" if words.is_readiness_check(entry) else words.scenario(entry)
     kind = without_target(entry)
     return _STEPS.get(kind, kind.replace("_", " ")).replace("{node}", target_of(entry))
-
-
-def _classic_of(test: str) -> classic.Classic | None:
-    for candidate in classic.CLASSICS:
-        if any(is_named(path, test) for path in candidate.tests):
-            return candidate
-    return None
 
 
 def target(test: str) -> str:
@@ -147,12 +142,18 @@ def with_target(entry: str) -> str:
     return f"{words.scenario(entry)} ({which})" if which else words.scenario(entry)
 
 
-def of_test(test: Json) -> ResultRow:
-    """Return the result of a test or step in verdict.json."""
-    lacking, claim = caveat(test), main_claim(test)
-    felt = classic.longest_downtime([test], claim) if claim and claim["measure"] == "time_after_return" else None
-    note = words.joined(lacking, stand_ins.NOTE if test.get("stand_in") else "", *test.get("notes", ()))
-    return _result(with_target(test["id"]), word_of(test["verdict"], lacking), claim, felt, note)
+def of_test(test: JudgedTest) -> ResultRow:
+    """Return the result of a test or step."""
+    claim, felt = main_claim(test), None
+    if claim and claim.measure == "time_after_return":
+        felt = _longest_downtime(test.claims_of(claim.measure))
+    note = words.joined(caveat(test), stand_ins.NOTE if test.stand_in else "", *test.notes)
+    return _result(with_target(test.id), word_of_test(test), claim, felt, note)
+
+
+def _longest_downtime(claims: Iterable[Claim]) -> Claim | None:
+    downtimes = [claim.felt for claim in claims]
+    return max(filter(None, downtimes), key=lambda downtime: downtime.low or 0.0, default=None)
 
 
 def word_of_classic(row: ClassicTest) -> str:
@@ -168,49 +169,52 @@ def of_classic(row: ClassicTest) -> ResultRow:
     if row.verdict is Outcome.WAIVED:
         note = f"It is waived: {words.sentence(note)}"
     if row.shown is Outcome.WARNING:
-        note = words.joined(_warning([claim.stored]) if claim else ONLY_A_WARNING, note)
+        note = words.joined(_warning([claim]) if claim else ONLY_A_WARNING, note)
     if claim and claim.outcome is Outcome.ACCEPTED and row.verdict is not Outcome.ACCEPTED:
         claim = None  # a figure that was met must not adorn a failure
-    return _result(row.name, said, claim.stored if claim else None, row.felt.stored if row.felt else None, note)
+    return _result(row.name, said, claim, row.felt, note)
 
 
-def _result(title: str, said: str, claim: Json | None, felt: Json | None, note: str) -> ResultRow:
+def _result(title: str, said: str, claim: Claim | None, felt: Claim | None, note: str) -> ResultRow:
     if claim is None:
         return ResultRow(title, said, note=note)
-    objective = "" if claim["objective"] is None else figures.objective(claim)
-    if claim["measure"] == "time_after_return" and felt:  # users feel the whole reboot, which has no objective
-        guests = "Test guests" if claim.get("test_guest") else "Guests"
-        after = f"{guests} responded {figures.figure(claim)} after their node was back"
+    objective = "" if claim.objective is None else claim.objective_text
+    if claim.measure == "time_after_return" and felt:  # users feel the whole reboot, which has no objective
+        guests = "Test guests" if claim.test_guest else "Guests"
+        after = f"{guests} responded {claim.figure} after their node was back"
         after += f" (objective: {objective})." if objective else "."
         return ResultRow(title, said, _figure(felt), note=words.joined(note, after))
     return ResultRow(title, said, _figure(claim), objective, note, claim)
 
 
-def _figure(claim: Json) -> str:
+def _figure(claim: Claim) -> str:
     """Return the measurement in words. Nobody may take a test guest's figure for that of their own application."""
-    return f"{_measurement(claim)} for a test guest" if claim.get("test_guest") else _measurement(claim)
+    return f"{_measurement(claim)} for a test guest" if claim.test_guest else _measurement(claim)
 
 
-def _measurement(claim: Json) -> str:
-    if claim["measure"] == "downtime" and claim["value"] == 0:
+def _measurement(claim: Claim) -> str:
+    if claim.measure == "downtime" and claim.value == 0:
         return "no outage seen"
-    if claim["measure"] == "recovery_time" and claim["low"] is not None and claim["high"] is None:
-        return f"not back after {figures.quantity(claim['low'], 's')}"
-    if claim["measure"] in _FIGURES and claim["low"] is not None:
-        return _FIGURES[claim["measure"]].format(figures.figure(claim))
-    return f"{words.measure(claim['measure'])} {figures.figure(claim)}"
+    if claim.measure == "recovery_time" and claim.low is not None and claim.high is None:
+        return f"not back after {figures.quantity(claim.low, 's')}"
+    if claim.measure in _FIGURES and claim.low is not None:
+        return _FIGURES[claim.measure].format(claim.figure)
+    return f"{words.measure(claim.measure)} {claim.figure}"
 
 
-def main_claim(test: Json) -> Json | None:
+def main_claim(test: JudgedTest) -> Claim | None:
     """Return the worst claim of the first measure that the test missed, or else claimed.
 
     The main figure of its classic test comes first, and then a recovery.
     """
-    measured = [one for one in test["claims"] if one["unit"] != "count" and one["low"] is not None]
-    shown = _classic_of(test["id"])
+    measured = [claim for claim in test.claims if claim.unit != "count" and claim.low is not None]
+    shown = classic.named_like(test.id)
     first = [*(shown.measures if shown else ()), "recovery_time"]
-    worst = [claim for claim, _ in words.worst(measured)]
-    worst.sort(key=lambda claim: first.index(claim["measure"]) if claim["measure"] in first else len(first))
-    missed = [one for one in worst if one["verdict"] == "rejected"]
-    claimed = [one for one in worst if one["measure"] in MEASURES and test["verdict"] == "accepted"]
-    return next(iter(missed or claimed), None)
+    worst = [claim for claim, _ in worst_claims(measured)]
+    worst.sort(key=lambda claim: first.index(claim.measure) if claim.measure in first else len(first))
+    for claim in worst:
+        if claim.verdict == "rejected":
+            return claim
+    if not test.is_accepted:
+        return None
+    return next((claim for claim in worst if claim.measure in MEASURES), None)

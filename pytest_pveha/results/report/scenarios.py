@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final
 
 from markupsafe import Markup
 
@@ -18,8 +18,8 @@ from pytest_pveha.judge.slow_phase import only_late
 from pytest_pveha.judge.timeline import ChartedFault, TestTimeline
 from pytest_pveha.results.report import margins, results, svg, words
 from pytest_pveha.results.report.badges import WORST_FIRST, Badge, of_test, worst
-from pytest_pveha.terms import figures
-from pytest_pveha.terms.finding import Finding
+from pytest_pveha.results.report.stored_verdict import JudgedTest
+from pytest_pveha.results.report.values import Claim
 from pytest_pveha.terms.lists import abridged
 from pytest_pveha.terms.pytest_ids import without_target
 
@@ -100,16 +100,16 @@ class ScenarioTable:
     """How many guests can't be chosen, because there are too many."""
 
 
-def by_function(tests: Iterable[Mapping[str, Any]]) -> dict[str, list[Mapping[str, Any]]]:
+def by_function(tests: Iterable[JudgedTest]) -> dict[str, list[JudgedTest]]:
     """Return the tests of each test function, the worst first."""
-    groups: dict[str, list[Mapping[str, Any]]] = {}
+    groups: dict[str, list[JudgedTest]] = {}
     for test in tests:
-        groups.setdefault(without_target(test["id"]), []).append(test)
+        groups.setdefault(without_target(test.id), []).append(test)
     return {name: sorted(group, key=_badness, reverse=True) for name, group in groups.items()}
 
 
 def table(
-    tests: Sequence[Mapping[str, Any]],
+    tests: Sequence[JudgedTest],
     timelines: Mapping[str, TestTimeline],
     anchors: Mapping[str, str],
     names: Mapping[str, str],
@@ -121,14 +121,14 @@ def table(
         anchors: the places of single tests' details, by the test's id.
         names: the names that people use for guests, by id.
     """
-    broken = {test["id"]: _broken(timelines.get(test["id"])) for test in tests}
+    broken = {test.id: _broken(timelines.get(test.id)) for test in tests}
     nodes = sorted({node for each in broken.values() for node in _nodes(each)}, key=_natural)[:OPTIONS]
     guests, more = _guests(tests)
     classes = {name: f"n{number}" for number, name in enumerate(nodes, start=1)}
     classes |= {name: f"g{number}" for number, name in enumerate(guests, start=1)}
     scenarios = []
     for group in by_function(tests).values():
-        runs = tuple(_run(test, broken[test["id"]], anchors, names, classes) for test in group[:MOST_RUNS])
+        runs = tuple(_run(test, broken[test.id], anchors, names, classes) for test in group[:MOST_RUNS])
         scenarios.append(
             ScenarioRows(
                 runs[0].title,
@@ -158,54 +158,55 @@ def filters() -> list[str]:
 
 
 def _run(
-    test: Mapping[str, Any],
+    test: JudgedTest,
     broken: Sequence[ChartedFault],
     anchors: Mapping[str, str],
     names: Mapping[str, str],
     classes: Mapping[str, str],
 ) -> TestRow:
     verdict = of_test(test)
-    concerned = dict.fromkeys((*_nodes(broken), *(claim["subject"] for claim in test["claims"]), *_hit(broken)))
+    concerned = dict.fromkeys((*_nodes(broken), *(claim.subject for claim in test.claims), *_hit(broken)))
     css = [f"v-{verdict.css}", *(classes[name] for name in concerned if name in classes)]
     return TestRow(
-        test["id"],
-        test["title"] or test["id"],
-        anchors.get(test["id"], ""),
+        test.id,
+        test.heading,
+        anchors.get(test.id, ""),
         _some(dict.fromkeys(each.fault.replace("-", " ") for each in broken)) or "nothing",
         _where(broken, names),
-        results.target(test["id"]),
+        results.target(test.id),
         verdict,
         _margin(_shown_claim(test), names),
         " ".join(css),
-        words.capital(words.scenario(test["id"])),
+        words.capital(words.scenario(test.id)),
         _note(test),
     )
 
 
-def _shown_claim(test: Mapping[str, Any]) -> Mapping[str, Any] | None:
+def _shown_claim(test: JudgedTest) -> Claim | None:
     """Return the test's main figure, as page one has it. A test without one shows what failed, or nearly did."""
-    return results.main_claim(test) or margins.tightest(test["claims"])
+    return results.main_claim(test) or margins.tightest(test.claims)
 
 
-def _note(test: Mapping[str, Any]) -> str:
-    if only_late(map(Finding.from_json, test["findings"])):
+def _note(test: JudgedTest) -> str:
+    if only_late(test.findings):
         return _ONLY_LATE
     result = results.of_test(test)
     felt = f"Guests were {result.measured}." if result.measured and result.claim is None else ""
-    warned = "With a warning." if test["verdict"] == "accepted" and test["findings"] else ""
+    warned = "With a warning." if test.is_accepted and test.findings else ""
     return words.joined(felt, results.caveat(test) or warned)
 
 
-def _margin(claim: Mapping[str, Any] | None, names: Mapping[str, str]) -> Margin | None:
+def _margin(claim: Claim | None, names: Mapping[str, str]) -> Margin | None:
     if claim is None:
         return None
     drawing = None
-    if margins.used(claim) is not None:
-        value, low, high, limit = claim["value"], claim["low"], claim["high"], claim["objective"]
-        drawing = svg.margin(value, low, high, limit, claim["verdict"], origin=margins.origin(claim))
-    subject = "" if claim["subject"] == "cluster" else f" of {words.subject(claim, names)}"
-    about = f"{words.measure(claim['measure'])}{subject}"
-    return Margin(drawing, figures.figure(claim), figures.objective(claim), about)
+    if margins.used(claim) is not None and claim.low is not None and claim.objective is not None:
+        origin = margins.origin(claim)
+        drawing = svg.margin(claim.value, claim.low, claim.high, claim.objective, claim.verdict, origin=origin)
+    about = words.measure(claim.measure)
+    if claim.subject != "cluster":
+        about += f" of {words.subject(claim, names)}"
+    return Margin(drawing, claim.figure, claim.objective_text, about)
 
 
 def _broken(timeline: TestTimeline | None) -> tuple[ChartedFault, ...]:
@@ -231,21 +232,21 @@ def _where(broken: Sequence[ChartedFault], names: Mapping[str, str]) -> str:
     return "; ".join(dict.fromkeys(places))
 
 
-def _guests(tests: Sequence[Mapping[str, Any]]) -> tuple[list[str], int]:
+def _guests(tests: Sequence[JudgedTest]) -> tuple[list[str], int]:
     """Return the guests that can be chosen, the worst ones if there are too many, and how many can't be."""
     strains: dict[str, tuple[int, float]] = {}
     for test in tests:
-        for claim in test["claims"]:
-            if ":" in claim["subject"]:
-                strains[claim["subject"]] = max(margins.strain(claim), strains.get(claim["subject"], (0, -1.0)))
+        for claim in test.claims:
+            if ":" in claim.subject:
+                strains[claim.subject] = max(margins.strain(claim), strains.get(claim.subject, (0, -1.0)))
     chosen = sorted(strains, key=lambda guest: strains[guest], reverse=True)[:OPTIONS]
     return sorted(chosen, key=_natural), len(strains) - len(chosen)
 
 
-def _badness(test: Mapping[str, Any]) -> tuple[int, tuple[int, float]]:
+def _badness(test: JudgedTest) -> tuple[int, tuple[int, float]]:
     """Return a sort key that is greatest for the worst test, or else for the one whose figure is worst."""
     claim = _shown_claim(test)
-    rank = 2 * -WORST_FIRST.index(of_test(test).css) + bool(test["findings"])
+    rank = 2 * -WORST_FIRST.index(of_test(test).css) + bool(test.findings)
     return rank, (0, -1.0) if claim is None else margins.strain(claim)
 
 

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, Final, NamedTuple
+from dataclasses import dataclass
+from typing import Final, NamedTuple
 
-from pytest_pveha.results.report import come_back, results, stalls, words
-from pytest_pveha.results.report.downtime import length, middle, our_outages, our_stops
-from pytest_pveha.results.report.values import forecasts_of
-from pytest_pveha.terms.completeness import AcceptanceCriterion, Completeness, Kind, State
+from pytest_pveha.results.report import come_back, downtime, results, stalls, words
+from pytest_pveha.results.report.stored_run import StoredRun
+from pytest_pveha.results.report.stored_verdict import GuestStops, Outage, Stall, StoredVerdict
+from pytest_pveha.results.report.values import Forecast
+from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
 from pytest_pveha.terms.lists import listed
-
-Json = Mapping[str, Any]
 
 NODES: Final = "Nodes tested"
 
@@ -29,90 +29,104 @@ class Fact(NamedTuple):
     note: str = ""
 
 
+@dataclass(frozen=True, slots=True)
+class Harm:
+    """What one run, or all runs of a record, did to production."""
+
+    stops: Sequence[GuestStops] = ()
+    outages: Sequence[Outage] = ()
+    stalls: Sequence[Stall] = ()
+    uncounted_runs: int = 0
+    """How many runs of earlier versions hit production without counting its stops."""
+
+    @classmethod
+    def of(cls, verdict: StoredVerdict) -> Harm:
+        return cls(verdict.stops, verdict.downtime, verdict.stalls)
+
+
 def facts(
-    tests: Sequence[str], classics: int, needs: Sequence[AcceptanceCriterion], source: Json, names: Mapping[str, str]
+    tests: Sequence[str], classics: int, needs: Sequence[AcceptanceCriterion], forecasts: Sequence[Forecast]
 ) -> Iterator[Fact]:
-    """Yield the lines that have something to say.
+    """Yield the lines about tests, nodes and guests that have something to say.
 
     Args:
         tests: the word of each test. Steps don't count.
         classics: how many classic tests page one lists.
-        source: verdict.json or acceptance.json.
     """
     if tests:
         yield Fact("Tests", results.counted(tests), _SEVERAL if 1 < classics < len(tests) else "")
-    if nodes := [one for one in needs if one.kind == Kind.NODE]:
-        tested = sum(one.state in (State.PROVEN, State.FAILED) for one in nodes)
-        yield Fact(NODES, f"{tested} of {len(nodes)}", _not_proven(nodes))
-    guests = [one for one in needs if one.kind == Kind.GUEST]
-    without_ha = [guest["name"] for guest in (source.get("come_back") or {}).get("guests", ()) if not guest["ha"]]
+    if nodes := [need for need in needs if need.kind is Kind.NODE]:
+        tested = [node for node in nodes if node.state in (State.PROVEN, State.FAILED)]
+        yield Fact(NODES, f"{len(tested)} of {len(nodes)}", _not_proven(nodes))
+    guests = [need for need in needs if need.kind is Kind.GUEST]
+    without_ha = [guest.name for guest in forecasts if not guest.ha]
     if guests or without_ha:
-        proven = sum(one.state == State.PROVEN for one in guests)
+        proven = [guest for guest in guests if guest.state is State.PROVEN]
         others = f"HA doesn't restart {listed(without_ha)}." if without_ha else ""
-        value = f"{proven} of {len(guests)}" if guests else "no guest is under HA"
-        tests_ha = nodes or source.get("come_back")  # a standby's drill measures each guest, and forecasts nothing
+        value = f"{len(proven)} of {len(guests)}" if guests else "no guest is under HA"
+        tests_ha = nodes or forecasts  # a standby's drill measures each guest, and forecasts nothing
         forecast = _FORECAST if proven and tests_ha else ""
         yield Fact("Guests proven to return", value, words.joined(forecast, _not_proven(guests), others))
-    if source.get("stops") or source.get("stalls"):
-        yield _production(source, names)
 
 
-def requirements(verdict: Json, environment: Json) -> Sequence[AcceptanceCriterion]:
+def requirements(run: StoredRun) -> Sequence[AcceptanceCriterion]:
     """Return the nodes and guests with their states after this run; by itself, if the site's others aren't known."""
-    if stored := environment.get("completeness"):
-        return Completeness.from_json(stored).requirements
-    nodes = {node: results.word(result) for node, result in verdict.get("nodes", {}).items()}
-    if set(nodes.values()) == {results.OPEN}:
-        nodes = {}
-    rows = [(Kind.NODE, node, node, word) for node, word in nodes.items()]
-    rows += [(Kind.GUEST, guest.sid, guest.name, come_back.word(guest)) for guest in forecasts_of(verdict) if guest.ha]
-    return [
-        AcceptanceCriterion(kind, key, name, _STATES.get(word, State.MISSING), "") for kind, key, name, word in rows
-    ]
+    if run.completeness:
+        return run.completeness.requirements
+    needs = []
+    nodes = {node: results.word(verdict) for node, verdict in run.verdict.nodes.items()}
+    if set(nodes.values()) != {results.OPEN}:
+        needs += [AcceptanceCriterion(Kind.NODE, node, node, _state(word)) for node, word in nodes.items()]
+    for guest in run.forecasts:
+        if guest.ha:
+            needs.append(AcceptanceCriterion(Kind.GUEST, guest.sid, guest.name, _state(come_back.word(guest))))
+    return needs
+
+
+def _state(word: str) -> State:
+    return _STATES.get(word, State.MISSING)
 
 
 def _not_proven(needs: Sequence[AcceptanceCriterion]) -> str:
-    named = {state: [one.name for one in needs if one.state == state] for state in _NOT_PROVEN}
-    return " ".join(f"{state.capitalize()}: {listed(names)}." for state, names in named.items() if names)
+    sentences = []
+    for state in _NOT_PROVEN:
+        if names := [need.name for need in needs if need.state is state]:
+            sentences.append(f"{state.capitalize()}: {listed(names)}.")
+    return " ".join(sentences)
 
 
-def _production(source: Json, names: Mapping[str, str]) -> Fact:
-    """What wasn't watched throughout is never called unharmed."""
-    stops = our_stops(source)
-    crashes, restarts, migrations = (sum(row[key] for row in stops) for key in ("crashes", "restarts", "migrations"))
-    unwatched = {row["guest"] for row in stops if not row["complete"]}
-    uncounted = _uncounted_runs(source)
-    no_crash = "no crash seen" if unwatched or uncounted or not stops else "no crash"
-    parts = [
-        words.count(crashes, "crash", "crashes") if crashes else no_crash,
-        words.count(restarts, "clean restart") if restarts else "",
-        words.count(migrations, "live migration") if migrations else "",
-        stalls.in_short(source.get("stalls", ())),
-    ]
-    silenced = [row["guest"] for row in stops if row.get("silences")]
-    by_others = sorted({row["guest"] for row in stops if row.get("by_others")})
-    notes = [
-        _longest_outage(our_outages(source)),
-        f"Somebody else stopped {listed(by_others)}, which isn't counted here." if by_others else "",
-        f"{listed(silenced)} froze or lost the network after a move." if silenced else "",
-        f"We couldn't watch {listed(sorted(unwatched))} all the time." if unwatched else "",
-        f"These figures lack {words.count(len(uncounted), 'run')} of an earlier version." if uncounted else "",
-        stalls.exceptions(source.get("stalls", ())),
-    ]
-    note = words.named(words.joined(*notes), names, with_ids=False)
-    return Fact("Production", ", ".join(filter(None, parts)), note)
+def production(harm: Harm, names: Mapping[str, str]) -> list[Fact]:
+    """Return the line about production, if there is one. What wasn't watched throughout is never called unharmed."""
+    if not harm.stops and not harm.stalls:
+        return []
+    crashes = sum(row.ours.crashes for row in harm.stops)
+    restarts = sum(row.ours.restarts for row in harm.stops)
+    migrations = sum(row.ours.migrations for row in harm.stops)
+    was_watched = harm.stops and all(row.complete for row in harm.stops) and not harm.uncounted_runs
+    parts = ["no crash" if was_watched else "no crash seen"]
+    if crashes:
+        parts = [words.count(crashes, "crash", "crashes")]
+    if restarts:
+        parts.append(words.count(restarts, "clean restart"))
+    if migrations:
+        parts.append(words.count(migrations, "live migration"))
+    if stalled := stalls.in_short(harm.stalls):
+        parts.append(stalled)
+    note = words.named(words.joined(*_about_production(harm)), names, with_ids=False)
+    return [Fact("Production", ", ".join(parts), note)]
 
 
-def _uncounted_runs(source: Json) -> set[str]:
-    """Return a record's runs whose faults hit production, and which didn't count its stops."""
-    on_nodes = [row for row in source.get("results", ()) if not {*row["targets"]}.isdisjoint(source["nodes"])]
-    hit = {row["run"] for row in on_nodes if not row["test_guests"]}
-    return hit - {row.get("run") for row in source.get("stops") or ()}
-
-
-def _longest_outage(outages: Sequence[Json]) -> str:
-    """Only an outage that surely happened is named."""
-    if not (certain := [row for row in outages if row["low"]]):
-        return ""
-    longest = max(certain, key=middle)
-    return f"The longest outage was that of {longest['guest']}: {length([longest])}."
+def _about_production(harm: Harm) -> Iterator[str]:
+    # only an outage that surely happened is named
+    if certain := [outage for outage in downtime.ours(harm.outages) if outage.low]:
+        longest = max(certain, key=downtime.middle)
+        yield f"The longest outage was that of {longest.guest}: {downtime.length([longest])}."
+    if by_others := sorted({row.guest for row in harm.stops if row.by_others}):
+        yield f"Somebody else stopped {listed(by_others)}, which isn't counted here."
+    if silenced := [row.guest for row in harm.stops if row.silences]:
+        yield f"{listed(silenced)} froze or lost the network after a move."
+    if unwatched := sorted({row.guest for row in harm.stops if not row.complete}):
+        yield f"We couldn't watch {listed(unwatched)} all the time."
+    if harm.uncounted_runs:
+        yield f"These figures lack {words.count(harm.uncounted_runs, 'run')} of an earlier version."
+    yield stalls.exceptions(harm.stalls)

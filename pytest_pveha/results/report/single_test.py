@@ -13,8 +13,10 @@ from markupsafe import Markup
 from pytest_pveha.judge.timeline import ProbeTimeline, TestTimeline
 from pytest_pveha.results.report import badges, forecasts, margins, means, rebuild, results, svg, words
 from pytest_pveha.results.report.paths import matrix
+from pytest_pveha.results.report.stored_verdict import JudgedTest
 from pytest_pveha.results.report.timeline import AnswerGap, gaps, worst_probes
-from pytest_pveha.terms import durations, figures
+from pytest_pveha.results.report.values import Claim, Phase
+from pytest_pveha.terms import durations
 
 _ANSWERING: Final = "application"
 """The phase at whose begin everything that was watched answers again."""
@@ -27,14 +29,12 @@ _MOST_ROWS: Final = 40
 """How many rows a table has."""
 
 
-def has_details(test: Mapping[str, Any], timeline: TestTimeline | None) -> bool:
+def has_details(test: JudgedTest, timeline: TestTimeline | None) -> bool:
     """Return whether anything was measured or watched in the test."""
-    return bool(test["claims"] or test["phases"] or (timeline and (timeline.probes or timeline.paths)))
+    return bool(test.claims or test.phases or (timeline and (timeline.probes or timeline.paths)))
 
 
-def details(
-    anchor: str, test: Mapping[str, Any], timeline: TestTimeline | None, names: Mapping[str, str]
-) -> dict[str, Any]:
+def details(anchor: str, test: JudgedTest, timeline: TestTimeline | None, names: Mapping[str, str]) -> dict[str, Any]:
     """Return the template's variables for one test.
 
     Args:
@@ -45,32 +45,30 @@ def details(
 
 
 class _Test:
-    def __init__(
-        self, anchor: str, test: Mapping[str, Any], timeline: TestTimeline | None, names: Mapping[str, str]
-    ) -> None:
+    def __init__(self, anchor: str, test: JudgedTest, timeline: TestTimeline | None, names: Mapping[str, str]) -> None:
         self._anchor, self._test, self._timeline, self._names = anchor, test, timeline, names
 
     def context(self) -> dict[str, Any]:
         test, timeline = self._test, self._timeline
-        claims = margins.worst(test["claims"], _MOST_ROWS)
+        claims = margins.worst(test.claims, _MOST_ROWS)
         outages = self._outages()
         forecast = forecasts.rows(test, self._names)
-        accepted = words.word(test["verdict"]) == "accepted" and not test["findings"]
-        reason = words.named(test["reason"], self._names)
+        accepted = test.is_accepted and not test.findings
+        reason = words.named(test.reason, self._names)
         return {
             "anchor": self._anchor,
-            "id": test["id"],
-            "title": test["title"] or test["id"],
-            "role": results.target(test["id"]),
+            "id": test.id,
+            "title": test.heading,
+            "role": results.target(test.id),
             "verdict": badges.of_test(test),
-            "reason": f"All {len(test['claims'])} claims hold. {results.caveat(test)}".strip() if accepted else reason,
+            "reason": f"All {len(test.claims)} claims hold. {results.caveat(test)}".strip() if accepted else reason,
             "roles": words.clean(timeline.roles) if timeline else [],
-            "repaired": test.get("repaired") or [],
-            "means": means.told([test]),
+            "repaired": test.repaired,
+            "means": means.told(test),
             "has_fault": timeline is None or timeline.has_fault,
             "zero": self._zero(),
             "claims": [self._claim(claim) for claim in claims],
-            "more_claims": len(test["claims"]) - len(claims),
+            "more_claims": len(test.claims) - len(claims),
             "claims_charts": self._claims_charts(),
             "rebuild": rebuild.section(self._anchor, test, timeline.rebuild) if timeline and timeline.rebuild else None,
             "forecast": forecast[:_MOST_ROWS],
@@ -94,47 +92,37 @@ class _Test:
 
     # --- its figures
 
-    def _claim(self, claim: Mapping[str, Any]) -> dict[str, Any]:
+    def _claim(self, claim: Claim) -> dict[str, Any]:
         return {
-            "measure": words.measure(claim["measure"]),
+            "measure": words.measure(claim.measure),
             "subject": words.subject(claim, self._names),
-            "observed": claim.get("observed", ""),
-            "figure": figures.figure(claim),
-            "error": figures.error(claim),
-            "objective": figures.objective(claim),
-            "verdict": _REPORTED if _only_reported(claim) else badges.answer(claim["verdict"]),
+            "observed": claim.observed,
+            "figure": claim.figure,
+            "error": claim.error,
+            "objective": claim.objective_text,
+            "verdict": _REPORTED if _only_reported(claim) else badges.answer(claim.verdict),
         }
 
     def _claims_charts(self) -> list[dict[str, Any]]:
         """Return a chart for each measure in seconds. Each has its own axis."""
-        drawn = [claim for claim in self._test["claims"] if claim["unit"] == "s" and claim["low"] is not None]
-        drawn = [claim for claim in drawn if not _only_reported(claim)]
-        charts = []
-        for number, name in enumerate(dict.fromkeys(claim["measure"] for claim in drawn), start=1):
-            every = [claim for claim in drawn if claim["measure"] == name]
-            claims = margins.worst(every, _MOST_DRAWN)
-            described = "; ".join(
-                f"{words.subject(claim, self._names)}: {figures.figure(claim)}, "
-                f"objective {figures.objective(claim)}, "
-                f"{badges.answer(claim['verdict']).text}"
-                for claim in claims
+        by_measure: dict[str, list[Claim]] = {}
+        for claim in self._test.claims:
+            if claim.unit == "s" and claim.low is not None and not _only_reported(claim):
+                by_measure.setdefault(claim.measure, []).append(claim)
+        return [self._claims_chart(number, claims) for number, claims in enumerate(by_measure.values(), start=1)]
+
+    def _claims_chart(self, number: int, every: Sequence[Claim]) -> dict[str, Any]:
+        bars, described = [], []
+        for claim in margins.worst(every, _MOST_DRAWN):
+            name, result = words.subject(claim, self._names), badges.answer(claim.verdict).text
+            low = claim.low or 0.0
+            bars.append(
+                svg.ValueBar(name, claim.value, low, claim.high, claim.objective, claim.verdict, claim.is_minimum)
             )
-            rows = [
-                svg.ValueBar(
-                    words.subject(claim, self._names),
-                    claim["value"],
-                    claim["low"],
-                    claim["high"],
-                    claim["objective"],
-                    claim["verdict"],
-                    floor=figures.direction(claim) == "at_least",
-                )
-                for claim in claims
-            ]
-            title = f"{words.measure(name).capitalize()} against its objective"
-            drawing = svg.bars(f"{self._anchor}-claims-{number}", title, f"{described}.", rows)
-            charts.append({"name": title, "drawing": drawing, "more": len(every) - len(claims)})
-        return charts
+            described.append(f"{name}: {claim.figure}, objective {claim.objective_text}, {result}")
+        title = f"{words.measure(every[0].measure).capitalize()} against its objective"
+        drawing = svg.bars(f"{self._anchor}-claims-{number}", title, f"{'; '.join(described)}.", bars)
+        return {"name": title, "drawing": drawing, "more": len(every) - len(bars)}
 
     # --- where the time went
 
@@ -143,31 +131,30 @@ class _Test:
             {
                 "number": str(number),
                 "name": _label(phase),
-                "start": durations.duration(phase["start"]),
-                "bounds": _span(phase["low"], phase["high"]),
-                "source": str(phase["source"] or ""),
+                "start": durations.duration(phase.start),
+                "bounds": _span(phase.low, phase.high),
+                "source": phase.source,
             }
             for number, phase in enumerate(self._phases_in_order(), start=1)
         ]
 
-    def _phases_in_order(self) -> list[Mapping[str, Any]]:
+    def _phases_in_order(self) -> list[Phase]:
         """Return the phases sorted by their begin. Those that began together stay in the judge's order."""
-        known = [phase for phase in self._test["phases"] if phase["start"] is not None]
-        return sorted(known, key=lambda phase: phase["start"])
+        return sorted(self._test.phases, key=lambda phase: phase.start)
 
     def _phases_chart(self) -> Markup | None:
         phases = self._phases_in_order()
         if len(phases) < 2:
             return None
-        ends = [*(phase["start"] for phase in phases[1:]), None]
-        names = [phase["name"] for phase in phases]
+        ends = [*(phase.start for phase in phases[1:]), None]
+        names = [phase.name for phase in phases]
         answering = names.index(_ANSWERING) if _ANSWERING in names else len(names)
         rows = [
-            svg.PhaseBar(index + 1, _label(phase), phase["start"], end, calm=index >= answering)
+            svg.PhaseBar(index + 1, _label(phase), phase.start, end, calm=index >= answering)
             for index, (phase, end) in enumerate(zip(phases, ends, strict=True))
         ]
-        described = "; ".join(f"{_label(phase)} at {durations.duration(phase['start'])}" for phase in phases)
-        title = f"Phases of recovery: {self._test['title']}"
+        described = "; ".join(f"{_label(phase)} at {durations.duration(phase.start)}" for phase in phases)
+        title = f"Phases of recovery: {self._test.title}"
         return svg.steps(f"{self._anchor}-phases", title, f"{described} after the fault.", rows)
 
     # --- who answered when
@@ -189,14 +176,14 @@ class _Test:
             for probe in self._shown_probes()
         ]
         marks = [
-            svg.Mark(number, phase["start"], _label(phase))
+            svg.Mark(number, phase.start, _label(phase))
             for number, phase in enumerate(self._phases_in_order(), start=1)
         ]
         shown = self._outages()[:_MOST_ROWS]
         described = "; ".join(f"{outage['subject']}: {outage['text']}" for outage in shown)
         return svg.lanes(
             f"{self._anchor}-lanes",
-            f"Who responded when: {self._test['title']}",
+            f"Who responded when: {self._test.title}",
             f"{described or 'Every probe answered throughout'}. Times are counted from {self._zero()}.",
             rows,
             marks,
@@ -237,12 +224,12 @@ class _Test:
         ]
 
 
-def _label(phase: Mapping[str, Any]) -> str:
-    return _LABELS.get(phase["name"], str(phase["name"]))
+def _label(phase: Phase) -> str:
+    return _LABELS.get(phase.name, phase.name)
 
 
-def _only_reported(claim: Mapping[str, Any]) -> bool:
-    return claim["verdict"] == "accepted" and claim["objective"] is None and claim.get("op") != "none"
+def _only_reported(claim: Claim) -> bool:
+    return claim.verdict == "accepted" and claim.objective is None and claim.op != "none"
 
 
 def _gap_text(gap: AnswerGap) -> str:

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any, Final
+from collections.abc import Sequence
+from typing import Final, NamedTuple
 
 from pytest_pveha.results.report import results, words
 from pytest_pveha.results.report.downtime import lasted, middle
+from pytest_pveha.results.report.stored_verdict import Stall
 from pytest_pveha.terms.durations import between
-
-Row = Mapping[str, Any]
 
 BRIEF: Final = 5
 """Stalls of fewer seconds are only listed in the report."""
@@ -23,50 +22,60 @@ _SEEN_BY: Final = {
 }
 
 
-def notable(stalls: Sequence[Row]) -> list[Row]:
+def notable(stalls: Sequence[Stall]) -> list[Stall]:
     """Return the stalls that aren't known to be brief. Those that single guests only may have had are left out."""
-    certain = [row for row in stalls if row["observed"] != "groups"]
-    return [row for row in certain if row["high"] is None or row["high"] >= BRIEF]
+    certain = [row for row in stalls if row.observed != "groups"]
+    return [row for row in certain if row.high is None or row.high >= BRIEF]
 
 
-def in_short(stalls: Sequence[Row]) -> str:
+def in_short(stalls: Sequence[Stall]) -> str:
     """Return the longest stall that all guests on Ceph had; empty if there was none."""
-    of_all = [row for row in stalls if row["low"] and not row["cut_off"]]
+    of_all = [row for row in stalls if row.low and not row.cut_off]
     if not of_all:
         return ""
     longest = max(of_all, key=middle)
-    return f"writes stalled for {'up to ' if longest['high'] is not None else ''}{_length(longest)}"
+    return f"writes stalled for {'up to ' if longest.high is not None else ''}{_length(longest)}"
 
 
-def exceptions(stalls: Sequence[Row]) -> str:
+def exceptions(stalls: Sequence[Stall]) -> str:
     """Return sentences about what that figure leaves out."""
     sentences = []
-    if cuts := [row for row in stalls if row["cut_off"]]:
+    if cuts := [row for row in stalls if row.cut_off]:
         sentences.append(f"Guests that were cut off from Ceph waited {_length(max(cuts, key=middle))}.")
-    if unseen := [row for row in stalls if row["observed"] == "nothing"]:
+    if unseen := [row for row in stalls if row.observed == "nothing"]:
         sentences.append(f"In {len(unseen)} of the faults, stalls on Ceph weren't measured.")
     return " ".join(sentences)
 
 
-def in_words(stall: Row) -> dict[str, str]:
-    """Return the cells of a table's row."""
-    return {
-        "test": results.with_target(stall["test"]),
-        "began": words.moment(stall["began"]),
-        "lasted": _length(stall),
-        "guests": _guests(stall),
-        "seen": _SEEN_BY.get(stall["observed"], ""),
-    }
+class StallRow(NamedTuple):
+    """The cells of a table's row."""
+
+    test: str
+    began: str
+    lasted: str
+    guests: str
+    seen: str
 
 
-def _guests(stall: Row) -> str:
-    if stall["cut_off"]:
-        return f"those on Ceph among {', '.join(stall['cut_off'])}"
-    if stall["observed"] == "groups":
+def in_words(stall: Stall) -> StallRow:
+    return StallRow(
+        test=results.with_target(stall.test),
+        began=words.moment(stall.began),
+        lasted=_length(stall),
+        guests=_guests(stall),
+        seen=_SEEN_BY.get(stall.observed, ""),
+    )
+
+
+def _guests(stall: Stall) -> str:
+    if stall.cut_off:
+        return f"those on Ceph among {', '.join(stall.cut_off)}"
+    if stall.observed == "groups":
         return "those that wrote to an inactive placement group"
     return "all on Ceph"
 
 
-def _length(stall: Row) -> str:
-    has_both_bounds = stall["low"] and stall["high"] is not None
-    return between(stall["low"], stall["high"]) if has_both_bounds else lasted(stall)
+def _length(stall: Stall) -> str:
+    if stall.low and stall.high is not None:
+        return between(stall.low, stall.high)
+    return lasted(stall)

@@ -8,26 +8,24 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final
 
-from pytest_pveha.judge import classic, endings
+from pytest_pveha.judge import endings
 from pytest_pveha.judge.verdict import NOT_RUN
 from pytest_pveha.results.report import badges, come_back, power_cut, results, scope, watched_update, words
 from pytest_pveha.results.report.causes import GuestNames, VerdictReason, causes
 from pytest_pveha.results.report.compared import since
 from pytest_pveha.results.report.key_figures import key_figures
-from pytest_pveha.results.report.values import ClassicTest, Outcome, forecasts_of
+from pytest_pveha.results.report.stored_run import Environment, StoredRun
+from pytest_pveha.results.report.stored_verdict import JudgedTest, StoredVerdict, Unproven
+from pytest_pveha.results.report.values import ClassicTest, Outcome
 from pytest_pveha.results.report.warnings import main_warnings, warnings
 from pytest_pveha.terms import durations
 from pytest_pveha.terms.completeness import NextStep
-from pytest_pveha.terms.levels import chosen_by_site
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.pasting import shell_word
 from pytest_pveha.terms.production import never_crashes
-from pytest_pveha.terms.updates import WATCH, is_steered
-from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, GATE, RUN, UNCOUNTED, is_test
-
-Json = Mapping[str, Any]
+from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, GATE, RUN, is_test
 
 COVERS: Final = "What does that cover?"
 NEXT: Final = "What do I do next?"
@@ -111,40 +109,33 @@ class Summary:
             yield "", f"Read the {words.count(len(more), 'other cause')} on the following pages."
 
 
-def summarise(verdict: Json, environment: Json) -> Summary:
-    """Return page one of a run.
-
-    Args:
-        verdict: verdict.json of any version.
-        environment: environment.json; used where present: ``operator``, ``ticket``, ``guests`` (id → name),
-            ``comparison`` (with an earlier run), ``completeness`` (of the site's acceptance) and ``next``.
-    """
-    verdict, environment = words.clean(verdict), words.clean(environment)
-    verdict = {**verdict, "tests": [{"findings": [], **test} for test in verdict["tests"]]}
-    production, watched = verdict.get("production") or {}, verdict["scope"] == WATCH
-    guests = come_back.names(forecasts_of(verdict)) | (environment.get("guests") or {})
-    names = GuestNames(guests, production.get("test_guests", ()))
-    entries = [test for test in verdict["tests"] if test["verdict"] not in UNCOUNTED]
-    tests = [] if watched else [results.of_test(test).word for test in entries if is_test(test["id"])]
-    rows = [] if watched else [ClassicTest.of(result) for result in classic.of_run(verdict)]
+def summarise(run: StoredRun) -> Summary:
+    """Return page one of a run."""
+    verdict = run.verdict
+    guests = {**come_back.names(run.forecasts), **run.environment.guests}
+    names = GuestNames(guests, verdict.production.test_guests)
+    tests, rows = [], run.classics
+    if verdict.is_watched:
+        rows = []
+    else:
+        tests = [results.word_of_test(test) for test in verdict.counted_tests if is_test(test.id)]
     ran = [row for row in rows if row.verdict not in (Outcome.NOT_TESTED, Outcome.NOT_APPLICABLE)]
-    found = _causes(verdict, entries, names)
-    accepted = words.word(verdict["verdict"]) == "accepted"
-    kind = "Watched update" if watched else "High availability test"
-    needs = scope.requirements(verdict, environment)
+    found = _causes(verdict, names)
+    kind = "Watched update" if verdict.is_watched else "High availability test"
+    covered = scope.facts(tests, len(ran), scope.requirements(run), run.forecasts)
     return Summary(
-        subject=f"{kind} of {verdict['site'] or 'an unknown site'}",
-        simulated=verdict["simulated"],
-        verdict=verdict["verdict"],
-        sentence=_accepted(verdict, rows, tests) if accepted else _not_accepted(verdict, entries, found),
-        scope=tuple(scope.facts(tests, len(ran), needs, verdict, names.guests)),
-        results=tuple(_watched(verdict, environment) if watched else map(results.of_classic, ran)),
+        subject=f"{kind} of {verdict.site or 'an unknown site'}",
+        simulated=verdict.simulated,
+        verdict=verdict.verdict,
+        sentence=_accepted(verdict, rows, tests) if verdict.is_accepted else _not_accepted(verdict, found),
+        scope=(*covered, *scope.production(scope.Harm.of(verdict), guests)),
+        results=tuple(_watched(run) if verdict.is_watched else map(results.of_classic, ran)),
         left_out=left_out(rows) if ran else "",
         timeline=timeline(rows),
         causes=tuple(found),
-        steps=_steps(environment, signable=accepted and bool(ran)),
-        notes=tuple(_notes(verdict, environment, names)),
-        facts=_facts(verdict, environment),
+        steps=_steps(run.environment, signable=verdict.is_accepted and bool(ran)),
+        notes=tuple(_notes(run, names)),
+        facts=_facts(verdict, run.environment),
     )
 
 
@@ -164,7 +155,7 @@ def classics_passed(rows: Sequence[ClassicTest], nodes: Sequence[str], *, test_g
     return _passed(which, proven, len(applying), nodes, test_guests=test_guests)
 
 
-def what_failed(main: VerdictReason, entries: Sequence[Json], which: str = "") -> str:
+def what_failed(main: VerdictReason, entries: Sequence[JudgedTest], which: str = "") -> str:
     """Return which tests have the main cause's verdict, and that cause."""
     first = main.entries[0] if main.entries else ""
     which = which or _which(first, main.verdict, entries)
@@ -172,8 +163,8 @@ def what_failed(main: VerdictReason, entries: Sequence[Json], which: str = "") -
     return words.joined(lead, main.sentence)
 
 
-def _which(first: str, verdict: str, entries: Sequence[Json]) -> str:
-    tests = [test["verdict"] for test in entries if is_test(test["id"])]
+def _which(first: str, verdict: str, entries: Sequence[JudgedTest]) -> str:
+    tests = [test.verdict for test in entries if is_test(test.id)]
     if not is_test(first):
         return f"the step “{results.name(first)}”"
     which = results.name(first) if words.is_readiness_check(first) else f"the test “{results.name(first)}”"
@@ -206,67 +197,83 @@ def _passed(which: str, proven: int, of: int, nodes: Sequence[str], *, test_gues
     return f"Nothing failed, and {share} of {which} {'is' if proven == 1 else 'are'} proven{where}{method}."
 
 
-def _accepted(verdict: Json, rows: Sequence[ClassicTest], tests: Sequence[str]) -> str:
-    if verdict.get("update"):
-        return words.sentence(watched_update.accepted(verdict["update"]))
-    if verdict.get("updated_nodes"):
+def _accepted(verdict: StoredVerdict, rows: Sequence[ClassicTest], tests: Sequence[str]) -> str:
+    if verdict.update:
+        return words.sentence(watched_update.accepted(verdict.update))
+    if verdict.updated_nodes:
         return words.sentence(watched_update.finished(verdict))
     if not tests:
         return "Only the run's own checks and steps ran, because no selected test applies to the site."
     spared = _measured_test_guests(verdict)
     if {row.verdict for row in rows if not row.verdict.is_left_out} == {Outcome.ACCEPTED}:
-        nodes = [node for node, result in verdict.get("nodes", {}).items() if result == "accepted"]
+        nodes = [node for node, result in verdict.nodes.items() if result == "accepted"]
         return classics_passed(rows, nodes, test_guests=spared)
     which = "the only test" if len(tests) == 1 else f"the {len(tests)} tests"
-    if tests == [results.PROVEN] * 2:
+    if tests == [results.PROVEN, results.PROVEN]:
         which = "both tests"
     return _passed(which, tests.count(results.PROVEN), len(tests), (), test_guests=spared)
 
 
-def _measured_test_guests(verdict: Json) -> bool:
+def _measured_test_guests(verdict: StoredVerdict) -> bool:
     """Return whether test guests stood in for production."""
-    production = verdict.get("production")
-    if not production or not never_crashes(production["mode"]):
+    if not never_crashes(verdict.production.mode):
         return False
-    return any(claim["subject"] in production["test_guests"] for test in verdict["tests"] for claim in test["claims"])
+    measured: set[str] = set()
+    for test in verdict.tests:
+        measured.update(claim.subject for claim in test.claims)
+    return not measured.isdisjoint(verdict.production.test_guests)
 
 
-def _not_accepted(verdict: Json, entries: Sequence[Json], found: Sequence[VerdictReason]) -> str:
-    word, gate = verdict["verdict"], verdict["gate"]["verdict"]
-    tests = [test for test in entries if is_test(test["id"])]
-    is_update = verdict["scope"] == WATCH or is_steered(verdict)
-    if word != "dirty" and gate in _NOTHING_BROKEN and not any(test["claims"] for test in tests):
-        return words.joined(_NOTHING_BROKEN[gate], *[cause.sentence for cause in found if GATE in cause.entries][:1])
+def _not_accepted(verdict: StoredVerdict, found: Sequence[VerdictReason]) -> str:
+    tests = [test for test in verdict.counted_tests if is_test(test.id)]
+    is_update = verdict.is_watched or verdict.is_steered
+    measured_nothing = not any(test.claims for test in tests)
+    if verdict.verdict != "dirty" and verdict.gate.verdict in _NOTHING_BROKEN and measured_nothing:
+        why = next((cause.sentence for cause in found if GATE in cause.entries), "")
+        return words.joined(_NOTHING_BROKEN[verdict.gate.verdict], why)
     if not found:
         return "Nothing is proven."
-    if word == "not proven" and not found[0].entries:
-        ended = sum(test["verdict"] != "not proven" for test in tests)
-        by_then = f"{ended} of {words.count(len(tests), 'test')} had ended by then."
-        return words.joined(found[0].sentence, by_then if ended and not is_update else "")
-    return what_failed(found[0], entries, "the update" if is_update else "")
+    if verdict.verdict == "not proven" and not found[0].entries:
+        return words.joined(found[0].sentence, "" if is_update else _how_far(tests))
+    return what_failed(found[0], verdict.counted_tests, "the update" if is_update else "")
 
 
-def _causes(verdict: Json, entries: Sequence[Json], names: GuestNames) -> list[VerdictReason]:
+def _how_far(tests: Sequence[JudgedTest]) -> str:
+    """Return how far a run had come when it ended early."""
+    ended = [test for test in tests if test.verdict != "not proven"]
+    if not ended:
+        return ""
+    return f"{len(ended)} of {words.count(len(tests), 'test')} had ended by then."
+
+
+def _is_unfinished(test: JudgedTest) -> bool:
+    return test.cause is not None and test.cause.code in _UNFINISHED
+
+
+def _causes(verdict: StoredVerdict, names: GuestNames) -> list[VerdictReason]:
     """Return the causes of the tests, and before them what concerns the whole run, if that decides its verdict."""
-    unfinished = [test for test in entries if (words.cause(test) or {}).get("code") in _UNFINISHED]
-    found = causes([test for test in entries if test not in unfinished], names)
-    whole = [_of_whole_run(item, names) for item in verdict["not_proven"] if item["id"] == RUN]
-    if verdict["verdict"] == "dirty":
-        differences = (verdict.get("left") or {}).get("differences") or ()
-        known = [cause.sentence for cause in (*found, *whole) if cause.verdict == "dirty"]
-        first = (
-            words.short(names.sentence(differences[0]), 300)
-            if differences
-            else next(iter(known), "We can't tell what is left.")
-        )
-        details = words.sentence(words.named("; ".join(differences), names.guests)) if differences[1:] else ""
-        others = [cause for cause in found if cause.sentence != first]
-        return [VerdictReason("dirty", (), first, words.sentence(endings.HEAL), details), *others]
-    if verdict["verdict"] == "not proven":
-        ranked = [*whole, *found]
+    of_tests = causes([test for test in verdict.counted_tests if not _is_unfinished(test)], names)
+    of_run = [_of_whole_run(item, names) for item in verdict.not_proven if item.id == RUN]
+    if verdict.verdict == "dirty":
+        first = _what_is_left(verdict.left.differences, [*of_tests, *of_run], names)
+        return [first, *(cause for cause in of_tests if cause.sentence != first.sentence)]
+    if verdict.verdict == "not proven":
+        ranked = [*of_run, *of_tests]
     else:
-        ranked = [*found, *(cause for cause in whole if not _repeats(cause, found))]
-    return ranked or causes(unfinished, names)
+        ranked = [*of_tests, *(cause for cause in of_run if not _repeats(cause, of_tests))]
+    return ranked or causes(filter(_is_unfinished, verdict.counted_tests), names)
+
+
+def _what_is_left(differences: Sequence[str], known: Sequence[VerdictReason], names: GuestNames) -> VerdictReason:
+    """Return the cause of a dirty site."""
+    if differences:
+        first = words.short(names.sentence(differences[0]), 300)
+    else:
+        first = next((cause.sentence for cause in known if cause.verdict == "dirty"), "We can't tell what is left.")
+    details = ""
+    if len(differences) > 1:
+        details = words.sentence(words.named("; ".join(differences), names.guests))
+    return VerdictReason("dirty", (), first, words.sentence(endings.HEAL), details)
 
 
 def _repeats(cause: VerdictReason, others: Sequence[VerdictReason]) -> bool:
@@ -274,54 +281,54 @@ def _repeats(cause: VerdictReason, others: Sequence[VerdictReason]) -> bool:
     return any(other.sentence.rstrip(".…").lower() in cause.sentence.lower() for other in others)
 
 
-def _of_whole_run(item: Json, names: GuestNames) -> VerdictReason:
-    finding = item.get("finding", {"verdict": "not proven", "remedy": ""})
-    return VerdictReason(finding["verdict"], (), names.sentence(item["reason"]), names.remedy(finding["remedy"]))
+def _of_whole_run(item: Unproven, names: GuestNames) -> VerdictReason:
+    verdict = item.finding.verdict if item.finding else "not proven"
+    return VerdictReason(verdict, (), names.sentence(item.reason), names.remedy(item.remedy))
 
 
 # --- the rest of the page
 
 
-def _steps(environment: Json, *, signable: bool) -> tuple[NextStep, ...]:
+def _steps(environment: Environment, *, signable: bool) -> tuple[NextStep, ...]:
     """Return the steps that the run has stored. Runs of earlier versions have none."""
-    if "next" not in environment and signable:
-        command = f"pveha acceptance {shell_word(environment.get('inventory') or 'INVENTORY')}"
+    if environment.next is None and signable:
+        command = f"pveha acceptance {shell_word(environment.inventory or 'INVENTORY')}"
         return (NextStep("See what the site's acceptance still needs:", (command,)),)
-    return tuple(NextStep(step["text"], tuple(step["commands"])) for step in environment.get("next") or ())
+    return tuple(NextStep(step.text, tuple(step.commands)) for step in environment.next or ())
 
 
-def _watched(verdict: Json, environment: Json) -> Iterator[results.ResultRow]:
-    for one in key_figures(verdict, environment):
-        yield results.ResultRow(one.name, results.word(one.verdict), one.figure, one.objective, f"Guests: {one.about}.")
+def _watched(run: StoredRun) -> Iterator[results.ResultRow]:
+    for key in key_figures(run):
+        yield results.ResultRow(key.name, results.word(key.verdict), key.figure, key.objective, f"Guests: {key.about}.")
 
 
-def _notes_of_own_tests(verdict: Json) -> Iterator[str]:
+def _notes_of_own_tests(verdict: StoredVerdict) -> Iterator[str]:
     """Yield what the site's own accepted tests didn't show, each sentence once."""
     tests_by_note: dict[str, set[str]] = {}
-    for test in verdict["tests"]:
-        if test["verdict"] == "accepted":
-            for note in test.get("notes", ()):
-                tests_by_note.setdefault(note, set()).add(f"“{results.name(test['id'])}”")
+    for test in verdict.tests:
+        if test.is_accepted:
+            for note in test.notes:
+                tests_by_note.setdefault(note, set()).add(f"“{results.name(test.id)}”")
     for note, tests in tests_by_note.items():
         yield f"{listed(sorted(tests), MOST_CAUSES)}: {note}"
 
 
-def _notes(verdict: Json, environment: Json, names: GuestNames) -> Iterator[str]:
+def _notes(run: StoredRun, names: GuestNames) -> Iterator[str]:
+    verdict, owner = run.verdict, run.environment.findings.owner
     yield from _notes_of_own_tests(verdict)
-    compared = since(environment.get("comparison"), verdict["verdict"])
+    compared = since(run.environment.comparison, verdict.verdict)
     if compared is not None and compared.state == "worse":
-        yield words.joined(f"{compared.sentence}.", compared.changes and f"{compared.changes}.")
-    if changed := chosen_by_site(verdict):
-        yield f"The inventory changes the level of {words.count(len(changed), 'finding')}."
-    if any("isolation" in (test.get("means") or ()) for test in verdict["tests"]):
+        yield words.joined(words.as_sentence(compared.sentence), words.as_sentence(compared.changes))
+    if verdict.levels_of_site:
+        yield f"The inventory changes the level of {words.count(len(verdict.levels_of_site), 'finding')}."
+    if any("isolation" in test.means for test in verdict.tests):
         yield "No power was cut on nodes without power control: their packet filter isolated them."
-    if guests := verdict.get("guest_changes"):
-        yield f"The guests have changed since the last test, in {words.count(len(guests), 'way')}."
-    policy = environment.get("findings") or {}
-    if policy.get("owner") and words.word(verdict["verdict"]) != "accepted":
-        yield f"The findings go to {policy['owner']}."
+    if verdict.guest_changes:
+        yield f"The guests have changed since the last test, in {words.count(len(verdict.guest_changes), 'way')}."
+    if owner and not verdict.is_accepted:
+        yield f"The findings go to {owner}."
     warned = warnings(verdict, names.guests)
-    yield from warning_notes([names.sentence(one.headline) for one in main_warnings(warned)], len(warned))
+    yield from warning_notes([names.sentence(group.headline) for group in main_warnings(warned)], len(warned))
 
 
 def warning_notes(main: Sequence[str], count: int) -> Iterator[str]:
@@ -332,25 +339,25 @@ def warning_notes(main: Sequence[str], count: int) -> Iterator[str]:
         yield f"The following pages have {words.count(more, 'more warning')}. Warnings don't change the result."
 
 
-def _facts(verdict: Json, environment: Json) -> dict[str, str]:
-    took = words.between(verdict["started"], verdict["finished"])
+def _facts(verdict: StoredVerdict, environment: Environment) -> dict[str, str]:
     # the report is written before the seal, so it can't vouch for it
-    signature = f"expected from {environment['signer']}" if environment.get("signer") else "none"
+    signature = f"expected from {environment.signer}" if environment.signer else "none"
+    if environment.rendered_again:
+        signature += "; this copy is not sealed"
     facts = {
-        "Date": words.moment(verdict["started"]),
-        "Duration": "" if took is None else durations.length(took),
-        "Operator": environment.get("operator"),
-        "Change ticket": environment.get("ticket"),
+        "Date": words.moment(verdict.started),
+        "Duration": "" if verdict.seconds is None else durations.length(verdict.seconds),
+        "Operator": environment.operator,
+        "Change ticket": environment.ticket,
         "Site afterwards": _afterwards(verdict),
-        "Signature": f"{signature}; this copy is not sealed" if environment.get("rendered_again") else signature,
+        "Signature": signature,
     }
     return {name: value for name, value in facts.items() if value}
 
 
-def _afterwards(verdict: Json) -> str:
-    left = verdict.get("left") or {"compared": False, "differences": []}
-    if verdict["scope"] == WATCH and left["differences"]:
+def _afterwards(verdict: StoredVerdict) -> str:
+    if verdict.is_watched and verdict.left.differences:
         return "changed by the update"
-    if left["differences"] or verdict["verdict"] == "dirty":
+    if verdict.left.differences or verdict.verdict == "dirty":
         return "not as it was found"
-    return "as it was found" if left["compared"] else "not checked"
+    return "as it was found" if verdict.left.compared else "not checked"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any
@@ -10,6 +10,7 @@ from typing import Any
 from pytest_pveha.judge import caveats, shown_on_nodes
 from pytest_pveha.judge.classic import ClassicOutcome
 from pytest_pveha.record.kinds import Timed
+from pytest_pveha.record.shape import Omitted, Shape, model
 from pytest_pveha.terms import figures
 
 Json = Mapping[str, Any]
@@ -49,35 +50,47 @@ class Outcome(StrEnum):
         return self in (Outcome.NOT_APPLICABLE, Outcome.WAIVED)
 
 
-@dataclass(frozen=True, slots=True)
-class Claim:
+@model
+class Bounds(Shape):
+    """A measured value. It lies between ``low`` and ``high``; ``censored`` means that no end was seen."""
+
+    value: float | None = None
+    low: float | None = None
+    high: float | None = None
+    censored: bool = False
+
+
+@model
+class Claim(Shape):
     """A measurement with its bounds and its objective."""
 
-    measure: str
-    subject: str
-    outcome: Outcome
-    low: float | None
-    high: float | None
-    objective: float | None
-    unit: str
-    stored: Json = field(compare=False, repr=False)
-    """For ``terms.figures``, which puts it into words."""
+    measure: str = ""
+    subject: str = ""
+    value: float | None = None
+    low: float | None = None
+    high: float | None = None
+    unit: str = ""
+    censored: bool = False
+    op: Omitted[str] = ""
+    objective: float | None = None
+    verdict: str = Outcome.INCONCLUSIVE.value
+    downtime: Omitted[Bounds | None] = None
+    test_guest: Omitted[bool] = False
+    observed: Omitted[str] = ""
+    """What its probes saw, such as ``port``. Only report.html knows this, from the journal."""
 
-    @classmethod
-    def from_json(cls, row: Json) -> Claim:
-        outcome = Outcome.of(row["verdict"])
-        return cls(row["measure"], row["subject"], outcome, row["low"], row["high"], row["objective"], row["unit"], row)
+    @property
+    def outcome(self) -> Outcome:
+        return Outcome.of(self.verdict)
 
-    def to_json(self) -> dict[str, Any]:
-        return dict(self.stored)
+    @property
+    def stored(self) -> Json:
+        """Its object in verdict.json, which ``terms.figures`` puts into words."""
+        return self.to_json()
 
     @property
     def of_test_guest(self) -> bool:
-        return bool(self.stored.get("test_guest"))
-
-    @property
-    def value(self) -> float | None:
-        return self.stored.get("value")
+        return self.test_guest
 
     @property
     def figure(self) -> str:
@@ -90,6 +103,15 @@ class Claim:
     @property
     def objective_text(self) -> str:
         return figures.objective(self.stored)
+
+    def statement(self, *, exact: bool = False) -> str:
+        """Return its value, error bounds and objective in words."""
+        return figures.statement(self.stored, exact=exact)
+
+    @property
+    def strain(self) -> tuple[int, float]:
+        """A sort key that grows with the distance past the objective."""
+        return figures.strain(self.stored)
 
     @property
     def felt(self) -> Claim | None:
@@ -110,6 +132,29 @@ class Claim:
         if self.is_minimum:
             return self.low is None or self.low < limit
         return self.at_worst > limit
+
+
+def worst_claims(claims: Iterable[Claim]) -> list[tuple[Claim, int]]:
+    """Return each measure's worst claim with the number of its claims.
+
+    The worst one is furthest past its objective, or nearest to it. One without an end or a value is worse than any
+    number.
+    """
+    by_measure: dict[str, list[Claim]] = {}
+    for claim in claims:
+        by_measure.setdefault(claim.measure, []).append(claim)
+    return [(max(group, key=lambda claim: claim.strain), len(group)) for group in by_measure.values()]
+
+
+@model
+class Phase(Shape):
+    """A moment of a recovery, in seconds after the fault. The true value lies between ``low`` and ``high``."""
+
+    name: str = ""
+    start: float = 0.0
+    low: float = 0.0
+    high: float = 0.0
+    source: str = ""
 
 
 class InTime(StrEnum):
@@ -206,7 +251,7 @@ class ClassicTest:
     """The worst figure of all nodes and guests."""
     felt: Claim | None = None
     """The whole downtime, if the claim counts only from the node's return."""
-    phases: Sequence[Json] = ()
+    phases: Sequence[Phase] = ()
     isolated: bool = False
 
     @staticmethod
@@ -221,6 +266,6 @@ class ClassicTest:
             note=result.note,
             claim=Claim.from_json(result.claim) if result.claim else None,
             felt=Claim.from_json(result.felt) if result.felt else None,
-            phases=timed.get("phases", []),
+            phases=Phase.each(timed.get("phases", ())),
             isolated="isolation" in timed.get("means", ()),
         )

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import NamedTuple
 
 from pytest_pveha.results.report import words
+from pytest_pveha.results.report.stored_verdict import StoredVerdict
+from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.verdicts import GATE
 
 _MAIN = 3
@@ -35,21 +37,27 @@ class WarningGroup:
         return words.short(self.texts[0], 200) + (f" (and {more} more like it)" if more else "")
 
 
-def warnings(verdict: Mapping[str, Any], names: Mapping[str, str]) -> list[WarningGroup]:
-    """Return the warnings in verdict.json by their codes, the most telling first."""
-    by_code: dict[str, list[tuple[str, Mapping[str, Any]]]] = {}
-    found = [(test["id"], finding) for test in verdict["tests"] for finding in test.get("findings", ())]
-    for test, finding in sorted(found, key=lambda pair: _rank(pair[1])):
-        if finding["level"] == "warning":
-            by_code.setdefault(finding["code"], []).append((test, finding))
-    return [_warned(code, same, names) for code, same in by_code.items()]
+class _Warned(NamedTuple):
+    test: str
+    finding: Finding
 
 
-def main_warnings(warned: Sequence[WarningGroup]) -> list[WarningGroup]:
+def warnings(verdict: StoredVerdict, names: Mapping[str, str]) -> list[WarningGroup]:
+    """Return the warnings by their codes, the most telling first."""
+    found = []
+    for test in verdict.tests:
+        found += [_Warned(test.id, finding) for finding in test.warnings]
+    by_code: dict[str, list[_Warned]] = {}
+    for warned in sorted(found, key=_rank):
+        by_code.setdefault(warned.finding.code, []).append(warned)
+    return [_group(code, same, names) for code, same in by_code.items()]
+
+
+def main_warnings(groups: Sequence[WarningGroup]) -> list[WarningGroup]:
     """Return all warnings about what happened in the run, and advice on the configuration until there are three."""
-    happened = [one for one in warned if not all(map(_only_reads, one.tests))]
-    repeated = {_SAME_ADVICE.get(one.code) for one in happened}
-    advice = [one for one in warned if one not in happened and one.code not in repeated]
+    happened = [group for group in groups if not all(map(_only_reads, group.tests))]
+    repeated = {_SAME_ADVICE.get(group.code) for group in happened}
+    advice = [group for group in groups if group not in happened and group.code not in repeated]
     return [*happened, *advice][: max(_MAIN, len(happened))]
 
 
@@ -57,17 +65,20 @@ def _only_reads(test: str) -> bool:
     return test == GATE or words.is_readiness_check(test)
 
 
-def _rank(finding: Mapping[str, Any]) -> tuple[bool, bool]:
+def _rank(warned: _Warned) -> tuple[bool, bool]:
     """What was seen comes first, then what couldn't be checked, then what the inventory doesn't say."""
-    return finding["code"] == "not-in-inventory", finding["verdict"] != "rejected"
+    return warned.finding.code == "not-in-inventory", warned.finding.verdict != "rejected"
 
 
-def _warned(code: str, same: list[tuple[str, Mapping[str, Any]]], names: Mapping[str, str]) -> WarningGroup:
-    latest = list({(one["subject"] or one["headline"], one["verdict"]): one for _, one in same}.values())
+def _group(code: str, same: Sequence[_Warned], names: Mapping[str, str]) -> WarningGroup:
+    by_subject = {}
+    for _, finding in same:
+        by_subject[finding.subject or finding.headline, finding.verdict] = finding
+    latest = list(by_subject.values())
     return WarningGroup(
         code,
-        tuple(words.named(words.told(one), names) for one in latest),
-        words.capital(latest[0]["remedy"]),
-        tuple(dict.fromkeys(test for test, _ in same)),
-        latest[0]["headline"],
+        texts=tuple(words.named(finding.text, names) for finding in latest),
+        remedy=words.capital(latest[0].remedy),
+        tests=tuple(dict.fromkeys(warned.test for warned in same)),
+        headline=latest[0].headline,
     )

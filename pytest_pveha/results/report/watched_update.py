@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final
 
+from pytest_pveha.record.kinds import NodeUpdate
 from pytest_pveha.results.report import words
+from pytest_pveha.results.report.stored_verdict import Move, Reboot, StoredVerdict, WatchedUpdate
 from pytest_pveha.terms import durations
 from pytest_pveha.terms.updates import CLEAN, DONE, MAIN_PARTS, PROVEN, RESET, STATES
 
@@ -36,33 +38,28 @@ class UpdatedNode:
     def proof_in_short(self) -> str:
         """Count the results of each trial, and name the other parts of the proof."""
         trials = Counter(item.partition(" (")[0] for item in self.proof if " (" in item)
-        counts = [f"{count} {trial} trial{'s' * (count > 1)}" for trial, count in trials.items()]
+        counts = [words.count(count, f"{trial} trial") for trial, count in trials.items()]
         return ", ".join([*counts, *(item for item in self.proof if " (" not in item)])
 
 
-def updated_nodes(verdict: Mapping[str, Any]) -> list[UpdatedNode]:
+def updated_nodes(verdict: StoredVerdict) -> list[UpdatedNode]:
     """Return a row for each node; none if the run steered no update."""
-    return [
-        UpdatedNode(
-            row["node"],
-            result_of(row),
-            _versions(row["before"] or {}, row["after"]),
-            tuple(row.get("proof", ())),
-            tuple(row.get("untried", ())),
-        )
-        for row in verdict.get("updated_nodes", ())
-    ]
+    nodes = []
+    for row in verdict.updated_nodes:
+        versions = _versions(row.before or {}, row.after)
+        nodes.append(UpdatedNode(row.node, result_of(row), versions, tuple(row.proof), tuple(row.untried)))
+    return nodes
 
 
-def result_of(row: Mapping[str, Any]) -> str:
+def result_of(row: NodeUpdate) -> str:
     """Return a node's state in words. A node on which no version has changed isn't called updated."""
-    state: str = STATES.get(row["state"], row["state"])
-    if row["state"] in (PROVEN, DONE) and row["after"] is not None and row["before"] == row["after"]:
+    state = STATES.get(row.state, row.state)
+    if row.state in (PROVEN, DONE) and row.after is not None and row.before == row.after:
         return state.replace("updated and proven", "no package changed; rebooted and proven")
     return state
 
 
-def finished(verdict: Mapping[str, Any]) -> str:
+def finished(verdict: StoredVerdict) -> str:
     """Return the sentence of an accepted run of ``pveha update``."""
     nodes: dict[str, list[str]] = {}
     for row in updated_nodes(verdict):
@@ -79,34 +76,35 @@ def _versions(before: Mapping[str, str], after: Mapping[str, str] | None) -> tup
     return tuple(map(told, sorted(before, key=lambda part: part not in MAIN_PARTS)))
 
 
-def steps(verdict: Mapping[str, Any], names: Mapping[str, str]) -> tuple[UpdateStep, ...]:
+def steps(verdict: StoredVerdict, names: Mapping[str, str]) -> tuple[UpdateStep, ...]:
     """Return the update's reboots and moves in their order; none if the run watched no update."""
-    update = verdict.get("update") or {"reboots": [], "moves": []}
-    told = [(row["at"] or "", _reboot(row)) for row in update["reboots"]]
-    told += [(row["at"] or "", words.named(_move(row), names)) for row in update["moves"]]
+    update = verdict.update or WatchedUpdate()
+    told = [(row.at or "", _reboot(row)) for row in update.reboots]
+    told += [(row.at or "", words.named(_move(row), names)) for row in update.moves]
     return tuple(UpdateStep(at.partition("T")[2].removesuffix("Z"), text) for at, text in sorted(told))
 
 
-def _reboot(row: Mapping[str, Any]) -> str:
-    node = f"{row['node']} (CRM master)" if row["role"] == "crm-master" else row["node"]
-    how = _HOW.get(row["shutdown"], "rebooted or was reset")
-    if not row["low"]:
-        return f"{node} {how}, and was back within {durations.length(row['high'])}"
-    return f"{node} {how}, and was away for {durations.between(row['low'], row['high'])}"
+def _reboot(row: Reboot) -> str:
+    node = f"{row.node} (CRM master)" if row.role == "crm-master" else row.node
+    how = _HOW.get(row.shutdown, "rebooted or was reset")
+    if not row.low:
+        return f"{node} {how}, and was back within {durations.length(row.high)}"
+    return f"{node} {how}, and was away for {durations.between(row.low, row.high)}"
 
 
-def _move(row: Mapping[str, Any]) -> str:
-    guest, source, target = row["guest"], row["from"], row["to"]
-    took = "" if row["seconds"] is None else f" in {durations.length(row['seconds'])}"
-    if row["how"] == "failed migration":
+def _move(row: Move) -> str:
+    guest, source, target = row.guest, row.from_, row.to
+    took = "" if row.seconds is None else f" in {durations.length(row.seconds)}"
+    if row.how == "failed migration":
         return f"a migration of {guest} off {source} failed"
-    if row["how"] == "no task":
+    if row.how == "no task":
         return f"{guest} left {source}, and started on {target} without a migration"
     return f"{guest} migrated from {source} to {target}{took}" if target else f"{guest} migrated off {source}{took}"
 
 
-def accepted(update: Mapping[str, Any]) -> str:
+def accepted(update: WatchedUpdate) -> str:
     """Return the sentence of an accepted update."""
-    reboots, moves = len(update["reboots"]), sum(row["how"] != "failed migration" for row in update["moves"])
-    counts = f"{reboots or 'no'} reboot{'s' * (reboots != 1)} and {moves or 'no'} move{'s' * (moves != 1)} of guests"
-    return f"The site is whole again after {counts}"
+    moved = [move for move in update.moves if move.how != "failed migration"]
+    reboots = words.count(len(update.reboots), "reboot") if update.reboots else "no reboots"
+    moves = words.count(len(moved), "move") if moved else "no moves"
+    return f"The site is whole again after {reboots} and {moves} of guests"

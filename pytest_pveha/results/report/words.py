@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from pytest_pveha.errors import printable
-from pytest_pveha.terms.figures import strain
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.pytest_ids import file_of, without_target
 
 if TYPE_CHECKING:
     from pytest_pveha.judge.registry import Definition
+    from pytest_pveha.results.report.values import Claim
 
 GUEST = re.compile(r"\b(vm|ct):\d+\b")
 """A guest's id in a text."""
@@ -48,6 +48,11 @@ def sentence(text: str) -> str:
     return text if text.endswith(("…", ".")) else f"{text}."
 
 
+def as_sentence(clause: str) -> str:
+    """Return the clause with a capital letter and a full stop; empty if it is empty."""
+    return sentence(capital(clause)) if clause else ""
+
+
 def joined(*sentences: str) -> str:
     """Join the sentences, and skip empty ones."""
     return " ".join(filter(None, sentences))
@@ -56,18 +61,6 @@ def joined(*sentences: str) -> str:
 def count(number: int, one: str, many: str = "") -> str:
     """Return the number with its noun: ``1 test``, ``2 tests``."""
     return f"{number} {one if number == 1 else many or f'{one}s'}"
-
-
-def worst(claims: Sequence[Mapping[str, Any]]) -> list[tuple[Mapping[str, Any], int]]:
-    """Return each measure's worst claim with the number of its claims.
-
-    The worst one is furthest past its objective, or nearest to it. One without an end or a value is worse than any
-    number.
-    """
-    by_measure: dict[str, list[Mapping[str, Any]]] = {}
-    for claim in claims:
-        by_measure.setdefault(claim["measure"], []).append(claim)
-    return [(max(group, key=strain), len(group)) for group in by_measure.values()]
 
 
 def measure(name: str) -> str:
@@ -100,20 +93,9 @@ def between(started: str | None, finished: str | None) -> float | None:
         return None
 
 
-def drawn(campaign: Mapping[str, Any]) -> str:
-    """Return the options that repeat a campaign: ``--pveha-campaign 50 --pveha-seed 7``."""
-    return f"--pveha-campaign {campaign['scenarios']} --pveha-seed {campaign['seed']}"
-
-
 def capital(text: str) -> str:
     """Return the text with a capital letter, unless it begins with a name such as ``vm:101`` or ``pve-ha-lrm``."""
     return text[:1].upper() + text[1:] if text.partition(" ")[0].replace("'", "").isalpha() else text
-
-
-def subject(claim: Mapping[str, Any], names: Mapping[str, str]) -> str:
-    """Return the name of what the claim measured."""
-    sid: str = claim["subject"]
-    return f"test guest {sid}" if claim.get("test_guest") else names.get(sid, sid)
 
 
 def named(text: str, names: Mapping[str, str] | None, *, with_ids: bool = True) -> str:
@@ -132,29 +114,27 @@ def named(text: str, names: Mapping[str, str] | None, *, with_ids: bool = True) 
     return re.sub(f"`[^`]*`|“[^”]*”|([Tt]est guest )?(?P<sid>{GUEST.pattern})", name, text)
 
 
-def told(finding: Mapping[str, Any]) -> str:
-    """Return headline and details of a finding in verdict.json."""
-    return Finding.from_json(finding).text
+def subject(claim: Claim, names: Mapping[str, str]) -> str:
+    """Return the name of what the claim measured."""
+    if claim.test_guest:
+        return f"test guest {claim.subject}"
+    return names.get(claim.subject, claim.subject)
 
 
-def cause(test: Mapping[str, Any]) -> Mapping[str, Any] | None:
-    """Return the finding that gives the test its verdict, and that caused the others; None if there is none."""
-    counting = (finding for finding in test.get("findings", ()) if finding["level"] != "warning")
-    return next((finding for finding in counting if finding["verdict"] == test["verdict"]), None)
-
-
-def topic(finding: Mapping[str, Any]) -> tuple[str, str]:
+def topic(finding: Finding) -> tuple[str, str]:
     """Return the finding's code, and what was tried if it is a trial's."""
-    return finding["code"], str(finding["fields"].get("tried", ""))
+    return finding.code, str(finding.fields.get("tried", ""))
 
 
-def alike(finding: Mapping[str, Any]) -> tuple[str, str]:
+def alike(finding: Finding) -> tuple[str, str]:
     """Return a key that findings share if they differ only in figures, or have one measure or slow phase."""
-    if phase := finding["fields"].get("slow_phase"):
+    if phase := finding.fields.get("slow_phase"):
         return "slow_phase", str(phase)
-    if "tried" in finding["fields"]:  # VLANs differ only in their numbers
+    if "tried" in finding.fields:  # VLANs differ only in their numbers
         return topic(finding)
-    return finding["code"], "" if "measure" in finding["fields"] else without_numbers(told(finding))
+    if "measure" in finding.fields:
+        return finding.code, ""
+    return finding.code, without_numbers(finding.text)
 
 
 def without_numbers(text: str) -> str:

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
 from tests.proof.mutants.sites import SITES
 from tests.support import whole_run
@@ -69,7 +70,7 @@ def test_each_kind_of_guest_is_spared_as_planned_and_all_ends_as_found(here: Pla
     assert re.search(r"^Production +no crash, ", outcome.output, re.MULTILINE)
     assert ", measured with test guests." in outcome.output
     unmeasured = [test | {"claims": []} for test in outcome.verdict["tests"]]
-    assert "test guests" not in summarise(outcome.verdict | {"tests": unmeasured}, {}).sentence
+    assert "test guests" not in summarise(StoredRun.read(outcome.verdict | {"tests": unmeasured})).sentence
 
 
 @pytest.mark.slow

@@ -22,6 +22,7 @@ from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import EvidenceError, UsageError
 from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.record.evidence import sshsig
+from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
 from tests.unit.acceptance.conftest import NOW, POWER, Lab
 from tests.unit.acceptance.test_completeness import turns
@@ -94,7 +95,7 @@ def test_an_unfinished_record_is_accepted_only_so_far(lab: Lab) -> None:
 def test_a_record_counts_the_tests_of_its_only_run_as_that_run_does(lab: Lab) -> None:
     selected = [{"id": POWER, "title": ""}, {"id": "suites/a.py::test_cancelled", "title": ""}]
     verdict = json.loads((lab.run(selected=selected) / "verdict.json").read_bytes())
-    of_record, of_run = document(lab.combined(), grouped=True).summary, summarise(verdict, {})
+    of_record, of_run = document(lab.combined(), grouped=True).summary, summarise(StoredRun.read(verdict))
     assert of_record.scope[0] == of_run.scope[0] == ("Tests", "1 proven, 1 not proven yet", "")
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import re
+from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any, cast
 
@@ -13,6 +14,8 @@ from pytest_pveha.hooks.progress import ActiveFaults, Progress
 from pytest_pveha.judge.caveats import NO_CONTENT
 from pytest_pveha.record.journal import Line
 from pytest_pveha.results.report.junit import PROPERTY
+from pytest_pveha.results.report.stored_verdict import JudgedTest
+from pytest_pveha.terms.finding import Finding
 
 
 class Screen:
@@ -89,14 +92,14 @@ def test_a_terminal_shows_the_present_test_in_lines_that_change() -> None:
     assert screen.lines == ["a question"]
 
 
-def judged(verdict: str, *claims: tuple[str, float, str]) -> dict[str, Any]:
-    """A test of verdict.json with claims of measure, seconds and verdict."""
+def judged(verdict: str, *claims: tuple[str, float, str]) -> JudgedTest:
+    """A test with claims of measure, seconds and verdict."""
     same = {"unit": "s", "op": "at_most", "objective": 240}
     rows = [
         {**same, "measure": name, "verdict": word, **dict.fromkeys(("value", "low", "high"), value)}
         for name, value, word in claims
     ]
-    return {"id": "a.py::test_power_loss[other-1]", "verdict": verdict, "claims": rows, "findings": []}
+    return JudgedTest.read({"id": "a.py::test_power_loss[other-1]", "verdict": verdict, "claims": rows})
 
 
 def test_each_finished_test_keeps_a_line_with_its_main_figure() -> None:
@@ -128,7 +131,7 @@ def test_a_log_has_the_verdict_of_a_test_that_measures_nothing() -> None:
     screen = Screen(isatty=False)
     progress(screen).result(judged("accepted"))
     assert screen.lines[-1] == "  proven"
-    progress(screen).result({**judged("accepted"), "findings": [{"level": "warning", "code": "softdog"}]})
+    progress(screen).result(replace(judged("accepted"), findings=[Finding("softdog", "warning", "rejected", "")]))
     assert screen.lines[-1] == "  proven: with a warning"
 
 
@@ -197,7 +200,7 @@ def test_tests_in_a_row_with_one_reason_print_it_once(isatty: bool, prefix: str)
     for reason in ("no consent", "no consent", "no BMC", "", "no BMC"):
         verdict = "not proven" if reason else "accepted"
         shown.begin(0.0, 0.0, "A test", test="one")
-        shown.result({"id": "one", "verdict": verdict, "findings": [], "claims": []})
+        shown.result(JudgedTest("one", verdict=verdict))
         if reason:
             shown.pytest_runtest_logreport(report("failed", verdict, f"{verdict}: {reason}"))
     reasons = [line.removeprefix(prefix) for line in screen.lines if line.startswith(prefix)]

@@ -21,6 +21,7 @@ from pytest_pveha.handles.monitoring import Alert, Monitoring
 from pytest_pveha.handles.wire.alertmanager import alerts_in
 from pytest_pveha.judge.verdict import Verdict, judge
 from pytest_pveha.observe.alerts import AlertListener
+from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.terminal import summary_lines
 from pytest_pveha.terms.alerts import DEVICE, TOPICS, NameFinder
 from tests.support.fake_site import ManualClock, fake_site
@@ -230,10 +231,10 @@ def test_a_missing_alert_rejects_the_run_but_not_the_test() -> None:
         "rejected",
         [(TEST, "accepted"), ("alerts", "rejected")],
     )
-    assert summary_lines(verdict.to_json())[-1].startswith(
+    assert summary_lines(StoredRun.read(verdict.to_json()))[-1].startswith(
         "verdict: REJECTED (SIMULATED). An alert was missing or late. "
     )
-    assert "alerts: power cut: no alert (objective: 60 s)" in summary_lines(verdict.to_json())
+    assert "alerts: power cut: no alert (objective: 60 s)" in summary_lines(StoredRun.read(verdict.to_json()))
 
 
 def test_a_site_may_lower_it_to_a_warning() -> None:

@@ -15,6 +15,7 @@ from pytest_pveha.judge.verdict import judge
 from pytest_pveha.record.kinds import ExpectLine, GuestOutlook, OutlookLine, RecoveryTimes, Timed, Trial
 from pytest_pveha.results.history.entry import HistoryEntry, entry
 from pytest_pveha.results.report import come_back
+from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
 from pytest_pveha.results.report.values import forecasts_of
 from pytest_pveha.terms.expectations import COPY_BOOTS, COPY_RUNS
@@ -108,7 +109,7 @@ def test_no_guest_is_green_after_a_failover_that_failed() -> None:
 def test_page_one_says_that_nothing_is_under_ha() -> None:
     entries = journal(RecoveryTimes(), ha=False, restarts=False)
     assert outcome(entries) == ("accepted", "not applicable", ["nothing-under-ha"])
-    assert "no guest is under HA" in [fact.value for fact in summarise(verdict(entries), {}).scope]
+    assert "no guest is under HA" in [fact.value for fact in summarise(StoredRun.read(verdict(entries))).scope]
 
 
 def test_the_row_has_the_sum_with_the_masters_wait() -> None:

@@ -18,6 +18,7 @@ from pytest_pveha.judge.verdict import judge
 from pytest_pveha.observe.watchers.registry import named
 from pytest_pveha.record.kinds import SceneGuest, SceneLine, TaskRecord, Took
 from pytest_pveha.record.latency import step
+from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.terminal import summary_lines
 from tests.support.found import codes, subjects
 from tests.support.journal_builder import (
@@ -630,7 +631,7 @@ def test_what_the_run_put_right_is_told() -> None:
     run = accepted_run()
     verdict = judge(chained([*run[:-3], *notes, *run[-3:]])).to_json()
     assert [test["repaired"] for test in verdict["tests"]] == [[], [text]]
-    assert any(f"repaired by the run: {text}" in line for line in summary_lines(verdict))
+    assert any(f"repaired by the run: {text}" in line for line in summary_lines(StoredRun.read(verdict)))
 
 
 @pytest.mark.parametrize(

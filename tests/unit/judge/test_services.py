@@ -17,8 +17,8 @@ from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.rules import RULES
 from pytest_pveha.judge.timeline import timelines
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.results.report.html import render
 from tests.support.journal_builder import SCENE, TEST, Entry, accepted_run, chained, changed, ns, samples, task
+from tests.support.report_samples import report_html
 
 DNS = "service:dns"
 PROBE = f"tcp:{DNS}"
@@ -163,7 +163,7 @@ def test_a_program_that_could_never_ask_observed_nothing() -> None:
 
 def test_the_report_says_what_was_observed() -> None:
     lines = chained(run(*probed((0, 4))))
-    page = render(judge(lines).to_json(), timelines(lines), {})
+    page = report_html(judge(lines).to_json(), timelines(lines), {})
     assert page.count('<td data-th="Observed">port</td>') == 3, "the guest's two times, and the service's"
     assert f"{DNS}; observed: port" in page
 

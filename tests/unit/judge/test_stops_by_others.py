@@ -5,6 +5,7 @@ import pytest
 from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.stops_by_others import stopped_by_others
 from pytest_pveha.results.report import downtime
+from pytest_pveha.results.report.stored_verdict import StoredVerdict
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, ns, runs, task
 
 WORKER = "vm:902"
@@ -44,5 +45,6 @@ def test_people_read_only_what_the_run_cost():
         "stops": [{"guest": WORKER, "crashes": 2, "restarts": 1, "by_others": {"crashes": 1, "restarts": 1}}],
         "downtime": [{"low": 200, "by_others": True}, {"low": 30}],
     }
-    assert [(row["crashes"], row["restarts"]) for row in downtime.our_stops(verdict)] == [(1, 0)]
-    assert downtime.our_outages(verdict) == [{"low": 30}]
+    stored = StoredVerdict.read(verdict)
+    assert [(row.ours.crashes, row.ours.restarts) for row in stored.stops] == [(1, 0)]
+    assert [outage.low for outage in downtime.ours(stored.downtime)] == [30]

@@ -13,6 +13,7 @@ from pytest_pveha.results.comparison.baseline import choose
 from pytest_pveha.results.history.entry import entry
 from pytest_pveha.results.report import files
 from pytest_pveha.results.report.findings import findings
+from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.terminal import summary_lines
 from tests.support.journal_builder import (
     SCENE,
@@ -122,7 +123,7 @@ def test_what_the_update_changed_is_no_finding() -> None:
     verdict = {**judged(), "left": {"compared": True, "differences": ["kernel: 6.14 → 6.17"], "surroundings": []}}
     page = files.reports(verdict, journal(), {})["report.html"].decode()
     assert "kernel: 6.14 → 6.17" in page
-    assert (findings(verdict, {}), "pveha heal" in page.partition('id="glossary"')[0]) == ([], False)
+    assert (findings(StoredRun.read(verdict)), "pveha heal" in page.partition('id="glossary"')[0]) == ([], False)
 
 
 MIGRATION = task("qmigrate", "101", -25, -3, "pve1")
@@ -155,7 +156,7 @@ def test_each_move_is_listed_once(change: dict[str, Any], moves: list[tuple[Any,
     """A restart on the same node is none. A guest needn't be in the inventory."""
     verdict = judged(**change)
     assert [(row["from"], row["to"], row["how"], row["seconds"]) for row in verdict["update"]["moves"]] == moves
-    assert sum("migrat" in line for line in summary_lines(verdict) if line[2:3].isdigit()) == len(moves)
+    assert sum("migrat" in line for line in summary_lines(StoredRun.read(verdict)) if line[2:3].isdigit()) == len(moves)
 
 
 def test_updates_and_tests_are_not_each_others_baseline(tmp_path: Any) -> None:

@@ -20,9 +20,9 @@ from pytest_pveha.record.evidence.seal import seal
 from pytest_pveha.record.evidence.verify import verify_run
 from pytest_pveha.record.journal import Journal, read
 from pytest_pveha.record.open_runs import open_faults
-from pytest_pveha.results.report.html import render
 from tests.support.fuzzing import NASTY, NASTY_TEXTS, budget, spoilt, spoilt_bytes, tries
 from tests.support.journal_builder import Entry, accepted_run, chained
+from tests.support.report_samples import report_html
 
 
 def content(entries: list[Entry] | None = None) -> bytes:
@@ -154,7 +154,7 @@ def test_a_sound_chain_of_nonsense_is_judged_and_shown(tmp_path: Path, examples:
         said = judge(lines)
         json.loads(dump(said))
         open_faults(lines)
-        page = render(said.to_json(), timelines(lines), {})
+        page = report_html(said.to_json(), timelines(lines), {})
         assert "<script>alert" not in page
         assert "\x1b" not in page
 

@@ -81,8 +81,8 @@ def test_a_network_trial_that_broke_off_refuses_the_update_but_one_that_the_inve
 
 def test_a_node_without_a_new_version_is_not_called_updated():
     row = NodeUpdate("pve1", "done", {"kernel": "6.17.2"}, {"kernel": "6.17.2"})
-    assert result_of(row.to_json()) == "no package changed; rebooted and proven"
-    assert result_of(replace(row, after={"kernel": "6.17.4"}).to_json()) == "updated and proven"
+    assert result_of(row) == "no package changed; rebooted and proven"
+    assert result_of(replace(row, after={"kernel": "6.17.4"})) == "updated and proven"
 
 
 @pytest.mark.parametrize(

@@ -17,9 +17,9 @@ from pytest_pveha.record.evidence.approved import NAMESPACE
 from pytest_pveha.record.evidence.seal import seal
 from pytest_pveha.record.evidence.verify import VerifyReport, verify_run
 from pytest_pveha.record.journal import read
-from pytest_pveha.results.report.html import render
 from pytest_pveha.run.plan import digest
 from tests.support.journal_builder import accepted_run, chained, changed
+from tests.support.report_samples import report_html
 
 BOSS = "boss@example.org"
 PLAN = b'{"plan": 1}\n'
@@ -74,7 +74,7 @@ def test_the_verdict_names_who_approved(folder: Folder) -> None:
     said = folder.verdict["approval"]
     assert said == {"approved_by": BOSS, "key": said["key"], "plan_digest": digest(PLAN)}
     Draft202012Validator(verdict_schema()).validate(folder.verdict)
-    page = render(folder.verdict, [], {})
+    page = report_html(folder.verdict, [], {})
     assert all(text in page for text in said.values())
     told = folder.verified()
     assert told.ok, told.lines
@@ -94,7 +94,7 @@ def test_without_one_it_names_none(folder: Folder, said: Any) -> None:
         path.unlink()
     folder.write(said)
     assert folder.verdict["approval"] is None
-    assert "Second signature" not in render(folder.verdict, [], {})
+    assert "Second signature" not in report_html(folder.verdict, [], {})
     told = folder.verified()
     assert told.ok, told.lines
     assert not any(line.startswith("approval ") for line in told.lines)

@@ -16,6 +16,7 @@ from pytest_pveha.record.evidence.manifest import write_manifest
 from pytest_pveha.record.rules import RULES
 from pytest_pveha.results.history import History, history, plain
 from pytest_pveha.results.report.coverage import lines
+from pytest_pveha.results.report.stored_verdict import CoverageMap
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, changed, fault, replaced, run_open
 
 WANTED = [
@@ -33,6 +34,10 @@ def a_run(*, earlier: object = None, wanted: object = WANTED, **opened: Any) -> 
     return [run_open(**opened), Entry("history", {"earlier": earlier or {}, "wanted": wanted}), *entries[1:]]
 
 
+def in_words(verdict: Verdict) -> Sequence[str]:
+    return lines(CoverageMap.from_json(verdict.coverage.to_json()))
+
+
 def squares(verdict: Verdict) -> dict[tuple[str, str, str], tuple[str | None, str | None]]:
     """Cell → run of its proof, and this run's verdict about it."""
     cells = verdict.coverage.to_json()["cells"]
@@ -48,7 +53,7 @@ def test_a_run_covers_what_it_proved_and_shows_what_it_did_not() -> None:
         ("power-cut", "crm-master", "pve2"): (None, None),
         ("power-cut", "crm-master", "pve3"): (None, None),
     }
-    shown = lines(verdict.coverage.to_json())
+    shown = in_words(verdict)
     assert shown == ["guest-killed: NEVER vm:101", "power-cut as crm-master: NEVER pve2, pve3; pve1 now"]
 
 
@@ -56,7 +61,7 @@ def test_what_was_not_accepted_proves_nothing() -> None:
     """A rejected test leaves the gap, and says that it was tried; a trial or a fault that was never made, nothing."""
     missed = changed(a_run(), "audit", answer="no")
     assert squares(judge(chained(missed)))["power-cut", "crm-master", "pve1"] == (None, "rejected")
-    assert "pve1 (rejected in this run)" in lines(judge(chained(missed)).coverage.to_json())[1]
+    assert "pve1 (rejected in this run)" in in_words(judge(chained(missed)))[1]
     tried = replaced(a_run(), "fault.plan", lambda entry: Entry(entry.kind, entry.data | {"trial": True}, TEST))
     assert squares(judge(chained(tried)))["power-cut", "crm-master", "pve1"] == (None, None)
 
@@ -69,7 +74,7 @@ def test_earlier_proofs_count_with_their_age() -> None:
     verdict = judge(chained(a_run(earlier={"proofs": [told, older, *odd, 7], "uncounted": [{"run": "x"}]})))
     assert squares(verdict)["power-cut", "crm-master", "pve2"] == ("r0", None)
     assert squares(verdict)["power-cut", "crm-master", "pve3"] == (None, None)
-    assert "pve2 30 days ago" in lines(verdict.coverage.to_json())[1]
+    assert "pve2 30 days ago" in in_words(verdict)[1]
     assert verdict.coverage.uncounted == (("x", ""),)
 
 

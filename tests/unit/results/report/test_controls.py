@@ -8,8 +8,9 @@ from pytest_pveha.cli.commands.report import FRAMEWORKS
 from pytest_pveha.judge.requirements import REQUIREMENTS
 from pytest_pveha.results.report.badges import badge
 from pytest_pveha.results.report.controls import frameworks, supported
-from pytest_pveha.results.report.html import render
+from pytest_pveha.results.report.stored_verdict import StoredVerdict
 from tests.support import report_samples as samples
+from tests.support.report_samples import report_html
 from tests.unit.judge.test_requirements import there
 from tests.unit.results.report.test_html import Page
 
@@ -52,7 +53,7 @@ def test_results_are_ordered_by_requirement() -> None:
             }
         ],
     }
-    (dora,) = supported(verdict, "dora")
+    (dora,) = supported(StoredVerdict.read(verdict), "dora")
     controls = {control["id"]: control for control in dora["controls"]}
     question, scenario = controls["2024/1774 Art. 25(2)(a)"]["results"]
     assert (question["text"], question["badge"]) == ("Survived?", badge("not proven"))
@@ -68,9 +69,9 @@ def test_results_are_ordered_by_requirement() -> None:
 def test_the_page_shows_them() -> None:
     """By default no framework; a chosen one alone, with each result."""
     verdict, timelines, environment = samples.run()
-    default = render(verdict, timelines, environment)
+    default = report_html(verdict, timelines, environment)
     assert not any(framework.name in Page(default).words() for framework in frameworks().values())
-    chosen = render(verdict, timelines, {**environment, "controls": "dora"})
+    chosen = report_html(verdict, timelines, {**environment, "controls": "dora"})
     assert "Art. 12(3)" in Page(chosen).words()
     assert "ISO 22301" not in chosen
     assert '<tr class="result"><td colspan="3">' in chosen

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pytest_pveha.results.report import downtime, scope
+from pytest_pveha.results.report.stored_verdict import GuestStops, Outage, StoredVerdict
 
 
 def outage(guest, cause, low, high, observed="port"):
@@ -21,13 +22,13 @@ VERDICT = {
 
 
 def test_the_terminal_names_the_worst_guest_first() -> None:
-    assert downtime.lines(VERDICT) == [
+    assert downtime.lines(StoredVerdict.read(VERDICT)) == [
         "downtime: vm:105 at least 5 min; ct:103 80.0 s (by healing: 20.0 s); vm:101 live migration only"
     ]
 
 
 def test_the_report_has_each_outage_with_its_bounds() -> None:
-    table = downtime.table(VERDICT, {})
+    table = downtime.table(StoredVerdict.read(VERDICT), {})
     uncounted = dict.fromkeys(("crashes", "restarts", "migrations"), "can't tell")
     assert table["guests"][1] == {"guest": "ct:103", **uncounted, "downtime": "80.0 s", "healing": "20.0 s"}
     lengths = [row["lasted"] for row in table["outages"]]
@@ -35,7 +36,7 @@ def test_the_report_has_each_outage_with_its_bounds() -> None:
 
 
 def test_time_in_which_nobody_could_ask_a_guest_is_not_counted_as_downtime() -> None:
-    assert downtime.length([outage("vm:101", "fault", 89, 167)]) == "1 min 29 s to 2 min 47 s"
+    assert downtime.length([Outage(low=89, high=167)]) == "1 min 29 s to 2 min 47 s"
 
 
 def stops(guest, crashes, restarts, migrations, *, complete=True):
@@ -44,7 +45,7 @@ def stops(guest, crashes, restarts, migrations, *, complete=True):
 
 def test_the_table_begins_with_most_crashes_and_counts_the_spared_guests() -> None:
     counted = [stops("ct:103", 2, 1, 0), stops("vm:101", 0, 0, 1), stops("vm:102", 0, 0, 0), stops("vm:105", 1, 0, 0)]
-    table = downtime.table({**VERDICT, "stops": counted}, {})
+    table = downtime.table(StoredVerdict.read({**VERDICT, "stops": counted}), {})
     assert [list(row.values()) for row in (*table["guests"], table["total"])] == [
         ["ct:103", "2", "1", "0", "80.0 s", "20.0 s"],
         ["vm:105", "1", "0", "0", "at least 5 min", ""],
@@ -56,11 +57,11 @@ def test_the_table_begins_with_most_crashes_and_counts_the_spared_guests() -> No
 
 def test_what_was_not_watched_is_never_0() -> None:
     verdict = {"stops": [stops("vm:101", 1, 0, 0, complete=False)]}
-    (row,) = downtime.table(verdict, {})["guests"]
+    (row,) = downtime.table(StoredVerdict.read(verdict), {})["guests"]
     assert (row["crashes"], row["restarts"], row["downtime"]) == ("at least 1", "can't tell", "can't tell")
-    (fact,) = scope.facts([], 0, [], {"stops": [stops("vm:101", 0, 0, 0, complete=False)]}, {"vm:101": "mail"})
+    (fact,) = scope.production(scope.Harm([GuestStops("vm:101", complete=False)]), {"vm:101": "mail"})
     assert fact == ("Production", "no crash seen", "We couldn't watch mail all the time.")
 
 
 def test_a_verdict_of_an_earlier_version_shows_nothing() -> None:
-    assert (downtime.lines({}), downtime.table({}, {})) == ([], None)
+    assert (downtime.lines(StoredVerdict.read({})), downtime.table(StoredVerdict.read({}), {})) == ([], None)

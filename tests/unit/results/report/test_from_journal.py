@@ -19,9 +19,11 @@ from pytest_pveha.record.evidence.seal import seal
 from pytest_pveha.record.evidence.verify import verify_run
 from pytest_pveha.record.journal import read
 from pytest_pveha.results.report import junit
-from pytest_pveha.results.report.html import render
+from pytest_pveha.results.report.stored_run import StoredRun
+from pytest_pveha.results.report.stored_verdict import JudgedTest
 from pytest_pveha.results.report.terminal import summary_lines
 from tests.support.journal_builder import Entry, accepted_run, chained, changed, without
+from tests.support.report_samples import report_html
 from tests.unit.judge.test_verdict import any_entry
 from tests.unit.results.report.test_html import Page
 
@@ -30,13 +32,13 @@ def shown(entries: list[Entry]) -> tuple[dict[str, Any], str]:
     """verdict.json of the entries, and their page, which is well formed."""
     lines = chained(entries)
     verdict = json.loads(dump(judge(lines)))
-    page = render(verdict, timelines(lines), {})
-    assert page == render(verdict, timelines(lines), {})
+    page = report_html(verdict, timelines(lines), {})
+    assert page == report_html(verdict, timelines(lines), {})
     Page(page).words()
-    assert all(line.isprintable() for line in summary_lines(verdict))
+    assert all(line.isprintable() for line in summary_lines(StoredRun.read(verdict)))
     for test in verdict["tests"]:
-        assert junit.message(test).startswith(test["verdict"])
-        junit.properties(test, simulated=verdict["simulated"])
+        assert junit.message(JudgedTest.read(test)).startswith(test["verdict"])
+        junit.properties(JudgedTest.read(test), simulated=verdict["simulated"])
     return verdict, page
 
 

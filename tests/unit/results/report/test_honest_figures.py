@@ -4,6 +4,7 @@ import pytest
 
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.results.report import downtime, results, scenarios
+from pytest_pveha.results.report.stored_verdict import Outage, StoredVerdict
 from pytest_pveha.terms import figures
 from tests.corpus import journals
 
@@ -20,19 +21,19 @@ from tests.corpus import journals
 )
 def test_claims_and_outages_show_distant_bounds(low, high, text):
     claim = {"value": (low + high) / 2, "low": low, "high": high, "unit": "s", "objective": 300, "verdict": "accepted"}
-    assert figures.figure(claim) == downtime.length([claim]) == text
+    assert figures.figure(claim) == downtime.length([Outage(low=low, high=high)]) == text
 
 
 @pytest.fixture(scope="module")
 def real_tests():
     """A real quick run, in which QEMU paused vm:102 for 56 ms, and two questions to its agent were lost."""
-    return judge(journals.journal("real/326ffc19")).to_json()["tests"]
+    return StoredVerdict.read(judge(journals.journal("real/326ffc19")).to_json()).tests
 
 
 def test_a_guest_that_was_never_seen_down_gets_no_warning(real_tests):
-    (way_home,) = (test for test in real_tests if test["id"] == "return[pve2]")
-    assert (way_home["verdict"], way_home["findings"]) == ("accepted", [])
-    assert [claim["verdict"] for claim in way_home["claims"] if claim["measure"] == "downtime"] == ["not proven"]
+    (way_home,) = (test for test in real_tests if test.id == "return[pve2]")
+    assert (way_home.verdict, way_home.findings) == ("accepted", [])
+    assert [claim.verdict for claim in way_home.claims if claim.measure == "downtime"] == ["not proven"]
 
 
 def test_the_table_of_tests_shows_the_figure_of_page_one(real_tests):
@@ -40,11 +41,11 @@ def test_the_table_of_tests_shows_the_figure_of_page_one(real_tests):
     assert len(measured) >= 4
     for test in measured:
         (scenario,) = scenarios.table([test], {}, {}, {}).scenarios
-        assert scenario.margin.figure == figures.figure(results.of_test(test).claim)
+        assert scenario.margin.figure == results.of_test(test).claim.figure
 
 
 def test_a_figure_says_when_it_is_that_of_a_test_guest(real_tests):
     shown = [result for result in map(results.of_test, real_tests) if result.claim]
-    labelled = {result.claim["subject"]: "test guest" in result.measured for result in shown}
+    labelled = {result.claim.subject: "test guest" in result.measured for result in shown}
     assert set(labelled.values()) == {True, False}
     assert all(is_labelled == sid.startswith("vm:91") for sid, is_labelled in labelled.items())

@@ -12,8 +12,9 @@ import pytest
 
 from pytest_pveha.results.report import results
 from pytest_pveha.results.report.badges import badge, of_run
-from pytest_pveha.results.report.html import render, style
+from pytest_pveha.results.report.html import style
 from tests.support import report_samples as samples
+from tests.support.report_samples import report_html
 
 NASTY = "<script>alert(1)</script>\"'&"
 CHART = r'<svg role="img".*?</svg>'
@@ -54,7 +55,7 @@ class Page(HTMLParser):
 
 
 def page(**kind: bool) -> Page:
-    return Page(render(*samples.run(**kind)))
+    return Page(report_html(*samples.run(**kind)))
 
 
 def everywhere(data: Any, text: str) -> Any:
@@ -69,13 +70,13 @@ def everywhere(data: Any, text: str) -> Any:
 
 def test_the_same_input_gives_the_same_bytes() -> None:
     """Rendering twice gives one page, byte for byte."""
-    assert render(*samples.run(rejected=True)) == render(*samples.run(rejected=True))
+    assert report_html(*samples.run(rejected=True)) == report_html(*samples.run(rejected=True))
 
 
 @pytest.mark.parametrize("kind", [{}, {"rejected": True}, {"simulated": False}])
 def test_the_page_needs_nothing_but_itself(kind: dict[str, bool]) -> None:
     """The page works offline and alone: it has no scripts or external links, and contains a copy of its style."""
-    text = render(*samples.run(**kind))
+    text = report_html(*samples.run(**kind))
     read = Page(text)
     policy = next(meta["content"] for meta in read.all("meta") if meta.get("http-equiv") == "Content-Security-Policy")
     assert policy is not None
@@ -116,7 +117,7 @@ def test_the_markup_is_accessible() -> None:
 
 def test_each_chart_is_well_formed_xml() -> None:
     """An inline chart cut out of the page is an SVG that an XML reader takes."""
-    for chart in re.findall(CHART, render(*samples.run(rejected=True)), flags=re.DOTALL):
+    for chart in re.findall(CHART, report_html(*samples.run(rejected=True)), flags=re.DOTALL):
         assert len(ElementTree.fromstring(chart)) > 5
 
 
@@ -139,10 +140,10 @@ def test_what_matters_comes_first() -> None:
 @pytest.mark.parametrize("rejected", [False, True])
 def test_a_simulated_run_says_so_in_title_and_top(rejected: bool) -> None:
     """SIMULATED is in the title and at the top. A real site's report doesn't contain the word."""
-    text = render(*samples.run(rejected=rejected))
+    text = report_html(*samples.run(rejected=rejected))
     assert "<title>SIMULATED: " in text
     assert text.index("SIMULATED</strong>") < text.index("<h1")
-    real = render(*samples.run(rejected=rejected, simulated=False))
+    real = report_html(*samples.run(rejected=rejected, simulated=False))
     assert "SIMULATED" not in real
 
 
@@ -158,7 +159,7 @@ def test_the_figures_are_those_of_the_verdict() -> None:
 def test_the_first_screen_names_who_fixes_the_findings() -> None:
     verdict, timelines, environment = samples.run(rejected=True)
     environment["findings"] = {"owner": "Platform", "within": 86400}
-    first, _, rest = render(verdict, timelines, environment).partition("</header>")
+    first, _, rest = report_html(verdict, timelines, environment).partition("</header>")
     assert "The findings go to Platform." in first
     assert "Platform, due 2026-01-03" in rest
 
@@ -169,17 +170,17 @@ def test_a_claim_that_cannot_be_told_is_shown_as_unknown() -> None:
     verdict["tests"][1]["claims"] = [
         samples.claim("vm:101", None, None, None, "inconclusive", censored=False, objective=None)
     ]
-    read = Page(render(verdict, [], environment))
+    read = Page(report_html(verdict, [], environment))
     assert "db-1 recovery time unknown not set ? can't tell" in read.words()
 
 
 def test_nothing_from_the_site_becomes_markup() -> None:
     """A guest, node, test, reason or operator called like a script stays text: in HTML, in SVG and in attributes."""
     verdict, timelines, environment = samples.run(rejected=True)
-    plain = Page(render(verdict, timelines, environment))
+    plain = Page(report_html(verdict, timelines, environment))
     environment["guests"] = {subject: name + NASTY for subject, name in environment["guests"].items()}
     nasty_timelines = [samples.renamed(timeline, NASTY) for timeline in timelines]
-    text = render(everywhere(verdict, NASTY), nasty_timelines, everywhere(environment, NASTY))
+    text = report_html(everywhere(verdict, NASTY), nasty_timelines, everywhere(environment, NASTY))
     read = Page(text)
     assert [tag for tag, _ in read.tags if tag == "script"] == []
     assert NASTY in read.words()
@@ -195,7 +196,7 @@ def test_characters_that_are_not_for_reading_are_spelled() -> None:
     """A NUL, an escape or a right-to-left override in a name cannot hide or turn the text around."""
     verdict, timelines, environment = samples.run()
     environment["guests"] = {"vm:101": "db\x00\x1b[2J\u202egnp"}
-    text = render(verdict, timelines, environment)
+    text = report_html(verdict, timelines, environment)
     assert "db\\x00\\x1b[2J\\u202egnp" in text
     assert not re.search("[\x00\x1b\u202e]", text)
 
@@ -204,7 +205,7 @@ def test_an_empty_run_says_that_nothing_was_proven() -> None:
     """A run in which nothing ran makes a page that says so; unknown environment is left out, not invented."""
     verdict, _, _ = samples.run()
     verdict |= {"tests": [], "not_proven": [], "verdict": "not proven", "gate": {"verdict": "rejected", "checks": []}}
-    text = Page(render(verdict, [], {})).words()
+    text = Page(report_html(verdict, [], {})).words()
     assert "Nothing was broken, because the site is not ready" in text
     assert "Nothing." in text
     assert "not signed" in text
@@ -215,12 +216,12 @@ def test_the_commands_are_those_an_auditor_can_paste() -> None:
     """The page shows the ssh-keygen and sha256sum commands with the signer's identity, quoted for a shell."""
     verdict, timelines, environment = samples.run()
     environment["signer"] = "it's me"
-    text = Page(render(verdict, timelines, environment)).words()
+    text = Page(report_html(verdict, timelines, environment)).words()
     assert "-I 'it'\"'\"'s me' -n pveha-evidence -s MANIFEST.sig < MANIFEST" in text
     assert "sha256sum --strict --quiet -c MANIFEST" in text
     assert "pveha verify ." in text
     assert "openssl" not in text
-    stamped = render(verdict, timelines, {**environment, "timestamp_authority": "http://tsa.example.org"})
+    stamped = report_html(verdict, timelines, {**environment, "timestamp_authority": "http://tsa.example.org"})
     assert "openssl ts -verify -data MANIFEST -in MANIFEST.tsr -CAfile timestamp_ca.pem" in stamped
 
 
@@ -239,10 +240,10 @@ def test_how_the_site_was_left_is_told() -> None:
     assert "nft tables of pve1: ip mangle → nothing" in page().words()
     verdict, timelines, environment = samples.run()
     whole = {**verdict, "left": {"compared": True, "differences": [], "surroundings": []}}
-    assert "all as found" in Page(render(whole, timelines, environment)).words()
+    assert "all as found" in Page(report_html(whole, timelines, environment)).words()
     for unseen in ({}, {"left": {"compared": False, "differences": [], "surroundings": []}}):
         told = {key: value for key, value in verdict.items() if key != "left"} | unseen
-        assert "was not compared at the end" in Page(render(told, timelines, environment)).words()
+        assert "was not compared at the end" in Page(report_html(told, timelines, environment)).words()
 
 
 def test_what_was_asked_and_what_was_never_proven_are_told() -> None:

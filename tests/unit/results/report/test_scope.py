@@ -1,5 +1,7 @@
 """The lines that say what a result covers."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from pytest_pveha.results.report import scope
@@ -10,13 +12,13 @@ PVE1 = AcceptanceCriterion(Kind.NODE, "pve1", "pve1", State.PROVEN)
 
 
 @pytest.mark.parametrize(
-    ("needs", "source", "is_forecast"),
+    ("needs", "forecasts", "is_forecast"),
     [
-        pytest.param([PVE1, WEB], {}, True, id="cluster"),
-        pytest.param([WEB], {"come_back": {"guests": [{"name": "web", "ha": True}]}}, True, id="no node was tested"),
-        pytest.param([WEB], {"come_back": None}, False, id="standby"),
+        pytest.param([PVE1, WEB], [], True, id="cluster"),
+        pytest.param([WEB], [SimpleNamespace(name="web", ha=True)], True, id="no node was tested"),
+        pytest.param([WEB], [], False, id="standby"),
     ],
 )
-def test_only_the_return_of_ha_guests_is_a_forecast(needs, source, is_forecast):
-    *_, guests = scope.facts([], 0, needs, source, {})
+def test_only_the_return_of_ha_guests_is_a_forecast(needs, forecasts, is_forecast):
+    *_, guests = scope.facts([], 0, needs, forecasts)
     assert (guests.value, "forecast" in guests.note) == ("1 of 1", is_forecast)

@@ -16,9 +16,10 @@ from pytest_pveha.results.report.badges import of_test
 from pytest_pveha.results.report.compared import since
 from pytest_pveha.results.report.findings import findings
 from pytest_pveha.results.report.gaps import gaps
-from pytest_pveha.results.report.html import render
 from pytest_pveha.results.report.key_figures import KeyFigure, figures, key_figures
 from pytest_pveha.results.report.statements import statements
+from pytest_pveha.results.report.stored_run import StoredComparison, StoredRun
+from pytest_pveha.results.report.stored_verdict import JudgedTest, StoredVerdict
 from pytest_pveha.results.report.summary import Summary, classics_passed, summarise
 from pytest_pveha.results.report.terminal import summary_lines
 from pytest_pveha.results.report.values import ClassicTest, Outcome
@@ -27,6 +28,7 @@ from pytest_pveha.terms.completeness import AcceptanceCriterion, Completeness, K
 from pytest_pveha.terms.finding import Code
 from pytest_pveha.terms.levels import OF_UPDATE, Levels
 from tests.support import report_samples as samples
+from tests.support.report_samples import report_html
 from tests.unit.results.report.test_html import Page
 
 NO_CANARY = samples.found("no canary", "not proven")
@@ -34,11 +36,13 @@ NO_CANARY = samples.found("no canary", "not proven")
 
 def summary(verdict: dict[str, Any], **environment: Any) -> Summary:
     """The run in short, with the samples' guest names."""
-    return summarise(verdict, {**samples.run()[2], **environment})
+    return summarise(StoredRun.read(verdict, {**samples.run()[2], **environment}))
 
 
 def headline(verdict: dict[str, Any], name: str, **environment: Any) -> KeyFigure:
-    (found,) = (each for each in key_figures(verdict, {**samples.run()[2], **environment}) if name in each.name)
+    (found,) = (
+        each for each in key_figures(StoredRun.read(verdict, {**samples.run()[2], **environment})) if name in each.name
+    )
     return found
 
 
@@ -52,7 +56,7 @@ def test_who_ran_what_when() -> None:
     short = summary(samples.run()[0], ticket="CHG-7")
     assert short.subject == "High availability test of sim-3node"
     assert list(short.facts.values())[:4] == ["2 January 2026, 08:00:00 UTC", "41 min 12 s", "Jo Fischer", "CHG-7"]
-    assert "Change ticket" not in summarise(samples.run()[0], {}).facts
+    assert "Change ticket" not in summarise(StoredRun.read(samples.run()[0])).facts
 
 
 @pytest.mark.parametrize(
@@ -68,7 +72,7 @@ def test_how_the_site_was_left(word: str, *, compared: bool, differences: list[s
     """The first screen and the ticket's page call the site unchanged only if the run compared it."""
     verdict, _, environment = samples.run()
     verdict |= {"verdict": word, "left": {"compared": compared, "differences": differences, "surroundings": []}}
-    assert f"<dt>Site afterwards</dt><dd>{said}</dd>" in render(verdict, [], environment)
+    assert f"<dt>Site afterwards</dt><dd>{said}</dd>" in report_html(verdict, [], environment)
     assert f"- Site afterwards: {said}\n" in markdown.page(summary(verdict))
 
 
@@ -92,8 +96,8 @@ def quick_run(**kind: bool) -> dict[str, Any]:
 def test_tests_that_nobody_asked_for_are_no_blemish() -> None:
     verdict = samples.run()[0]
     assert summary(verdict).headline == "Accepted. Both tests passed."
-    assert "not selected" not in render(verdict, [], {}).partition("</header>")[0]
-    assert gaps(verdict) == [
+    assert "not selected" not in report_html(verdict, [], {}).partition("</header>")[0]
+    assert gaps(StoredVerdict.read(verdict)) == [
         f"1 test not selected: {left_out.OUTSIDE_SCOPE(scope='one-per-role').text}. Run with --pveha-scope all."
     ]
 
@@ -145,7 +149,7 @@ def test_a_timeline_without_a_measured_response_does_not_invent_one() -> None:
 def test_page_one_has_no_codes_roles_or_ids(*, rejected: bool) -> None:
     verdict = quick_run(rejected=rejected)
     verdict["tests"][0] |= samples.ended(Code("slow-boot", "{subject} boots slowly", "buy an SSD", "warning")("vm:101"))
-    text = Page(re.search("<header.*</header>", render(verdict, [], samples.run()[2]), re.DOTALL)[0]).words()
+    text = Page(re.search("<header.*</header>", report_html(verdict, [], samples.run()[2]), re.DOTALL)[0]).words()
     assert "db-1 boots slowly" in text
     assert re.findall(r"vm:\d|other-1|slow-boot|test_|partial|shown|7f3a90c2d1", text) == []
 
@@ -162,7 +166,11 @@ def test_a_missed_objective_is_proven_nowhere_even_if_it_is_only_a_warning() -> 
     test = verdict["tests"][1]
     test["claims"][0] |= {"value": 300.0, "low": 299.0, "high": 301.0, "verdict": "warning"}
     short = summary(verdict)
-    said = {of_test(test).text, dict(junit.properties(test, simulated=True))[junit.RESULT], short.results[0].word}
+    said = {
+        of_test(JudgedTest.read(test)).text,
+        dict(junit.properties(JudgedTest.read(test), simulated=True))[junit.RESULT],
+        short.results[0].word,
+    }
     assert (said, short.scope[0].value) == ({results.OPEN}, "1 not proven yet")
 
 
@@ -186,7 +194,7 @@ def test_a_rejected_run_names_the_worst_miss() -> None:
     assert short.sentence == f"The test “power loss” failed. {lost['headline'].replace('vm:105', 'mail')}."
     assert short.causes[0].details == "It also concerns web-2 (vm:104)."
     assert list(short.remedies()) == [("", f"{MEASURES['recovery_time'].remedy}.")]
-    assert f"{lost['remedy']}." in [finding.remedy for finding in findings(verdict, environment)]
+    assert f"{lost['remedy']}." in [finding.remedy for finding in findings(StoredRun.read(verdict, environment))]
 
 
 @pytest.mark.parametrize("kind", ["vm:", ""])
@@ -215,19 +223,23 @@ def test_warnings_are_shown_everywhere_and_each_once() -> None:
     slow = Code("slow-boot", "{subject} boots slowly", "buy an SSD", "warning")
     for test in verdict["tests"][1:3]:
         test |= samples.ended(slow("vm:101"), slow("vm:102"))
-    short = summarise(verdict, environment)
+    short = summarise(StoredRun.read(verdict, environment))
     assert (short.title, short.causes, short.notes) == ("Accepted", (), ("Warning: db-1 boots slowly.",))
-    terminal = "\n".join(summary_lines(verdict, environment))
+    terminal = "\n".join(summary_lines(StoredRun.read(verdict, environment)))
     assert "[slow-boot] db-1 (vm:101) boots slowly (and 1 more like it). Buy an SSD." in terminal
-    for text in (render(verdict, timelines, environment).partition("</header>")[0], markdown.page(short), terminal):
+    for text in (
+        report_html(verdict, timelines, environment).partition("</header>")[0],
+        markdown.page(short),
+        terminal,
+    ):
         assert text.count("boots slowly") == 1
 
 
 def test_a_changed_level_is_shown_with_its_reason() -> None:
     verdict, timelines, environment = samples.run()
     verdict["levels"] = [{"code": "relapses", "level": "warning", "reason": "our guests reboot <twice>"}]
-    assert "our guests reboot &lt;twice&gt;" in render(verdict, timelines, environment)
-    assert "our guests reboot <twice>" in "\n".join(summary_lines(verdict, environment))
+    assert "our guests reboot &lt;twice&gt;" in report_html(verdict, timelines, environment)
+    assert "our guests reboot <twice>" in "\n".join(summary_lines(StoredRun.read(verdict, environment)))
 
 
 def test_a_refused_update_does_not_blame_the_inventory_for_its_own_level() -> None:
@@ -242,9 +254,9 @@ def test_statements_that_failed_come_first_and_untested_ones_are_left_out() -> N
     """A statement that the run didn't test is no mark against it."""
     verdict = samples.run(rejected=True)[0]
     verdict["requirements"].reverse()
-    assert [row.word for row in statements(verdict) if row.tested] == ["failed"]
+    assert [row.word for row in statements(StoredVerdict.read(verdict)) if row.tested] == ["failed"]
     verdict["requirements"][0]["tests"] = [{"id": "x", "verdict": "not proven"}]
-    assert [row.word for row in statements(verdict) if row.tested] == ["failed", "not proven yet"]
+    assert [row.word for row in statements(StoredVerdict.read(verdict)) if row.tested] == ["failed", "not proven yet"]
 
 
 def test_a_gate_that_refused_only_some_faults_is_the_cause() -> None:
@@ -307,14 +319,14 @@ def test_tests_of_a_later_night_need_no_other_command() -> None:
     """``--pveha-within`` goes on with them by itself."""
     verdict, _, _ = samples.run()
     verdict["not_proven"] = [samples.not_selected("x", left_out.LATER(within="8 h", number=2))]
-    assert gaps(verdict)[0].endswith(f"{left_out.LATER.remedy}.")
+    assert gaps(StoredVerdict.read(verdict))[0].endswith(f"{left_out.LATER.remedy}.")
 
 
 def test_what_only_some_tests_measured_is_marked() -> None:
     """A measure that other tests have a value for is not listed as missing altogether."""
     verdict, _, _ = samples.run()
     verdict["not_proven"] = [samples.unproven(name, NO_CANARY) for name in ("recovery_time", "lost_writes")]
-    assert gaps(verdict) == ["Not measured: recovery time (in some tests); lost writes."]
+    assert gaps(StoredVerdict.read(verdict)) == ["Not measured: recovery time (in some tests); lost writes."]
 
 
 def test_the_slowest_recovery_counts() -> None:
@@ -349,7 +361,7 @@ def test_guests_lost_and_guests_running_twice_are_named() -> None:
 
 
 def test_what_nobody_measured_has_no_figure() -> None:
-    names = [one.name for one in key_figures(samples.run()[0], {})]
+    names = [one.name for one in key_figures(StoredRun.read(samples.run()[0]))]
     assert names == ["Recovery after losing a node", "Recovery after losing the CRM master"]
 
 
@@ -357,7 +369,7 @@ def test_no_text_can_move_the_cursor() -> None:
     """Control characters in names and reasons are spelled out."""
     verdict, _, _ = samples.run(rejected=True)
     failed(verdict["tests"][1], "rejected", "bad\x1b[2J")
-    assert summarise(verdict, {"operator": "x\x1b"}).facts["Operator"] == "x\\x1b"
+    assert summarise(StoredRun.read(verdict, {"operator": "x\x1b"})).facts["Operator"] == "x\\x1b"
     assert summary(verdict).sentence.isprintable()
 
 
@@ -381,8 +393,8 @@ def slower(state: str, **changes: Any) -> dict[str, Any]:
 def test_the_change_since_an_earlier_run() -> None:
     """Figures that both runs measured are compared; without an earlier run nothing is said."""
     verdict, _, _ = samples.run()
-    assert {(each.change, each.trend) for each in key_figures(verdict, {})} == {("", ())}
-    before = figures(verdict)
+    assert {(each.change, each.trend) for each in key_figures(StoredRun.read(verdict))} == {("", ())}
+    before = figures(StoredVerdict.read(verdict))
     assert headline(verdict, "CRM master", comparison=comparison(before)).change == "as on 2 January 2026"
     for test in verdict["tests"]:
         for claim in test["claims"]:
@@ -405,11 +417,11 @@ def test_a_regression_names_phase_and_update() -> None:
     environment["comparison"] = comparison({}, *rows, changes=changes)
     said = "Worse than run r0 of 2 January 2026: guest start 26.0 s instead of 20.0 s (+30 %); "
     update = "Changed since then: Proxmox VE: 9.1.9 → 9.1.10; "
-    worse, changed, _, _, last = summary_lines(verdict, environment)[-5:]
+    worse, changed, _, _, last = summary_lines(StoredRun.read(verdict, environment))[-5:]
     assert (worse[: len(said)], changed.strip()[: len(update)]) == (said, update)
     assert last.startswith("verdict: ")
-    assert said in markdown.page(summarise(verdict, environment))
-    page = render(verdict, [], environment)
+    assert said in markdown.page(summarise(StoredRun.read(verdict, environment)))
+    page = report_html(verdict, [], environment)
     assert said in page
     assert update in page
     assert page.count('class="first-trend"') == 0
@@ -420,7 +432,8 @@ def test_a_regression_names_phase_and_update() -> None:
 @pytest.mark.parametrize("state", ["same", "better", "watch"])
 @pytest.mark.parametrize("verdict", ["rejected", "dirty", "inconclusive"])
 def test_only_an_accepted_run_is_called_no_worse(verdict: str, state: str) -> None:
-    told = since(comparison({}, slower(state), slower("missing", of="restore"), changes=["kernel: 1 → 2"]), verdict)
+    stored = comparison({}, slower(state), slower("missing", of="restore"), changes=["kernel: 1 → 2"])
+    told = since(StoredComparison.from_json(stored), verdict)
     assert told is not None
     assert not told.sentence.startswith(("No worse", "Better"))
     assert "guest start" in told.sentence
@@ -430,11 +443,13 @@ def test_only_an_accepted_run_is_called_no_worse(verdict: str, state: str) -> No
 def test_no_regression_is_one_line() -> None:
     """A run that is no worse says so, and says nothing of updates."""
     verdict, _, environment = samples.run()
-    environment["comparison"] = comparison(figures(verdict), slower("same"), changes=["kernel: 1 → 2"])
-    lines = summary_lines(verdict, environment)
+    environment["comparison"] = comparison(
+        figures(StoredVerdict.read(verdict)), slower("same"), changes=["kernel: 1 → 2"]
+    )
+    lines = summary_lines(StoredRun.read(verdict, environment))
     assert lines[-4] == "No worse than run r0 of 2 January 2026 in 1 of 1 figures (guest start)."
     assert not any("kernel" in line for line in lines)
-    assert 'class="first-update"' in render(verdict, [], environment)
+    assert 'class="first-update"' in report_html(verdict, [], environment)
 
 
 def test_a_dirty_run_without_a_comparison_says_what_was_not_healed() -> None:
@@ -449,7 +464,7 @@ def test_the_page_for_the_ticket() -> None:
     """It is Markdown in which names can't become markup, and has sentence, figures, gaps and questions."""
     verdict, _, environment = samples.run(rejected=True)
     environment["guests"]["vm:105"] = "mail|<b>*x*"
-    text = markdown.page(summarise(verdict, {**environment, "ticket": "CHG-7"}))
+    text = markdown.page(summarise(StoredRun.read(verdict, {**environment, "ticket": "CHG-7"})))
     assert text.startswith("# Rejected: High availability test of sim-3node\n\nThe test “power loss” failed. ")
     assert "- Change ticket: CHG-7\n" in text
     assert r"mail\|\<b\>\*x\*" in text

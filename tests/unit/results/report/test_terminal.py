@@ -12,8 +12,12 @@ import pytest
 
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.results.report import junit, words
+from pytest_pveha.results.report.stored_run import StoredRun
+from pytest_pveha.results.report.stored_verdict import JudgedTest, StoredVerdict
 from pytest_pveha.results.report.summary import summarise
-from pytest_pveha.results.report.terminal import by_hand, detail_lines, ending, summary_lines
+from pytest_pveha.results.report.terminal import by_hand, ending, summary_lines
+from pytest_pveha.results.report.values import Claim, worst_claims
+from pytest_pveha.results.report.verbose import detail_lines
 from pytest_pveha.results.report.warnings import WarningGroup, main_warnings
 from pytest_pveha.terms import durations, figures, left_out
 from tests.support import report_samples as samples
@@ -26,7 +30,7 @@ def test_the_summary_is_short_and_ends_with_the_verdict() -> None:
     verdict["tests"][1]["repaired"] = [*(f"vm:10{n} was moved" for n in range(4)), "pve3 was switched on"]
     verdict["tests"][2] |= samples.ended(samples.found("vm:105 is lost", remedy="find it"))
     environment |= {"ticket": "CHG-7", "next": [{"text": "Repeat it:", "commands": ["pveha run lab.yml"]}]}
-    assert summary_lines(verdict, environment) == [
+    assert summary_lines(StoredRun.read(verdict, environment)) == [
         "sim-3node (SIMULATED): run 7f3a90c2d1, 2 January 2026, 08:00:00 UTC, 41 min 12 s, change ticket CHG-7",
         "not covered by this run:",
         f"  1 test not selected: {left_out.OUTSIDE_SCOPE(scope='one-per-role').text}. Run with --pveha-scope all.",
@@ -46,7 +50,7 @@ def test_the_summary_says_what_colleagues_changed() -> None:
     """Other differences of the surroundings stay in the report."""
     verdict, _, environment = samples.run()
     verdict["left"] = {"compared": True, "differences": [], "surroundings": ["nft: a → b"], "by_others": ["x (eve)"]}
-    assert "changed by others, and left so: x (eve)" in summary_lines(verdict, environment)
+    assert "changed by others, and left so: x (eve)" in summary_lines(StoredRun.read(verdict, environment))
 
 
 def test_a_summary_never_fills_the_screen() -> None:
@@ -58,7 +62,7 @@ def test_a_summary_never_fills_the_screen() -> None:
     ]
     verdict["not_proven"] += [samples.not_selected(f"n{n}", left_out.OUTSIDE_SCOPE(scope=n)) for n in range(300)]
     verdict["tests"][1]["findings"] = [samples.found("hm", code=f"c{n}").at("warning").to_json() for n in range(300)]
-    assert len(summary_lines(verdict)) <= 30
+    assert len(summary_lines(StoredRun.read(verdict))) <= 30
 
 
 def test_the_progress_line_uses_the_whole_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -80,7 +84,7 @@ def test_the_progress_line_uses_the_whole_terminal(monkeypatch: pytest.MonkeyPat
 
 def test_details_have_a_line_for_each_test() -> None:
     """With -v, each test has a line, followed by its worst figures."""
-    lines = detail_lines(samples.run()[0])
+    lines = detail_lines(StoredVerdict.read(samples.run()[0]))
     assert lines[0].split(maxsplit=1) == ["PROVEN", f"{samples.TITLE} [crm-master]"]
     assert lines[1].strip().endswith("3 min 12 s (± 1.2 s), objective at most 4 min; the worst of 6")
     assert "  not applicable: A lost OSD costs no acknowledged write.: the inventory has no ceph block" in lines
@@ -92,13 +96,13 @@ def test_a_test_that_does_not_apply_is_listed_once() -> None:
     verdict, _, _ = samples.run()
     (outside,) = (test for test in verdict["tests"] if test["verdict"] == "not applicable")
     verdict["tests"].append({**outside, "id": f"{outside['id']}[other-1]"})
-    assert sum("A lost OSD costs no" in line for line in detail_lines(verdict)) == 1
+    assert sum("A lost OSD costs no" in line for line in detail_lines(StoredVerdict.read(verdict))) == 1
 
 
 def test_the_summary_of_a_rejected_run_shows_each_miss() -> None:
     """A rejected test shows its reason and every claim that missed, before those that met."""
     verdict, _, _ = samples.run(rejected=True)
-    text = "\n".join(detail_lines(verdict))
+    text = "\n".join(detail_lines(StoredVerdict.read(verdict)))
     assert "FAILED" in text
     assert "not met: recovery time of vm:105 more than 10 min, objective at most 4 min" in text
 
@@ -106,7 +110,7 @@ def test_the_summary_of_a_rejected_run_shows_each_miss() -> None:
 def test_details_list_questions_and_coverage() -> None:
     """Each question has its answer, untested ones share a line, and the coverage names its gaps."""
     verdict, _, _ = samples.run(rejected=True)
-    lines = detail_lines(verdict)
+    lines = detail_lines(StoredVerdict.read(verdict))
     at = lines.index("what this run proves (SIMULATED):")
     assert lines[at + 1 : at + 3] == [
         "  FAILED         The cluster survives the sudden loss of a node: 2 tests accepted, none worse",
@@ -124,7 +128,7 @@ def test_a_gate_that_is_not_accepted_is_shown_with_its_advice() -> None:
     """When the gate blocks, the summary says which check, what was seen and what to do."""
     verdict, _, _ = samples.run()
     verdict["gate"]["verdict"] = "inconclusive"
-    text = "\n".join(detail_lines(verdict))
+    text = "\n".join(detail_lines(StoredVerdict.read(verdict)))
     assert "Every node has an armed watchdog: no answer from pve3. Look at systemctl" in text
 
 
@@ -136,7 +140,7 @@ def test_what_did_not_run_is_said_once() -> None:
         {"id": verdict["tests"][1]["id"], "reason": "skipped: no BMC"},
         {"id": "run", "reason": "the run was cut off"},
     ]
-    lines = detail_lines(verdict)
+    lines = detail_lines(StoredVerdict.read(verdict))
     assert sum("no BMC" in line for line in lines) == 1
     assert "  the run as a whole: the run was cut off" in lines
 
@@ -145,14 +149,17 @@ def test_many_misses_are_counted_not_listed() -> None:
     """Five misses are shown, the others counted."""
     verdict, _, _ = samples.run()
     verdict["tests"][1]["claims"] = [samples.claim(f"vm:{n}", 300, 299, 301, "rejected") for n in range(9)]
-    assert any("and 4 more, see the report" in line for line in detail_lines(verdict))
+    assert any("and 4 more, see the report" in line for line in detail_lines(StoredVerdict.read(verdict)))
 
 
 def test_no_line_can_move_the_cursor() -> None:
     """Escape sequences and line breaks in reasons don't reach the terminal."""
     verdict, _, _ = samples.run()
     verdict["tests"][1] |= {"verdict": "rejected", "reason": "first\nsecond\x1b[2J"}
-    assert all(line.isprintable() for line in [*detail_lines(verdict), *summary_lines(verdict)])
+    assert all(
+        line.isprintable()
+        for line in [*detail_lines(StoredVerdict.read(verdict)), *summary_lines(StoredRun.read(verdict))]
+    )
 
 
 def test_a_dirty_site_without_an_active_fault_has_a_first_step() -> None:
@@ -167,12 +174,12 @@ def test_junit_messages_begin_with_the_verdict() -> None:
     """A JUnit message is one line that begins with the verdict's word; the property carries it for machines."""
     test, _ = samples.one_test("other-1", slow="rejected")
     test |= samples.ended(samples.found("too slow\nby far\x00", remedy="hurry"))
-    assert junit.message(test) == "rejected: too slow by far\\x00. Hurry."
-    found = dict(junit.properties(test, simulated=True))
+    assert junit.message(JudgedTest.read(test)) == "rejected: too slow by far\\x00. Hurry."
+    found = dict(junit.properties(JudgedTest.read(test), simulated=True))
     assert found["pveha.verdict"] == "rejected"
     assert found["pveha.simulated"] == "true"
     assert found["pveha.recovery_time.vm:105"] == "more than 600.0 s, objective at most 240 s: rejected"
-    assert junit.message(test | {"reason": None, "findings": []}) == "rejected"
+    assert junit.message(JudgedTest.read(test | {"reason": None, "findings": []})) == "rejected"
 
 
 @pytest.mark.parametrize(
@@ -202,8 +209,9 @@ def test_the_worst_claim_failed_or_is_nearest_to_its_limit() -> None:
     near = samples.claim("near", 200, 199, 201, "accepted")
     wide = samples.claim("wide", 300, 299, 301, "accepted", objective=900.0)
     lost = samples.claim("lost", None, 10, None, "rejected")
-    assert words.worst([near, wide]) == [(near, 2)]
-    assert words.worst([near, lost, wide]) == [(lost, 3)]
+    near, lost, wide = Claim.each([near, lost, wide])
+    assert worst_claims([near, wide]) == [(near, 2)]
+    assert worst_claims([near, lost, wide]) == [(lost, 3)]
 
 
 @pytest.mark.parametrize(
@@ -223,8 +231,13 @@ def test_lengths_in_words() -> None:
 def test_what_was_not_left_as_found_is_shown() -> None:
     """Each difference has a row of its own; a verdict without the comparison has none."""
     verdict, _, _ = samples.run()
-    assert any(line.split()[0] == "CHANGED" and "HA rule pin" in line for line in detail_lines(verdict))
-    assert not any("CHANGED" in line for line in detail_lines({key: verdict[key] for key in verdict if key != "left"}))
+    assert any(
+        line.split()[0] == "CHANGED" and "HA rule pin" in line for line in detail_lines(StoredVerdict.read(verdict))
+    )
+    assert not any(
+        "CHANGED" in line
+        for line in detail_lines(StoredVerdict.read({key: verdict[key] for key in verdict if key != "left"}))
+    )
 
 
 def test_a_path_with_spaces_can_be_pasted() -> None:
@@ -241,13 +254,13 @@ def test_advice_never_displaces_a_warning_about_what_happened() -> None:
 def test_a_step_is_not_counted_as_a_test_but_its_failure_is_told() -> None:
     verdict, _, environment = samples.run()
     verdict["tests"][2]["id"] = "evacuation[pve1]"
-    assert ending(summarise(verdict, environment))[-1][:2] == (
+    assert ending(summarise(StoredRun.read(verdict, environment)))[-1][:2] == (
         "verdict: ACCEPTED (SIMULATED). The only test passed.",
         "green",
     )
     verdict["verdict"] = "rejected"
     verdict["tests"][2] |= samples.ended(samples.found("vm:105 is lost", remedy="find it"))
-    summary = summarise(verdict, environment)
+    summary = summarise(StoredRun.read(verdict, environment))
     assert summary.sentence == "The step “moving production off pve1” failed. mail is lost."
     assert (summary.scope[0].value, ending(summary)[-1].style) == ("1 proven", "red")
 
@@ -256,5 +269,5 @@ def test_every_difference_of_a_dirty_site_is_named() -> None:
     verdict, _, _ = samples.run()
     differences = [f"guest vm:{number}: running → stopped" for number in range(100, 130)]
     verdict |= {"verdict": "dirty", "left": {"compared": True, "differences": differences, "surroundings": []}}
-    text = "\n".join(summary_lines(verdict))
+    text = "\n".join(summary_lines(StoredRun.read(verdict)))
     assert [one for one in differences[1:] if one not in text] == []

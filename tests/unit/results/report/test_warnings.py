@@ -1,13 +1,14 @@
 """Warnings with one code are summed up, and the remedy fits the text that is shown."""
 
 from pytest_pveha.readiness.unseen import UNDECLARED
+from pytest_pveha.results.report.stored_verdict import JudgedTest, StoredVerdict
 from pytest_pveha.results.report.warnings import warnings
 from pytest_pveha.terms.finding import Code
 
 
 def summed_up(*findings):
-    tests = [{"id": f"test_{number}", "findings": [one.to_json()]} for number, one in enumerate(findings)]
-    (warned,) = warnings({"tests": tests}, {})
+    tests = [JudgedTest(f"test_{number}", findings=[finding]) for number, finding in enumerate(findings)]
+    (warned,) = warnings(StoredVerdict(tests=tests), {})
     return warned
 
 
@@ -32,5 +33,5 @@ def test_what_the_inventory_does_not_say_comes_last():
         code.unknown("we can't tell"),
         Code("old", "", "", "warning")(),
     ]
-    tests = [{"id": "test", "findings": [one.to_json() for one in found]}]
-    assert [warned.code for warned in warnings({"tests": tests}, {})] == ["old", "slow", "not-in-inventory"]
+    tests = [JudgedTest("test", findings=found)]
+    assert [warned.code for warned in warnings(StoredVerdict(tests=tests), {})] == ["old", "slow", "not-in-inventory"]

@@ -18,11 +18,14 @@ from pytest_pveha.record.journal import Line, read
 from pytest_pveha.results.report import junit, markdown, results
 from pytest_pveha.results.report.badges import of_test
 from pytest_pveha.results.report.findings import findings
-from pytest_pveha.results.report.html import render
 from pytest_pveha.results.report.statements import statement, statements
+from pytest_pveha.results.report.stored_run import StoredRun
+from pytest_pveha.results.report.stored_verdict import JudgedStatement, JudgedTest, StoredVerdict
 from pytest_pveha.results.report.summary import summarise
-from pytest_pveha.results.report.terminal import detail_lines, summary_lines
+from pytest_pveha.results.report.terminal import summary_lines
+from pytest_pveha.results.report.verbose import detail_lines
 from tests.corpus.journals import journal
+from tests.support.report_samples import report_html
 
 QUICK = "released/db7284c-aa6f5da1"
 
@@ -50,17 +53,17 @@ def slow_phases(verdict: dict[str, Any]) -> set[str]:
 
 def test_a_quick_run_leads_with_the_classic_tests_and_counts_no_combinations() -> None:
     verdict = stored(QUICK)
-    short = summarise(verdict, {})
+    short = summarise(StoredRun.read(verdict))
     assert short.left_out == "Not applicable to this site: Ceph OSD failure; Restore from backup."
-    first_screen = render(verdict, [], {}).partition("</header>")[0]
-    for text in (first_screen, markdown.page(short), "\n".join(summary_lines(verdict))):
+    first_screen = report_html(verdict, [], {}).partition("</header>")[0]
+    for text in (first_screen, markdown.page(short), "\n".join(summary_lines(StoredRun.read(verdict)))):
         assert "Failover and failback" in text
         assert f"of {verdict['coverage']['of']}" not in text
         assert "Ceph is large enough" not in text
 
 
 def test_a_partly_tested_statement_says_what_passed() -> None:
-    rows = {row.text: (row.word, row.note) for row in statements(stored(QUICK))}
+    rows = {row.text: (row.word, row.note) for row in statements(StoredVerdict.read(stored(QUICK)))}
     assert rows["The cluster survives the sudden loss of a node"] == (results.OPEN, "Passed: power loss of one node.")
     assert rows["Guests survive reboots, maintenance and rolling updates"] == (results.OPEN, "Passed: clean reboot.")
 
@@ -68,53 +71,58 @@ def test_a_partly_tested_statement_says_what_passed() -> None:
 def test_guests_that_did_not_move_have_one_result_in_every_place() -> None:
     verdict = stored(QUICK)
     (test,) = (test for test in verdict["tests"] if "test_guests_move_before" in test["id"])
-    (line,) = (line for line in detail_lines(verdict) if test["title"] in line)
-    in_junit = dict(junit.properties(test, simulated=True))
-    summary = summarise(verdict, {})
-    said = {of_test(test).text, in_junit[junit.RESULT], line[:16].strip().lower(), summary.results[0].word}
+    (line,) = (line for line in detail_lines(StoredVerdict.read(verdict)) if test["title"] in line)
+    in_junit = dict(junit.properties(JudgedTest.read(test), simulated=True))
+    summary = summarise(StoredRun.read(verdict))
+    said = {
+        of_test(JudgedTest.read(test)).text,
+        in_junit[junit.RESULT],
+        line[:16].strip().lower(),
+        summary.results[0].word,
+    }
     assert (test["verdict"], in_junit[junit.PROPERTY], said) == ("accepted", "accepted", {results.OPEN})
     assert summary.sentence == "Nothing failed, and one of the four applicable classic tests is proven on pve2."
 
 
 def test_a_reboot_shows_how_long_its_guests_were_down() -> None:
     """The objective is about the time after the node's return, so the whole outage isn't drawn against it."""
-    reboot = summarise(stored(QUICK), {}).results[0]
+    reboot = summarise(StoredRun.read(stored(QUICK))).results[0]
     assert (reboot.measured, reboot.objective, reboot.claim) == ("down for 4 min 24 s", "", None)
     assert "after their node was back (objective: at most" in reboot.note
 
 
 def test_the_reports_row_of_a_reboot_has_that_time_too() -> None:
-    assert "Guests were down for 4 min 24 s." in render(stored(QUICK), [], {}).partition('class="scenarios"')[2]
+    assert "Guests were down for 4 min 24 s." in report_html(stored(QUICK), [], {}).partition('class="scenarios"')[2]
 
 
 def test_a_statement_is_not_proven_if_its_warning_says_that_guests_did_not_move() -> None:
     (test,) = (test for test in stored(QUICK)["tests"] if "test_guests_move_before" in test["id"])
-    row = {"question": "Guests move", "reason": "", "verdict": "warning", "tests": [test]}
-    assert statement(row, {test["id"]: test}).word == results.OPEN
-    assert statement(row, {test["id"]: test | {"claims": []}}).word == results.PROVEN
+    row = JudgedStatement.from_json({"question": "Guests move", "verdict": "warning", "tests": [test]})
+    assert statement(row, {test["id"]: JudgedTest.read(test)}).word == results.OPEN
+    assert statement(row, {test["id"]: JudgedTest.read(test | {"claims": []})}).word == results.PROVEN
 
 
 def test_the_end_of_an_update_is_no_cause_beside_its_reason() -> None:
-    first, *others = summarise(stored("real/06d1df67"), {}).causes
+    first, *others = summarise(StoredRun.read(stored("real/06d1df67"))).causes
     assert first.sentence.startswith("A test guest with the hardware of dns ")
     assert [cause.sentence for cause in others if "hardware" in cause.sentence] == []
 
 
 def test_a_restore_without_a_look_at_the_content_is_not_proven_yet() -> None:
     verdict = stored("real/057dd527")
-    (statement,) = (row for row in statements(verdict) if row.text.startswith("Backups restore"))
-    (classic,) = (row for row in summarise(verdict, {}).results if row.name == "Restore from backup")
+    (statement,) = (row for row in statements(StoredVerdict.read(verdict)) if row.text.startswith("Backups restore"))
+    (classic,) = (row for row in summarise(StoredRun.read(verdict)).results if row.name == "Restore from backup")
     assert (statement.word, classic.word, classic.note) == (results.OPEN, results.OPEN, caveats.NO_CONTENT)
     assert caveats.NO_CONTENT in statement.note
 
 
 def test_a_slow_boot_is_one_finding_and_rejects_one_statement(slow_boot: list[Line]) -> None:
     verdict = judge(slow_boot).to_json()
-    (finding,) = (one for one in findings(verdict, {}) if one.severity == "high")
-    assert (len(finding.tests), len(summarise(verdict, {}).causes)) == (4, 1)
+    (finding,) = (one for one in findings(StoredRun.read(verdict)) if one.severity == "high")
+    assert (len(finding.tests), len(summarise(StoredRun.read(verdict)).causes)) == (4, 1)
     assert "guest's boot: vm:101 took 3 min" in finding.remedy
     assert (verdict["verdict"], rejected(verdict["requirements"])) == ("rejected", ["hard-failure"])
-    assert ". guest&#39;s boot</th>" in render(verdict, [], {})
+    assert ". guest&#39;s boot</th>" in report_html(verdict, [], {})
 
 
 def test_a_late_guest_rejects_ceph_if_no_other_statement_tells_of_it(slow_boot: list[Line]) -> None:

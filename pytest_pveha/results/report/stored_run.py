@@ -1,0 +1,119 @@
+"""A run as all its reports read it: verdict.json and environment.json, parsed once."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from pytest_pveha.judge import classic
+from pytest_pveha.record.shape import Shape, model
+from pytest_pveha.results.report import words
+from pytest_pveha.results.report.stored_verdict import StoredVerdict
+from pytest_pveha.results.report.values import ClassicTest, Forecast, forecasts_of
+from pytest_pveha.terms.completeness import Completeness
+
+Json = Mapping[str, Any]
+
+
+@model
+class Baseline(Shape):
+    """The earlier run that a run is compared with."""
+
+    run: str = ""
+    finished: str = ""
+    timers: float = 0.0
+    """Seconds by which Proxmox's timers make recoveries differ."""
+
+
+@model
+class ComparedFigure(Shape):
+    of: str = ""
+    state: str = ""
+    unit: str = ""
+    before: float | None = None
+    now: float | None = None
+    percent: int | None = None
+
+
+@model
+class RunInTrend(Shape):
+    run: str = ""
+    finished: str = ""
+    figures: Mapping[str, float] = field(default_factory=dict)
+    updates: Sequence[str] = ()
+
+
+@model
+class StoredComparison(Shape):
+    baseline: Baseline = field(default_factory=Baseline)
+    runs: int = 0
+    rows: Sequence[ComparedFigure] = ()
+    changes: Sequence[str] = ()
+    trend: Sequence[RunInTrend] = ()
+
+
+@model
+class FindingsPolicy(Shape):
+    """Who remedies findings, and within how many seconds."""
+
+    owner: str = ""
+    within: float | None = None
+
+
+@model
+class StoredStep(Shape):
+    text: str = ""
+    commands: Sequence[str] = ()
+
+
+@model
+class Environment(Shape):
+    """environment.json. An interrupted run has none, so each field may be empty."""
+
+    pveha: str = ""
+    cluster: str = ""
+    versions: Mapping[str, str] = field(default_factory=dict)
+    """Node → its version of Proxmox VE."""
+    inventory: str = ""
+    inventory_path: str = ""
+    guests: Mapping[str, str] = field(default_factory=dict)
+    """Id → the name that people use."""
+    ticket: str = ""
+    operator: str = ""
+    approver: str = ""
+    signer: str | None = None
+    timestamp_authority: str = ""
+    findings: FindingsPolicy = field(default_factory=FindingsPolicy)
+    comparison: StoredComparison | None = None
+    completeness: Json | None = None
+    next: Sequence[StoredStep] | None = None
+    """None in the runs of earlier versions."""
+    rendered_again: str = ""
+    controls: str = ""
+    """``pveha report`` adds these two: when it rendered the run, and which law or standard to show."""
+
+
+@dataclass(frozen=True, slots=True)
+class StoredRun:
+    """All texts in it are printable."""
+
+    verdict: StoredVerdict
+    environment: Environment
+    classics: Sequence[ClassicTest]
+    forecasts: Sequence[Forecast]
+    completeness: Completeness | None
+    """How far the site's acceptance has come with this run; None if the run didn't store that."""
+
+    @classmethod
+    def read(cls, verdict: Json, environment: Json | None = None) -> StoredRun:
+        """Parse the content of verdict.json and of environment.json, which may be of any version."""
+        verdict = words.clean(verdict)
+        known = Environment.from_json(words.clean(environment or {}))
+        return cls(
+            verdict=StoredVerdict.read(verdict),
+            environment=known,
+            classics=[ClassicTest.of(result) for result in classic.of_run(verdict)],
+            forecasts=forecasts_of(verdict),
+            completeness=Completeness.from_json(known.completeness) if known.completeness else None,
+        )

@@ -1,0 +1,135 @@
+"""What ``-v`` adds to the end of a run: each test with its figures, the statements, and the coverage."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from pytest_pveha.results.report import badges, coverage, means, results, words
+from pytest_pveha.results.report.statements import statements
+from pytest_pveha.results.report.stored_verdict import JudgedTest, StoredVerdict, TimeSpent
+from pytest_pveha.results.report.values import Claim, worst_claims
+from pytest_pveha.terms import durations
+from pytest_pveha.terms.pytest_ids import target_of
+from pytest_pveha.terms.verdicts import GATE, RUN
+
+_COLUMN: Final = 14
+_SHOWN: Final = 5
+
+
+def detail_lines(verdict: StoredVerdict) -> list[str]:
+    return [line.replace("\n", " ").rstrip() for line in _details(verdict)]
+
+
+def _details(verdict: StoredVerdict) -> Iterator[str]:
+    if verdict.time:
+        yield _time_spent(verdict.time)
+    if verdict.campaign:
+        yield f"drawn by {verdict.campaign_options}; to repeat one scenario alone add --pveha-step K"
+    if verdict.gate.verdict != "accepted":
+        yield from _gate(verdict)
+    for test in verdict.counted_tests:
+        if test.id != GATE:
+            yield from _test(test)
+    yield from _not_proven(verdict)
+    yield from _statements(verdict)
+    yield from _coverage(verdict)
+    for difference in verdict.left.differences:
+        yield _row("changed", difference)
+    if outside := [test for test in verdict.tests if not test.counts and test.id != GATE]:
+        yield "not applicable or waived:"
+        yield from dict.fromkeys(f"  {test.verdict}: {test.heading}: {test.reason}" for test in outside)
+
+
+def _time_spent(spent: TimeSpent) -> str:
+    text = f"site time {durations.length(spent.seconds)}, of which the tool added {durations.length(spent.tool_added)}"
+    if spent.tool_added_percent is None:
+        return text
+    return f"{text} ({spent.tool_added_percent:g} % of the time spent waiting and watching)"
+
+
+def _gate(verdict: StoredVerdict) -> Iterator[str]:
+    yield _row(results.word(verdict.gate.verdict), "readiness checks before the first fault")
+    counting = {finding.code for finding in verdict.gate_findings if finding.counts}
+    for check in verdict.gate.checks:
+        codes = {finding.code for finding in check.findings}
+        only_warns = codes and codes.isdisjoint(counting)
+        if check.answer != "yes" and not only_warns:
+            yield _row("", f"{check.title or check.id}: {check.saw}. {check.advice}")
+
+
+def _test(test: JudgedTest) -> Iterator[str]:
+    role = target_of(test.id)
+    yield _row(results.word_of_test(test), f"{test.title} [{role}]" if role else test.title)
+    if lacking := results.caveat(test):
+        yield _row("", lacking)
+    if not test.is_accepted and test.reason:
+        yield _row("", test.reason)
+    for finding in test.warnings[:_SHOWN]:
+        yield _row("", f"warning: {finding.text}")
+    yield from (_row("", text) for text in _figures(test))
+    if how := means.told(test):
+        yield _row("", how)
+    if test.repaired:
+        more = f"; and {len(test.repaired) - _SHOWN} more, see verdict.json" if len(test.repaired) > _SHOWN else ""
+        yield _row("", f"repaired by the run: {'; '.join(test.repaired[:_SHOWN])}{more}")
+
+
+def _figures(test: JudgedTest) -> Iterator[str]:
+    """Yield the claims that missed their objectives, and then the worst of each measure that met it."""
+    missed = [claim for claim in test.claims if claim.verdict != "accepted"]
+    for claim in missed[:_SHOWN]:
+        yield f"{badges.answer(claim.verdict).text}: {_claim(claim)}"
+    if len(missed) > _SHOWN:
+        yield f"and {len(missed) - _SHOWN} more, see the report"
+    for claim, count in worst_claims(claim for claim in test.claims if claim.verdict == "accepted"):
+        yield f"{_claim(claim)}; the worst of {count}" if count > 1 else _claim(claim)
+
+
+def _claim(claim: Claim) -> str:
+    return f"{words.measure(claim.measure)} of {words.subject(claim, {})} {claim.statement()}"
+
+
+def _not_proven(verdict: StoredVerdict) -> Iterator[str]:
+    told = {test.id for test in verdict.tests if test.id != GATE}
+    left = [item for item in verdict.not_proven if item.id not in told]
+    if left:
+        yield "not proven:"
+    for item in left:
+        yield f"  {'the run as a whole' if item.id == RUN else item.id}: {item.reason}"
+
+
+def _statements(verdict: StoredVerdict) -> Iterator[str]:
+    """Yield the statements with their results. Those without any share a line."""
+    rows = statements(verdict)
+    if rows:
+        yield f"what this run proves{_simulated(verdict)}:"
+    for row in rows:
+        if not row.tested:
+            continue
+        if row.word == results.PROVEN:
+            yield _row(row.word, row.text)
+        elif row.note:
+            yield _row(row.word, f"{row.text}. {row.note} Still open: {row.reason}")
+        else:
+            yield _row(row.word, f"{row.text}: {row.reason}")
+    for word in (results.OPEN, results.NO_RESULT):
+        if texts := [row.text for row in rows if row.word == word and not row.tested]:
+            yield _row(word, "; ".join(texts))
+
+
+def _coverage(verdict: StoredVerdict) -> Iterator[str]:
+    if verdict.coverage.cells:
+        yield f"coverage by this run and earlier ones{_simulated(verdict)}: {coverage.told(verdict.coverage)}"
+    for line in coverage.lines(verdict.coverage):
+        yield f"  {line}"
+    for run in verdict.coverage.uncounted:
+        yield f"  not counted: {run.run}: {run.reason}"
+
+
+def _simulated(verdict: StoredVerdict) -> str:
+    return " (SIMULATED)" if verdict.simulated else ""
+
+
+def _row(verdict: str, text: str) -> str:
+    return f"  {verdict.upper():<{_COLUMN}} {text}"
