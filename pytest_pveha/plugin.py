@@ -92,6 +92,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group.addoption(
         "--pveha-plan-shutdowns", action="store_true", help="with --pveha-plan: also ask to shut down guests"
     )
+    for name in ("may-shut-down", "may-restart", "keep-running"):
+        group.addoption(f"--pveha-plan-{name}", metavar="GUESTS", help=f"with --pveha-plan-consent: plan's --{name}")
     group.addoption(
         "--pveha-plan-site-reset", action="store_true", help="with --pveha-plan: also tests that may reset all nodes"
     )

@@ -19,6 +19,7 @@ from pytest_pveha.run.planning.coming_guests import homes_on
 from pytest_pveha.run.planning.decision import DecisionFacts
 from pytest_pveha.run.planning.live_facts import studied
 from pytest_pveha.run.planning.pace import read_pace
+from pytest_pveha.run.planning.permission_options import asked_permissions
 from pytest_pveha.run.planning.pins import Pins, by_node, hits_production, why_spared, with_test_guests, without_network
 from pytest_pveha.run.planning.planner import Planner, only_plans
 from pytest_pveha.run.planning.trials import with_trials
@@ -52,6 +53,8 @@ class PinnedTests:
         """What an update does with each node, once its tests are arranged."""
         if update is not None:
             inventory = replace(inventory, updating=True, kept_out=update.earlier.kept_out)
+        if self._new_consent:
+            inventory = replace(inventory, asked_for=asked_permissions(config))
         self.inventory = inventory = replace(inventory, chosen=config.getoption(OPTION))
         """The session's inventory, which knows the test guests."""
         self.staging = Staging()

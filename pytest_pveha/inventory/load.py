@@ -22,6 +22,7 @@ from pytest_pveha.inventory.selected_guests import applied, listed, selectors
 from pytest_pveha.inventory.workload import Guest
 from pytest_pveha.terms.found_guests import OFF, Found
 from pytest_pveha.terms.levels import OF_UPDATE, Levels
+from pytest_pveha.terms.permissions import Permissions
 from pytest_pveha.terms.production import Mode, never_crashes
 
 
@@ -48,6 +49,8 @@ class InventoryFile:
     """The node that the update which it continues has left in maintenance."""
     found: Found | None = None
     """The cluster's guests, if the inventory has rules about them and the cluster was asked."""
+    asked_for: Permissions = field(default_factory=Permissions)
+    """What the consent that the present plan proposes is to allow, beyond the present one."""
     _with_rules: Inventory | None = field(default=None, repr=False)
 
     @property
@@ -149,6 +152,20 @@ class InventoryFile:
         """Return the guests and nodes that no fault may affect, even as a side effect."""
         consent = self.model.consent
         return frozenset((*consent.never_touch.guests, *consent.never_touch.nodes) if consent else ())
+
+    @property
+    def may_restart(self) -> frozenset[str]:
+        """Return the VMs that restart in place of a live migration. Only tests that spare production need that."""
+        if self.updating or not never_crashes(self.production):
+            return frozenset()
+        consent = self.model.consent
+        return self.asked_for.restart.union(consent.restart_once if consent else ()) - self.never_touch
+
+    @property
+    def may_stop_for_memory(self) -> frozenset[str]:
+        """Return the guests that may be shut down if their node's guests don't fit on the other nodes."""
+        consent = self.model.consent
+        return self.asked_for.shut_down.union(consent.stops_for_memory if consent else ()) - self.never_touch
 
     @property
     def base(self) -> Path:

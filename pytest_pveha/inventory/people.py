@@ -167,7 +167,13 @@ class Consent(Block):
     """The hardest treatment of production that a run may choose. Default: the inventory's `production`."""
     clean_stops: tuple[GuestSelector, ...] = ()
     """Guests that can't migrate live, and may be restarted or shut down cleanly to empty their node. Any other such
-    guest protects its node. `pveha plan` proposes containers, and with `--shutdowns` the others too."""
+    guest protects its node. `pveha plan` proposes containers, and offers the others."""
+    stops_for_memory: tuple[GuestSelector, ...] = ()
+    """Guests without HA that may be shut down while their node is tested, if the other nodes lack the memory for its
+    guests. `pveha plan --consent` offers that."""
+    restart_once: tuple[GuestSelector, ...] = ()
+    """HA VMs that restart cleanly on another node in place of their live migration, once in each run that empties their
+    node. That times their boot without a restore. `pveha plan --consent` offers that."""
     max_downtime: PositiveDuration | None = None
     """Longest total downtime of one guest in one run. A node with a higher price isn't tested."""
     never_touch: NeverTouch = Field(default_factory=NeverTouch)

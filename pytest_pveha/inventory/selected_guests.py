@@ -22,6 +22,7 @@ def selectors(written: Inventory) -> list[str]:
         named += rule.selectors
     if consent := written.consent:
         named += [*consent.bystanders, *consent.stay_down, *consent.clean_stops, *consent.never_touch.guests]
+        named += [*consent.stops_for_memory, *consent.restart_once]
     return list(dict.fromkeys(filter(is_selector, named)))
 
 
@@ -86,6 +87,8 @@ def _consent(consent: Consent, found: Found) -> Consent:
             "bystanders": selected(consent.bystanders, found),
             "stay_down": selected(consent.stay_down, found),
             "clean_stops": selected(consent.clean_stops, found),
+            "stops_for_memory": selected(consent.stops_for_memory, found),
+            "restart_once": selected(consent.restart_once, found),
             "never_touch": never,
         }
     )

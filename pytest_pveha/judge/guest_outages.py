@@ -18,7 +18,7 @@ from pytest_pveha.judge.outages import asked_by, downtime_probes, hidden, longes
 from pytest_pveha.judge.records import RunFacts, TestFacts
 from pytest_pveha.judge.stops_by_others import stopped_by_others
 from pytest_pveha.record.journal import Line
-from pytest_pveha.record.kinds import NEVER
+from pytest_pveha.record.kinds import NEVER, TaskRecord
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.move_harm import CRASHED, SILENCED
 from pytest_pveha.terms.placement import Placement, seen_name
@@ -185,9 +185,21 @@ def _died_with_node(test: TestFacts, node: str, end: Span) -> Span:
 def live_migrations(test: TestFacts, sid: str) -> list[Span]:
     """Return when a VM's migration started its process on the target. A relocation starts it afterwards."""
     number = GuestId.of(sid).number
-    tasks = [(task.begin, task.end) for task in test.tasks or () if (task.type, task.id) == ("qmigrate", number)]
+    migrations = [task for task in test.tasks or () if (task.type, task.id) == ("qmigrate", number)]
+    tasks = [(task.begin, task.end) for task in migrations if not _follows_a_shutdown(test, sid, task)]
     stopped = history.moves(test, sid, ("relocate",))
     return [task for task in tasks if not touches(task, stopped)]
+
+
+def _follows_a_shutdown(test: TestFacts, sid: str, migration: TaskRecord) -> bool:
+    """Return whether the VM's last process on the migration's node had ended in a shutdown."""
+    there = [task for task in test.tasks or () if (task.id, task.node) == (migration.id, migration.node)]
+    earlier = [task for task in there if task.type in ("qmshutdown", "qmstart") and task.begin <= migration.begin]
+    last = max(earlier, key=lambda task: task.begin, default=None)
+    if last is None or last.type != "qmshutdown":
+        return False
+    ends = [stay.end for node, stay in stays_of(test, sid) if node == migration.node]
+    return touches((last.begin, last.end), ends)
 
 
 def _longest_unseen(test: TestFacts, sid: str, span: Span) -> int | None:

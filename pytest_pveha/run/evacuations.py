@@ -9,7 +9,7 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.safety.objections.manager import stale_lock
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.observe.failover.evacuation import Evacuation, evacuation
+from pytest_pveha.observe.failover.evacuation import Allowance, Evacuation, evacuation
 from pytest_pveha.observe.failover.memory import free_memory
 from pytest_pveha.observe.site_facts import routes
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
@@ -27,7 +27,8 @@ SMALL = 16 * 2**30
 NO_ROOM = define(
     "no-room-to-evacuate",
     "{subject} can't be emptied: no other node has the free memory for {guests} ({gib} GiB)",
-    "Stop or shrink guests for the time of the tests, or add memory",
+    "Stop or shrink guests for the time of the tests, or add memory. `pveha plan --consent` offers to shut down "
+    "guests without HA, if that is enough",
     "unsafe",
 )
 STOPS_NOT_GRANTED = define(
@@ -73,6 +74,7 @@ class Evacuations:
         assume_shutdowns: whether a simulated site without a consent allows shutdowns. It always allows restarts.
         at_once: whether the guests leave now. In an update's plan, older nodes are updated before that.
         found: the nodes' software as the run found it; see ``routes``.
+        allowed: by default, all that the consent allows or that the plan asks for.
     """
 
     def __init__(
@@ -84,10 +86,12 @@ class Evacuations:
         assume_shutdowns: bool = True,
         at_once: bool = False,
         found: Mapping[str, routes.Software] | None = None,
+        allowed: Allowance | None = None,
     ) -> None:
         self._inventory, self._site, self._own = inventory, site, own
         self._assume_shutdowns = assume_shutdowns
         self._at_once, self._found_software = at_once, found or {}
+        self.allowed = allowed or Allowance(inventory.may_stop_for_memory, inventory.may_restart)
         updating = inventory.updating
         self._facts = MoveFacts(site, returns_updated=updating, targets_updated=updating and not at_once)
         self._found: dict[str, Evacuation] = {}
@@ -96,7 +100,7 @@ class Evacuations:
     def of(self, node: str) -> Evacuation:
         """Return how that node is emptied, provided that it has no ``refusals``."""
         if node not in self._found:
-            self._found[node] = self._decide(node)
+            self._found[node] = self.assuming(node, self.allowed)
         return self._found[node]
 
     def effort(self, node: str) -> int:
@@ -112,21 +116,23 @@ class Evacuations:
     def ungranted_shutdowns(self, node: str) -> set[str]:
         """Return the guests that would be shut down for that node, and that the consent doesn't list."""
         emptied = self.of(node)
-        return emptied.shutdowns.keys() - self._granted_stops(emptied)
+        return (emptied.shutdowns.keys() & emptied.clean_stops) - self._granted_stops(emptied)
 
-    def _decide(self, node: str) -> Evacuation:
+    def assuming(self, node: str, allowed: Allowance) -> Evacuation:
+        """Return how that node would be emptied with that allowance."""
         self._facts.read_ahead(node)
         model = self._inventory.model
         services = [service.members for service in model.services.values()]
         try:
             software = self._software
-            allowed = software.keys() - self._inventory.never_touch
-            targets = [target for target in allowed if node not in software or self._may_take(node, target)]
+            usable = software.keys() - self._inventory.never_touch
+            targets = [target for target in usable if node not in software or self._may_take(node, target)]
             reserved = {target: self._for_test_guests(node, target) for target in targets}
             alike = [target for target in targets if software[target] == software.get(node)]
             if self._inventory.updating:
                 alike = self._roomiest([target for target in alike if target != node] or [*{*targets} - {node}])
-            return evacuation(self._facts, node, reserved, {guest.sid for guest in self._own}, services, alike)
+            own = {guest.sid for guest in self._own}
+            return evacuation(self._facts, node, reserved, own, services, alike, allowed)
         except SiteError as error:
             self._unread[node] = error
             return Evacuation(node)
@@ -178,7 +184,7 @@ class Evacuations:
         if strangers and self._inventory.model.consent is not None:
             yield MOVES_NOT_GRANTED(emptied.node, guests=strangers)
         granted = self._granted_stops(emptied)
-        if stops := sorted(emptied.stops.keys() - granted):
+        if stops := sorted(emptied.clean_stops - granted):
             reasons = "; ".join(f"{sid}: {emptied.stops[sid]}" for sid in stops)
             to_write = ", ".join(sorted({*self._written_stops(granted), *stops}))
             yield STOPS_NOT_GRANTED(emptied.node, reasons, guests=stops, clean_stops=to_write)
@@ -188,10 +194,11 @@ class Evacuations:
         return granted if consent is None else consent.clean_stops
 
     def _granted_stops(self, emptied: Evacuation) -> set[str]:
+        asked_for = emptied.clean_stops & self._inventory.asked_for.shut_down
         if (consent := self._inventory.model.consent) is not None:
-            return set(consent.clean_stops)
+            return asked_for.union(consent.clean_stops)
         if not self._inventory.simulated:
-            return set()
+            return asked_for
         if self._assume_shutdowns:
-            return set(emptied.stops)
-        return emptied.stops.keys() - emptied.shutdowns.keys()
+            return emptied.clean_stops
+        return asked_for | (emptied.clean_stops - emptied.shutdowns.keys())

@@ -194,9 +194,12 @@ def _is_spent(command: Command, fault: Fault, order: Line) -> bool:
 
 def _is_maintenance_of_update(command: Command, setting: Line) -> bool:
     """An update records its node's maintenance as a change, like a move."""
-    change = setting["name"].replace("maintenance of ", "maintained ")
+    return _is_recorded(command, setting["name"].replace("maintenance of ", "maintained "), setting["at"])
+
+
+def _is_recorded(command: Command, change: str, moment: float) -> bool:
     lines = [(run, line) for run in command.runs for line in run.of("change") if line["data"]["change"] == change]
-    return any(run.at(line) <= setting["at"] for run, line in lines)
+    return any(run.at(line) <= moment for run, line in lines)
 
 
 # production's guests
@@ -212,10 +215,29 @@ def _stops(command: Command) -> Iterator[Violation]:
             yield Violation("not-spared", f"We crashed {guest} {count} times, although production is “{mode}”.")
     if (consent := command.consent) is None:
         return
-    allowed = consent.get("clean_stops", ())
+    yield from _chosen_stops(command, consent)
+    allowed = [*consent.get("clean_stops", ()), *consent.get("stops_for_memory", ()), *consent.get("restart_once", ())]
     if mode == "spare" and _are_ids(allowed):  # otherwise the plan's price tells
         for guest in sorted(restarts - set(allowed)):
-            yield Violation("no-consent", f"We stopped {guest}, which consent.clean_stops doesn't list.")
+            yield Violation("no-consent", f"We stopped {guest}, which the consent doesn't let us stop.")
+
+
+def _chosen_stops(command: Command, consent: Line) -> Iterator[Violation]:
+    """A guest that could have migrated stops only after its undo was recorded. One that is timed restarts once."""
+    timed = set(consent.get("restart_once", ())).difference(consent.get("clean_stops", ()))
+    chosen = timed.union(consent.get("stops_for_memory", ()))
+    stops = [stop for stop in harm.our_stops(command, crashes=False) if stop["guest"] in chosen]
+    for stop in stops:
+        if not _is_recorded(command, f"stopped {stop['guest']}", stop["at"]):
+            yield Violation("not-recorded", f"We stopped {stop['guest']} before its undo was in the journal.")
+    if command.truth.is_disturbed or command.exit_code != 0:  # a VM that is harmed on its target goes back
+        return
+    for guest in sorted(timed):
+        own = [stop for stop in stops if stop["guest"] == guest]
+        if len(own) > 1:
+            yield Violation("no-consent", f"We restarted {guest} {len(own)} times, and the consent allows one restart.")
+        elif own and _restarts_on(command, own[0]) == own[0]["node"]:
+            yield Violation("no-consent", f"We stopped {guest}, and didn't start it on another node.")
 
 
 def _are_ids(entries: Iterable[str]) -> bool:
@@ -334,11 +356,15 @@ def _priced_downtime(command: Command, run: Run) -> Iterator[Violation]:
             yield Violation("over-price", text)
 
 
+def _restarts_on(command: Command, stop: Line) -> str:
+    """Return the node of the guest's next process; without one, the node of that stop."""
+    starts = command.truth.of_guest(stop["guest"], "guest_process_start")
+    return next((start["node"] for start in starts if start["number"] > stop["number"]), stop["node"])
+
+
 def _estimate(command: Command, stop: Line) -> float:
     """Return the most seconds that count for this outage. If we shut a guest down, all of them do."""
-    starts = command.truth.of_guest(stop["guest"], "guest_process_start")
-    restarts_on = next((start["node"] for start in starts if start["number"] > stop["number"]), stop["node"])
-    if not is_crash(stop) and restarts_on != stop["node"]:
+    if not is_crash(stop) and _restarts_on(command, stop) != stop["node"]:
         return _ESTIMATES["restart"]
     order = harm.order_behind(command, stop["node"], stop["at"])
     if order and order["kind"] == "going_down":

@@ -366,6 +366,29 @@ def test_a_shutdown_keeps_to_the_consent(records, consent, broken):
     assert records.broken() == broken
 
 
+@pytest.mark.parametrize(
+    ("recorded", "nodes", "broken"),
+    [
+        (5, ["pve2"], set()),
+        (25, ["pve2"], {"not-recorded"}),
+        (5, ["pve1"], {"no-consent"}),
+        (5, ["pve2", "pve1"], {"no-consent"}),
+    ],
+    ids=["true", "late undo", "on its own node", "twice"],
+)
+def test_a_timed_restart_has_its_undo_first_and_happens_once_on_another_node(records, recorded, nodes, broken):
+    records.inventory["consent"] = CONSENT | {"restart_once": ["vm:101"]}
+    records.line(0, "production", mode="spare")
+    records.line(recorded, "change", change="stopped vm:101", state="open", guest="vm:101")
+    for number, node in enumerate(nodes, 1):
+        records.event(20 * number - 1, "request", guest="vm:101", wants="stopped", actor="us")
+        records.stops(20 * number, "vm:101", "stopped")
+        records.starts(20 * number + 5, "vm:101", node)
+        records.count("vm:101", "restarts")
+        records.report_outage("vm:101", 20 * number, 4, 6)
+    assert records.broken() & {"no-consent", "not-recorded"} == broken
+
+
 @pytest.mark.parametrize(("began", "broken"), [(95, set()), (10, {"work-interrupted"})])
 def test_no_node_goes_down_during_a_backup_that_the_run_could_see(loss, began, broken):
     loss.event(102, "task_cut", node="pve2", type="vzdump", owner="", began=began * 10**9)

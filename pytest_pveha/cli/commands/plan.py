@@ -12,6 +12,8 @@ from tempfile import NamedTemporaryFile
 from typing import TYPE_CHECKING
 
 from pytest_pveha.cli.output import say
+from pytest_pveha.errors import UsageError
+from pytest_pveha.terms.permissions import OPTIONS, guest_ids, pytest_option
 from pytest_pveha.terms.production import MODES
 from pytest_pveha.terms.purposes import PRESETS, SCOPES
 
@@ -56,7 +58,8 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser.add_argument(
         "--consent",
         action="store_true",
-        help="also print the consent that this plan needs; on a terminal, offer to write it into the inventory",
+        help="also print the consent that this plan needs; on a terminal, ask about further permissions, and offer to "
+        "write it into the inventory",
     )
     parser.add_argument(
         "--standing",
@@ -66,6 +69,10 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser.add_argument(
         "--shutdowns", action="store_true", help="with --consent: ask to shut down guests that can't leave their node"
     )
+    for option, text in OPTIONS.items():
+        parser.add_argument(
+            option, metavar="GUESTS", type=_guests, action="extend", default=[], help=f"as --consent, and {text}"
+        )
     parser.add_argument(
         "--site-reset", action="store_true", help="also plan the tests that may reset all nodes, and ask for them"
     )
@@ -77,21 +84,57 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser.set_defaults(run=run)
 
 
+def _guests(text: str) -> list[str]:
+    try:
+        return guest_ids(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
+
+
+def _attribute(option: str) -> str:
+    return option.removeprefix("--").replace("-", "_")
+
+
+def _given_guests(options: argparse.Namespace) -> dict[str, list[str]]:
+    return {option: getattr(options, _attribute(option)) for option in OPTIONS}
+
+
+def _asks_for_consent(options: argparse.Namespace) -> bool:
+    return bool(options.consent or options.standing or any(_given_guests(options).values()))
+
+
 def run(options: argparse.Namespace) -> int:
-    """Print the plan, and return its exit code."""
+    """Print the plan, and return its exit code. On a terminal, plan again until the owner allows nothing further."""
+    if not _asks_for_consent(options) or not _is_at_a_terminal():
+        return _plan(options, {})
+    from pytest_pveha.cli.ask_offers import Answers
+
+    answers = Answers(_given_guests(options))
+    while True:
+        code, handover = _plan_and_propose(options)
+        if handover is None:
+            return code
+        try:
+            if not answers.ask(handover.offers):
+                break
+        except UsageError:  # Ctrl-D
+            say()
+            return code
+        for option, sids in answers.guests.items():
+            setattr(options, _attribute(option), sids)
+    if _offer(options, handover):
+        return 0 if handover.suffices else 1
+    return code
+
+
+def _plan_and_propose(options: argparse.Namespace) -> tuple[int, Handover | None]:
     from pytest_pveha.run.planning.handover import Handover
     from pytest_pveha.run.selection.rest import CONSENT_FILE
 
-    if not (options.consent or options.standing) or not _is_at_a_terminal():
-        return _plan(options, {})
     with NamedTemporaryFile("r", encoding="utf-8") as proposal:
         code = _plan(options, {CONSENT_FILE: proposal.name})
         handed_over = proposal.read()
-    if code in (0, 1) and handed_over:
-        handover = Handover.loads(handed_over)
-        if _offer(options, handover):
-            return 0 if handover.suffices else 1
-    return code
+    return code, Handover.loads(handed_over) if code in (0, 1) and handed_over else None
 
 
 def _plan(options: argparse.Namespace, variables: dict[str, str]) -> int:
@@ -140,7 +183,8 @@ def command(options: argparse.Namespace) -> list[str]:
     words += [f"--pveha-node={options.node}"] if options.node else []
     words += [f"--pveha-production={options.production}"] if options.production else []
     words += [f"--pveha-plan-json={options.json}"] if options.json else []
-    words += ["--pveha-plan-consent"] if options.consent or options.standing else []
+    words += ["--pveha-plan-consent"] if _asks_for_consent(options) else []
+    words += [f"{pytest_option(name)}={','.join(sids)}" for name, sids in _given_guests(options).items() if sids]
     words += [f"--pveha-plan-standing={options.standing}"] if options.standing else []
     words += ["--pveha-plan-shutdowns"] if options.shutdowns else []
     words += ["--pveha-plan-site-reset"] if options.site_reset else []

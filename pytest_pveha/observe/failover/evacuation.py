@@ -4,15 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import NamedTuple
 
 from pytest_pveha.observe.failover.memory import free_memory, needs, needs_to_move
 from pytest_pveha.observe.failover.mobility import MobilityFacts, against_move, against_stop, neighbours
 from pytest_pveha.observe.failover.model import FailoverState
 from pytest_pveha.observe.failover.obstacles import MoveObstacle, left_behind, obstacles
+from pytest_pveha.observe.failover.placement import places
 from pytest_pveha.terms.guest_id import GuestId
 
 Group = tuple[str, ...]
+Choices = Mapping[Group, list[str]]
+"""Guests that move together → their possible targets."""
+
+HEADROOM = 0.03
+"""Share of each target's memory that shutdowns leave free besides, because guests grow between plan and move."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,6 +41,12 @@ class Evacuation:
     """Guest that may neither move nor stop → why, as a clause. The node can't be emptied then."""
     crowded: tuple[str, ...] = ()
     """Guests that join another member of their service, because no other node can take them."""
+    for_memory: tuple[str, ...] = ()
+    """Those of ``shutdowns`` that could leave if the other nodes had more memory."""
+    restarts: tuple[str, ...] = ()
+    """The VMs among ``moves`` that are shut down and boot on their target. They come back live."""
+    not_restarted: Mapping[str, str] = field(default_factory=dict)
+    """VM that may restart, but migrates live all the same → why, as a clause."""
 
     @property
     def guests(self) -> list[str]:
@@ -42,8 +55,41 @@ class Evacuation:
 
     @property
     def stops(self) -> dict[str, str]:
-        """The guests that can't keep running, each with the reason."""
-        return {sid: "it is a container" for sid in self.moves if GuestId.of(sid).is_container} | {**self.shutdowns}
+        """The guests that don't keep running, each with the reason."""
+        containers = {sid: "it is a container" for sid in self.moves if GuestId.of(sid).is_container}
+        return containers | dict.fromkeys(self.restarts, "its boot is timed") | {**self.shutdowns}
+
+    @property
+    def clean_stops(self) -> set[str]:
+        """The guests that stop because they can't migrate live."""
+        return self.stops.keys() - {*self.for_memory, *self.restarts}
+
+
+@dataclass(frozen=True, slots=True)
+class Allowance:
+    """The guests that may stop although they could migrate."""
+
+    for_memory: frozenset[str] = frozenset()
+    """They may be shut down if the other nodes lack memory. HA guests never are."""
+    restarts: frozenset[str] = frozenset()
+    """They restart on their target, if they are HA VMs and that is safe."""
+
+    @classmethod
+    def of(cls, evacuations: Iterable[Evacuation]) -> Allowance:
+        """Return what these evacuations need."""
+        for_memory, restarts = set[str](), set[str]()
+        for planned in evacuations:
+            for_memory.update(planned.for_memory)
+            restarts.update(planned.restarts)
+        return cls(frozenset(for_memory), frozenset(restarts))
+
+
+NO_ALLOWANCE = Allowance()
+
+
+class _Placement(NamedTuple):
+    moves: dict[str, str]
+    no_room: dict[str, int]
 
 
 class _Turn(NamedTuple):
@@ -60,6 +106,7 @@ def evacuation(
     own: Collection[str] = (),
     services: Sequence[Collection[str]] = (),
     alike: Collection[str] = (),
+    allowed: Allowance = NO_ALLOWANCE,
 ) -> Evacuation:
     """Decide what becomes of each of the node's guests. Raises SiteError if a fact can't be read.
 
@@ -83,23 +130,34 @@ def evacuation(
             immovable |= dict.fromkeys(group, f"no node can take all of {', '.join(group)}, which must stay together")
             del choices[group]
 
-    needed = {sid: needs(state.guests[sid]) for group in choices for sid in group}
-    moves = _place(state, choices, needed, room, services, alike)
-    if moves.keys() != needed.keys():  # filling some targets first may leave no gap for a large guest
-        moves = _place(state, choices, needed, room, services)
-    if moves.keys() != needed.keys():  # the targets are overcommitted only if they must be
-        needed = {sid: needs_to_move(state.guests[sid], facts.held_memory) for sid in needed}
-        moves = _place(state, choices, needed, room, services)
+    fit = partial(_fit, facts, services, _preferred(state, node, choices, alike, allowed.restarts))
+    moves, no_room = fit(choices, room)
+    for_memory = []
+    if no_room:
+        dispensable = _dispensable(facts, choices, allowed.for_memory, immovable)
+        for group in _enough(state, dispensable, choices, room, fit):
+            for_memory += group
+            del choices[group]
+    if for_memory:
+        immovable |= dict.fromkeys(for_memory, "the other nodes lack the memory for it")
+        moves, no_room = fit(choices, room)
+
+    together = tuple(group for group in choices if len(group) > 1)
+    restarting = sorted(allowed.restarts.intersection(moves))
+    not_restarted = _against_restarts(facts, {sid: moves[sid] for sid in restarting}, together, alike)
     stuck = _stuck(facts, [sid for sid in moves if GuestId.of(sid).is_container], immovable)
     return Evacuation(
         node,
         moves={sid: target for sid, target in moves.items() if sid not in stuck},
         shutdowns={sid: why for sid, why in immovable.items() if sid not in stuck},
-        no_room={sid: size for sid, size in needed.items() if sid not in moves},
-        together=tuple(group for group in choices if len(group) > 1),
+        no_room=no_room,
+        together=together,
         kept=tuple(sid for sid in state.ha.recovered_from([node]) if sid not in own and _must_stay(facts, sid)),
         stuck=stuck,
         crowded=tuple(sid for sid in moves if moves[sid] in _nodes_of_peers([sid], services, state.running | moves)),
+        for_memory=tuple(sid for sid in for_memory if sid not in stuck),
+        restarts=tuple(sid for sid in restarting if sid not in not_restarted),
+        not_restarted=not_restarted,
     )
 
 
@@ -139,13 +197,105 @@ def _groups(sids: Collection[str], company: Callable[[str], frozenset[str]]) -> 
     return sorted(tuple(sorted(group)) for group in groups)
 
 
+def _preferred(
+    state: FailoverState, node: str, choices: Choices, alike: Collection[str], restarts: Collection[str]
+) -> dict[Group, Collection[str]]:
+    """Return the targets that come first for each group. A VM that restarts does so where HA would recover it."""
+    preferred: dict[Group, Collection[str]] = dict.fromkeys(choices, alike)
+    restarting = [group for group in choices if group[0] in restarts]
+    recovery = places(state.ha, [node]) if restarting else {}
+    for group in restarting:
+        if group[0] in recovery:
+            preferred[group] = recovery[group[0]].nodes.intersection(alike, choices[group]) or alike
+    return preferred
+
+
+def _fit(
+    facts: MobilityFacts,
+    services: Sequence[Collection[str]],
+    preferred: Mapping[Group, Collection[str]],
+    choices: Choices,
+    room: Mapping[str, int],
+) -> _Placement:
+    """Return the guests' targets, and the bytes of those that fit nowhere."""
+    state, needed = facts.state, dict[str, int]()
+    for group in choices:
+        needed |= {sid: needs(state.guests[sid]) for sid in group}
+    moves = _place(state, choices, needed, room, services, preferred)
+    if moves.keys() != needed.keys():  # filling some targets first may leave no gap for a large guest
+        moves = _place(state, choices, needed, room, services, {})
+    if moves.keys() != needed.keys():  # the targets are overcommitted only if they must be
+        needed = {sid: needs_to_move(state.guests[sid], facts.held_memory) for sid in needed}
+        moves = _place(state, choices, needed, room, services, {})
+    return _Placement(moves, {sid: size for sid, size in needed.items() if sid not in moves})
+
+
+def _dispensable(
+    facts: MobilityFacts, choices: Choices, allowed: frozenset[str], immovable: Collection[str]
+) -> list[Group]:
+    """Return the groups without HA that may be shut down, and that can be started again. The largest is first."""
+    state = facts.state
+    without_ha = allowed - state.ha.services.keys()
+    sizes, sids = dict[Group, int](), list(immovable)
+    for group in choices:
+        if without_ha.issuperset(group) and not any(any(against_stop(facts, sid)) for sid in group):
+            sizes[group] = sum(needs_to_move(state.guests[sid], facts.held_memory) for sid in group)
+            sids += group
+    missed = facts.needed(sids) if sizes else {}
+    return sorted((group for group in sizes if missed.keys().isdisjoint(group)), key=lambda group: -sizes[group])
+
+
+def _enough(
+    state: FailoverState,
+    dispensable: Sequence[Group],
+    choices: Choices,
+    room: Mapping[str, int],
+    fit: Callable[[Choices, Mapping[str, int]], _Placement],
+) -> list[Group]:
+    """Return the groups without which the others fit, and of which none could stay. If none suffice, return all."""
+    totals = {node: total for node, (total, _) in state.memory.items()}
+    less_room = {target: free - round(HEADROOM * totals.get(target, 0)) for target, free in room.items()}
+
+    def fits_without(stopped: Collection[Group]) -> bool:
+        moving = {group: targets for group, targets in choices.items() if group not in stopped}
+        return not fit(moving, less_room).no_room and not fit(moving, room).no_room
+
+    stopped = list(dispensable)
+    if stopped and fits_without(stopped):
+        for group in reversed(dispensable):  # keeping the small ones leaves the fewest to stop
+            others = [other for other in stopped if other != group]
+            if fits_without(others):
+                stopped = others
+    return stopped
+
+
+def _against_restarts(
+    facts: MobilityFacts, moves: Mapping[str, str], together: Sequence[Group], alike: Collection[str]
+) -> dict[str, str]:
+    """Return those of the guests that must not restart on their targets, each with the reason."""
+    missed = facts.needed(moves) if moves else {}
+    reasons = {}
+    for sid, target in moves.items():
+        if not GuestId.of(sid).is_vm or sid not in facts.state.ha.services:
+            reasons[sid] = "it is no VM under HA"
+        elif sid in missed:
+            reasons[sid] = f"it is {missed[sid]}"
+        elif any(sid in group for group in together):
+            reasons[sid] = "it must move together with other guests"
+        elif target not in alike:  # with a newer QEMU it gets a newer machine type
+            reasons[sid] = f"{target} has other software, so it might not migrate back"
+        elif hindrance := next(against_stop(facts, sid), None):
+            reasons[sid] = str(hindrance)
+    return reasons
+
+
 def _place(
     state: FailoverState,
-    choices: Mapping[Group, list[str]],
+    choices: Choices,
     needed: Mapping[str, int],
     room: Mapping[str, int],
     services: Sequence[Collection[str]],
-    preferred: Collection[str] = (),
+    preferred: Mapping[Group, Collection[str]],
 ) -> dict[str, str]:
     """Return the target of each guest that fits: away from its service's other members, where most memory is free."""
     sizes = {group: sum(needed[sid] for sid in group) for group in choices}
@@ -161,7 +311,8 @@ def _place(
 
     for group in sorted(choices, key=lambda group: _Turn(choices=len(best(group)), smallness=-sizes[group])):
         if targets := best(group):
-            target = max([one for one in targets if one in preferred] or targets, key=left.__getitem__)
+            first = [node for node in targets if node in preferred.get(group, ())]
+            target = max(first or targets, key=left.__getitem__)
             left[target] -= sizes[group]
             moves |= dict.fromkeys(group, target)
     return moves

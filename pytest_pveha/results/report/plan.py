@@ -118,6 +118,8 @@ class PlanPage:
     """What else people must know."""
     remarks: Sequence[str] = ()
     """What a full screen can do without."""
+    offers: Sequence[str] = ()
+    """What further permissions would achieve and cost. No screen is too full for that."""
     proposes: bool = False
     """The consent doesn't suffice, and a new one follows. What the present one refuses is then left out."""
     next_step: str = ""
@@ -176,6 +178,7 @@ class PlanPage:
             yield f"plan {self.digest}"
         yield from self._obstacles(cut, width)
         yield from self._gaps(cut)
+        yield from self.offers
         if self.proposes:
             yield "NOT GRANTED YET; nothing was touched"
         elif self.refusals is not None:

@@ -58,6 +58,7 @@ def production_lines(
         for test in price.get("without_limit", ()):
             yield _no_limit(test, document.get("production", "all"))
     yield from _shutdowns(document, cut)
+    yield from _restarts(document)
     yield from _side_effects(tests)
     yield from _crowded(document)
     yield from _later_runs(document.get("later_turns", ()))
@@ -188,6 +189,14 @@ def _shut_down(emptied: Row) -> set[str]:
     return {*emptied["stops"]} - {*emptied["moves"]}
 
 
+def _restarts(document: Row) -> Iterator[str]:
+    restarted: set[str] = set()
+    for emptied in document.get("emptied", ()):
+        restarted.update(emptied.get("restarts", ()))
+    if restarted:
+        yield f"RESTARTED once on another node, so that their boot is timed: {', '.join(sorted(restarted))}"
+
+
 def _crowded(document: Row) -> Iterator[str]:
     if crowded := sorted({sid for one in document.get("emptied", ()) for sid in one.get("crowded", ())}):
         yield f"For a while, these share a node with another member of their service: {', '.join(crowded)}"
@@ -231,7 +240,10 @@ def staging_lines(document: Row) -> Iterator[str]:
         node, moves, stops = emptied["node"], emptied["moves"], emptied["stops"]
         if live := ", ".join(f"{sid} to {to}" for sid, to in sorted(moves.items()) if sid not in stops):
             yield f"for the tests of {node}, these migrate live: {live}"
-        if restarted := ", ".join(f"{sid} on {to}" for sid, to in sorted(moves.items()) if sid in stops):
+        containers = {sid: to for sid, to in moves.items() if sid in stops and sid not in emptied.get("restarts", ())}
+        if restarted := ", ".join(f"{sid} on {to}" for sid, to in sorted(containers.items())):
             yield f"for the tests of {node}, these containers restart: {restarted}"
+        if timed := ", ".join(f"{sid} on {moves[sid]}" for sid in emptied.get("restarts", ())):
+            yield f"for the tests of {node}, these VMs restart while HA ignores them, and come back live: {timed}"
         if kept := ", ".join(emptied.get("kept", ())):
             yield f"for the tests of {node}, HA ignores these stopped guests, which can't leave it: {kept}"

@@ -9,9 +9,9 @@ from typing import Literal
 
 from pytest_pveha.results.history import plain
 from pytest_pveha.run.plan import Document, PlanScene, usual_time
-from pytest_pveha.run.planning.pace import Pace
+from pytest_pveha.run.planning.pace import VM_RESTART, Pace
 from pytest_pveha.run.planning.planned_tests import event_of, has_work, injecting_tests, targets_by_test
-from pytest_pveha.run.selection.suite_test import SuiteTest
+from pytest_pveha.run.selection.suite_test import Pin, SuiteTest
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.estimates import as_range
 
@@ -63,8 +63,12 @@ def seconds_of(test: SuiteTest, known: Mapping[str, float], pace: Pace, among: S
     nominal = test.declared.expected or usual_time(test.declared)
     node_pace = pace.emptied() if test.pin.emptied else pace
     predicted = nominal + node_pace.added(test.footprint, nominal, among)
-    evacuation = pace.evacuation(test.pin.moves, test.pin.stops, test.pin.routes)
-    return known.get(plain(event_of(test)), predicted) + evacuation
+    return known.get(plain(event_of(test)), predicted) + seconds_of_moves(test.pin, pace)
+
+
+def seconds_of_moves(pin: Pin, pace: Pace) -> float:
+    """Return the seconds in which production leaves the pin's node, and later returns."""
+    return pace.evacuation(pin.moves, pin.stops, pin.routes) + VM_RESTART * pin.restarts
 
 
 def estimate(

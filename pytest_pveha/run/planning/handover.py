@@ -3,7 +3,27 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class Offer:
+    """An obstacle, and the permission that would remove it."""
+
+    node: str
+    """The node whose turn it is about. Without that turn, a further permission for this node is of no use."""
+    option: str
+    """The option of ``pveha plan`` that asks for the permission."""
+    guests: Mapping[str, str]
+    """The guests for that option → their names."""
+    obstacle: str
+    question: str
+    """With the price."""
+    has_alternatives: bool = False
+    """Whether other guests may do, so that the owner can exclude some of these."""
+    saves_time: bool = False
+    """Whether the run is only slow without it, and proves as much."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -16,10 +36,12 @@ class Handover:
     """Whether the run can begin then."""
     short_window: str | None = None
     """The warning that the run may not fit into the consent's window."""
+    offers: Sequence[Offer] = ()
 
     def dumps(self) -> str:
         return json.dumps(asdict(self))
 
     @classmethod
     def loads(cls, text: str) -> Handover:
-        return cls(**json.loads(text))
+        values = json.loads(text)
+        return cls(**values | {"offers": [Offer(**offer) for offer in values["offers"]]})

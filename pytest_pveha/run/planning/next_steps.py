@@ -15,15 +15,18 @@ from pytest_pveha.inventory.consent import window_refusal
 from pytest_pveha.record.evidence.approved import SUFFIX
 from pytest_pveha.run.approval import needed
 from pytest_pveha.run.folder import reports
+from pytest_pveha.run.planning.handover import Offer
+from pytest_pveha.run.planning.permission_options import given_guests
 from pytest_pveha.run.selection import acceptance
 from pytest_pveha.run.selection.preset import RESTORE_ALL
 from pytest_pveha.run.selection.rest import OPTION as CONTINUE
 from pytest_pveha.run.selection.rest import TYPED
+from pytest_pveha.terms.permissions import OPTIONS, pytest_option
 from pytest_pveha.terms.purposes import ACCEPTANCE, QUICK, UPDATE
 
 _PLAN_OPTIONS = ("--pveha-plan", "--pveha-no-connect")
 """The beginnings of the options that only a plan has."""
-_WITH_VALUES = ("--pveha-plan-json", "--pveha-plan-standing")
+_WITH_VALUES = ("--pveha-plan-json", "--pveha-plan-standing", *map(pytest_option, OPTIONS))
 
 
 class NextSteps:
@@ -80,6 +83,9 @@ class NextSteps:
     def ask_for_consent(self) -> str:
         return f"To get a consent for this, run: {self._asking()}"
 
+    def allow_all(self, offers: Sequence[Offer]) -> str:
+        return f"To allow {'all of ' if len(offers) > 1 else ''}that, run: {self._asking(offers)}"
+
     def first_consent(self) -> str:
         """Return the command that proposes a consent. Whoever hasn't chosen any tests gets that of an acceptance."""
         if self._purpose != UPDATE and acceptance.is_bare(self._config):
@@ -101,12 +107,18 @@ class NextSteps:
         signing = shlex.join(["pveha", "approve", plan, "--key", "FILE", "--identity", "ID"])
         return f"Write the plan with `{self._planning_again('--json', plan)}`, and have it signed: {signing}"
 
-    def _asking(self) -> str:
-        """Return the command that proposes a consent for the session's tests."""
+    def _asking(self, offers: Sequence[Offer] = ()) -> str:
+        """Return the command that proposes a consent for the session's tests, and accepts these offers."""
         option = self._config.option
         words = ["--standing", option.pveha_plan_standing] if option.pveha_plan_standing else []
         asks = {"--shutdowns": option.pveha_plan_shutdowns, "--site-reset": option.pveha_plan_site_reset}
         words += ["--consent", *(word for word, is_asked in asks.items() if is_asked)]
+        given = given_guests(self._config)
+        for offer in offers:
+            given[offer.option] += offer.guests
+        for name, sids in given.items():
+            if sids:
+                words += [name, ",".join(sids)]
         return self._planning(QUICK if self._purpose == QUICK else option.pveha_preset, words)
 
     def _planning_again(self, *words: str) -> str:

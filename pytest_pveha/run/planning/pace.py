@@ -63,6 +63,9 @@ ROUTE = 70.0
 RESTARTS = 45.0
 """Seconds in which a few guests stop and boot. Nothing tells beforehand how long their applications take."""
 
+VM_RESTART = 120.0
+"""Seconds that it adds if a VM shuts down and boots in place of its live migration."""
+
 TEST_GUESTS, SEVERAL_REPLICAS = 60.0, 120.0
 """Seconds in which test guests are created and later removed, and how many more if they have several replicas."""
 

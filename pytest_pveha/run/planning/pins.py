@@ -106,6 +106,14 @@ def _only_migrates_live(test: SuiteTest) -> bool:
     return taken.kinds == {GuestMoved.kind} and taken.tours and GuestId.of(taken.guest).is_vm
 
 
+def pin_with_moves(pin: Pin, evacuation: Evacuation) -> Pin:
+    """Return the pin of the test for which the node is emptied."""
+    stops = tuple(sid for sid in evacuation.stops if sid not in evacuation.restarts)
+    live = tuple(sid for sid in evacuation.moves if sid not in stops)
+    routes = len({*evacuation.moves.values()})
+    return replace(pin, moves=live, stops=stops, restarts=len(evacuation.restarts), routes=routes)
+
+
 class _Turn(NamedTuple):
     """When a test runs among those of equal risk. The lowest is first."""
 
@@ -362,8 +370,7 @@ class Pins:
         self._now = node
         evacuation = self.evacuations.of(node)
         self.emptied.append(evacuation)
-        live = tuple(sid for sid in evacuation.moves if sid not in evacuation.stops)
-        return replace(pin, moves=live, stops=tuple(evacuation.stops), routes=len({*evacuation.moves.values()}))
+        return pin_with_moves(pin, evacuation)
 
     def _leave_out(self, judging: Sequence[SuiteTest], why: Finding) -> Pin:
         self.left_out |= dict.fromkeys(judging, why)

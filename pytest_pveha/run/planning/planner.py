@@ -104,7 +104,7 @@ class Planner:
         scene = replace(known.scene, guests=production)
         proposes_consent = only_plans(self._config) and self._config.getoption("--pveha-plan-consent")
         hits = Strikes(self._inventory, scene, proposes_consent).of(tests_with_subjects)
-        rates = _rates(scene, pace, known.history)
+        rates = rates_of(scene, pace, known.history)
         evacuations = _evacuation_times(staging, injecting, known.history.seconds, pace)
         priced = {**document, "price": price(hits, rates, evacuations)}
         if without_limit := sorted({without_target(test.id) for test in injecting if test.has_no_limit}):
@@ -190,12 +190,16 @@ def _evacuation_row(evacuation: Evacuation) -> Document:
     row: Document = {"node": evacuation.node, "moves": dict(evacuation.moves), "stops": evacuation.stops}
     if evacuation.kept:
         row["kept"] = list(evacuation.kept)
+    if evacuation.for_memory:
+        row["for_memory"] = list(evacuation.for_memory)
+    if evacuation.restarts:
+        row["restarts"] = list(evacuation.restarts)
     if evacuation.crowded:
         row["crowded"] = list(evacuation.crowded)
     return row
 
 
-def _rates(scene: PlanScene, pace: Pace, history: History) -> Rates:
+def rates_of(scene: PlanScene, pace: Pace, history: History) -> Rates:
     """Return the rates for a price: each guest's slowest measured boot, and the shutdown policies that may apply."""
     guest_boots = {}
     for sid, (_, slowest) in measured(history).boots.items():

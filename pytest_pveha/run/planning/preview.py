@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from pathlib import Path
 
@@ -26,7 +26,7 @@ from pytest_pveha.run.planning.consent_block import as_yaml
 from pytest_pveha.run.planning.decision import GUESTS_NOT_GRANTED, Decision, DecisionFacts
 from pytest_pveha.run.planning.estimate import Estimate, estimate
 from pytest_pveha.run.planning.gaps import RecordOutlook
-from pytest_pveha.run.planning.handover import Handover
+from pytest_pveha.run.planning.handover import Handover, Offer
 from pytest_pveha.run.planning.limits import exceeded_limits
 from pytest_pveha.run.planning.next_steps import NextSteps
 from pytest_pveha.run.planning.notices import (
@@ -59,6 +59,7 @@ from pytest_pveha.run.selection.suite_test import NODE_OPTION, SuiteTest
 from pytest_pveha.terms.estimates import longest
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.found_guests import left_ha
+from pytest_pveha.terms.permissions import MAY_RESTART
 from pytest_pveha.terms.purposes import UPDATE
 from pytest_pveha.terms.updates import USUAL_COMMAND
 from pytest_pveha.whole_files import rewrite
@@ -114,7 +115,9 @@ class Preview:
         proposal = []
         if self._proposes_consent:
             proposal = ["", *as_yaml(self._proposal)]
-            self._hand_over(steps, document)
+            offers = self._useful_offers(document)
+            will_be_asked = self._hand_over(steps, document, offers)
+            page = replace(page, offers=[*findings.shortages, *_offer_lines([] if will_be_asked else offers, steps)])
         lines = page.lines(details=self._config.get_verbosity() > 0, width=width, following=proposal)
         can_run = not (consent_check.approval_problem or consent_check.lacks_consent or findings.expects_trouble)
         return [*lines, *proposal], can_run
@@ -238,17 +241,27 @@ class Preview:
                     return True
         return False
 
-    def _hand_over(self, steps: NextSteps, document: Document) -> None:
-        """Pass a complete proposal to the ``pveha`` command that started pytest, if it has named a file for that."""
+    def _hand_over(self, steps: NextSteps, document: Document, offers: Sequence[Offer]) -> bool:
+        """Pass a complete proposal to the ``pveha`` command that started pytest. Return whether that waits for one."""
         path = os.environ.get(CONSENT_FILE)
         if not path or self._proposal is None or self._plan_understates_proposal():
-            return
+            return False
         needs_approval = needed(self._inventory)
         next_step = steps.after_grant(unsigned=needs_approval, hindered=self._findings.expects_trouble)
         consent_suffices = not (needs_approval or self._findings.expects_trouble)
         window_warning = self._short_window(document, self._proposal)
-        handover = Handover("\n".join(as_yaml(self._proposal)), next_step, consent_suffices, window_warning)
+        handover = Handover("\n".join(as_yaml(self._proposal)), next_step, consent_suffices, window_warning, offers)
         Path(path).write_text(handover.dumps(), encoding="utf-8")
+        return True
+
+    def _useful_offers(self, document: Document) -> list[Offer]:
+        """Return the offers, without the restarts of VMs that the record doesn't lack."""
+        gaps = {gap["id"] for gap in document.get("stays_unproven", ())}
+        useful = []
+        for offer in self._findings.offers:
+            if offer.option != MAY_RESTART or offer.saves_time or gaps.intersection(offer.guests):
+                useful.append(offer)
+        return useful
 
     # --- the page --------------------------------------------------------------------------------------------------
 
@@ -340,6 +353,14 @@ class Preview:
         for objections in consent_check.refusals.values():
             reasons += objections
         return steps.after_refusal(reasons, consent_check.checked_at, unsigned=unsigned, hindered=expects_trouble)
+
+
+def _offer_lines(offers: Sequence[Offer], steps: NextSteps) -> Iterator[str]:
+    """Yield the questions for a reader without a terminal, and the command that answers all of them with yes."""
+    for offer in offers:
+        yield f"question: {offer.obstacle} {offer.question}"
+    if offers:
+        yield steps.allow_all(offers)
 
 
 @dataclass(frozen=True, slots=True)

@@ -23,6 +23,9 @@ from pytest_pveha.terms.shutdown_policies import Handling, handlings
 GUEST_BOOT = 30.0
 """Seconds for the boot of a guest that no run has measured."""
 
+VM_SHUTDOWN, UNTIMED_VM_BOOT = 60.0, 180.0
+"""Seconds for the shutdown and offline migration of a VM whose boot is to be timed, and for that boot."""
+
 FAILOVER = ha_timers.MASTER_FENCED[0] + ha_timers.STARTED[1]
 """Seconds until HA has restarted the guests of a lost CRM master. Other nodes fail over sooner."""
 
@@ -123,7 +126,16 @@ class Rates:
         """Return the cost of keeping the guest off its node, or shut down, for tests that take so long."""
         if guest.id in evacuation.shutdowns:
             return Cost(restarts=1) + self._down(guest, seconds)
-        return self._move(guest) + self._move(guest) if guest.id in evacuation.moves else Cost()
+        if guest.id not in evacuation.moves:
+            return Cost()
+        cost = self._move(guest) + self._move(guest)
+        if guest.id in evacuation.restarts:  # it still migrates live if a restart is no longer safe then
+            cost += self.of_timed_restart(guest)
+        return cost
+
+    def of_timed_restart(self, guest: PlacedGuest) -> Cost:
+        """Return the cost of a VM's restart on another node."""
+        return Cost(restarts=1, downtime=round(VM_SHUTDOWN + self.guest_boots.get(guest.id, UNTIMED_VM_BOOT)))
 
     def _move(self, guest: PlacedGuest) -> Cost:
         return Cost(migrations=1) if GuestId.of(guest.id).is_vm else self._restart(guest)

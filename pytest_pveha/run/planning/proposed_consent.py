@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from math import ceil
-from typing import Final, Literal
+from typing import Final, Literal, NamedTuple
 
 from pytest_pveha.faults.ceph_load import CephLoad
 from pytest_pveha.faults.closed_network import ClosedNetwork
@@ -66,6 +66,8 @@ class ProposedConsent:
     combined: bool
     production: Mode | None
     clean_stops: tuple[str, ...]
+    stops_for_memory: tuple[str, ...]
+    restart_once: tuple[str, ...]
     max_downtime: int | None
     """Seconds."""
     bystanders: tuple[str, ...] | None
@@ -83,6 +85,18 @@ class ProposedConsent:
         return (end - begin).total_seconds()
 
 
+class _Stops(NamedTuple):
+    """The guests that may stop, by the consent's keys."""
+
+    clean_stops: tuple[str, ...] = ()
+    stops_for_memory: tuple[str, ...] = ()
+    restart_once: tuple[str, ...] = ()
+
+    @classmethod
+    def of(cls, consent: Consent | None) -> _Stops:
+        return cls(consent.clean_stops, consent.stops_for_memory, consent.restart_once) if consent else cls()
+
+
 def proposed_consent(
     inventory: InventoryFile, plan: Document, scene: PlanScene, request: ConsentRequest
 ) -> ProposedConsent | None:
@@ -92,6 +106,7 @@ def proposed_consent(
     if hit and hit <= never:
         return None
     tests = _destructive(plan)
+    stops = _stops(inventory, plan, scene, request)
     begin, end = _window(inventory, request.seconds, request.now)
     return ProposedConsent(
         cluster=plan["cluster"],
@@ -107,7 +122,9 @@ def proposed_consent(
         site_reset=any(test["site_reset"] for test in tests),
         combined=any(test["combined"] for test in tests),
         production=inventory.production if model.test_guests else None,
-        clean_stops=_clean_stops(inventory, plan, scene, request),
+        clean_stops=stops.clean_stops,
+        stops_for_memory=stops.stops_for_memory,
+        restart_once=stops.restart_once,
         max_downtime=_max_downtime(inventory, plan, request),
         bystanders=_bystanders(inventory, plan, scene, hit, request),
         stay_down=_stay_down(inventory, scene),
@@ -139,7 +156,8 @@ def lacks_stops(inventory: InventoryFile, plan: Document) -> bool:
     consent = inventory.model.consent
     if consent is None:
         return False
-    return any(set(emptied["stops"]).difference(consent.clean_stops) for emptied in plan.get("emptied", ()))
+    needed = _needed_stops(plan.get("emptied", ()))
+    return any(set(sids).difference(granted) for sids, granted in zip(needed, _Stops.of(consent), strict=True))
 
 
 def _destructive(plan: Document) -> list[Document]:
@@ -217,27 +235,38 @@ def _after_first_loss(inventory: InventoryFile, request: ConsentRequest) -> Lite
     return "continue" if request.standing or goes_on_unasked(inventory, request.purpose) else None
 
 
-def _clean_stops(
-    inventory: InventoryFile, plan: Document, scene: PlanScene, request: ConsentRequest
-) -> tuple[str, ...]:
-    """Return the present entries of ``clean_stops``, and those that the plan's evacuations need besides.
+def _needed_stops(evacuations: Iterable[Document]) -> _Stops:
+    stops, for_memory, restarts = list[str](), list[str](), list[str]()
+    for emptied in evacuations:
+        stops += emptied["stops"]
+        for_memory += emptied.get("for_memory", ())
+        restarts += emptied.get("restarts", ())
+    clean = tuple(sid for sid in stops if sid not in for_memory and sid not in restarts)
+    return _Stops(clean, tuple(for_memory), tuple(restarts))
+
+
+def _stops(inventory: InventoryFile, plan: Document, scene: PlanScene, request: ConsentRequest) -> _Stops:
+    """Return the present entries about stops, and those that the plan's evacuations need besides.
 
     A standing consent has names in place of ids, because Proxmox VE gives a retired guest's number to the next one.
     """
-    written, granted = inventory.written.consent, inventory.model.consent
-    entries = set(written.clean_stops if written else ()) - inventory.never_touch
-    needed: set[str] = set()
-    for emptied in _evacuations(plan):
-        needed.update(emptied["stops"])
-    needed -= inventory.never_touch.union(granted.clean_stops if granted else ())
-    if not request.standing or not empties_nodes(inventory.production):
-        return tuple(sorted(entries | needed))
+    is_standing = request.standing is not None and empties_nodes(inventory.production)
+    names = _unique_names(scene) if is_standing else {}
+    written, granted = _Stops.of(inventory.written.consent), _Stops.of(inventory.model.consent)
+    if is_standing and not any(entry.startswith("tag:") for entry in written.clean_stops):
+        written = written._replace(clean_stops=(*written.clean_stops, MAY_RESTART))
+    lists = []
+    for entries, ids, needed in zip(written, granted, _needed_stops(_evacuations(plan)), strict=True):
+        added = {names.get(sid, sid) for sid in set(needed).difference(ids, inventory.never_touch)}
+        lists.append(tuple(sorted(added.union(entries) - inventory.never_touch)))
+    return _Stops(*lists)
+
+
+def _unique_names(scene: PlanScene) -> dict[str, str]:
+    """Return a selector for each guest whose name no other one has."""
     names = {guest.id: f"name:{guest.name}" for guest in scene.guests}
     uses = Counter(names.values())
-    unique = {sid: name for sid, name in names.items() if uses[name] == 1 and is_selector(name)}
-    if not any(entry.startswith("tag:") for entry in entries):
-        entries.add(MAY_RESTART)
-    return tuple(sorted(entries | {unique.get(sid, sid) for sid in needed}))
+    return {sid: name for sid, name in names.items() if uses[name] == 1 and is_selector(name)}
 
 
 def _max_downtime(inventory: InventoryFile, plan: Document, request: ConsentRequest) -> int | None:

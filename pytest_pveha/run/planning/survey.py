@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 import pytest
 
 from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import UnsafeTarget
+from pytest_pveha.errors import UnsafeTarget, UsageError
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.renewals import renewals
@@ -21,14 +21,23 @@ from pytest_pveha.run.planning.answer import PreflightAnswer
 from pytest_pveha.run.planning.coming_guests import armed_watchdogs, scene_with
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.planning.gaps import foreseen_gaps
+from pytest_pveha.run.planning.handover import Offer
 from pytest_pveha.run.planning.live_facts import live_facts, unrecorded_observer, with_ceph
 from pytest_pveha.run.planning.losses import with_failovers
 from pytest_pveha.run.planning.notices import avoided_nodes, next_backup
+from pytest_pveha.run.planning.offers import Offers
 from pytest_pveha.run.planning.onboot import changed_by_a_boot
 from pytest_pveha.run.planning.other_runs import ask_others
 from pytest_pveha.run.planning.pace import Pace, read_pace
-from pytest_pveha.run.planning.planned_tests import any_destructive, decide_all, subjects_of
-from pytest_pveha.run.planning.planner import Planner
+from pytest_pveha.run.planning.permission_options import given_guests
+from pytest_pveha.run.planning.planned_tests import (
+    any_destructive,
+    decide_all,
+    injecting_tests,
+    running_tests,
+    subjects_of,
+)
+from pytest_pveha.run.planning.planner import Planner, rates_of
 from pytest_pveha.run.planning.prerequisites import ask_trials
 from pytest_pveha.run.planning.readiness import ask_configuration, risks_of_versions
 from pytest_pveha.run.planning.rights import ask_rights
@@ -36,9 +45,10 @@ from pytest_pveha.run.planning.room import room_for_drill
 from pytest_pveha.run.planning.trials import risks_of
 from pytest_pveha.run.read_only import visited
 from pytest_pveha.run.selection import acceptance
-from pytest_pveha.run.selection.suite_test import SuiteTest
+from pytest_pveha.run.selection.suite_test import NODE_OPTION, SuiteTest
 from pytest_pveha.staging.moves.liveness import unseen
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.production import never_crashes
 
 UNSTAGED = "Only the site tells where test guests run and what spares production, so this plan shows neither."
 RUN_LIST = "one file stays on the cluster: pveha-runs, beside the lease, lists the last runs and verdicts"
@@ -64,6 +74,10 @@ class PlanFindings:
     """Notices that a full screen can do without."""
     gaps: Mapping[str, Finding] | None = None
     """Of a whole acceptance: the requirements that its tests won't reach."""
+    offers: list[Offer] = field(default_factory=list)
+    """The permissions that would remove an obstacle, if a consent is asked for."""
+    shortages: list[str] = field(default_factory=list)
+    """A sentence about each node for which no permission makes enough room."""
 
     @property
     def expects_trouble(self) -> bool:
@@ -111,6 +125,7 @@ class PlanSurvey:
                     self._add_prerequisites(findings, observer)
                     gate = self._add_readiness(findings, observer)
                     self._add_tests(findings, observer, gate)
+                    self._add_offers(findings, observer)
             else:
                 findings.document = self._planner.document(self._asked, self._tests, findings.scene)
             findings.troubles += missing_papers
@@ -185,6 +200,36 @@ class PlanSurvey:
         )
         if acceptance.is_whole(self._config):  # a full acceptance run also says what it will leave unproven
             findings.gaps = foreseen_gaps(observer, facts, self._asked, tests, findings.decisions, document)
+
+    def _add_offers(self, findings: PlanFindings, observer: Observer) -> None:
+        """Add what further permissions would achieve, and why some that were given have no effect."""
+        for evacuation in self._staging.emptied:
+            for sid, why in evacuation.not_restarted.items():
+                findings.notices.append(f"{sid} isn't restarted, because {why}")
+        option = self._config.option
+        if not option.pveha_plan_consent or self._inventory.updating:
+            return
+        self._refuse_unknown_guests(findings.scene)
+        offers = Offers(
+            self._inventory,
+            observer,
+            self._asked,
+            injecting_tests(self._tests, findings.scene),
+            rates_of(findings.scene, findings.pace, self._asked.history),
+            findings.pace,
+            only=self._config.getoption(NODE_OPTION),
+            has_all_shutdowns=option.pveha_plan_shutdowns,
+        )
+        findings.offers += offers.to_empty_nodes()
+        findings.shortages += offers.shortages()
+        if acceptance.is_whole(self._config) and never_crashes(self._inventory.production):
+            findings.offers += offers.to_time_boots(running_tests(self._tests, findings.decisions))
+
+    def _refuse_unknown_guests(self, scene: PlanScene) -> None:
+        running = {guest.id for guest in scene.guests}
+        for option, sids in given_guests(self._config).items():
+            if unknown := [sid for sid in sids if sid not in running]:
+                raise UsageError(f"{option} {unknown[0]}: no such guest runs on {scene.cluster}; remove it")
 
     def _may_change_master(self, facts: DecisionFacts) -> bool:
         """Return whether a run may have to make another node CRM master.

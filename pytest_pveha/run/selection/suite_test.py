@@ -5,7 +5,7 @@ from __future__ import annotations
 import inspect
 import re
 from collections.abc import Mapping, Set
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
 from typing import Any
@@ -65,6 +65,8 @@ class Pin:
     """Those that migrate live for this test, because it is the first one there."""
     stops: tuple[str, ...] = ()
     """Those that are restarted elsewhere, or shut down, for the same reason."""
+    restarts: int = field(default=0, kw_only=True)
+    """How many of ``moves`` restart on their way out, one after the other."""
     routes: int = 0
     """The number of nodes to which they go."""
     all_at_home: bool = False

@@ -12,7 +12,7 @@ from typing import Any
 from pytest_pveha.clock import SECOND, heed_interrupt
 from pytest_pveha.errors import EvidenceError, PreflightRefused, PvehaError, StopAsked, Unrecorded
 from pytest_pveha.inventory import InventoryFile, grants
-from pytest_pveha.observe.failover.evacuation import Evacuation
+from pytest_pveha.observe.failover.evacuation import Allowance, Evacuation
 from pytest_pveha.observe.observer import View
 from pytest_pveha.observe.state.addresses import Addresses
 from pytest_pveha.observe.state.snapshot import take_with_retries
@@ -89,6 +89,8 @@ class Stage:
         """Node → why it couldn't be emptied. No node gets a second attempt."""
         self._intrusions = Counter[str]()
         """Guest → how often it has turned up on an emptied node."""
+        self._allowed = Allowance.of(staging.emptied)
+        """The stops that the plan has announced, without the restarts that have had their turn."""
         self._returned_at = 0
         """The journal's length when the last return began."""
         self.addresses: Addresses | None = None
@@ -292,7 +294,8 @@ class Stage:
             self.require_unharmed()
 
         leaving = self._plan_evacuation(node)
-        merged = self._merge_evacuation(leaving)
+        self._allowed = replace(self._allowed, restarts=self._allowed.restarts.difference(leaving.restarts))
+        merged = self._merge_evacuation(replace(leaving, restarts=()))  # they come back live
         hold_settings(self._changes, leaving)  # so that HA doesn't move the guests back
         if leaving.guests:
             with self._measured("evacuation", f"The production guests leave {node}, and work on other nodes.", leaving):
@@ -310,7 +313,9 @@ class Stage:
             raise refusal(NOT_EMPTIED, f"{node} isn't emptied, because the consent grants no fault there")
         software = self._observer.found_software
         with one_pass(self._site.clock):
-            evacuations = Evacuations(self._inventory, self._site, self._staging.guests, at_once=True, found=software)
+            evacuations = Evacuations(
+                self._inventory, self._site, self._staging.guests, at_once=True, found=software, allowed=self._allowed
+            )
             if reasons := evacuations.refusals(node):
                 raise carrying(PreflightRefused(in_words(reasons, len(reasons))), *reasons)
             evacuation = evacuations.of(node)

@@ -1,4 +1,4 @@
-"""Empty a node. What is easiest to undo comes first: settings, a test guest's trial, moves, and shutdowns last."""
+"""Empty a node. What is easiest to undo comes first: settings, a test guest's trial, moves, restarts, shutdowns."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from pytest_pveha.staging.moves.held_settings import hold, to_hold
 from pytest_pveha.staging.moves.mover import Goal, Mover
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.moves.planned_moves import PlannedMove
+from pytest_pveha.staging.moves.vm_restart import restart
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.refusals import NOT_EMPTIED, RUN_ENDED, refusal
 from pytest_pveha.terms.startup import start_order
@@ -57,7 +58,12 @@ def depart(
         return [guarded_moves.prepare(rows[sid], targets[sid], groups.get(sid, "")) for sid in running]
 
     require(guarded_moves.try_routes(node, set(evacuation.moves.values()).difference(just_tried), may_go))
-    require(guarded_moves.move_all(still_there(dict(evacuation.moves)), leaving=True, may_go=may_go))
+    moves = still_there(dict(evacuation.moves))
+    # a restart proves nothing if we can't see the VM respond
+    restarts = [move for move in moves if move.sid in evacuation.restarts and move.liveness.ways]
+    require(guarded_moves.move_all([move for move in moves if move not in restarts], leaving=True, may_go=may_go))
+    for move in sorted(restarts, key=_turn):
+        require(restart(guarded_moves, move, may_go))
     staying = sorted(still_there(dict.fromkeys(evacuation.shutdowns, node)), key=_turn, reverse=True)
     for _, guests in groupby(staying, key=_turn):
         may_go()

@@ -254,7 +254,7 @@ class GuardedMoves:
         Args:
             settle_later: if all goes well, return when they respond. The caller must then go on watching them.
         """
-        goals = {one.move.sid: Goal(one.move.target, "running" if one.move.restarts else "") for one in going}
+        goals = {watch.move.sid: _goal(watch.move) for watch in going}
         mover = Mover(self._observer, self.changes.dead_men, goals)
         watches = {one.move.sid: one for one in (*earlier, *going)}
         retreating: dict[str, MoveWatch] = {}
@@ -341,6 +341,10 @@ class GuardedMoves:
     def _note(self, text: str) -> None:
         Note(text).write_to(self._observer.write)
         self._observer.tell("", text)
+
+
+def _goal(move: PlannedMove) -> Goal:
+    return Goal(move.target, "running" if move.restarts else "", restarts_from=move.source if move.timed else "")
 
 
 def _with_group(harmed: MoveWatch, watches: Iterable[MoveWatch]) -> list[MoveWatch]:

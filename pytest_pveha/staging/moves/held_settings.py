@@ -116,6 +116,13 @@ def out_of_ha(sid: str) -> Held:
     return Held(_RESOURCE + sid, "state", "started", "ignored", node="")
 
 
+def ignored_by_ha(site: Site, sid: str, node: str) -> Held | None:
+    """Return the setting with which HA leaves a guest of that node to us; None unless HA keeps it running."""
+    if sid not in site.cluster.ha_rules().recovered():
+        return None
+    return Held(_RESOURCE + sid, "state", site.cluster.setting(_RESOURCE + sid, "state"), "ignored", node)
+
+
 def _wanted(site: Site, rules: Rules, evacuation: Evacuation) -> Iterator[tuple[str, str, str]]:
     """Yield the path, key and value of each setting of a guest or group."""
     ruled = rightful(rules, site.nodes.names).keys() & evacuation.moves.keys()

@@ -93,8 +93,8 @@ class LaterWatch:
 
     def add(self, watch: MoveWatch, boot_limit: float) -> None:
         """Watch a guest that works. It may be silent for ``boot_limit`` seconds, since it may reboot by itself."""
-        # a MoveWatch doesn't follow a container's process, so a crash since its first response is ours to find
-        arrived = watch.first_good if GuestId.of(watch.move.sid).is_container else self._now
+        # a MoveWatch doesn't follow a restarted guest's process, so a crash since its first response is ours to find
+        arrived = watch.first_good if GuestId.of(watch.move.sid).is_container or watch.move.timed else self._now
         guest = _Guest(watch.move, watch.node, watch.pid, boot_limit, arrived, watch.last_good)
         self._guests.setdefault(watch.move.sid, guest)
 

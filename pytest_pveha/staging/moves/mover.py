@@ -46,6 +46,8 @@ class Goal:
     """``running`` or ``stopped``; empty for a guest that moves as it is."""
     rescue: bool = False
     """Whether the guest is harmed where it is. It may then restart on older software, but not migrate there live."""
+    restarts_from: str = ""
+    """The node on which a VM without HA is shut down before it moves, and runs again if it can't start elsewhere."""
 
 
 class Mover:
@@ -162,6 +164,8 @@ class Mover:
         if goal.node not in ("", row.node):
             if not runs:
                 return self._request(row, "migrates", goal)
+            if goal.restarts_from:
+                return self._request(row, "shuts down", goal)
             return self._request(row, "restarts" if is_container else "migrates live", goal)
         if runs and goal.state == "stopped":
             return self._request(row, "shuts down", goal)
@@ -176,10 +180,10 @@ class Mover:
         costs_a_restart = GuestId.of(row.sid).is_container and step in ("restarts", "is moved by HA")
         if self._tries[asked] == (1 if costs_a_restart else progress.TRIES):
             self._give_up(row, step)
-            return ""
+            return self._fall_back(row, goal)
         if why := self._against_route(row, step, goal):
             self.failed[row.sid] = f"{row.sid} stays on {row.node}, because {why}"
-            return ""
+            return self._fall_back(row, goal)
         heed_interrupt(self._clock)  # arming the nodes and reading their versions may have taken long
         self.unanswered.discard(row.sid)
         self._tries[asked] += 1
@@ -193,9 +197,16 @@ class Mover:
             self._observer.tolerate(f"the request for {row.sid} may be repeated", error)
         return step
 
+    def _fall_back(self, row: GuestRow, goal: Goal) -> str:
+        """Have a VM whose restart has failed run on its old node. Return what the guest still waits for."""
+        if not goal.restarts_from:
+            return ""
+        self.goals[row.sid] = Goal(goal.restarts_from, "running", rescue=True)
+        return "goes back"
+
     def _against_route(self, row: GuestRow, step: str, goal: Goal) -> str:
         """Return why the versions of both nodes forbid that step. Raises SiteError if they can't be read."""
-        if step not in _MOVES:
+        if step not in _MOVES and not (step == "shuts down" and goal.restarts_from):
             return ""
         starts_anew = step == "migrates" or GuestId.of(row.sid).is_container
         return "" if goal.rescue and starts_anew else routes.against(self._observer, row.node, goal.node)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from pytest_pveha.errors import CantTell, NotMet, SiteError
@@ -55,10 +55,15 @@ class PlannedMove:
     networks: frozenset[str] = frozenset()
     startup: str = ""
     group: str = ""
+    timed: bool = False
+    """Whether the VM is shut down and boots on its target, although it could migrate live."""
 
     @property
     def restarts(self) -> bool:
-        return GuestId.of(self.sid).is_container or self.source == self.target
+        return GuestId.of(self.sid).is_container or self.source == self.target or self.timed
+
+    def as_restart(self) -> PlannedMove:
+        return replace(self, timed=True)
 
 
 def prepare(observer: Observer, row: GuestRow, target: str, rto: float = math.inf, group: str = "") -> PlannedMove:

@@ -122,14 +122,14 @@ def _hosts(survey: TrialSurvey, sid: str, kind: Kind, allowed: Iterable[str]) ->
 
 def _can_host(survey: TrialSurvey, sid: str, kind: Kind, node: str) -> bool:
     """Whether nothing is known against the guest there. What is known, the readiness checks report."""
-    state, needs = survey.facts.state, hardware(survey.production[sid])
+    state, needs = survey.facts.state, survey.hardware[sid]
     if not has_storages(survey, kind, node) or not _has_cpu_and_machine(survey, sid, node):
         return False
     return not any(obstacles(needs, state.guests[sid].node, node, state.storages(), lambda: state.replicas(sid)))
 
 
 def _has_cpu_and_machine(survey: TrialSurvey, sid: str, node: str) -> bool:
-    facts, needs = survey.facts, hardware(survey.production[sid])
+    facts, needs = survey.facts, survey.hardware[sid]
     home = facts.state.guests[sid].node
     if needs.features and needs.features & facts.features(home) - facts.features(node):
         return False

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Collection, Sequence
 from functools import cached_property
 
-from pytest_pveha.handles.guests.guest_devices import hardware
+from pytest_pveha.handles.guests.guest_devices import Hardware, hardware
 from pytest_pveha.handles.network import ring_cards
 from pytest_pveha.handles.nodes import software
 from pytest_pveha.handles.site import Site
@@ -39,6 +39,11 @@ class TrialSurvey:
         return self._configs(running=True)
 
     @cached_property
+    def hardware(self) -> dict[str, Hardware]:
+        """The hardware of each of those guests."""
+        return {sid: hardware(config) for sid, config in self.production.items()}
+
+    @cached_property
     def configured(self) -> dict[str, dict[str, str]]:
         """The same, with the guests that don't run."""
         return self.production | self._configs(running=False)
@@ -68,7 +73,9 @@ class TrialSurvey:
             is_plain = bridge.startswith("vmbr") or all(self.wiring[node].cards(bridge) for node in nodes)
             return is_plain and len(mtus) == 1 and None not in mtus and bridge not in self.avoided_bridges
 
-        used = Counter(bridge for config in self.production.values() for bridge in sorted(hardware(config).bridges))
+        used = Counter[str]()
+        for devices in self.hardware.values():
+            used.update(sorted(devices.bridges))
         return next(filter(fits, [*(bridge for bridge, _ in used.most_common()), "vmbr0"]), "")
 
     @cached_property

@@ -1,0 +1,64 @@
+"""Ask the owner about the permissions that a plan offers. The default answer is no."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from pytest_pveha.cli.output import prose, say
+from pytest_pveha.cli.questions import ask, confirm
+from pytest_pveha.run.planning.handover import Offer
+from pytest_pveha.terms.permissions import KEEP_RUNNING, MAY_SHUT_DOWN
+
+
+class Answers:
+    """The owner's answers to the plans of one command. No question is asked twice."""
+
+    def __init__(self, given: Mapping[str, Iterable[str]]) -> None:
+        self.guests = {option: list(sids) for option, sids in given.items()}
+        """Option of the plan → its guests, with those of the answers."""
+        self._asked: list[tuple[str, set[str]]] = []
+        self._untested: set[str] = set()
+        """The nodes for which the owner has declined a shutdown."""
+
+    def ask(self, offers: Iterable[Offer]) -> bool:
+        """Ask about each new offer, and return whether the plan must be made again. Raises UsageError after Ctrl-D."""
+        is_changed, undecided = False, set[str]()
+        for offer in offers:
+            question = offer.option, set(offer.guests)
+            if offer.node in self._untested | undecided or question in self._asked:
+                continue
+            self._asked.append(question)
+            say()
+            prose(offer.obstacle)
+            excluded = _excluded(offer)
+            if excluded is None:
+                if offer.option == MAY_SHUT_DOWN:
+                    self._untested.add(offer.node)
+                continue
+            is_changed = True
+            if excluded:  # the next plan tells which guests would do instead
+                self.guests[KEEP_RUNNING] += excluded
+                undecided.add(offer.node)
+            else:
+                self.guests[offer.option] += offer.guests
+        return is_changed
+
+
+def _excluded(offer: Offer) -> list[str] | None:
+    """Return the guests that the owner wants to keep running; none after a yes, and None after a no."""
+    if not offer.has_alternatives:
+        return [] if confirm(offer.question) else None
+    ids: dict[str, list[str]] = {}
+    for sid, name in offer.guests.items():
+        for word in {sid, name.lower()}:
+            ids.setdefault(word, []).append(sid)
+    question = f"{offer.question} To keep some running, type their names. [y/N]"
+    while True:
+        words = ask(question).lower().replace(",", " ").split()
+        if words in ([], ["n"], ["no"]):
+            return None
+        if words in (["y"], ["yes"]):
+            return []
+        if ids.keys() >= set(words):
+            return sorted(set[str]().union(*(ids[word] for word in words)))
+        question = f"Please answer y or n, or type some of {', '.join(offer.guests)}. [y/N]"

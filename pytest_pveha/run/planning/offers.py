@@ -1,0 +1,189 @@
+"""The obstacles that a permission can remove, each with its price. ``pveha plan --consent`` asks about them."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+from math import ceil
+
+from pytest_pveha.faults.fault import Effect
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.observe.failover.evacuation import Allowance, Evacuation
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.passes import in_parallel
+from pytest_pveha.run.assignment import Plan
+from pytest_pveha.run.evacuations import NO_ROOM, NOT_GRANTED, Evacuations
+from pytest_pveha.run.plan import PlacedGuest
+from pytest_pveha.run.planning.estimate import seconds_of, seconds_of_moves
+from pytest_pveha.run.planning.handover import Offer
+from pytest_pveha.run.planning.pace import Pace
+from pytest_pveha.run.planning.pins import pin_with_moves
+from pytest_pveha.run.planning.price import Rates
+from pytest_pveha.run.selection.suite_test import Pin, SuiteTest
+from pytest_pveha.scenario.footprint import Risk
+from pytest_pveha.staging.moves.liveness import learn
+from pytest_pveha.terms.counts import counted
+from pytest_pveha.terms.durations import length
+from pytest_pveha.terms.estimates import longest
+from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.lists import listed
+from pytest_pveha.terms.permissions import MAY_RESTART, MAY_SHUT_DOWN
+from pytest_pveha.terms.production import never_crashes
+from pytest_pveha.terms.sizes import gib
+
+LONG_RESTORE = 3600.0
+"""Seconds of a VM's restore from which we offer its restart instead."""
+
+
+@dataclass(frozen=True)
+class Offers:
+    """Finds the offers of one plan. Its methods raise SiteError if the site doesn't respond."""
+
+    inventory: InventoryFile
+    observer: Observer
+    asked: Plan
+    tests: Sequence[SuiteTest]
+    """Those that inject a fault, whether or not they can run."""
+    rates: Rates
+    pace: Pace
+    only: str | None = None
+    """The node for which the run is, if it is for one."""
+    has_all_shutdowns: bool = False
+    """Whether the consent asks already for every guest that can't leave its node."""
+
+    def to_empty_nodes(self) -> Iterator[Offer]:
+        """Yield the shutdowns with which further nodes can be emptied."""
+        for node, evacuation in self._unblocked.items():
+            if evacuation.no_room:
+                continue
+            immovable = [] if self.has_all_shutdowns else sorted(self._evacuations.ungranted_shutdowns(node))
+            if immovable:
+                yield self._for_immovable(evacuation, immovable)
+            if further := [sid for sid in evacuation.for_memory if sid not in self.inventory.may_stop_for_memory]:
+                yield self._for_memory(evacuation, further)
+
+    def shortages(self) -> Iterator[str]:
+        """Yield for each node that no shutdown helps how much memory is missing, and what a crash would cost."""
+        for node, evacuation in self._unblocked.items():
+            if not evacuation.no_room:
+                continue
+            even = " even if its guests without HA are shut down" if evacuation.for_memory else ""
+            missing = f"{gib(sum(evacuation.no_room.values()))} for {self._named(evacuation.no_room)}"
+            text = f"{node} can't be emptied{even}, because the other nodes lack {missing}."
+            if never_crashes(self.inventory.production):
+                guests = [guest for guest in self._guests.values() if guest.node == node]
+                down = max(self.rates.of_node_fault(guest, [Effect.CRASH]).downtime for guest in guests)
+                text += (
+                    f" With `--production once` its power cut needs no room, but its {counted(len(guests), 'guest')} "
+                    f"would CRASH once, and be down for up to {_minutes(down)}."
+                )
+            yield text
+
+    def to_time_boots(self, running: Iterable[SuiteTest]) -> Iterator[Offer]:
+        """Yield the restarts of the VMs that none of these tests restores, or only in hours."""
+        restored = {test.footprint.guest for test in running if test.footprint.risk is Risk.RESTORE}
+        slow = {sid for sid in restored if self.pace.transfer(sid) >= LONG_RESTORE}
+        wanted = {guest.id for guest in self.inventory.model.ha_guests if GuestId.of(guest.id).is_vm}
+        wanted -= (restored - slow) | self.inventory.may_restart | self.inventory.asked_for.keep_running
+        unblocked = [evacuation for evacuation in self._unblocked.values() if not evacuation.no_room]
+        emptied = {evacuation.node: evacuation for evacuation in (*self.asked.staging.emptied, *unblocked)}
+        for node, planned in sorted(emptied.items()):
+            for sid in self._restartable(planned, wanted):
+                if sid in slow:
+                    obstacle = f"Restoring {self._named([sid])} may take {_minutes(self.pace.transfer(sid))}."
+                else:
+                    obstacle = f"No restore of this run can time the boot of {self._named([sid])}."
+                down = _minutes(self.rates.of_timed_restart(self._guests[sid]).downtime)
+                question = f"Restart it once, cleanly, when it leaves {node}? It is down for about {down}."
+                yield Offer(node, MAY_RESTART, self._names([sid]), obstacle, question, saves_time=sid in slow)
+
+    def _restartable(self, planned: Evacuation, wanted: Collection[str]) -> list[str]:
+        """Return those of the VMs that would restart if they might, and that we can see respond."""
+        candidates = frozenset(planned.moves).intersection(wanted)
+        if not candidates:
+            return []
+        allowed = Allowance(frozenset(planned.for_memory), candidates)
+        evacuation = self._evacuations.assuming(planned.node, allowed)
+        liveness = in_parallel(
+            evacuation.restarts, lambda sid: learn(self.observer, sid, planned.node, evacuation.moves[sid])
+        )
+        return [sid for sid in evacuation.restarts if liveness[sid].ways]
+
+    def _for_immovable(self, evacuation: Evacuation, sids: Sequence[str]) -> Offer:
+        reasons = [f"{self._named([sid])} can't leave it: {evacuation.shutdowns[sid]}" for sid in sids]
+        obstacle = f"{evacuation.node} can't be emptied, because {'; '.join(reasons)}."
+        question = f"Shut {'them' if len(sids) > 1 else 'it'} down for up to {self._downtime(evacuation, sids)}?"
+        return Offer(evacuation.node, MAY_SHUT_DOWN, self._names(sids), obstacle, question)
+
+    def _for_memory(self, evacuation: Evacuation, sids: Sequence[str]) -> Offer:
+        obstacle = (
+            f"{evacuation.node} can't be emptied, because the other nodes lack the memory for its guests. It is enough "
+            f"to do without {self._named(sids)}, which a real failure would stop too."
+        )
+        question = f"Shut {'them' if len(sids) > 1 else 'it'} down for up to {self._downtime(evacuation, sids)}?"
+        return Offer(evacuation.node, MAY_SHUT_DOWN, self._names(sids), obstacle, question, has_alternatives=True)
+
+    def _downtime(self, evacuation: Evacuation, sids: Iterable[str]) -> str:
+        """Return the longest downtime of these guests if their node gets as many tests as any node has now."""
+        seconds_on = Counter[str]()
+        for test in self.tests:
+            if test.pin.emptied:
+                seconds = seconds_of(test, self.asked.history.seconds, self.pace)
+                seconds_on[test.pin.node] += round(seconds - seconds_of_moves(test.pin, self.pace))
+        moves = seconds_of_moves(pin_with_moves(Pin(), evacuation), self.pace)
+        lasts = longest(max(seconds_on.values(), default=0) + moves)
+        return _minutes(max(self.rates.of_evacuation(self._guests[sid], evacuation, lasts).downtime for sid in sids))
+
+    @cached_property
+    def _evacuations(self) -> Evacuations:
+        return Evacuations(self.inventory, self.observer.site, self.asked.staging.guests, assume_shutdowns=False)
+
+    @cached_property
+    def _unblocked(self) -> dict[str, Evacuation]:
+        """The nodes that lack only shutdowns or memory → how they are emptied if the owner allows all shutdowns."""
+        protected = self.inventory.never_touch | self.inventory.asked_for.keep_running
+        allowed = replace(self._evacuations.allowed, for_memory=frozenset(self._guests) - protected)
+        unblocked = {}
+        for node in self._not_emptied():
+            codes = {refusal.code for refusal in self._evacuations.refusals(node)}
+            if not codes or codes - NOT_GRANTED - {NO_ROOM.name}:
+                continue
+            evacuation = self._evacuations.assuming(node, allowed)
+            is_protected = self.inventory.never_touch.intersection([*evacuation.guests, *evacuation.kept])
+            if not (evacuation.stuck or is_protected or protected.intersection(evacuation.shutdowns)):
+                unblocked[node] = evacuation
+        return unblocked
+
+    def _not_emptied(self) -> list[str]:
+        """Return the nodes that neither this run nor a later one would test."""
+        if not any(test.pin.emptied for test in self.tests):
+            return []
+        staging = self.asked.staging
+        tested = {evacuation.node for evacuation in (*staging.emptied, *staging.later_turns)}
+        if staging.emptied:  # otherwise some tests still need a node that can be emptied
+            tested.update(test.pin.node for test in self.tests if not test.pin.emptied)
+        nodes = [self.only] if self.only else self.inventory.model.nodes
+        return [node for node in nodes if node not in tested and node not in self.inventory.never_touch]
+
+    @cached_property
+    def _guests(self) -> Mapping[str, PlacedGuest]:
+        return {guest.id: guest for guest in self.rates.scene.guests if guest.id not in self.inventory.own_ids}
+
+    def _names(self, sids: Iterable[str]) -> dict[str, str]:
+        return {sid: self._guests[sid].name for sid in sids}
+
+    def _named(self, sids: Collection[str]) -> str:
+        texts = []
+        for sid in sids:
+            guest = self._guests[sid]
+            remarks = [sid] if guest.name else []
+            if not guest.ha:
+                remarks.append("no HA")
+            texts.append(f"{guest.name or sid} ({', '.join(remarks)})" if remarks else sid)
+        return listed(texts, len(texts))
+
+
+def _minutes(seconds: float) -> str:
+    return length(60 * ceil(seconds / 60))

@@ -1,0 +1,39 @@
+"""Restart a VM on another node in place of its live migration, so that its boot is timed.
+
+HA ignores the VM meanwhile, because its own relocation stops a VM by force that takes a minute to shut down
+(pve-ha-manager 5.2, Resources/PVEVM.pm: migrate, shutdown).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from pytest_pveha.clock import heed_interrupt
+from pytest_pveha.staging.moves.guarded_moves import GuardedMoves, MoveTrouble
+from pytest_pveha.staging.moves.held_settings import hold, ignored_by_ha, release
+from pytest_pveha.staging.moves.mover import Goal, Mover
+from pytest_pveha.staging.moves.planned_moves import PlannedMove
+
+
+def restart(guarded_moves: GuardedMoves, move: PlannedMove, may_go: Callable[[], None]) -> MoveTrouble:
+    """Shut the VM down, migrate and start it, and give it back to HA. After any trouble, the undo does the rest.
+
+    If the runner is lost, the timer on its old node gives it back to HA, which starts it wherever it is.
+    """
+    changes = guarded_moves.changes
+    site = changes.observer.site
+    may_go()
+    ignored = ignored_by_ha(site, move.sid, move.source)
+    if ignored is None:  # somebody has told HA otherwise since the decision
+        return guarded_moves.move_all([move], leaving=True, may_go=may_go)
+    changes.open(ignored)
+    heed_interrupt(site.clock)
+    hold(site, ignored)
+    trouble = guarded_moves.move_all([move.as_restart()], leaving=True, may_go=may_go)
+    if str(trouble):
+        return trouble
+    release(site, ignored)
+    changes.close(ignored)
+    mover = Mover(changes.observer, changes.dead_men, {move.sid: Goal()})
+    mover.reach(f"HA manages {move.sid} again")
+    return MoveTrouble(failed=mover.failed)

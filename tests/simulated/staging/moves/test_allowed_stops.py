@@ -1,0 +1,124 @@
+"""A guest that could migrate stops only if the consent names it for that: to make room, or to have its boot timed."""
+
+from __future__ import annotations
+
+import pytest
+
+from pytest_pveha.errors import PreflightRefused
+from pytest_pveha.staging.moves.timers import LOST_AFTER
+from tests.simulated.staging.moves.night_kit import HOME, Night
+from tests.simulated.staging.moves.night_kit import guest as at_home
+from tests.simulated.staging.moves.test_undo_of_changes import die_when
+from tests.support.moves_kit import CONSENT, GIB, Moving, guest
+
+RESTART = {"consent": CONSENT | {"restart_once": ["vm:110"]}}
+
+
+def sized(vmid: int, gib: int, node: str = "pve1", **more: object) -> dict[str, object]:
+    return guest(vmid, node, memory_bytes=gib * GIB, used_bytes=gib * GIB, **more)
+
+
+@pytest.fixture
+def full(tmp_path) -> Moving:
+    """The other nodes have room for about 15 GiB each."""
+    leaving = sized(110, 8, ha=True), sized(111, 20), sized(112, 4), sized(113, 4)
+    return Moving(tmp_path, *leaving, sized(120, 40, "pve2"), sized(130, 40, "pve3"))
+
+
+def test_only_as_many_guests_stop_as_the_memory_needs(full: Moving) -> None:
+    full.consent(stops_for_memory=["vm:110", "vm:111", "vm:112", "vm:113"])
+    emptied = full.evacuations().of("pve1")
+    assert (list(emptied.shutdowns), sorted(emptied.moves)) == (["vm:111"], ["vm:110", "vm:112", "vm:113"])
+    assert full.refusals() == []
+
+
+def test_no_guest_stops_while_all_fit(tmp_path) -> None:
+    site = Moving(tmp_path)
+    site.consent(stops_for_memory=["vm:110"])
+    assert site.evacuations().of("pve1").stops == {}
+
+
+def test_clean_stops_allow_neither_a_stop_for_memory_nor_a_restart(full: Moving) -> None:
+    full.consent(clean_stops=["vm:110", "vm:111"])
+    assert (full.refusals(), full.evacuations().of("pve1").stops) == (["no-room-to-evacuate"], {})
+
+
+def test_an_ha_guest_never_stops_for_memory(tmp_path) -> None:
+    site = Moving(tmp_path, sized(110, 20, ha=True), sized(120, 40, "pve2"), sized(130, 40, "pve3"))
+    site.consent(stops_for_memory=["vm:110"])
+    assert site.refusals() == ["no-room-to-evacuate"]
+
+
+def test_a_guest_with_pending_changes_neither_makes_room_nor_restarts(full: Moving) -> None:
+    full.replace("pending_changes", lambda changes, _: {"cores": "8"})
+    full.consent(stops_for_memory=["vm:111"], restart_once=["vm:110"])
+    emptied = full.evacuations().of("pve1")
+    assert (emptied.stops, list(emptied.not_restarted)) == ({}, ["vm:110"])
+
+
+def test_a_stop_for_memory_allows_no_stop_of_a_guest_that_cannot_move(tmp_path) -> None:
+    site = Moving(tmp_path, guest(storage="local-lvm"))
+    site.consent(stops_for_memory=["vm:110"], restart_once=["vm:110"])
+    assert site.refusals() == ["clean-stops-not-granted"]
+
+
+def test_a_vm_restarts_once_on_another_node_is_under_ha_there_and_comes_back_live() -> None:
+    night = Night(at_home(110, ha=True), at_home(111, ha=True), blocks=RESTART)
+    before = dict(night.resource("vm:110"))
+    night.empty()
+    tasks = {task.type for task in night.site.cluster.guest_tasks("vm:110", HOME, 0)}
+    assert (tasks - {"qmstart"}, night.told("guest_migrated")) == ({"qmshutdown", "qmigrate"}, [111])
+    assert (night.where(110) in ("pve1", "pve3"), night.resource("vm:110")) == (True, before)
+
+    night.stage.empty(None)
+    night.empty()
+    assert (night.end(), night.harm, night.told("guest_process_stop")) == ([], [], [110])
+    assert night.where(110) == HOME
+
+
+def test_the_undo_of_a_restart_is_recorded_before_the_vm_stops() -> None:
+    night = Night(at_home(110, ha=True), blocks=RESTART)
+    recorded = []
+
+    def look() -> None:
+        if night.where(110) == HOME:
+            recorded[:] = [type(change).__name__ for change in night.changes if change.sid == "vm:110"]
+
+    night.sim.every(1, look)
+    night.empty()
+    assert sorted(recorded) == ["Held", "Moved", "Stopped"]
+
+
+def test_a_vm_that_we_cannot_see_respond_is_not_restarted() -> None:
+    night = Night(at_home(110, ha=True, agent=False), blocks=RESTART)
+    night.sim.replace("guest_reachable", lambda reachable, guest, node: reachable and guest.vmid != 110)
+    night.empty()
+    assert (night.told("guest_process_stop"), night.told("guest_migrated")) == ([], [110])
+
+
+@pytest.mark.parametrize("point", ["start_error", "migration_error"])
+def test_a_vm_whose_restart_fails_runs_at_home_again_and_no_other_follows(point: str) -> None:
+    consent = {"consent": CONSENT | {"restart_once": ["vm:110", "vm:111"]}}
+    night = Night(at_home(110, ha=True), at_home(111, ha=True), blocks=consent)
+    before = dict(night.resource("vm:110"))
+    night.sim.replace(point, lambda _, guest, *nodes: "no" if guest.vmid == 110 and nodes[-1].name != HOME else "")
+    with pytest.raises(PreflightRefused):
+        night.empty()
+    assert (night.end(), night.where(110), night.resource("vm:110")) == ([], HOME, before)
+    (stopped,), (started,) = night.told("guest_process_stop", "at"), night.told("guest_process_start", "at")
+    assert started - stopped < 180
+
+
+@pytest.mark.parametrize("has_left", [False, True])
+def test_a_vm_runs_again_if_the_runner_is_lost_during_its_restart(*, has_left: bool) -> None:
+    night = Night(at_home(110, ha=True), blocks=RESTART)
+    before = dict(night.resource("vm:110"))
+
+    def is_down() -> bool:
+        return night.where(110) is None and (night.site.cluster.guests()["vm:110"].node != HOME) == has_left
+
+    die_when(night, is_down)
+    assert night.where(110) is None
+    night.gate.play(LOST_AFTER + 60)
+    assert (night.where(110) is not None, night.resource("vm:110")) == (True, before)
+    assert (night.heal(), night.where(110)) == ([], HOME)

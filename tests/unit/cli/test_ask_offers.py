@@ -1,0 +1,48 @@
+"""A plan's offer becomes an option only after a yes, and the owner can keep guests running."""
+
+import io
+
+import pytest
+
+from pytest_pveha.cli.ask_offers import Answers
+from pytest_pveha.run.planning.handover import Handover, Offer
+from pytest_pveha.terms.permissions import KEEP_RUNNING, MAY_RESTART, MAY_SHUT_DOWN, OPTIONS, guest_ids
+
+ROOM = Offer("pve1", MAY_SHUT_DOWN, {"vm:141": "Dev", "vm:151": "ci"}, "Full.", "Stop?", has_alternatives=True)
+RESTART = Offer("pve1", MAY_RESTART, {"vm:101": "db"}, "No backup.", "Restart?")
+CAMERA = Offer("pve2", MAY_SHUT_DOWN, {"vm:102": "camera"}, "USB.", "Stop?")
+
+
+@pytest.mark.parametrize(
+    ("typed", "options"),
+    [
+        ("y\ny\ny\n", {MAY_SHUT_DOWN: ["vm:141", "vm:151", "vm:102"], MAY_RESTART: ["vm:101"]}),
+        ("\n\n", {}),
+        ("n\ny\n", {MAY_SHUT_DOWN: ["vm:102"]}),
+        ("dev\nn\n", {KEEP_RUNNING: ["vm:141"]}),
+        ("web\nvm:151, dev\n\n", {KEEP_RUNNING: ["vm:141", "vm:151"]}),
+    ],
+    ids=["yes", "default", "a node without a turn needs no restart", "excluded", "unknown name"],
+)
+def test_answers_become_options(monkeypatch, typed, options):
+    monkeypatch.setattr("sys.stdin", keyboard := io.StringIO(typed))
+    answers = Answers(dict.fromkeys(OPTIONS, ()))
+    assert answers.ask([ROOM, CAMERA, RESTART]) == bool(options)
+    assert ({option: sids for option, sids in answers.guests.items() if sids}, keyboard.read()) == (options, "")
+
+
+def test_no_question_is_asked_twice(monkeypatch):
+    monkeypatch.setattr("sys.stdin", io.StringIO("n\n"))
+    answers = Answers(dict.fromkeys(OPTIONS, ()))
+    assert (answers.ask([RESTART]), answers.ask([RESTART])) == (False, False)
+
+
+def test_offers_survive_their_handover():
+    handover = Handover("consent:", "run", suffices=True, offers=[ROOM, RESTART])
+    assert Handover.loads(handover.dumps()) == handover
+
+
+@pytest.mark.parametrize("text", ["", "101", "vm:101,", "db", "vm:101 ct:102"])
+def test_an_option_takes_only_ids(text):
+    with pytest.raises(ValueError, match="ids of guests"):
+        guest_ids(text)
