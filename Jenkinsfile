@@ -1,73 +1,153 @@
-// Tests a cluster when a test is due, and writes its acceptance record. Copy this file beside your inventory.
-// See docs/how-to/run-from-jenkins.md of pytest-pveha. Plugins: Pipeline, Git, Credentials Binding, JUnit, Mailer.
+// Tests a cluster when a test is due, and keeps its acceptance record current. Copy this file beside your inventory.
+// See docs/how-to/run-from-jenkins.md of pytest-pveha.
+// Plugins: Pipeline, Git, Credentials Binding, JUnit, Mailer, HTML Publisher.
 
-def inventory = 'my-site.yml'
-def alarm = 'ha-on-call@example.org'
-def schedule = 'TZ=Europe/Berlin\n5 22 * * 6' // just after the consent's window opens
+String alarm = 'ha-on-call@example.org'
 
-properties([disableConcurrentBuilds(), pipelineTriggers([cron(schedule)])])
+Integer tested = null // the run's exit code
+String outcome = 'not started, because no agent with the label pveha was free'
+String summary = ''
 
-def started = false
-def tested = null
-try {
-    // Jenkins would wait for an offline agent without end. A job that works keeps printing, so this never ends it.
-    timeout(time: 2, unit: 'HOURS', activity: true) {
-        node('pveha') {
-            started = true
-            deleteDir()
-            checkout scm
-            withEnv(["INVENTORY=${inventory}", "REPORTS=${env.HOME}/pveha-reports", 'OPTIONS=--pveha-real-only']) {
-                withCredentials([
-                    string(credentialsId: 'pveha-token', variable: 'PVEHA_TOKEN_SECRET'),
-                    string(credentialsId: 'pveha-bmc', variable: 'PVEHA_BMC_PASSWORD'),
-                    file(credentialsId: 'pveha-signing-key', variable: 'KEY'),
-                ]) {
-                    tested = job()
+pipeline {
+    agent none
+
+    parameters {
+        string(name: 'INVENTORY', defaultValue: 'prod.yml', description: 'The inventory in this repository')
+        booleanParam(name: 'ONLY_IF_DUE', defaultValue: true, description: 'Untick this to test although nothing is due')
+    }
+
+    triggers {
+        cron('TZ=Europe/Berlin\n5 22 * * 6') // just after the consent's window opens
+    }
+
+    options {
+        disableConcurrentBuilds()
+        disableRestartFromStage()
+        skipDefaultCheckout()
+        buildDiscarder(logRotator(daysToKeepStr: '400'))
+        // Jenkins would wait for an offline agent without end. A job that works keeps printing, so this never ends it.
+        timeout(time: 2, unit: 'HOURS', activity: true)
+    }
+
+    stages {
+        stage('Cluster') {
+            agent { label 'pveha' }
+
+            environment {
+                INVENTORY = "${params.INVENTORY}"
+                OPTIONS = "--pveha-real-only ${params.ONLY_IF_DUE ? '--if-due' : ''}"
+                REPORTS = "${env.HOME}/pveha-reports/${env.JOB_NAME}"
+                PVEHA_TOKEN_SECRET = credentials('pveha-token')
+                PVEHA_BMC_PASSWORD = credentials('pveha-bmc')
+                KEY = credentials('pveha-signing-key')
+            }
+
+            stages {
+                stage('Check out') {
+                    steps {
+                        script { outcome = 'did not finish' }
+                        deleteDir()
+                        checkout scm
+                        sh 'mkdir -p "$REPORTS" pveha-build && touch pveha-begun'
+                    }
+                }
+
+                stage('Test') {
+                    steps {
+                        script {
+                            tested = exitCode('exec pveha run "$INVENTORY" --preset acceptance $OPTIONS --pveha-fail-on=regression --pveha-fail-on=renewal --reports "$REPORTS" --signing-key "$KEY" --junitxml=junit.xml')
+                        }
+                    }
+                    post {
+                        always {
+                            script {
+                                if (!(tested in 0..10)) { // aborted or killed
+                                    outcome = 'THE SITE MAY NOT BE HEALED'
+                                    heal()
+                                    outcome = 'did not finish, and the cluster is healed'
+                                }
+                            }
+                        }
+                    }
+                }
+
+                // A run writes the record itself. Without a run, the record says what is still needed.
+                stage('Record') {
+                    when { expression { !(tested in [0, 10]) && !wrote('acceptance.json') } }
+                    steps {
+                        script {
+                            exitCode('pveha acceptance "$INVENTORY" --reports "$REPORTS" --signing-key "$KEY" >pveha-record.txt 2>&1')
+                        }
+                    }
+                }
+
+                stage('Result') {
+                    steps {
+                        script {
+                            outcome = inWords(tested, wrote('journal.jsonl'))
+                            currentBuild.description = outcome
+                            if (tested in [9, 10]) {
+                                unstable(outcome)
+                            } else if (tested != 0) {
+                                error(outcome)
+                            }
+                        }
+                    }
+                }
+            }
+
+            post {
+                always {
+                    // Copy the folders that this build wrote. Their names stay, so that their links and seals hold.
+                    sh 'cd "$REPORTS" && find . "(" -name journal.jsonl -o -name acceptance.json ")" -newer "$WORKSPACE/pveha-begun" -printf "%h\\0" | xargs -0 -r cp -r --parents -t "$WORKSPACE/pveha-build"'
+                    script {
+                        summary = sh(script: 'cat pveha-build/*/2*/summary.md pveha-record.txt 2>/dev/null || true', returnStdout: true, encoding: 'UTF-8')
+                        if (wrote('journal.jsonl')) {
+                            junit(testResults: 'junit.xml', allowEmptyResults: true, skipMarkingBuildUnstable: true)
+                        }
+                    }
+                    archiveArtifacts(artifacts: 'pveha-build/**', allowEmptyArchive: true)
+                    publishHTML(target: [
+                        reportName: 'HA report', reportDir: 'pveha-build', reportFiles: '*/2*/report.html, */acceptance/*/acceptance.html',
+                        keepAll: true, alwaysLinkToLastBuild: true, allowMissing: true,
+                    ])
                 }
             }
         }
     }
-} catch (failure) { // outside of node(), because the agent may be lost
-    if (!started) {
-        mail(to: alarm, subject: "HA test of ${inventory}: not started", body: "${env.BUILD_URL}\nNo agent with the label pveha was online and free.")
-        throw failure
-    }
-    def advice = "${env.BUILD_URL}\nIf the run didn't end, or the site isn't healed, type: pveha heal ${inventory}"
-    mail(to: alarm, subject: "HA test of ${inventory}: ${failure.message ?: 'aborted'}", body: advice)
-    throw failure
-}
-if (tested == 10) {
-    mail(to: alarm, subject: "HA test of ${inventory}: renewal needed", body: "${env.BUILD_URL}\nThe warnings in the log say what to renew.")
-}
 
-def job() {
-    def tested = null
-    try {
-        tested = exitCode('exec pveha run "$INVENTORY" --preset acceptance --if-due $OPTIONS --pveha-fail-on=regression --pveha-fail-on=renewal --reports "$REPORTS" --signing-key "$KEY" --junitxml=junit.xml')
-    } finally {
-        if (!(tested in 0..10)) { // aborted or killed
-            heal()
+    post {
+        unsuccessful { // without an agent, because that may be lost
+            mail(to: alarm, subject: "HA test of ${params.INVENTORY}: ${outcome}", body: "${summary}\n${advice(tested)}\n${env.BUILD_URL}", charset: 'UTF-8')
         }
     }
-    // A run writes the record itself. This covers a build without one, for example because none was due.
-    def recorded = exitCode('find "$REPORTS/latest/../acceptance" -name acceptance.pdf -newer junit.xml 2>/dev/null | grep -q . || pveha acceptance "$INVENTORY" --reports "$REPORTS" --signing-key "$KEY"')
-    junit(testResults: 'junit.xml', allowEmptyResults: true, skipMarkingBuildUnstable: true)
-    dir(env.REPORTS) { archiveArtifacts(artifacts: 'latest/**, */acceptance/**', allowEmptyArchive: true) }
-    if (tested == 7) {
-        error('THE SITE IS NOT HEALED')
-    } else if (!(tested in [0, 9, 10]) || recorded != 0) {
-        error("the run ended with exit code ${tested}, and the record with ${recorded}")
-    } else if (tested == 9) {
-        unstable('accepted, but worse than the last accepted run')
-    } else if (tested == 10) {
-        unstable('the API token, the consent or a pinned certificate must be renewed')
-    }
-    return tested
+}
+
+// The exit codes are in docs/reference/verdicts.md.
+String inWords(Integer code, boolean ran) {
+    Map words = [
+        0: ran ? 'accepted' : 'nothing was due',
+        1: 'REJECTED',
+        6: ran ? 'not proven' : 'no test ran',
+        7: 'THE SITE IS NOT HEALED',
+        9: 'accepted, but worse than the last accepted run',
+        10: 'the API token, the consent or a pinned certificate must be renewed',
+    ]
+    return words[code] ?: "did not finish (exit code ${code})"
+}
+
+String advice(Integer code) {
+    boolean ended = code in 0..10 && code != 7
+    return ended ? "The build's log has the details." : "If a fault may still be active, run: pveha heal ${params.INVENTORY}"
+}
+
+boolean wrote(String file) {
+    return sh(script: "find \"\$REPORTS\" -name ${file} -newer pveha-begun | grep -q .", returnStatus: true) == 0
 }
 
 // The supervisor drops Jenkins' cookies, so it survives an abort. While it or the run heals, the site is in use (exit code 6).
-def heal() {
-    def code = 6
+void heal() {
+    int code = 6
     for (int tries = 0; code == 6 && tries < 40; tries++) {
         sleep(60)
         code = exitCode('pveha heal "$INVENTORY"')
@@ -78,8 +158,8 @@ def heal() {
 }
 
 // Jenkins would wait for a lost agent without end. A run that waits prints a line every five minutes.
-def exitCode(String script) {
-    def code = null
+int exitCode(String script) {
+    Integer code = null
     timeout(time: 30, unit: 'MINUTES', activity: true) { code = sh(script: script, returnStatus: true) }
     return code
 }

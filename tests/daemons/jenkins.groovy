@@ -1,67 +1,127 @@
-// Plays the Jenkinsfile without Jenkins: each step of a pipeline is written down, and `sh` ends as it is told to.
+// Plays a Jenkinsfile without Jenkins, and prints what a team would notice.
 //
-//   groovy jenkins.groovy JENKINSFILE COMMAND=CODE…    (`aborted` is a code)
+//   groovy jenkins.groovy JENKINSFILE WORKSPACE [agent=offline]
 //
-// The code `lost` loses the agent: that step waits until a timeout ends it, and later steps on the agent fail.
-// With `agent=offline`, the job never gets its agent.
+// `sh` really runs in the workspace, with the `pveha` that is on the PATH. The exit code 200 stands for an aborted
+// build. 201 loses the agent: that step waits until a timeout ends it, and later steps on the agent fail.
+// The order of a declarative pipeline's sections is that of ModelInterpreter.groovy in pipeline-model-definition-plugin.
+import groovy.io.FileType
 import org.codehaus.groovy.control.CompilerConfiguration
 
-abstract class Steps extends Script {
-    static Map codes = [:]
-    static int timeouts = 0
-    static boolean lost = false
+class Section {
+    Map parts = [:]
 
-    def properties(List all) {}
-    def disableConcurrentBuilds() {}
-    def pipelineTriggers(List all) {}
-    def cron(String when) {}
-    def getScm() { 'scm' }
-    def getEnv() { [BUILD_URL: 'http://jenkins.invalid/1', HOME: 'home', REPORTS: 'reports'] }
-    def deleteDir() {}
-    def checkout(what) {}
-    def string(Map about) {}
-    def file(Map about) {}
-    def sleep(int seconds) {}
-    def node(String label, Closure steps) {
-        if (codes.agent == 'offline') {
-            if (!timeouts) { println 'waits without end' }
-            throw new InterruptedException()
-        }
-        steps()
+    static Section of(Closure body) {
+        def section = new Section()
+        fill(section, body)
+        return section
     }
-    def dir(String folder, Closure steps) { steps() }
-    def withCredentials(List names, Closure steps) { steps() }
-    def withEnv(List names, Closure steps) { steps() }
+    static void fill(Object target, Closure body) {
+        body.delegate = target
+        body.resolveStrategy = Closure.DELEGATE_FIRST
+        body.call()
+    }
+    def getNone() { null }
+    def agent(Closure label) { parts.agent = label }
+    def environment(Closure body) { parts.environment = body }
+    def parameters(Closure body) { body() }
+    def when(Closure body) { parts.when = body }
+    def steps(Closure body) { parts.work = body }
+    def stages(Closure body) { parts.work = body }
+    def post(Closure body) { parts.post = body }
+    def triggers(Closure body) {}
+    def options(Closure body) { body() }
+}
+
+abstract class Steps extends Script {
+    static File workspace
+    static boolean offline, lost
+    static int timeouts = 0
+    static Map env = [BUILD_URL: 'http://jenkins.invalid/1', JOB_NAME: 'ha/prod', HOME: System.getenv('HOME')]
+    static Map params = [:]
+    static Map currentBuild = [:]
+    static Throwable failure
+
+    // --- the declarative sections
+    def pipeline(Closure body) {
+        play(Section.of(body).parts)
+        println(failure ? 'failed' : "passed: ${currentBuild.description}")
+    }
+    def stage(String name, Closure body) { if (!failure) { play(Section.of(body).parts) } }
+    def play(Map section) {
+        if (section.when && !section.when.call()) { return }
+        if (section.agent && offline) {
+            if (!timeouts) { println 'waits without end' }
+            failure = new InterruptedException()
+            return
+        }
+        if (section.environment) { Section.fill(new Variables(), section.environment) }
+        for (part in [section.work, section.post]) {
+            try { part?.call() } catch (IOException | InterruptedException error) { failure = failure ?: error }
+        }
+    }
+    def always(Closure steps) { steps() }
+    def unsuccessful(Closure steps) { if (failure || currentBuild.result) { steps() } }
+    def expression(Closure condition) { condition() }
+    def script(Closure steps) { steps() }
+    def credentials(String name) { "${workspace}/${name}" }
+    def string(Map about) { params[about.name] = about.defaultValue }
+    def booleanParam(Map about) { params[about.name] = about.defaultValue }
+    def disableConcurrentBuilds() {}
+    def disableRestartFromStage() {}
+    def skipDefaultCheckout() {}
+    def logRotator(Map about) {}
+    def buildDiscarder(rotator) {}
+    def timeout(Map about) { timeouts++ }
+
+    // --- the steps
+    def getScm() { 'scm' }
+    def deleteDir() { workspace.listFiles().each { it.directory ? it.deleteDir() : it.delete() } }
+    def checkout(what) {}
+    def sleep(int seconds) {}
     def timeout(Map about, Closure steps) {
         timeouts++
         try { steps() } finally { timeouts-- }
     }
-
+    def sh(String script) { if (sh(script: script, returnStatus: true)) { error("${script} failed") } }
     def sh(Map about) {
         needAgent()
-        def command = (about.script =~ /pveha (\w+)/)[0][1]
-        println command
-        def code = codes[command] ?: '0'
-        if (code == 'aborted') { throw new InterruptedException() }
-        if (code == 'lost') {
+        def builder = new ProcessBuilder('sh', '-ec', about.script as String).directory(workspace)
+        (env + [WORKSPACE: workspace]).each { name, value -> builder.environment()[name] = value as String }
+        def process = builder.redirectError(ProcessBuilder.Redirect.INHERIT).start()
+        def printed = process.inputStream.text
+        def code = process.waitFor()
+        def command = about.script =~ /pveha (\w+) /
+        if (command) { println command[0][1] }
+        if (code == 200) { throw new InterruptedException() }
+        if (code == 201) {
             lost = true
             if (!timeouts) { println 'waits without end' }
             needAgent()
         }
-        return code as int
+        return about.returnStdout ? printed : code
     }
     def needAgent() { if (lost) { throw new IOException('the agent is offline') } }
-    def junit(Map about) { needAgent() }
-    def archiveArtifacts(Map about) { println 'archive' }
-    def unstable(String why) { println 'unstable' }
+    def matching(String folder, String patterns) {
+        def base = new File(workspace, folder).toPath()
+        def glob = base.fileSystem.getPathMatcher("glob:{${patterns.replace(' ', '')}}")
+        def found = []
+        base.toFile().eachFileRecurse(FileType.FILES) { found << base.relativize(it.toPath()) }
+        found.findAll { glob.matches(it) }*.toString().sort()
+    }
+    def junit(Map about) { println 'junit' }
+    def archiveArtifacts(Map about) { matching('', about.artifacts).each { println "archive: ${new File(it).name}" } }
+    def publishHTML(Map about) { matching(about.target.reportDir, about.target.reportFiles).each { println "link: ${it}" } }
+    def unstable(String why) { currentBuild.result = 'UNSTABLE' }
     def error(String why) { throw new IOException(why) }
-    def mail(Map about) { println(about.subject.contains('NOT HEALED') ? 'alarm' : 'mail') }
+    def mail(Map about) { println "mail: ${about.subject} / ${about.body.readLines().find { it }}" }
 }
 
-Steps.codes = args.drop(1).collectEntries { it.split('=') as List }
-def configuration = new CompilerConfiguration(scriptBaseClass: Steps.name)
-try {
-    new GroovyShell(getClass().classLoader, new Binding(), configuration).evaluate(new File(args[0]))
-} catch (IOException | InterruptedException ended) {
-    println 'failed'
+class Variables {
+    def propertyMissing(String name, value) { Steps.env[name] = value }
 }
+
+Steps.workspace = new File(args[1])
+Steps.offline = 'agent=offline' in args
+def configuration = new CompilerConfiguration(scriptBaseClass: Steps.name)
+new GroovyShell(getClass().classLoader, new Binding(), configuration).evaluate(new File(args[0]))

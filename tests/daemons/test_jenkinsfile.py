@@ -12,36 +12,85 @@ import pytest
 pytestmark = pytest.mark.daemons
 
 ROOT = Path(__file__).parents[2]
+PVEHA = """#!/bin/sh
+# Ends with the code in the variable of its command, and writes the folders that WRITES names.
+eval "code=\\${$1:-0}"
+sleep 0.05
+write() { mkdir -p "$REPORTS/prod/$1" && echo "$3" >"$REPORTS/prod/$1/$2"; }
+case "$1 $WRITES" in
+    run*journal*) write 2027-new journal.jsonl; write 2027-new report.html; write 2027-new summary.md "the summary" ;;
+esac
+case "$1 $WRITES" in
+    run*record* | acceptance*) write acceptance/2027-new acceptance.json; echo "what is lacking" ;;
+esac
+exit "$code"
+"""
+"""Stands in for the command; tests/simulated/cli/commands/test_job.py runs the real one."""
+
+RUN = ["archive: journal.jsonl", "archive: report.html", "archive: summary.md"]
+RECORD = ["archive: acceptance.json"]
+BOTH = ["junit", *RUN, *RECORD, "link: prod/2027-new/report.html"]
+HEAL = "If a fault may still be active, run: pveha heal prod.yml"
+
+
+def mail(subject: str, first_line: str) -> str:
+    return f"mail: HA test of prod.yml: {subject} / {first_line}"
 
 
 @pytest.mark.parametrize(
-    ("codes", "steps"),
+    ("pveha", "noticed"),
     [
-        ("", "run acceptance archive"),
-        ("run=9", "run acceptance archive unstable"),
-        ("run=1 acceptance=1", "run acceptance archive mail failed"),
-        ("run=6", "run acceptance archive mail failed"),
-        ("acceptance=6", "run acceptance archive mail failed"),
-        ("run=7", "run acceptance archive alarm failed"),
-        ("run=137", "run heal acceptance archive mail failed"),
-        ("run=aborted", "run heal mail failed"),
-        ("run=aborted heal=7", "run heal alarm failed"),
-        ("run=aborted heal=6", f"run {'heal ' * 40} alarm failed"),
-        ("run=lost", "run mail failed"),
-        ("run=10", "run acceptance archive unstable mail"),
-        ("agent=offline", "mail failed"),
+        ({"WRITES": "journal record"}, ["run", *BOTH, "passed: accepted"]),
+        ({}, ["run", "passed: nothing was due"]),
+        ({"run": "1", "WRITES": "journal record"}, ["run", *BOTH, mail("REJECTED", "the summary"), "failed"]),
+        (
+            {"run": "9", "WRITES": "journal record"},
+            [
+                *("run", *BOTH),
+                mail("accepted, but worse than the last accepted run", "the summary"),
+                "passed: accepted, but worse than the last accepted run",
+            ],
+        ),
+        ({"run": "6"}, ["run", "acceptance", *RECORD, mail("no test ran", "what is lacking"), "failed"]),
+        (
+            {"run": "7", "WRITES": "journal"},
+            ["run", "acceptance", *BOTH, mail("THE SITE IS NOT HEALED", "the summary"), "failed"],
+        ),
+        (
+            {"run": "137", "WRITES": "journal"},
+            ["run", "heal", "acceptance", *BOTH, mail("did not finish (exit code 137)", "the summary"), "failed"],
+        ),
+        ({"run": "200"}, ["run", "heal", mail("did not finish, and the cluster is healed", HEAL), "failed"]),
+        ({"run": "200", "heal": "6"}, ["run", *["heal"] * 40, mail("THE SITE MAY NOT BE HEALED", HEAL), "failed"]),
+        ({"run": "201"}, ["run", mail("THE SITE MAY NOT BE HEALED", HEAL), "failed"]),
+        (
+            {"agent": "offline"},
+            [mail("not started, because no agent with the label pveha was free", HEAL), "failed"],
+        ),
     ],
 )
-def test_each_exit_code_has_its_result(codes: str, steps: str) -> None:
-    """Every run is followed by the record. What didn't end by itself is healed, and a person learns of each failure."""
+def test_a_build_tells_what_it_did(tmp_path: Path, pveha: dict[str, str], noticed: list[str]) -> None:
+    """It archives no older run. What didn't end by itself is healed, and a person learns of each failure."""
     java = shutil.which("java")
     if java is None or shutil.which("groovy") is None:
         pytest.skip("groovy and java are not installed: python3 tests/daemons/packages.py")
+    older = tmp_path / "pveha-reports" / "ha" / "prod" / "prod" / "2026-old"
+    for folder in (older, tmp_path / "bin", tmp_path / "workspace"):
+        folder.mkdir(parents=True)
+    (older / "journal.jsonl").touch()
+    (tmp_path / "bin" / "pveha").write_text(PVEHA)
+    (tmp_path / "bin" / "pveha").chmod(0o755)
+    places = {
+        "HOME": str(tmp_path),
+        "JAVA_HOME": str(Path(java).resolve().parents[1]),
+        "PATH": f"{tmp_path / 'bin'}:{os.environ['PATH']}",
+    }
+    files = [Path(__file__).with_name("jenkins.groovy"), ROOT / "Jenkinsfile", tmp_path / "workspace"]
     done = subprocess.run(
-        ["groovy", str(Path(__file__).with_name("jenkins.groovy")), str(ROOT / "Jenkinsfile"), *codes.split()],
-        env={**os.environ, "JAVA_HOME": str(Path(java).resolve().parents[1])},
+        ["groovy", *map(str, files), f"agent={pveha.get('agent')}"],
+        env={**os.environ, **places, **pveha},
         capture_output=True,
         text=True,
-        check=True,
+        check=False,
     )
-    assert done.stdout.split() == steps.split()
+    assert done.stdout.splitlines() == noticed, done.stderr

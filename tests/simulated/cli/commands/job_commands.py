@@ -10,8 +10,13 @@ from pathlib import Path
 
 from tests.simulated.cli.commands.cli_kit import ROOT, Shell
 
-JENKINS = re.findall(r"exitCode\('(.+?)'\)", (ROOT / "Jenkinsfile").read_text())
-"""Run, record and heal."""
+
+def commands_of(jenkinsfile: Path) -> list[str]:
+    """Return its commands for the run, the record and the heal."""
+    return re.findall(r"exitCode\('(.+?)'\)", jenkinsfile.read_text())
+
+
+JENKINS = commands_of(ROOT / "Jenkinsfile")
 SYSTEMD = re.findall(r"^Exec\w+=(.+)", (ROOT / "systemd" / "pveha.service").read_text(), re.MULTILINE)
 """Run and record."""
 

@@ -16,13 +16,13 @@ from pytest_pveha.record.evidence import sshsig
 from pytest_pveha.run import run_list
 from pytest_pveha.run.present import look
 from pytest_pveha.run.read_only import visited
-from tests.simulated.cli.commands.cli_kit import BACKSTOP, SIMULATED, Realish, Shell
-from tests.simulated.cli.commands.job_commands import JENKINS, SYSTEMD, begin
+from tests.simulated.cli.commands.cli_kit import BACKSTOP, ROOT, SIMULATED, Realish, Shell
+from tests.simulated.cli.commands.job_commands import JENKINS, SYSTEMD, begin, commands_of
 from tests.support.real_style import write
 
 pytestmark = pytest.mark.slow
 
-RUN, RECORD, HEAL = JENKINS
+RUN, _, HEAL = JENKINS
 EXPIRY = """from pytest_pveha.sim.defects import defect
 
 @defect("the token expires")
@@ -36,7 +36,7 @@ def log(shell: Shell) -> Path:
     """The log of a job whose workspace is the shell's folder."""
     shutil.copy(SIMULATED, shell.place / "site.yml")
     sshsig.throwaway_key(shell.place / "key", "ha@example.org")
-    shell.environment.update(INVENTORY="site.yml", REPORTS="kept", KEY="key")
+    shell.environment.update(INVENTORY="site.yml", REPORTS="kept", KEY="key", OPTIONS="--if-due")
     return shell.place / "log"
 
 
@@ -52,10 +52,11 @@ def test_the_job_runs_once_and_writes_the_record(shell: Shell, log: Path, comman
     assert bool(record["key"]) == (commands is JENKINS)
 
 
-def test_jenkins_writes_no_second_record_in_one_build(shell: Shell, log: Path) -> None:
-    run = f"{RUN} -k test_clean_reboot"
+def test_the_released_jenkinsfile_writes_one_record_in_each_build(shell: Shell, log: Path) -> None:
+    run, record, _ = commands_of(ROOT / "tests" / "released" / "7ad88293" / "Jenkinsfile")
+    run += " -k test_clean_reboot"
     records = []
-    for command in (run, RECORD, RECORD, "rm junit.xml", run, RECORD):  # each build begins in an empty folder
+    for command in (run, record, record, "rm junit.xml", run, record):  # each build begins in an empty folder
         begin(shell, command, log).wait(BACKSTOP)
         records.append(len(list(shell.place.glob("kept/*/acceptance/*/acceptance.pdf"))))
     assert records == [0, 1, 1, 1, 1, 2], log.read_text()
