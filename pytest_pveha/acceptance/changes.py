@@ -9,10 +9,11 @@ from typing import Any, Final
 from pytest_pveha.judge.records import mapping
 from pytest_pveha.observe.state.configuration import Configured, changes, in_words
 from pytest_pveha.results.comparison.changes import updates
-from pytest_pveha.results.history.software import software_of
+from pytest_pveha.results.history.software import PACKAGE, software_of
 from pytest_pveha.terms.ha_defaults import same_setting
 from pytest_pveha.terms.requests import GROUP, POOL, RESOURCE, RULE
 from pytest_pveha.terms.versions import version_numbers
+from pytest_pveha.terms.watched_packages import REOPENS_ONLY, Proofs
 
 _FILES: Final = ("corosync.conf", "ceph.conf", "datacenter.cfg", "storage.cfg", "replication.cfg")
 
@@ -60,12 +61,17 @@ class Versions:
     def by_part(self) -> dict[str, str]:
         return software_of({"pve": self.pve, "software": self.software})
 
-    def updates_since(self, earlier: Versions) -> list[str]:
-        """Return the updates in words. Only the nodes and parts that were read both times are compared."""
+    def updates_since(self, earlier: Versions, proofs: Proofs = Proofs.ALL) -> list[str]:
+        """Return the updates that reopen any of these proofs, in words. What wasn't read both times isn't compared."""
         then = earlier.by_part()
         now = Versions(_known(self.pve, earlier.pve), _known(self.software, earlier.software)).by_part()
+        now = {part: version for part, version in now.items() if proofs & _reopened_by(part)}
         read = [part for part in then if "unknown" not in then[part] + now.get(part, "")]
         return updates({part: then[part] for part in read}, {part: now.get(part, then[part]) for part in read})
+
+
+def _reopened_by(part: str) -> Proofs:
+    return REOPENS_ONLY.get(part.removeprefix(PACKAGE), Proofs.ALL)
 
 
 def _known(by_node: Mapping[str, Any], nodes: Iterable[str]) -> dict[str, Any]:

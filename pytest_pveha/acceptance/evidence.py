@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import date, datetime, timedelta
-from functools import cached_property
+from functools import cache, cached_property
 from typing import Final
 
 from pytest_pveha.acceptance.changes import Versions, is_older
@@ -29,16 +29,19 @@ from pytest_pveha.results.comparison.changes import digests_differ
 from pytest_pveha.results.overview.site import DeclaredSite
 from pytest_pveha.results.report.values import Forecast, InTime, Outcome
 from pytest_pveha.results.report.words import is_readiness_check
+from pytest_pveha.run import evacuations
 from pytest_pveha.run.interlock_check import INTERLOCK
 from pytest_pveha.run.present import CheckAnswer, PresentSite
 from pytest_pveha.run.selection.needs import outdated_reasons
-from pytest_pveha.run.selection.waivers import waives
+from pytest_pveha.run.selection.waivers import waiver_of
 from pytest_pveha.scenario import objectives
+from pytest_pveha.scenario.target_needs import ha_guests
 from pytest_pveha.terms import left_out, refusals
 from pytest_pveha.terms.boot_settings import changed_settings
 from pytest_pveha.terms.finding import Code, Finding
 from pytest_pveha.terms.pytest_ids import target_of, without_file, without_target
 from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, GATE
+from pytest_pveha.terms.watched_packages import Proofs
 
 EARLY: Final = 0.9
 """The part of the interval after which a job renews a proof. A weekly job then renews a quarter's before it expires."""
@@ -59,6 +62,16 @@ DEPENDS_ON: Final[Mapping[str, tuple[Topic, ...]]] = {
     "guest-restored": (Topic.BACKUP_STORAGE,),
 }
 """Kind of fault → the settings that its proof depends on."""
+_REOPENED_WITH: Final[Mapping[str, Proofs]] = {
+    **dict.fromkeys((*LOSSES, "link-loss", "qdevice-loss"), Proofs.FAILOVER),
+    **dict.fromkeys(("clean-reboot", "clean-power-off", "guest-moved", "maintenance"), Proofs.MIGRATION),
+    **dict.fromkeys(("osd-killed", "osd-lost"), Proofs.OSD),
+    "guest-restored": Proofs.RESTORE,
+}
+"""Kind of fault → the proofs whose packages its own proof depends on. Any other kind depends on all packages."""
+
+TRIES: Final = 2
+"""How many runs a job spends on something in vain, as long as the inventory and the cluster stay the same."""
 
 
 def _names(*codes: Code) -> frozenset[str]:
@@ -83,6 +96,9 @@ _OBSTACLES: Final = _NO_ROOM_FOR_A_COPY | _names(
     *(refusals.NO_BACKUP, refusals.RESTORE_DENIED, refusals.COPY_NOT_ISOLATED, data.TOO_FULL, votes.SPLIT_BRAIN),
 )
 """Why a test can't run until somebody changes the site. Neither can one that lacks a need of its target."""
+TOO_COSTLY: Final = evacuations.NOT_GRANTED | _names(evacuations.DOWNTIME_NOT_GRANTED)
+CANNOT_BE_EMPTIED: Final = TOO_COSTLY | _names(evacuations.NO_ROOM, evacuations.MUST_NOT_STOP)
+"""Why a node can't be emptied until somebody changes the site; or the consent, for those that are too costly."""
 _FAIL_WHILE_GUESTS_MOVE: Final = ("lrms", "services", "answering", "capacity", "services-respond", "services-apart")
 _SHOWN_ONCE: Final = (caveats.NO_POWER_CUT, caveats.NO_CONTENT, caveats.NO_FAILBACK)
 """What a classic test needs to show for only one of its targets."""
@@ -177,10 +193,10 @@ class Evidence:
     def tests(self) -> SiteResults:
         history, found = self._history, SiteResults(selected=self._history.selected)
         found.earlier = dict.fromkeys(history.met_rebalancing, "Ceph only rebalanced, which is no defect")
-        waivers = [waiver for waiver in self.inventory.model.waivers if self.today <= waiver.expires]
+        found.earlier |= dict.fromkeys(self._corrected(), "its measurements meet the present objectives")
         for name in sorted({*history.results, *history.excused, *history.absent}):
             results, why = history.results.get(name, []), ""
-            if waiver := next((waiver for waiver in waivers if waives(waiver, name)), None):
+            if waiver := waiver_of(self.inventory, name, self.now):
                 found.left_out[name] = Result.implied(self.runs[-1], name, Outcome.WAIVED, waiver.reason)
                 why = f"waived until {waiver.expires}"
             elif self._is_retired(name):
@@ -202,6 +218,14 @@ class Evidence:
             if why:
                 found.earlier |= {result: why for result in results if result.outcome.is_failure}
         return found
+
+    def _corrected(self) -> Iterator[Result]:
+        """Yield the sealed rejections that corrected limits have ended."""
+        for run in self.runs:
+            failed = {result.id for result in run.results if result.outcome.is_failure}
+            for result in run.as_sealed.results if run.as_sealed else ():
+                if result.outcome.is_failure and result.id not in failed:
+                    yield result
 
     def _count(self, results: Sequence[Result], found: SiteResults) -> None:
         *older, newest = results
@@ -262,7 +286,10 @@ class Evidence:
 
     def why_stale(self, result: Result) -> str:
         """Return why a passed test no longer counts; empty if it does."""
-        if why := self.stale_runs[result.run] or self.why_reconfigured(result.run, self.depends_on(result)):
+        proofs = Proofs(0) if result.faults else Proofs.FAILOVER
+        for fault in result.faults:
+            proofs |= _REOPENED_WITH.get(fault, Proofs.ALL)
+        if why := self._why_outdated(result.run, proofs) or self.why_reconfigured(result.run, self.depends_on(result)):
             return why
         if changed := other_drills(result, self._objectives):
             return f"The inventory has changed how the standby restores or checks {_listed(changed)}."
@@ -283,11 +310,16 @@ class Evidence:
 
     @cached_property
     def stale_runs(self) -> dict[SourceRun, str]:
-        """Run → why nothing that it accepted counts any longer; empty if it does."""
-        reasons = {}
-        for run in self.runs:
-            reasons[run] = self._other_nodes(run) or self._updated(run) or self.why_old(run) or self._overtaken(run)
-        return reasons
+        """Run → why its failovers and forecasts no longer count; empty if they do."""
+        return {run: self._why_outdated(run, Proofs.FAILOVER) for run in self.runs}
+
+    @cached_property
+    def _why_outdated(self) -> Callable[[SourceRun, Proofs], str]:
+        @cache
+        def why(run: SourceRun, proofs: Proofs) -> str:
+            return self._other_nodes(run) or self._updated(run, proofs) or self.why_old(run) or self._overtaken(run)
+
+        return why
 
     @cached_property
     def interval(self) -> timedelta:
@@ -311,8 +343,8 @@ class Evidence:
             return f"The cluster was tested before {_listed(gone)} left it."
         return ""
 
-    def _updated(self, run: SourceRun) -> str:
-        if updates := self.versions.updates_since(self._proven_versions(run)):
+    def _updated(self, run: SourceRun, proofs: Proofs = Proofs.ALL) -> str:
+        if updates := self.versions.updates_since(self._proven_versions(run), proofs):
             return f"Updated since: {'; '.join(updates)}."
         declared, tested = self.inventory.model.site.version, run.entry.past.versions.values()
         if declared and not self.present.is_live and any(is_older(version, declared) for version in tested):
@@ -477,6 +509,56 @@ class Evidence:
                 return causes[0]
         return None
 
+    def why_not_emptied(self, is_meant: Callable[[str], bool]) -> Finding | None:
+        """Return why no node could be emptied for a test, if the newest fresh run that had the choice says so."""
+        for run in reversed(self.fresh_runs):
+            asked = [result for result in run.results if result.id in run.selected and is_meant(result.id)]
+            causes = [result.cause for result in asked if not result.outcome.is_left_out]
+            if causes and not run.is_for_one_node:
+                return causes[0] if all(cause and cause.code in CANNOT_BE_EMPTIED for cause in causes) else None
+        return None
+
+    def why_untestable(self, node: str) -> Finding | None:
+        """Return what the newest fresh run that considered the node found against testing its loss."""
+        for run in reversed(self.fresh_runs):
+            if node in run.tested_nodes:
+                break
+            if why := run.obstacles.get(node):
+                return None if self._has_got_guests(node, run, why) else why
+            if run.could_choose(node):
+                break
+        return None
+
+    def _has_got_guests(self, node: str, run: SourceRun, obstacle: Finding) -> bool:
+        """Return whether the run had nothing to measure on the node, and guests with an RTO run there now."""
+        if run.test_guests or ha_guests.unproven is None or obstacle.code != ha_guests.unproven.name:
+            return False
+        return any(guest.node == node and sid in self.rtos for sid, guest in (self.present.guests or {}).items())
+
+    # --- what runs have tried in vain
+
+    def would_repeat(self, run: SourceRun) -> bool:
+        """Return whether a run like that one would meet the same inventory and the same cluster now."""
+        is_same_inventory = run.entry.inventory == self.inventory.sha256
+        return is_same_inventory and not self.expires_soon(run) and not self.has_changed_since(run)
+
+    @cached_property
+    def tries(self) -> list[SourceRun]:
+        """The runs that disturbed the site, and that another run would only repeat."""
+        return [run for run in self.runs if run.has_disturbed and self.would_repeat(run)]
+
+    def tries_in_vain(self, node: str) -> int:
+        """Return how many of those runs were meant for that node since its last proof."""
+        tries, is_unfit = 0, self.why_untestable(node) is not None
+        for run in self.tries:
+            if run.loss_of(node) is Outcome.ACCEPTED and run in self.fresh_runs:
+                tries = 0
+                continue
+            was_unfit = any(why.subject == node for why in run.entry.unfit_nodes)
+            if run.has_tried(node) or _found_no_victim(run) or (is_unfit and was_unfit):
+                tries += 1
+        return tries
+
     # --- the site as it was seen last
 
     @cached_property
@@ -631,7 +713,7 @@ class Evidence:
         answer = GuestAnswer(run.forecasts[sid], run, run)
         for other in earlier:
             now, then = answer.forecast, other.forecasts.get(sid)
-            if now.outcome is not Outcome.IN_PART or not now.unseen:
+            if now.outcome is Outcome.REJECTED or now.why or not now.unseen:
                 break
             if then is None or self.stale_runs[other]:
                 continue
@@ -651,7 +733,7 @@ class Evidence:
             if seen and {*now.nodes} <= {*then.nodes}:
                 now = replace(now, shown={**now.shown, **dict.fromkeys(seen, shown_on_nodes.PASSED)})
                 answer = replace(answer, since=other)
-            if now.in_time is InTime.YES and not now.unseen:
+            if now.outcome is Outcome.IN_PART and now.in_time is InTime.YES and not now.unseen:
                 now = replace(now, outcome=Outcome.ACCEPTED)
             answer = replace(answer, forecast=now)
         return answer
@@ -776,6 +858,14 @@ def is_loss(result: Result, node: str) -> bool:
     return result.is_accepted and node in result.targets and not result.faults.isdisjoint(LOSSES)
 
 
+def _found_no_victim(run: SourceRun) -> bool:
+    """Return whether the run's power cut was free to choose its node when it began, and took none down."""
+    if run.tested_nodes or run.spared:
+        return False
+    asked = [classic.named_like(result.id) for result in run.results if result.had_its_turn]
+    return any(test is not None and test.id == "power-cut" for test in asked)
+
+
 def _gained(then: Forecast, now: GuestOutlook | Forecast) -> list[str]:
     """Return the networks, storages and possible nodes that are new. What a run didn't record isn't compared."""
     gained = [used for used in now.uses if then.uses and used not in then.uses]
@@ -824,6 +914,11 @@ def _is_in_a_look(test: str) -> bool:
 
 def _is_obstacle(finding: Finding) -> bool:
     return finding.code in _OBSTACLES or finding.code.startswith("needs-")
+
+
+def rules_out_a_node(finding: Finding) -> bool:
+    """Return whether that reason against the test of a node lasts until somebody changes the site or the consent."""
+    return finding.code in CANNOT_BE_EMPTIED or finding.code in _PRECAUTIONS or _is_obstacle(finding)
 
 
 def _has_answer(checks: Iterable[CheckAnswer], name: str) -> bool:

@@ -32,6 +32,8 @@ class ProvingRun:
     """The run has the readiness checks, and needs no consent."""
     shutdowns: bool = False
     """The run needs a consent that lets it shut guests down."""
+    awaits_evacuation: bool = False
+    """All that it lacks is that a node can be emptied. The preset ``acceptance`` sees for itself when one can."""
 
 
 QUICK: Final = ProvingRun()

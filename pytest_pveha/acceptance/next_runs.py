@@ -9,24 +9,22 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import timedelta
-from functools import partial
 from itertools import chain
 from pathlib import Path
 from typing import Final
 
+from pytest_pveha.acceptance.agenda import due_tests
 from pytest_pveha.acceptance.evidence import Evidence
 from pytest_pveha.acceptance.model import QUICK, READINESS, READY, ProvingRun, Requirement, Status
-from pytest_pveha.acceptance.requirements import ACCEPT
+from pytest_pveha.acceptance.repetition import due_steps
+from pytest_pveha.acceptance.requirements import ACCEPT, ANYTHING
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.inventory.consent import consent_refusal, purpose_refusal
-from pytest_pveha.judge.classic import RESTORE
-from pytest_pveha.judge.requirements import is_named
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.run.selection.preset import RESTORE_ALL
 from pytest_pveha.terms import purposes
 from pytest_pveha.terms.completeness import Kind, NextStep, State
-from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.production import exceeds, never_crashes
 from pytest_pveha.terms.pytest_ids import file_of, function_of, without_file, without_target
@@ -97,12 +95,15 @@ def steps(status: Status, commands: NextCommands) -> Iterator[NextStep]:
     if site.runs and site.runs[-1].outcome is Outcome.DIRTY:
         yield NextStep("The last run left something broken. Repair that first:", (commands.heal(),))
     yield from _waivers_of_deleted_tests(site)
-    if waiting := [needed for needed in due if needed.way is None and needed.remedy]:
+    waiting = [needed for needed in due if needed.way is None and needed.remedy]
+    if any(needed.retry for needed in status.unprovable):  # another look wouldn't see what only those runs can
+        waiting = [needed for needed in waiting if needed.id != ANYTHING]
+    if waiting:
         yield _repair(waiting, commands)
     if any(needed.way == READINESS for needed in due):
         text = "Correct what the readiness checks found, and repeat them. They only read:"
         yield NextStep(text, (commands.run("-m", "readiness"),))
-    for run in _runs(site, [needed for needed in due if needed.way not in (None, READINESS)]):
+    for run in _runs(status, [needed for needed in due if needed.way not in (None, READINESS)]):
         yield _with_consent(site, run, commands)
     if status.unprovable and not due:
         yield _decision(status, commands)
@@ -144,20 +145,38 @@ def _repair(waiting: Sequence[Requirement], commands: NextCommands) -> NextStep:
 def _retries(status: Status, commands: NextCommands) -> Iterator[NextStep]:
     """Yield the runs that would prove the unprovable after all, once its cause is gone."""
     by_way: dict[ProvingRun, list[Requirement]] = {}
+    together = []
     for needed in status.unprovable:
-        if needed.retry is not None:
+        if needed.retry is None:
+            continue
+        if needed.retry.awaits_evacuation and _is_for_one_run(status.evidence, needed.retry):
+            together.append(needed)
+        else:
             by_way.setdefault(needed.retry, []).append(needed)
+    if together:
+        yield _once_emptied(together, commands)
     for way, alike in list(by_way.items())[:_MOST_NAMED]:
         if way.shutdowns:
-            yield _with_wider_consent(way.node, commands)
+            yield _with_wider_consent(way.node, alike, commands)
             continue
         run = _restores({way.restore: alike}) if way.restore else _run(status.evidence, way, alike, 1)
         text = f"Or remove what keeps {_names(alike)} from being proven, and run this"
         yield _with_consent(status.evidence, replace(run, text=text), commands)
 
 
-def _runs(site: Evidence, due: Sequence[Requirement]) -> Iterator[_Run]:
-    if together := [needed for needed in due if _is_for_one_run(site, needed.way or QUICK)]:
+def _once_emptied(unproven: Sequence[Requirement], commands: NextCommands) -> NextStep:
+    options = ("--preset", purposes.ACCEPTANCE)
+    text = (
+        f"Or prove {_names(unproven)}, once nodes can be emptied. The first command says what that takes, and "
+        "prints the consent:"
+    )
+    return NextStep(text, (commands.plan(*options, "--consent"), commands.run(*options, "--if-due")))
+
+
+def _runs(status: Status, due: Sequence[Requirement]) -> Iterator[_Run]:
+    site = status.evidence
+    together = [needed for needed in due if _is_for_one_run(site, needed.way or QUICK)]
+    if together and _job_would_start(status):
         run = _run(site, QUICK, together, 1)
         yield replace(run, options=["--preset", purposes.ACCEPTANCE], purpose=purposes.ACCEPTANCE, only_due=True)
         due = [needed for needed in due if needed not in together]
@@ -187,9 +206,20 @@ def _is_for_one_run(site: Evidence, way: ProvingRun) -> bool:
     is_wanted = consent.purpose == purposes.ACCEPTANCE if consent else not site.inventory.simulated
     if not is_wanted or way.production or way.scope:
         return False
-    if GuestId.of(way.restore).is_container and site.obstacle(partial(is_named, RESTORE)):
-        return False  # the preset restores only one container of each tier, and may choose a refused one again
     return not way.test or any(run.is_preset and way.test in map(without_file, run.selected) for run in site.runs)
+
+
+def _job_would_start(status: Status) -> bool:
+    """Ask the job about the preset's tests. Once it has given up, only a command without ``--if-due`` helps."""
+    site = status.evidence
+    presets = [run for run in site.runs if run.is_preset]
+    if not presets:
+        return True
+    tests = set(due_tests(status))
+    for run in presets:
+        tests.update(run.selected)
+    nodes = [node.id for node in status.of(Kind.NODE) if node.is_due or node.state is State.PROVEN]
+    return bool(due_steps(status, sorted(tests), (), nodes).reasons)
 
 
 def _only_lacks_a_run(requirement: Requirement) -> bool:
@@ -285,9 +315,12 @@ def _decision(status: Status, commands: NextCommands) -> NextStep:
     return NextStep(text, (commands.acceptance(ACCEPT, names),))
 
 
-def _with_wider_consent(node: str, commands: NextCommands) -> NextStep:
-    options = ("--preset", purposes.QUICK, "--node", node)
-    text = f"Or prove {node} with a wider consent. The first command prints that, and what it costs the guests:"
+def _with_wider_consent(node: str, unproven: Sequence[Requirement], commands: NextCommands) -> NextStep:
+    options = ["--preset", purposes.QUICK]
+    if node:
+        options += ["--node", node]
+    names = _names(unproven)
+    text = f"Or prove {names} with a wider consent. The first command prints that, and what it costs the guests:"
     return NextStep(text, (commands.plan(*options, "--consent", "--shutdowns"), commands.run(*options)))
 
 

@@ -21,6 +21,7 @@ from pytest_pveha.results.report.files import environment_of
 from pytest_pveha.results.report.key_figures import figures
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
+from pytest_pveha.run.selection.waivers import in_force
 
 MOST_RUNS: Final = 6
 """How many destructive runs the trend has."""
@@ -73,10 +74,9 @@ def _due(status: Status) -> tuple[DueFaults, ...]:
         else:
             continue
         names.setdefault(key, []).append(words.clean(requirement.name))
-    for waiver in site.inventory.model.waivers:
-        if site.today <= waiver.expires:
-            end = datetime.combine(waiver.expires + timedelta(days=1), time()).astimezone(UTC)
-            names.setdefault((end, "Its waiver expires."), []).append(words.clean(results.name(waiver.test)))
+    for waiver in in_force(site.inventory, site.now):
+        end = datetime.combine(waiver.expires + timedelta(days=1), time()).astimezone(UTC)
+        names.setdefault((end, "Its waiver expires."), []).append(words.clean(results.name(waiver.test)))
     by_date = sorted(names, key=lambda key: key[0])
     return tuple(DueFaults(tuple(names[at, why]), at.isoformat(), words.clean(why)) for at, why in by_date)
 

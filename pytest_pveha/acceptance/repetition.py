@@ -4,29 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field, replace
-from datetime import datetime
 from functools import cached_property
-from pathlib import Path
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
-from pytest_pveha.acceptance.evidence import Evidence
+from pytest_pveha.acceptance.evidence import CANNOT_BE_EMPTIED, TRIES, Evidence
 from pytest_pveha.acceptance.model import QUICK, READY, Requirement, Status
-from pytest_pveha.acceptance.requirements import restore_test
+from pytest_pveha.acceptance.requirements import evaluate, restore_test
 from pytest_pveha.acceptance.sources import Result, SourceRun
-from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.acceptance.stored import same_id
-from pytest_pveha.inventory import InventoryFile, grants
+from pytest_pveha.inventory import grants
 from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.results.report.words import joined, scenario
-from pytest_pveha.run.present import PresentSite
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.pytest_ids import target_of, without_target
 from pytest_pveha.terms.refusals import TOO_LATE
 from pytest_pveha.terms.verdicts import is_test
-
-TRIES: Final = 2
-"""How many runs a job spends on something in vain, as long as the inventory and the cluster stay the same."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,52 +36,50 @@ class DueRun:
     waiting: list[str] = field(default_factory=list)
     """Sentences about each requirement that a person must see to."""
     nodes: list[str] = field(default_factory=list)
-    """The nodes that an acceptance must lose."""
+    """The nodes that the run must lose. A smaller job than an acceptance has them only if nothing else is due."""
 
 
-def why_due(
-    reports: Path,
-    inventory: InventoryFile,
-    present: PresentSite,
-    now: datetime,
-    tests: Collection[str],
-    emptied: Collection[str],
-) -> DueRun:
-    """Read the site's status, and return ``due_run`` of it."""
-    return due_run(read_status(reports, inventory, present, now), tests, emptied)
-
-
-def due_run(status: Status, tests: Collection[str], emptied: Collection[str]) -> DueRun:
+def due_run(status: Status, tests: Collection[str], nodes: Collection[str], refused: Collection[str] = ()) -> DueRun:
     """Return the reasons to run these tests now.
 
     Only what this run can remedy is a reason. Anything else would let the job break the site in every window.
 
     Args:
         tests: the ids of the selected tests.
-        emptied: the nodes that the run would empty for them; none if it chooses its nodes later.
+        nodes: the nodes that these can take down.
+        refused: those of the tests for which no node can be emptied.
     """
     if not status.evidence.runs:
         return DueRun(["The site has no run yet."])
-    job = _Job(status, status.evidence, {same_id(test): test for test in tests}, emptied)
-    return _due_run(job, _reasons(job))
+    job = _Job.of(status, tests, nodes, refused)
+    found = _reasons(job)
+    reasons = [reason for reason in found if not reason.is_given_up]
+    if all(reason.node for reason in reasons):
+        return replace(_due_run(job, found), nodes=sorted({reason.node for reason in reasons}.intersection(nodes)))
+    return _due_run(job, found)
 
 
-def due_steps(status: Status, tests: Sequence[str], losses: Sequence[str], nodes: Collection[str]) -> DueRun:
+def due_steps(
+    status: Status, tests: Sequence[str], losses: Sequence[str], nodes: Collection[str], refused: Collection[str] = ()
+) -> DueRun:
     """Return the same for a whole acceptance, with only those of its tests and nodes that are due.
 
     Args:
         losses: those of the tests that judge a power loss. Each has its roles in the order of the run.
-        nodes: the nodes that these can take down.
     """
     if not status.evidence.runs:
         return due_run(status, tests, nodes)
-    job = _Job(status, status.evidence, {same_id(test): test for test in tests}, nodes, loses_each=True)
+    job = _Job.of(status, tests, nodes, refused)
     found = _reasons(job)
     has_failed = any(result.outcome.is_failure for result in status.evidence.fresh)
     if has_failed and any(reason.is_given_up and not reason.restore for reason in found):
         # the failed test won't run, so it couldn't cancel the riskier ones
         found = [reason for reason in found if reason.is_given_up or reason.restore]
     reasons = [reason for reason in found if not reason.is_given_up]
+    if not found and losses and (unknown := _out_of_reach(status, nodes)):
+        # the run refuses their tests, and so tells the record why
+        texts = [f"The record needs a test of {node}, and doesn't know yet what prevents that." for node in unknown]
+        return replace(_due_run(job, found), reasons=texts, nodes=unknown)
     due_tests = {reason.test for reason in reasons}
     due_nodes = {reason.node for reason in reasons}.intersection(nodes)
     only = {reason.restore for reason in reasons if reason.restore}
@@ -109,6 +100,17 @@ def due_steps(status: Status, tests: Sequence[str], losses: Sequence[str], nodes
     return replace(_due_run(job, found), only=sorted(job.selected[name] for name in only), nodes=sorted(due_nodes))
 
 
+def _out_of_reach(status: Status, nodes: Collection[str]) -> list[str]:
+    """Return the granted nodes that the record waits for, although they aren't among these and no run has said why."""
+    site, needed = status.evidence, set()
+    for due in status.due:
+        if due.way is not None:
+            needed.add(due.id if due.kind is Kind.NODE else due.way.node)
+    unreached = needed.intersection(site.inventory.model.nodes).difference(nodes)
+    unknown = [node for node in unreached if not site.why_untestable(node) and site.tries_in_vain(node) < TRIES]
+    return sorted(node for node in unknown if grants(site.inventory, target=node))
+
+
 def _reasons(job: _Job) -> list[_Reason]:
     found = [*job.tests(), *job.steps(), *job.nodes()]
     # a run for a new guest would repeat all that the job has given up, unless it only restores
@@ -120,7 +122,7 @@ def _reasons(job: _Job) -> list[_Reason]:
 
 
 def _due_run(job: _Job, found: Sequence[_Reason]) -> DueRun:
-    status = job.status
+    status = job.record
     reasons = [reason for reason in found if not reason.is_given_up]
     restores = {reason.restore for reason in reasons}
     waiting = [due for due in status.due if due.remedy or due.state is State.FAILED]
@@ -146,13 +148,29 @@ class _Reason(NamedTuple):
 
 @dataclass(frozen=True)
 class _Job:
+    record: Status
     status: Status
+    """The same, except that the nodes are open again that this run can empty."""
     site: Evidence
     selected: dict[str, str]
     """The selected tests: their ids in the record, and in this session."""
-    emptied: Collection[str]
-    loses_each: bool = False
-    """Whether the run would take down exactly the nodes in ``emptied``, as an acceptance does."""
+    reached: Collection[str]
+    """The nodes that the run can take down."""
+
+    @classmethod
+    def of(cls, status: Status, tests: Collection[str], nodes: Collection[str], refused: Collection[str]) -> _Job:
+        """A refused test is a reason only until the record knows why."""
+        site, selected = status.evidence, {}
+        for test in tests:
+            classic = _classic_of(status, same_id(test))
+            if test not in refused or (classic is not None and classic.is_due):
+                selected[same_id(test)] = test
+        testable = []
+        for node in nodes:
+            why = site.why_untestable(node)
+            if why is None or why.code in CANNOT_BE_EMPTIED:
+                testable.append(node)
+        return cls(status, evaluate(site, testable=testable), site, selected, nodes)
 
     @cached_property
     def _attempts(self) -> dict[str, list[SourceRun]]:
@@ -165,27 +183,20 @@ class _Job:
         return attempts
 
     @cached_property
-    def _tries(self) -> list[SourceRun]:
-        """The runs that disturbed the site, and that another run would only repeat."""
-        return [run for run in self.site.runs if run.has_disturbed and self._would_repeat(run)]
-
-    @cached_property
     def killed(self) -> list[SourceRun]:
         """The same of the runs that were killed since one came to its end. Their last fault isn't known."""
         ended = max((run.folder for run in self.site.runs if run.has_disturbed), default="")
         runs = [gap.killed for gap in self.site.gaps if gap.killed is not None and gap.name > ended]
-        return [run for run in runs if (run.has_disturbed or run.is_preset) and self._would_repeat(run)]
-
-    def _would_repeat(self, run: SourceRun) -> bool:
-        is_same_inventory = run.entry.inventory == self.site.inventory.sha256
-        return is_same_inventory and not self.site.expires_soon(run) and not self.site.has_changed_since(run)
+        return [run for run in runs if (run.has_disturbed or run.is_preset) and self.site.would_repeat(run)]
 
     # --- the selected tests
 
     def tests(self) -> Iterator[_Reason]:
         for name, attempts in self._attempts.items():
             if why := self._why_repeat(name):
-                in_vain = [run for run in attempts[-TRIES:] if run in self._tries and not self._has_proven(run, name)]
+                in_vain = [
+                    run for run in attempts[-TRIES:] if run in self.site.tries and not self._has_proven(run, name)
+                ]
                 restore = self._only_restore(name)
                 if len(in_vain) == TRIES:
                     text = f"The last {TRIES} runs didn't prove “{scenario(name)}”."
@@ -194,9 +205,19 @@ class _Job:
                     yield _Reason(why, restore=restore, test=name)
 
     def _only_restore(self, name: str) -> str:
-        """Return the id of that test if it restores a single guest; empty if it does anything else."""
+        """Return the id of the one restore that is due for that test; empty if it is another test, or any will do."""
+        if name != without_target(restore_test("")):
+            return ""
+        classic = _classic_of(self.status, name)
+        if (
+            classic is not None
+            and classic.remedy
+            and classic.way
+            and restore_test(classic.way.restore) in self.selected
+        ):
+            return restore_test(classic.way.restore)
         selected = [test for test in self.selected if without_target(test) == name]
-        return selected[0] if name == without_target(restore_test("")) and len(selected) == 1 else ""
+        return selected[0] if len(selected) == 1 else ""
 
     def _has_proven(self, run: SourceRun, name: str) -> bool:
         if run.outcome not in (Outcome.ACCEPTED, Outcome.NOT_PROVEN):
@@ -207,7 +228,7 @@ class _Job:
     def _why_repeat(self, name: str) -> str:
         """Return why a test must run; empty if it needn't. Its targets take turns, so the newest one counts."""
         counted = [result for result in self.site.tests.counted if without_target(result.id) == name]
-        classic = self._classic_of(name)
+        classic = _classic_of(self.status, name)
         if not counted:
             return "" if self._is_ruled_out(name) else "Some of the selected tests have no result yet."
         run = max((result.run for result in counted), key=lambda run: run.folder)
@@ -229,18 +250,14 @@ class _Job:
             return joined(f"{classic.label} is not proven yet.", classic.why)
         return ""
 
-    def _classic_of(self, name: str) -> Requirement | None:
-        ids = [classic.id for classic in CLASSICS if classic.is_in_preset(name)]
-        return next((test for test in self.status.of(Kind.TEST) if test.id in ids), None)
-
     def _may_prove(self, classic: Requirement, passed_in: SourceRun) -> bool:
         """Return whether this run may add what an open classic test lacked when it last passed."""
         way = classic.way or QUICK
         if way.node:
-            return way.node in self.emptied and sum(run.has_tried(way.node) for run in self._tries) < TRIES
+            return way.node in self.reached and sum(run.has_tried(way.node) for run in self.site.tries) < TRIES
         if way.restore and restore_test(way.restore) in self.selected:
             return True
-        return not self._would_repeat(passed_in)
+        return not self.site.would_repeat(passed_in)
 
     def _why_renew(self, results: Sequence[Result]) -> str:
         run = results[0].run
@@ -262,7 +279,7 @@ class _Job:
         for step in self.site.fresh:
             if step.is_step and not step.is_accepted and step.run in last_round:
                 failures = 0
-                for run in self._tries:
+                for run in self.site.tries:
                     failures += any(other.id == step.id and not other.is_accepted for other in run.results)
                 yield _Reason(
                     f"{step.id} was {step.outcome} in run {step.run.id}.",
@@ -272,101 +289,71 @@ class _Job:
 
     # --- nodes and guests
 
-    @cached_property
-    def _last_losses(self) -> set[SourceRun]:
-        """The newest run of each of these tests that took a node down."""
-        newest = set[SourceRun]()
-        for attempts in self._attempts.values():
-            newest.update([run for run in attempts if run.tested_nodes][-1:])
-        return newest
-
     def nodes(self) -> Iterator[_Reason]:
-        if not (self._last_losses or self.loses_each):  # these tests take no node down, or they are due themselves
-            return
-        for node in filter(self._reaches, self.status.of(Kind.NODE)):
-            tries = self._tries_in_vain(node.id)
-            if node.state is State.UNPROVABLE:  # this run has found a way to empty it after all
-                if not tries:
-                    yield _Reason(f"{node.id} is not proven yet.", node=node.id)
-            elif node.is_due or node in self.status.expiring:
+        expiring = self.status.expiring
+        for node in self.status.of(Kind.NODE):
+            if node.id in self.reached and (node.is_due or node in expiring):
+                tries = self.site.tries_in_vain(node.id)
                 if tries >= TRIES:
                     yield _Reason(f"The last {tries} runs on {node.id} didn't prove it.", is_given_up=True)
                 else:
                     yield _Reason(_text(node), node=node.id)
 
-    def _tries_in_vain(self, node: str) -> int:
-        tries = 0
-        for run in self._tries:
-            if run.loss_of(node) is Outcome.ACCEPTED and run in self.site.fresh_runs:
-                tries = 0
-            elif run.has_tried(node):
-                tries += 1
-        return tries
-
-    def _reaches(self, node: Requirement) -> bool:
-        """Return whether this run would take that node down."""
-        if self.emptied or self.loses_each:
-            return node.id in self.emptied
-        in_turn = node.way == QUICK or node.state is State.PROVEN
-        return in_turn and grants(self.site.inventory, target=node.id) and self._rotates
-
-    @cached_property
-    def _rotates(self) -> bool:
-        """Whether the last run went on to a node that needed it. If it didn't, the next one wouldn't either."""
-        proven: set[str] = set()
-        went_on = False
-        for run in self.site.runs:
-            if run in self._last_losses:
-                went_on = bool(run.tested_nodes - proven)
-            if not self.site.expires_soon(run):
-                proven |= {node for node in run.tested_nodes if not self.site.why_loss_is_stale(node, run)}
-        return went_on
-
     def guests(self) -> Iterator[_Reason]:
         expiring = self.status.expiring
         for guest in self.status.of(Kind.GUEST):
             way = guest.retry if guest in expiring else guest.way
-            if way is None:
+            if way is None or way.test or way.only_reads:  # a failed test has a reason of its own
                 continue
             if self.site.inventory.model.standby is not None:
-                if sum(not self.selected.keys().isdisjoint(run.selected) for run in self._tries) < TRIES:
+                if sum(not self.selected.keys().isdisjoint(run.selected) for run in self.site.tries) < TRIES:
                     yield _Reason(_text(guest))
             elif way.restore:
                 yield from self._restore(guest)
-            elif self._would_answer(guest.id, way.node):
+            elif self.reached and way.node in ("", *self.reached) and not _was_asked(self.site, guest.id, way.node):
                 yield _Reason(_text(guest), node=way.node)
 
     def _restore(self, guest: Requirement) -> Iterator[_Reason]:
         test = restore_test(guest.id)
-        if test not in self.selected:
-            return
-        if sum(test in _attempted(run) and self._has_seen(run, guest.id) for run in self._tries) < TRIES:
+        if restores_in_vain(self.site, guest.id) >= TRIES:
+            if without_target(test) in self._attempts:
+                text = f"The last {TRIES} restores of {guest.name} didn't prove it."
+                yield _Reason(text, is_given_up=True, restore=test)
+        elif test in self.selected:
             yield _Reason(_text(guest), restore=test)
-        else:
-            yield _Reason(f"The last {TRIES} restores of {guest.name} didn't prove it.", is_given_up=True, restore=test)
 
-    def _would_answer(self, sid: str, node: str) -> bool:
-        """Return whether this run takes that node down, or any without one, and no run like it has seen the guest."""
-        if not self._last_losses or (node and node not in self.emptied):
-            return False
-        alike = [run for run in self._tries if (run.has_tried(node) if node else run.tested_nodes)]
-        answer = self.site.answers.get(sid)
-        if answer is not None and self.site.is_repaired_since(sid, answer.run):
-            # earlier answers are void; but if runs go on finding what a look doesn't, stop trying
-            in_vain = [run for run in alike[-TRIES:] if self.site.is_repaired_since(sid, run) and run.forecasts[sid].ha]
-            return len(in_vain) < TRIES
-        return not any(self._has_seen(run, sid) for run in alike)
 
-    def _has_seen(self, run: SourceRun, sid: str) -> bool:
-        """Return whether the run found that guest as it is now. A tag can change its RTO without an edit."""
-        if sid not in run.production or self.site.was_different(sid, run):
-            return False
-        forecast = run.forecasts.get(sid)
-        if forecast is None:
-            return True
-        if self.site.untried(forecast) or self.site.changed_hardware(sid, forecast.settings):
-            return False
-        return not self.site.waits_too_long(forecast) and self.site.rtos.get(sid) in (None, forecast.rto)
+def _classic_of(status: Status, test: str) -> Requirement | None:
+    ids = [classic.id for classic in CLASSICS if classic.is_in_preset(test)]
+    return next((classic for classic in status.of(Kind.TEST) if classic.id in ids), None)
+
+
+def restores_in_vain(site: Evidence, sid: str) -> int:
+    """Return how many runs were to restore the guest as it is now, and another would only repeat."""
+    return sum(restore_test(sid) in _attempted(run) and _has_seen(site, run, sid) for run in site.tries)
+
+
+def _was_asked(site: Evidence, sid: str, node: str) -> bool:
+    """Return whether a test of that node, or of any without one, has already seen the guest as it is now."""
+    alike = [run for run in site.tries if (run.has_tried(node) if node else run.tested_nodes)]
+    answer = site.answers.get(sid)
+    if answer is not None and site.is_repaired_since(sid, answer.run):
+        # earlier answers are void; but if runs go on finding what a look doesn't, stop trying
+        in_vain = [run for run in alike[-TRIES:] if site.is_repaired_since(sid, run) and run.forecasts[sid].ha]
+        return len(in_vain) >= TRIES
+    return any(_has_seen(site, run, sid) for run in alike)
+
+
+def _has_seen(site: Evidence, run: SourceRun, sid: str) -> bool:
+    """Return whether the run found that guest as it is now. A tag can change its RTO without an edit."""
+    if sid not in run.production or site.was_different(sid, run):
+        return False
+    forecast = run.forecasts.get(sid)
+    if forecast is None:
+        return True
+    if site.untried(forecast) or site.changed_hardware(sid, forecast.settings):
+        return False
+    return not site.waits_too_long(forecast) and site.rtos.get(sid) in (None, forecast.rto)
 
 
 def _attempted(run: SourceRun) -> Collection[str]:

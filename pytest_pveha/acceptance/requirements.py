@@ -14,13 +14,16 @@ from typing import Final
 from pytest_pveha import __version__
 from pytest_pveha.acceptance import standby
 from pytest_pveha.acceptance.evidence import (
+    CANNOT_BE_EMPTIED,
     OF_A_FAILOVER,
     OF_A_FORECAST,
+    TOO_COSTLY,
     ClassicResult,
     Evidence,
     GuestAnswer,
     Objection,
     is_loss,
+    rules_out_a_node,
 )
 from pytest_pveha.acceptance.model import QUICK, READINESS, READY, Proof, ProvingRun, Requirement, Status, as_sentence
 from pytest_pveha.acceptance.sources import Result, SourceRun
@@ -35,8 +38,8 @@ from pytest_pveha.readiness.defaults import shutdown_policy
 from pytest_pveha.readiness.responding import PROCESS_ONLY
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.values import Forecast, InTime, Outcome
-from pytest_pveha.run import evacuations
 from pytest_pveha.run.present import HaGuest
+from pytest_pveha.run.selection.waivers import in_force
 from pytest_pveha.terms import left_out, refusals, verdicts
 from pytest_pveha.terms.come_back import WOULD_MISS_RTO
 from pytest_pveha.terms.completeness import Kind, State
@@ -54,21 +57,28 @@ ANYTHING: Final = "classic"
 ONLY_AGENT: Final = "Its restored copy was timed until its guest agent responded, but not its application."
 
 
-def evaluate(site: Evidence, accepted: Collection[str] = (), foreseen: Mapping[str, Finding] | None = None) -> Status:
+def evaluate(
+    site: Evidence,
+    accepted: Collection[str] = (),
+    foreseen: Mapping[str, Finding] | None = None,
+    testable: Collection[str] = (),
+) -> Status:
     """Return the state of each requirement. The site needs no run yet.
+
+    With a plan's findings, what has a ``way`` is what the planned run proves if its tests pass.
 
     Args:
         accepted: the names of what the signer accepts without proof.
-        foreseen: id of a requirement → why a plan has found that no run can prove it.
+        foreseen: id of a requirement → why a plan has found that its tests can't prove it.
+        testable: the nodes that a plan can test, whatever earlier runs found against that.
 
     Raises:
         UsageError: an accepted name is unknown or ambiguous.
     """
     foreseen = foreseen or {}
     if site.inventory.model.standby is None:
-        nodes = {node: _as_foreseen(_node(site, node), foreseen) for node in sorted(site.nodes)}
-        guests = list(_guests(site, nodes))
-        found = [*_classic_tests(site, nodes), *nodes.values(), *guests]
+        nodes = _Nodes(site, foreseen, testable)
+        found = [*_classic_tests(site, nodes), *nodes.requirements.values(), *_guests(site, nodes)]
     else:
         found = list(standby.guests(site))
     found = _with_objections(site, [_as_foreseen(requirement, foreseen) for requirement in found])
@@ -112,7 +122,7 @@ _REMEDIES: Final = {
 _MEASURE_GUESTS: Final = "Add `test_guests` to the inventory, so that the test has guests to measure."
 
 
-def _classic_tests(site: Evidence, nodes: Mapping[str, Requirement]) -> Iterator[Requirement]:
+def _classic_tests(site: Evidence, nodes: _Nodes) -> Iterator[Requirement]:
     for result in site.classics:
         if _applies(site, result):
             yield _classic(site, result, nodes)
@@ -129,7 +139,7 @@ def _applies(site: Evidence, result: ClassicResult) -> bool:
     return len(model.nodes) > 1
 
 
-def _classic(site: Evidence, result: ClassicResult, nodes: Mapping[str, Requirement]) -> Requirement:
+def _classic(site: Evidence, result: ClassicResult, nodes: _Nodes) -> Requirement:
     classic, note = result.taken.classic, as_sentence(result.note)
     passes = [passed for passed in site.passes if classic.is_shown_by(passed.id)]
     test = Requirement(Kind.TEST, classic.id, classic.name, proofs=_worst_first(site, passes, classic.measures))
@@ -145,15 +155,15 @@ def _classic(site: Evidence, result: ClassicResult, nodes: Mapping[str, Requirem
         return limited
     if obstacle := _obstacle_of_classic(site, classic):
         return test.ruled_out(obstacle, retry=QUICK)
+    if not nodes.testable and (obstacle := site.why_not_emptied(classic.is_shown_by)):
+        return test.ruled_out(obstacle, retry=_retry_after(obstacle))
     if classic.id == "restore" and site.inventory.model.ha_guests and not _restorable(site):
         return test.unprovable("No HA guest can be restored.", "Back up a container, or a VM with a guest agent.")
     was_asked = any(map(classic.is_shown_by, site.tests.selected))
     return test.missing(note if was_asked else "", _run_of_classic(site, classic))
 
 
-def _passed_classic(
-    site: Evidence, test: Requirement, result: ClassicResult, nodes: Mapping[str, Requirement]
-) -> Requirement:
+def _passed_classic(site: Evidence, test: Requirement, result: ClassicResult, nodes: _Nodes) -> Requirement:
     classic, caveat = result.taken.classic, result.taken.note
     newest = {}
     for source in sorted(result.sources, key=lambda source: source.run.folder):
@@ -179,8 +189,8 @@ def _passed_classic(
         return limited
     if caveats.NO_POWER_CUT in caveat:
         for node in _switched_nodes(site):
-            if nodes[node].state is not State.UNPROVABLE:
-                return test.missing(caveat, nodes[node].way or ProvingRun(node=node))
+            if way := nodes.way_to_test(node):
+                return test.missing(caveat, way)
     may_differ = since.entry.inventory != site.inventory.sha256 or since.version != __version__
     if _lacks_a_test(site, classic) or (caveats.NO_CONTENT in caveat and may_differ):
         return test.missing(caveat, again)
@@ -245,40 +255,66 @@ def _lacks_a_test(site: Evidence, classic: Classic) -> bool:
 
 # --- a node is proven if the cluster has passed a test of its sudden loss
 
-_TOO_COSTLY: Final = frozenset({*evacuations.NOT_GRANTED, evacuations.DOWNTIME_NOT_GRANTED.name})
-_CANNOT_BE_EMPTIED: Final = _TOO_COSTLY | {evacuations.NO_ROOM.name, evacuations.MUST_NOT_STOP.name}
 _UPDATE_INVENTORY: Final = "Bring the inventory up to date with `pveha init --update`."
 
 
-def _node(site: Evidence, name: str) -> Requirement:
-    node = Requirement(Kind.NODE, name, name)
-    if name not in site.inventory.model.nodes:
-        return node.missing("The inventory doesn't list it.", remedy=_UPDATE_INVENTORY)
-    if name not in site.members:
-        return node.missing("The inventory lists it, but the cluster has no such node.", remedy=_UPDATE_INVENTORY)
-    last = site.last_test(name)
-    if last and last.loss_of(name).is_failure:
-        for result in site.fresh:
-            if result.run is last and name in result.targets and result.outcome.is_failure:
-                return node.failed("A test that took it down was rejected.", repetition(site, result))
-    doubt = _doubt_about(site, name, last) if last else ""
-    if last and not doubt:
-        losses = [result for result in site.passes if is_loss(result, name) and result.longest(["recovery_time"])]
-        losses = losses or [result for result in last.results if is_loss(result, name)]
-        return replace(node.proven(last), proofs=_worst_first(site, losses, ["recovery_time"]))
-    if name in site.inventory.never_touch:
-        return node.unprovable("The consent protects it from all tests.", "Remove it from `consent.never_touch`.")
-    refusal = _why_not_emptied(site, name)
-    if refusal and refusal.code in _CANNOT_BE_EMPTIED:
-        return node.ruled_out(refusal, retry=ProvingRun(node=name, shutdowns=refusal.code in _TOO_COSTLY))
-    if refusal:
-        doubt = words.joined(as_sentence(refusal.text), as_sentence(refusal.remedy))
-    if _waits_for_others(site, name, last):
-        return node.missing(doubt, ProvingRun(node=name))
-    if not refusal and _was_passed_over(site, name):
-        why = "It was its turn, but none of the classic tests can take it down."
-        return node.unprovable(why, "Give it an HA guest that can run there.", retry=ProvingRun(node=name))
-    return node.missing(doubt, QUICK)
+@dataclass(frozen=True)
+class _Nodes:
+    """The site's nodes. Whether one can be tested is what a plan, or else the last run, has decided beforehand."""
+
+    site: Evidence
+    foreseen: Mapping[str, Finding]
+    testable: Collection[str]
+
+    @cached_property
+    def requirements(self) -> dict[str, Requirement]:
+        return {name: _as_foreseen(self._requirement(name), self.foreseen) for name in sorted(self.site.nodes)}
+
+    @property
+    def are_all_ruled_out(self) -> bool:
+        return all(node.state is State.UNPROVABLE for node in self.requirements.values())
+
+    def way_to_test(self, name: str) -> ProvingRun | None:
+        """Return the run that would take the node down, also if it is proven; None if no run can."""
+        node, obstacle = self.requirements[name], self._obstacle(name)
+        if node.state is not State.PROVEN:
+            return node.way
+        if name in self.foreseen or (obstacle and rules_out_a_node(obstacle)):
+            return None
+        return ProvingRun(node=name)
+
+    def _obstacle(self, name: str) -> Finding | None:
+        return None if name in self.testable else self.site.why_untestable(name)
+
+    def _requirement(self, name: str) -> Requirement:
+        site, node = self.site, Requirement(Kind.NODE, name, name)
+        if name not in site.inventory.model.nodes:
+            return node.missing("The inventory doesn't list it.", remedy=_UPDATE_INVENTORY)
+        if name not in site.members:
+            return node.missing("The inventory lists it, but the cluster has no such node.", remedy=_UPDATE_INVENTORY)
+        last = site.last_test(name)
+        if last and last.loss_of(name).is_failure:
+            for result in site.fresh:
+                if result.run is last and name in result.targets and result.outcome.is_failure:
+                    return node.failed("A test that took it down was rejected.", repetition(site, result))
+        doubt = _doubt_about(site, name, last) if last else ""
+        if last and not doubt:
+            losses = [result for result in site.passes if is_loss(result, name) and result.longest(["recovery_time"])]
+            losses = losses or [result for result in last.results if is_loss(result, name)]
+            return replace(node.proven(last), proofs=_worst_first(site, losses, ["recovery_time"]))
+        if name in site.inventory.never_touch:
+            return node.unprovable("The consent protects it from all tests.", "Remove it from `consent.never_touch`.")
+        obstacle = self._obstacle(name)
+        if obstacle and rules_out_a_node(obstacle) and name not in self.foreseen:
+            return node.ruled_out(obstacle, retry=_retry_after(obstacle, name))
+        if obstacle:
+            doubt = words.joined(as_sentence(obstacle.text), as_sentence(obstacle.remedy))
+        return node.missing(doubt, ProvingRun(node=name) if obstacle or site.tries_in_vain(name) else QUICK)
+
+
+def _retry_after(obstacle: Finding, node: str = "") -> ProvingRun:
+    is_costly, is_not_emptied = obstacle.code in TOO_COSTLY, obstacle.code in CANNOT_BE_EMPTIED
+    return ProvingRun(node=node, shutdowns=is_costly, awaits_evacuation=is_not_emptied)
 
 
 def _doubt_about(site: Evidence, node: str, run: SourceRun) -> str:
@@ -287,50 +323,6 @@ def _doubt_about(site: Evidence, node: str, run: SourceRun) -> str:
         return "Its last test wasn't accepted."
     stale = site.why_loss_is_stale(node, run)
     return f"Its last test no longer counts. {stale}" if stale else ""
-
-
-def _was_free_to_choose(run: SourceRun, node: str) -> bool:
-    """Return whether the run took a node down, and could have chosen this one."""
-    for test in run.not_selected:
-        if test.code in (left_out.OTHER_NODE.name, left_out.NOT_DUE.name) or test.id == f"consent: node {node}":
-            return False
-    return bool(run.tested_nodes)
-
-
-def _why_not_emptied(site: Evidence, node: str) -> Finding | None:
-    """Return why the newest run that considered the node didn't empty it."""
-    for run in reversed(site.fresh_runs):
-        for finding in run.unproven:
-            if finding.subject == node and finding.code in (*_CANNOT_BE_EMPTIED, evacuations.MOVES_UNKNOWN.name):
-                return finding
-        if _was_free_to_choose(run, node):
-            break
-    return None
-
-
-def _waits_for_others(site: Evidence, node: str, last: SourceRun | None) -> bool:
-    """Return whether a proven node would have its turn before this one; see ``history.turns``."""
-    turns = [run for run in site.runs if run is last or node in run.entry.not_emptied]
-    if not turns or (turns[-1] is last and last.loss_of(node) is not Outcome.ACCEPTED):
-        return False
-    for other in site.inventory.model.nodes.keys() - {node}:
-        run = site.last_test(other)
-        if run and run.folder <= turns[-1].folder and not _doubt_about(site, other, run):
-            return True
-    return node in turns[-1].entry.not_emptied
-
-
-def _was_passed_over(site: Evidence, node: str) -> bool:
-    """Return whether the newest run of the preset rather repeated a proven node. Its plan found this one unfit."""
-    runs = [run for run in site.fresh_runs if run.is_preset and _was_free_to_choose(run, node)]
-    if not runs or runs[-1].outcome is not Outcome.ACCEPTED:
-        return False
-    before: dict[str, Outcome] = {}
-    for run in site.fresh_runs[: site.fresh_runs.index(runs[-1])]:
-        before |= {name: run.loss_of(name) for name in run.tested_nodes}
-    if Outcome.ACCEPTED in (before.get(node), runs[-1].loss_of(node)):  # only an objective or a setting has changed
-        return False
-    return all(before.get(name) is Outcome.ACCEPTED for name in runs[-1].tested_nodes)
 
 
 # --- an HA guest is proven if a measured failover plus its measured boot is within its RTO
@@ -359,7 +351,7 @@ def _obstacle_of_restore(site: Evidence, sid: str) -> Finding | None:
     return obstacle
 
 
-def _guests(site: Evidence, nodes: Mapping[str, Requirement]) -> Iterator[Requirement]:
+def _guests(site: Evidence, nodes: _Nodes) -> Iterator[Requirement]:
     if not site.inventory.model.cluster.proxmox:
         return
     guests, left = _as_last_seen(site), _taken_out_of_ha(site)
@@ -406,11 +398,17 @@ def _as_last_seen(site: Evidence) -> dict[str, HaGuest]:
 @dataclass(frozen=True)
 class _Guest:
     site: Evidence
-    nodes: Mapping[str, Requirement]
+    nodes: _Nodes
     sid: str
     present: HaGuest
 
     def requirement(self) -> Requirement:
+        found = self._by_forecast()
+        if found.state is State.MISSING and self._failover_in is None and self.nodes.are_all_ruled_out:
+            return found.unprovable("No node can be tested, so no failover is measured.", "Prove a node first.")
+        return found
+
+    def _by_forecast(self) -> Requirement:
         guest, outlook, answer = self._guest, self.present.outlook, self._answer
         if outlook is not None and outlook.why:
             return self._stays_down(outlook.why, is_certain=not outlook.restarts)
@@ -426,7 +424,7 @@ class _Guest:
         if stale := self._why_stale(answer):
             return self._needs_a_run(f"Its last answer no longer counts. {stale}")
         if doubt := forecast.doubt or self._earlier_doubt():
-            return guest.missing(f"A test failed: {words.sentence(doubt)}", QUICK)
+            return guest.missing(f"A test failed: {words.sentence(doubt)}", self._repetition_of(doubt))
         if forecast.why and outlook is not None:
             return self._needs_a_run("What could have kept it down in the last run is gone.")
         if forecast.why or forecast.latest is None:
@@ -445,6 +443,13 @@ class _Guest:
             if result.outcome.is_failure and forecast is not None and forecast.doubt:
                 return forecast.doubt
         return ""
+
+    def _repetition_of(self, doubt: str) -> ProvingRun:
+        """Return the run that repeats the test that has cast this doubt."""
+        for result in self.site.fresh:
+            if result.outcome.is_failure and any(finding.headline == doubt for finding in result.findings):
+                return repetition(self.site, result)
+        return QUICK
 
     def _by_measurements(self, answer: GuestAnswer) -> Requirement:
         forecast = answer.forecast
@@ -559,7 +564,7 @@ class _Guest:
 
     def _after_a_turn(self, why: str, remedy: str) -> Requirement:
         """Any node's turn may prove the guest, but not once all have had theirs."""
-        if any(node.way is not None for node in self.nodes.values()):
+        if any(node.way is not None for node in self.nodes.requirements.values()):
             return self._guest.missing(why, QUICK)
         return self._guest.unprovable(why, remedy, retry=QUICK)
 
@@ -586,10 +591,8 @@ class _Guest:
         migrates_live = GuestId.of(self.sid).is_vm and never_crashes(self.site.inventory.model.production)
         if migrates_live or self._has_had_its_turn:
             return None
-        home = self.nodes.get(self.present.node)
-        if home is None:
-            return QUICK
-        return ProvingRun(node=home.id) if home.state is State.PROVEN else home.way
+        home = self.present.node
+        return self.nodes.way_to_test(home) if home in self.nodes.requirements else QUICK
 
     @cached_property
     def _has_had_its_turn(self) -> bool:
@@ -789,7 +792,7 @@ def _is_accepted_so_far(site: Evidence, requirements: Sequence[Requirement]) -> 
 
 
 def _last_day(site: Evidence, requirements: Sequence[Requirement]) -> date | None:
-    days = [waiver.expires for waiver in site.inventory.model.waivers if site.today <= waiver.expires]
+    days = [waiver.expires for waiver in in_force(site.inventory, site.now)]
     for requirement in requirements:
         if requirement.since is not None:
             days.append((site.expiry(requirement.since) - timedelta(days=1)).astimezone().date())

@@ -19,6 +19,7 @@ from pytest_pveha.judge.classic import lacks_its_fault, named_like
 from pytest_pveha.judge.coverage import Cell
 from pytest_pveha.judge.outages import OUTAGE_MEASURES
 from pytest_pveha.judge.records import dicts, mapping, strings, text
+from pytest_pveha.judge.tested_nodes import NO_TURN
 from pytest_pveha.record.evidence.manifest import MANIFEST, digest, extended_by_heal, is_plain_file
 from pytest_pveha.record.journal import read
 from pytest_pveha.record.kinds import GateCheck, RecoveryTimes, TakeoverTurn
@@ -33,7 +34,7 @@ from pytest_pveha.results.report.words import word
 from pytest_pveha.run.present import CheckAnswer
 from pytest_pveha.run.run_list import ListedRun
 from pytest_pveha.terms.finding import Code, Finding
-from pytest_pveha.terms.left_out import OUTSIDE_PRESET
+from pytest_pveha.terms.left_out import NOT_DUE, OTHER_NODE, OUTSIDE_PRESET
 from pytest_pveha.terms.production import never_crashes
 from pytest_pveha.terms.pytest_ids import file_of, target_of, without_target
 from pytest_pveha.terms.updates import FINISHED, WATCH
@@ -51,6 +52,8 @@ class SourceRun:
     verdict: Json
     opened: Json
     """The journal's first line, with the site's snapshot. After ``pveha update``, with the new versions."""
+    as_sealed: SourceRun | None = None
+    """The same run with its sealed verdict, if this one was judged by corrected limits."""
 
     @classmethod
     def read(cls, site: Path, entry: HistoryEntry) -> SourceRun:
@@ -188,6 +191,17 @@ class SourceRun:
     def is_preset(self) -> bool:
         return any(test.code == OUTSIDE_PRESET.name for test in self.not_selected)
 
+    @property
+    def is_for_one_node(self) -> bool:
+        return any(test.code == OTHER_NODE.name for test in self.not_selected)
+
+    def could_choose(self, node: str) -> bool:
+        """Return whether it took a node down, and neither its options nor its consent kept it from this one."""
+        for test in self.not_selected:
+            if test.code in (OTHER_NODE.name, NOT_DUE.name) or test.id == f"consent: node {node}":
+                return False
+        return bool(self.tested_nodes)
+
     # --- what it did
 
     @cached_property
@@ -199,9 +213,13 @@ class SourceRun:
         return {forecast.sid: forecast for forecast in forecasts_of(self.verdict)}
 
     @cached_property
-    def unproven(self) -> list[Finding]:
-        """Why it left tests, measures or nodes unproven."""
-        return [Finding.from_json(mapping(row.get("finding"))) for row in dicts(self.verdict.get("not_proven"))]
+    def obstacles(self) -> dict[str, Finding]:
+        """Node → why the run found beforehand that it can't be emptied, or that its loss can't be tested."""
+        found = list(self.entry.unfit_nodes)
+        for row in dicts(self.verdict.get("not_proven")):
+            if row.get("id") == NO_TURN:
+                found.append(Finding.from_json(mapping(row.get("finding"))))
+        return {why.subject: why for why in found}
 
     @property
     def provable(self) -> set[tuple[str, str]]:

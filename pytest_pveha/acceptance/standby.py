@@ -49,14 +49,14 @@ def _guest(site: Evidence, sid: str, name: str, tier: str) -> Requirement:
         return guest.failed(as_sentence(shown.failure.text), QUICK, as_sentence(shown.failure.remedy))
     if obstacle := site.obstacle(DRILL.__eq__):
         return guest.ruled_out(obstacle, retry=QUICK)
+    for check in site.checks:
+        if limit := present_limit(site.inventory.levels.of(check.findings), sid):
+            return guest.ruled_out(limit, retry=QUICK)
     if result is None or shown.turn is None:
         return guest.missing("No complete drill of all tiers has taken it over.", QUICK)
     if stale := site.why_stale(result) or _why_steps_differ(site, result, shown, tier):
         return guest.missing(f"Its last drill no longer counts. {stale}", QUICK)
     if shown.is_proven:
-        for check in site.checks:
-            if limit := present_limit(site.inventory.levels.of(check.findings), sid):
-                return guest.ruled_out(limit, retry=QUICK)
         return replace(guest.proven(result.run), proofs=(Proof.of(site, result, shown.rto),), retry=QUICK)
     if shown.limit and not shown.mishap:
         return guest.ruled_out(shown.limit, retry=QUICK)

@@ -5,12 +5,13 @@ from __future__ import annotations
 import contextlib
 import gc
 import json
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 from typing import Final
 
+from pytest_pveha.acceptance.corrected_limits import with_present_limits
 from pytest_pveha.acceptance.evidence import Evidence, lasting_answer
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.requirements import evaluate
@@ -22,7 +23,7 @@ from pytest_pveha.results.history.runs import Tell
 from pytest_pveha.results.overview.site import DeclaredSite
 from pytest_pveha.run import run_list
 from pytest_pveha.run.present import CheckAnswer, PresentSite
-from pytest_pveha.terms.finding import Finding
+from pytest_pveha.scenario.objectives import as_json
 from pytest_pveha.terms.found_guests import found_from_json
 from pytest_pveha.whole_files import write_whole
 
@@ -49,7 +50,6 @@ def read_status(
     now: datetime,
     *,
     accepted: Collection[str] = (),
-    foreseen: Mapping[str, Finding] | None = None,
     every_run: bool = False,
     tell: Tell = lambda done, of: None,
 ) -> Status:
@@ -64,7 +64,7 @@ def read_status(
     if present.is_live and present.checks and runs:
         present = _with_open_failures(present, _last_look(reports, inventory), runs)
         _keep(reports, inventory, replace(present, after=runs[-1].folder))
-    return evaluate(_evidence(inventory, runs, gaps, present, now), accepted, foreseen)
+    return evaluate(_evidence(inventory, runs, gaps, present, now), accepted)
 
 
 def status_after(folder: Path, inventory: InventoryFile, now: datetime) -> Status:
@@ -98,7 +98,8 @@ def _evidence(
             stored = [run.entry.guests for run in runs if run.entry.guests is not None]
             found = found_from_json(stored[-1]) if stored else None
         inventory = inventory.with_found(found)
-    return Evidence(inventory, runs, gaps, present, now)
+    objectives = as_json(inventory)
+    return Evidence(inventory, [with_present_limits(run, objectives) for run in runs], gaps, present, now)
 
 
 def _identity(inventory: InventoryFile) -> list[object]:

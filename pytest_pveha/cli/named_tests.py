@@ -7,7 +7,6 @@ from collections.abc import Iterable, Iterator
 from difflib import get_close_matches
 from pathlib import Path
 
-from pytest_pveha.clock import LiveClock
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.stand_ins import is_own
 from pytest_pveha.run.selection.waivers import expired, without_test
@@ -23,12 +22,11 @@ def unknown_tests(site: InventoryFile) -> Iterator[str]:
     for scenario in site.model.objectives.scenarios:
         if scenario not in scenarios:
             yield f"objectives.scenarios.{scenario}: {_advice(scenario, scenarios)}"
-    today = LiveClock().utc().date()
-    for index in without_test(site, known, today):
+    for index in without_test(site, known):
         waiver = site.model.waivers[index]
         condition = "If there never was one" if is_own(waiver.test) else "If there is none"
         yield f"waivers[{index}].test: {waiver.test}: {_advice(waiver.test, known)}. {condition}, no run begins"
-    yield from expired(site, today)
+    yield from expired(site)
 
 
 def suite_tests() -> list[str]:

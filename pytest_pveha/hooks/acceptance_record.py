@@ -8,9 +8,8 @@ from dataclasses import dataclass
 import pytest
 
 from pytest_pveha.acceptance.folder import WrittenRecord, write_record
-from pytest_pveha.acceptance.model import Status
-from pytest_pveha.acceptance.status import read_status
-from pytest_pveha.clock import LiveClock
+from pytest_pveha.acceptance.model import QUICK, Status
+from pytest_pveha.acceptance.requirements import evaluate
 from pytest_pveha.errors import PvehaError
 from pytest_pveha.hooks.conclusion import UNRECORDED
 from pytest_pveha.hooks.progress import Progress
@@ -19,18 +18,23 @@ from pytest_pveha.judge.verdict import exit_code
 from pytest_pveha.results.report import terminal
 from pytest_pveha.results.report.plan import Gap, gap_lines
 from pytest_pveha.run.folder import given_key, reports
-from pytest_pveha.run.planning.gaps import RecordOutlook
+from pytest_pveha.run.planning.gaps import NOT_TRIED, RecordOutlook
 from pytest_pveha.run.present import look
-from pytest_pveha.terms.completeness import State
+from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.finding import Finding
 
 REJECTS = "Until that is corrected, the record will reject the site."
 
 
-def foresee_record(config: pytest.Config, inventory: InventoryFile, foreseen: Mapping[str, Finding]) -> RecordOutlook:
+def foresee_record(status: Status, foreseen: Mapping[str, Finding]) -> RecordOutlook:
     """Return what the record will still lack after the planned run, even if nothing changes or fails."""
-    status = read_status(reports(config), inventory, look(inventory), LiveClock().utc(), foreseen=foreseen)
-    return outlook_of(status)
+    site, gaps = status.evidence, dict(foreseen)
+    for guest in status.of(Kind.GUEST):
+        answer = site.answers.get(guest.id)
+        needs_no_boot = guest.way == QUICK and answer is not None and answer.forecast.boot is not None
+        if needs_no_boot and guest.id in gaps and gaps[guest.id].code != NOT_TRIED.name:
+            del gaps[guest.id]  # all other gaps of a guest are about timing its boot
+    return outlook_of(evaluate(site, foreseen=gaps, testable=site.nodes.difference(gaps)))
 
 
 def outlook_of(status: Status) -> RecordOutlook:
@@ -39,11 +43,13 @@ def outlook_of(status: Status) -> RecordOutlook:
     for needed in lasting:
         why = f"{needed.why} {REJECTS}" if needed.state is State.FAILED else needed.why
         gaps.append(Gap(needed.id, needed.label, why, needed.remedy))
-    return RecordOutlook(gaps, is_begun=_needs_a_run(status) and bool(status.having(State.PROVEN)))
+    can_go_on = any(needed.way is not None for needed in status.due)
+    return RecordOutlook(gaps, is_begun=can_go_on and bool(status.having(State.PROVEN)))
 
 
 def _needs_a_run(status: Status) -> bool:
-    return any(needed.way is not None for needed in status.due)
+    """Return whether the record prints a run, now or after a remedy. That replaces the run's own next step."""
+    return any(needed.way or needed.retry for needed in (*status.due, *status.unprovable))
 
 
 @dataclass(frozen=True, slots=True)

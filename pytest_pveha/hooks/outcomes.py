@@ -26,6 +26,7 @@ from pytest_pveha.run.first_loss import is_first_loss, refused
 from pytest_pveha.run.plan import candidates
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.planning.estimate import Estimate, seconds_of
+from pytest_pveha.run.planning.gaps import unfit_nodes
 from pytest_pveha.run.planning.live_facts import before_a_test, foresee
 from pytest_pveha.run.planning.pace import Pace
 from pytest_pveha.run.planning.planned_tests import judging_with, subject_of
@@ -173,10 +174,11 @@ class Outcomes:
         tests = suite_tests(items[items.index(first.item) :])
         try:
             self._decisions, estimate = foresee(run, tests, self.pace, keep_going=self._keeps_going(run))
+            unfit = self._unfit_nodes(run, tests)
         except SiteError as error:
             run.observer.tolerate("each test finds out for itself whether it may run", error)
             return
-        line = PlanLine([decision.row(test) for test, decision in self._decisions.items()])
+        line = PlanLine([decision.row(test) for test, decision in self._decisions.items()], unfit)
         run.journal.write_for(None, line.KIND, line.to_json())
         self.estimate = estimate
         self._progress.correct(estimate.seconds, self._planned(first))
@@ -187,6 +189,13 @@ class Outcomes:
         if left := len(destructive) - estimate.tests:
             rest = f"; new estimate: {estimate}" if estimate.tests else ""
             self._progress.prose(f"{left} test{'s' * (left > 1)} will be refused or skipped{rest}")
+
+    def _unfit_nodes(self, run: Run, tests: Sequence[SuiteTest]) -> list[Finding]:
+        """Return what the record must know about the nodes whose loss can't be tested. A shut gate hides that."""
+        if run.guard.gate.shut or run.declared.updating:
+            return []
+        with run.deciding.open():
+            return list(unfit_nodes(replace(self._decision_facts(run), running=False), tests))
 
     def _prepare(self, run: Run, test: SuiteTest, takes: float) -> None:
         """Get the site ready for a destructive test. Raises as ``_refuse`` does, unless another node can take it."""

@@ -121,7 +121,7 @@ class PinnedTests:
                             self.staging,
                             emptied=tuple(pins.emptied),
                             later_turns=tuple(pins.later_turns),
-                            without_turn=tuple(pins.without_turn),
+                            without_turn=self._without_turn(pins),
                             reuses_trials=acceptance.is_chosen(self._config),
                         )
             except PvehaError as error:
@@ -132,6 +132,11 @@ class PinnedTests:
         ours = inventory.own_ids.intersection
         self.staging = replace(self.staging, to_back_up=ours(restored), to_move=ours(moved))
         return tests, gone
+
+    def _without_turn(self, pins: Pins) -> tuple[Finding, ...]:
+        """Return why nodes can't be emptied. A run that leaves out what isn't due still records that for each node."""
+        earlier = self.staging.without_turn if self.only_what_is_due else ()
+        return tuple({why.subject: why for why in (*earlier, *pins.without_turn)}.values())
 
     def _affordable(self, pins: Pins, tests: Sequence[SuiteTest], site: Site) -> Pins:
         """Pass over the nodes whose price is above the consent's ``max_downtime``. A new consent asks for more."""

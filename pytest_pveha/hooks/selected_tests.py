@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Collection, Generator, Iterator, Mapping, Set
+from collections.abc import Collection, Generator, Iterator, Mapping, Sequence, Set
 from contextlib import suppress
 from functools import cached_property
 from itertools import pairwise
@@ -14,6 +14,9 @@ from typing import Any, Literal, cast
 
 import pytest
 
+from pytest_pveha.acceptance.agenda import with_agenda
+from pytest_pveha.acceptance.model import Status
+from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PvehaError
 from pytest_pveha.faults.crash import DaemonKilled
@@ -22,6 +25,7 @@ from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.unsafe_plugins import ONE_BY_ONE
 from pytest_pveha.inventory import InventoryFile, grants, parse_duration
 from pytest_pveha.inventory.people import OPTIONAL_KINDS
+from pytest_pveha.inventory.workload import Guest
 from pytest_pveha.observe.site_facts.guest_systems import identities
 from pytest_pveha.results.history import History, history, plain
 from pytest_pveha.run.assignment import Plan, Staging
@@ -33,17 +37,26 @@ from pytest_pveha.run.planning.planned_tests import to_prove
 from pytest_pveha.run.planning.planner import only_plans
 from pytest_pveha.run.planning.targets import targets_asked
 from pytest_pveha.run.planning.trials import ungranted_rows
+from pytest_pveha.run.present import look
 from pytest_pveha.run.read_only import visited
 from pytest_pveha.run.selection import acceptance, covering, one_node, preset, rest
 from pytest_pveha.run.selection.granted import granted, grants_more_tests, proposal_grants_more_tests
 from pytest_pveha.run.selection.hazards import restore_required, to_repeat
 from pytest_pveha.run.selection.order import in_order, nights
 from pytest_pveha.run.selection.random_tests import DrawRequest, step_of
-from pytest_pveha.run.selection.rotation import Suits, guests_in_turn, restores_in_turn, riskiest_first
+from pytest_pveha.run.selection.rotation import (
+    Suits,
+    in_turn,
+    is_due,
+    of_each_tier,
+    riskiest_first,
+    with_typed,
+    within_budget,
+)
 from pytest_pveha.run.selection.suite_files import every_test, installed_id, parametrised_again
 from pytest_pveha.run.selection.suite_test import NODE_OPTION, Pin, SuiteTest, needs_of, suite_test, uses_our
 from pytest_pveha.run.selection.targets import ROLES, left_out, targets
-from pytest_pveha.run.selection.waivers import deleted_tests, refusal, without_test
+from pytest_pveha.run.selection.waivers import deleted_tests, refusal, waiver_of, without_test
 from pytest_pveha.scenario.footprint import PARAMETRISED
 from pytest_pveha.scenario.roles import place_of
 from pytest_pveha.scenario.target_needs import backup, ha_guests
@@ -80,6 +93,11 @@ def _take_places(items: list[pytest.Item], old: list[SuiteTest], new: list[Suite
     """Put the new tests, which may be fewer, into the places of the old ones. Other items stay where they are."""
     places, ordered = {test.item for test in old}, (test.item for test in new)
     items[:] = list(filter(None, (next(ordered, None) if item in places else item for item in items)))
+
+
+def _take_turns(tests: list[SuiteTest]) -> bool:
+    """Return whether the tests' only role is one that goes to the first node on the agenda; see ``turns_for``."""
+    return all(test.role in ("", "other-1") for test in tests)
 
 
 class SelectedTests:
@@ -168,27 +186,45 @@ class SelectedTests:
         def may(sid: str) -> bool:
             return grants(inventory, target=sid) and suits(sid)
 
-        model = inventory.model
+        guests = inventory.model.ha_guests
         if backup not in needs_of(function):
-            return guests_in_turn(model.ha_guests, test, history, typed, may)
+            return with_typed(guests, of_each_tier(in_turn(guests, test, history.agenda), may), typed)
         if self._config.getoption(preset.RESTORE_ALL):
-            return [guest.id for guest in model.ha_guests]
+            return [guest.id for guest in guests]
         systems = self._systems.get(test, {})
-        guests, history = riskiest_first(model.ha_guests, systems), history.about(identities(systems))
-        only_one = self._config.getoption("--pveha-preset") == QUICK and not typed.strip()
-        if only_one and (oldest := preset.restored(model, guests, test, history, may)):
-            return [oldest]
-        restores = restores_in_turn(
-            model, guests, test, history, typed, may, lambda sid: self._pace.restores.get(sid, 0.0)
-        )
-        if restores:
-            return restores
-        in_turn = guests_in_turn(guests, test, history, typed, may)
+        return self._to_restore(riskiest_first(guests, systems), test, history.about(identities(systems)), typed, may)
+
+    def _to_restore(self, guests: Sequence[Guest], test: str, history: History, typed: str, may: Suits) -> list[str]:
+        """Return the guests of a restore test. Waived ones stay where several are taken, so that runs list them."""
+        inventory = self._inventory
+        assert inventory is not None
+        queue = in_turn(guests, test, history.agenda)
+        waived = {guest.id for guest in guests if waiver_of(inventory, f"{test}[{guest.id}]")}
+        if self._config.getoption("--pveha-preset") == QUICK and not typed.strip():
+            for guest in queue:
+                if guest.id not in waived and may(guest.id):
+                    return [guest.id]
+
+        block = inventory.model.backup
+        if block is not None and block.restore is not None and block.restore.budget is not None:
+            sids = [guest.id for guest in queue if not block.tiers or guest.tier in block.tiers]
+            known = {sid: seconds for sid in sids if (seconds := history.seconds.get(f"{test}[{sid}]"))}
+            counting = [sid for sid in sids if sid not in waived]
+            chosen = within_budget(
+                counting, block.restore.budget, known, lambda sid: self._pace.restores.get(sid, 0.0), may
+            )
+            if chosen or (sids and not counting):  # if none suits, the tests of one guest for each tier say why
+                return with_typed(guests, chosen | waived.intersection(sids), typed)
+
+        usual = with_typed(guests, of_each_tier(queue, may), typed)
         if not acceptance.is_chosen(self._config):
-            return in_turn
-        # a container's copy tells nothing about its boot, so containers still take turns
-        needed = [guest.id for guest in guests if GuestId.of(guest.id).is_vm or guest.id in in_turn]
-        return list(filter(may, needed)) or in_turn
+            return usual
+        needed = []
+        for guest in guests:
+            # a container's copy tells nothing about its boot, so containers still take turns
+            if GuestId.of(guest.id).is_vm or guest.id in usual or is_due(guest.id, test, history.agenda):
+                needed.append(guest.id)
+        return list(filter(may, needed)) or usual
 
     def _own_guests(self, function: pytest.Function, inventory: InventoryFile, *, every: bool) -> list[str]:
         """Return the test guests of a destructive test. A restore harms no guest, so it takes the site's own if any."""
@@ -197,7 +233,8 @@ class SelectedTests:
         own = [guest for guest in inventory.own if guest.id not in inventory.only_write]
         if every or self.scope == "all" or not own:
             return [guest.id for guest in own]
-        return guests_in_turn(own, function.nodeid, self._history, self._typed(function))
+        queue = in_turn(own, without_target(function.nodeid), self._history.agenda)
+        return with_typed(own, of_each_tier(queue, lambda sid: True), self._typed(function))
 
     def _typed(self, function: pytest.Function) -> str:
         """Return the words of the command line, or of a continued run, that may name guests for that test."""
@@ -416,7 +453,7 @@ class SelectedTests:
             return False
         if not is_new and not grants_more_tests(inventory, DaemonKilled.family):
             return False
-        tried = watchdogs.tried_before(self._history)
+        tried = self._history.agenda.tried_watchdogs
         return not tried or any(is_new or grants(inventory, target=node) for node in self._busy_nodes - tried)
 
     def _add_watchdog_tests(self, items: list[pytest.Item]) -> None:
@@ -443,14 +480,34 @@ class SelectedTests:
             items[:] = [item for item in items if item.nodeid in self._rest]
 
     def nodes_to_lose(self, tests: list[SuiteTest]) -> set[str]:
-        """Return the nodes that the power losses among these tests can take down."""
-        assert self._inventory is not None
-        pinned = {test.pin.node for test in tests if covering.EVENT in test.fixtures and not test.pin.refused}
-        if "" not in pinned:
-            return pinned
-        return {node for node in self._busy_nodes if grants(self._inventory, target=node)}
+        """Return the nodes that these tests can take down without warning; of an acceptance, by their power."""
+        inventory = self._inventory
+        assert inventory is not None
+        losses = [test for test in tests if test.footprint.crashes_a_node and not test.pin.refused]
+        if acceptance.is_whole(self._config):
+            losses = [test for test in losses if covering.EVENT in test.fixtures]
+        nodes = {test.pin.node or test.footprint.node for test in losses} - {""}
+        roles = {test.role for test in losses if test.role and not test.pin.node}
+        if not roles:
+            return nodes
+        busy = {node for node in self._busy_nodes if grants(inventory, target=node)}
+        if acceptance.is_whole(self._config) or _take_turns(tests) or len(roles) >= len(busy):
+            return nodes | busy
+        return nodes
 
-    def keep_only(self, items: list[pytest.Item], ids: Collection[str]) -> None:
+    def keep_due(self, items: list[pytest.Item], ids: Collection[str], nodes: Collection[str]) -> None:
+        """Narrow the run to the tests and nodes that are due; see ``DueRun``."""
+        tests = suite_tests(items)
+        if acceptance.is_whole(self._config):
+            self._keep_only(items, [test.id for test in acceptance.only_due(tests, ids, nodes)])
+        elif ids:
+            self._keep_only(items, ids)
+        elif _take_turns(tests):
+            for test in tests:
+                if test.role and test.footprint.hits_a_node and not test.pin.node:
+                    test.due_nodes = frozenset(nodes)
+
+    def _keep_only(self, items: list[pytest.Item], ids: Collection[str]) -> None:
         """Leave out all other suite tests, because they aren't due, and plan the moves of production again."""
         others = [test for test in suite_tests(items) if test.id not in ids]
         self._leave_out(items, "not selected", dict.fromkeys(others, why.NOT_DUE()))
@@ -538,8 +595,35 @@ class SelectedTests:
         return Pace()
 
     @cached_property
+    def status(self) -> Status:
+        """The state of the site's acceptance before this run. Whatever chooses tests or targets reads this one."""
+        assert self._inventory is not None
+        _ = self._earlier_runs  # the first reading may take long, and shows its progress
+        present = None
+        if self._needs_a_look:
+            with self._progress.busy("reading the site, to see what is due"):
+                present = look(self._inventory)
+        return read_status(reports(self._config), self._inventory, present, LiveClock().utc())
+
+    @property
+    def _needs_a_look(self) -> bool:
+        """Whether the session says what the record lacks today. The last look suffices to choose whose turn it is."""
+        assert self._inventory is not None
+        option = self._config.option
+        if not self._may_ask:
+            return False
+        if only_plans(self._config):
+            return acceptance.is_whole(self._config)
+        may_check_repetition = self._inventory.model.organisation is not None and option.markexpr != "destructive"
+        return option.pveha_if_due or (may_check_repetition and any(run.targets for run in self._earlier_runs.entries))
+
+    @cached_property
     def _history(self) -> History:
-        """What earlier runs of the site proved."""
+        """What earlier runs of the site proved, and what should run next."""
+        return with_agenda(self._earlier_runs, self.status)
+
+    @cached_property
+    def _earlier_runs(self) -> History:
         assert self._inventory is not None
         model = self._inventory.model
         earlier = history(
@@ -701,8 +785,7 @@ class SelectedTests:
         Raises:
             pytest.UsageError: there is such a waiver.
         """
-        today = LiveClock().utc().date()
-        if not without_test(inventory, known, today):
+        if not without_test(inventory, known):
             return
         files = [file_of(waiver.test) for waiver in inventory.model.waivers]
         self._every_target = True
@@ -712,7 +795,7 @@ class SelectedTests:
         finally:
             self._every_target = False
         unreadable = {row["id"] for row in self._left_out["not collected"]}
-        for place in without_test(inventory, known | deleted_tests(self._history, known), today):
+        for place in without_test(inventory, known | deleted_tests(self._history, known)):
             if files[place] not in unreadable:
                 raise pytest.UsageError(str(refusal(inventory, place, known)))
 

@@ -13,8 +13,7 @@ from typing import Any, NoReturn
 import pytest
 
 from pytest_pveha.acceptance.overview import list_site
-from pytest_pveha.acceptance.repetition import DueRun, due_steps, why_due
-from pytest_pveha.acceptance.status import read_status
+from pytest_pveha.acceptance.repetition import DueRun, due_run, due_steps
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import Interrupted, PvehaError, SiteError, Unrecorded
 from pytest_pveha.hooks import conclusion
@@ -51,7 +50,6 @@ from pytest_pveha.run.planning.notices import first_loss_notice
 from pytest_pveha.run.planning.pace import read_pace
 from pytest_pveha.run.planning.planner import Planner, only_plans
 from pytest_pveha.run.planning.preview import Preview
-from pytest_pveha.run.present import look
 from pytest_pveha.run.run import Run
 from pytest_pveha.run.selection import acceptance
 from pytest_pveha.run.selection.covering import EVENT
@@ -142,15 +140,12 @@ class RunSession:
             self._selected.refuse_unasked(tests)
             self._refuse_unsigned(self._inventory)
             asked = self._selected.plan(session, tests)
-            due = self._due(asked, tests, self._inventory, self._run_folder.root) if option.pveha_if_due else None
+            due = self._due(tests, self._inventory) if option.pveha_if_due else None
             if due is not None and not due.reasons:
                 session.items.clear()
             else:
                 if due is not None and (due.only or due.nodes):
-                    kept = due.only
-                    if acceptance.is_whole(self._config):
-                        kept = [test.id for test in acceptance.only_due(tests, due.only, due.nodes)]
-                    self._selected.keep_only(session.items, kept)
+                    self._selected.keep_due(session.items, due.only, due.nodes)
                     tests = suite_tests(session.items)
                     asked = self._selected.plan(session, tests)
                 self._refuse_without_consent(asked, tests, self._inventory)
@@ -211,18 +206,16 @@ class RunSession:
         if notice := unnamed_purpose(inventory, asked.purpose):
             self._progress.prose(notice, "yellow")
 
-    def _due(self, asked: Plan, tests: list[SuiteTest], inventory: InventoryFile, reports: Path) -> DueRun:
+    def _due(self, tests: list[SuiteTest], inventory: InventoryFile) -> DueRun:
         """Print why the selected tests are due, or that they aren't. End the session if that can't be told."""
-        with self._progress.busy("reading the site, to see what is due"):
-            present = look(inventory)
-        ids, now = [test.id for test in tests], LiveClock().utc()
+        status, nodes = self._selected.status, self._selected.nodes_to_lose(tests)
+        present = status.evidence.present
+        ids, refused = [test.id for test in tests], [test.id for test in tests if test.pin.refused]
         if acceptance.is_whole(self._config):
             losses = [test.id for test in tests if EVENT in test.fixtures]
-            nodes = self._selected.nodes_to_lose(tests)
-            due = due_steps(read_status(reports, inventory, present, now), ids, losses, nodes)
+            due = due_steps(status, ids, losses, nodes, refused)
         else:
-            emptied = [evacuation.node for evacuation in asked.staging.emptied]
-            due = why_due(reports, inventory, present, now, ids, emptied)
+            due = due_run(status, ids, nodes, refused)
         for reason in due.reasons:
             self._progress.prose(f"due: {reason}")
         if due.reasons:
@@ -264,7 +257,7 @@ class RunSession:
         pytest.exit(f"not proven: {clean(why)}", returncode=6)
 
     def _tell_plan(self, session: pytest.Session, tests: list[SuiteTest], inventory: InventoryFile) -> None:
-        gaps = partial(foresee_record, self._config, inventory)
+        gaps = partial(foresee_record, self._selected.status)
         with self._progress.busy("asking the readiness checks, and the interlock about each test"):
             preview = Preview(self._config, inventory, self._selected.plan(session, tests), tests)
             lines, granted = preview.tell(self._progress.width, gaps)
@@ -335,7 +328,7 @@ class RunSession:
             )
 
     def _tell_expired(self, inventory: InventoryFile) -> None:
-        for line in expired(inventory, LiveClock().utc().date()):
+        for line in expired(inventory):
             self._progress.prose(f"warning: {line}", "yellow")
 
     def _warn(self, inventory: InventoryFile) -> None:

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import codecs
 import hashlib
-from collections.abc import Callable, Mapping
+from collections.abc import Sequence
 from datetime import date, datetime
 from pathlib import Path
+from typing import NamedTuple
 
 from pytest_pveha.clock import Clock
 from pytest_pveha.inventory import InventoryFile
@@ -15,6 +16,7 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.readiness.unseen import UNDECLARED
 from pytest_pveha.terms.finding import define
+from pytest_pveha.terms.lists import listed
 
 DAY = 86400.0
 
@@ -44,10 +46,21 @@ NO_RUNBOOK = define(
 )
 OVERDUE = define(
     "repeated",
-    "the last complete proof is out of date",
-    "Run all destructive tests again with `pveha run`",
+    "the site's acceptance is incomplete or out of date",
+    "Run `pveha acceptance`, which prints the commands that complete it",
     "warning",
 )
+
+
+class Repetition(NamedTuple):
+    """What the acceptance record lacks today."""
+
+    names: Sequence[str]
+    why: str
+    unchecked: Sequence[str]
+    """A sentence for each thing that couldn't be read from the site."""
+    is_under_way: bool
+    """Whether this run repeats all destructive tests, and does so in time."""
 
 
 def fence_network(inventory: InventoryFile) -> Check | str:
@@ -111,43 +124,24 @@ def known(path: Path, by: str, on: date, every: float, today: date) -> Answer:
     return yes(f"{description}, {days} days ago; SHA-256 {hashlib.sha256(content).hexdigest()}")
 
 
-def repeated(
-    inventory: InventoryFile,
-    last: tuple[str, str, Mapping[str, str]] | None,
-    versions: Callable[[], Mapping[str, str]],
-    *,
-    repeats: bool,
-) -> Check | str:
+def repeated(inventory: InventoryFile, lack: Repetition | None) -> Check | str:
     """Return the check that everything was proven again in time and after each update, or why it doesn't apply.
 
     Args:
-        last: run, end (UTC) and versions by node of the last run that proved everything.
-        versions: returns the present versions by node.
-        repeats: whether this run is destructive, and so is itself the repetition after an update.
+        lack: None if no run has injected a fault yet.
     """
-    block = inventory.model.organisation
-    if block is None:
+    if inventory.model.organisation is None:
         return "the inventory promises no interval (organisation.revalidate_every)"
-    if last is None:
-        return "no earlier run that counts has proven everything, so there is nothing to repeat yet"
-    run, at, then = last
+    if lack is None:
+        return "no earlier run that counts has injected a fault, so there is nothing to repeat yet"
 
     def ask(observer: Observer) -> Answer:
-        now = dict(versions())
-        seconds = observer.site.clock.now().utc / 1e9 - datetime.fromisoformat(at).timestamp()
-        proof = f"run {run} proved everything {max(0.0, seconds) / DAY:.0f} days ago"
-        if seconds > block.revalidate_every:
-            return no(f"{proof}; the limit is {block.revalidate_every / DAY:g} days")
-        if unknown := sorted(
-            {name for versions_of in (then, now) for name, version in versions_of.items() if version == "unknown"}
-        ):
-            return cant_tell(f"{proof}; the version on {', '.join(unknown)} is unknown")
-        if now == then:
-            return yes(f"{proof}, with the present versions")
-        changed = [name for name in sorted({**then, **now}) if then.get(name) != now.get(name)]
-        changes = "; ".join(f"{name} {then.get(name, 'absent')} → {now.get(name, 'absent')}" for name in changed)
-        if repeats:
-            return yes(f"{proof}; since then: {changes}; this run is the repetition")
-        return no(f"{proof}; since then: {changes}, and no run has proven it again")
+        del observer
+        if not lack.names:
+            return cant_tell(" ".join(lack.unchecked)) if lack.unchecked else yes("the record lacks nothing")
+        saw = f"the record lacks {listed(lack.names, 3)}"
+        if lack.is_under_way:
+            return yes(f"{saw}; this run is the repetition")
+        return no(f"{saw}. {lack.why}".strip())
 
     return Check.of(OVERDUE, "Regular repetition", "Everything was proven again in time and after each update", ask)

@@ -281,6 +281,8 @@ class PlanLine(LineData):
     KIND = "plan"
 
     tests: Sequence[Foreseen] = ()
+    unfit_nodes: Omitted[Sequence[Finding]] = ()
+    """Why the test of their loss can't run on some nodes. Each has its node as the subject."""
 
 
 @model

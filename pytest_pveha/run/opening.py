@@ -25,12 +25,13 @@ from pytest_pveha.record.kinds import (
     RunOpen,
 )
 from pytest_pveha.results.history import History
-from pytest_pveha.results.history.restores import last_restores
+from pytest_pveha.results.history.samples import RESTORE
 from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.forecast.outlook import outlook
 from pytest_pveha.run.run_journal import RunJournal
 from pytest_pveha.scenario.objectives import Objectives, as_json
 from pytest_pveha.terms.found_guests import found_to_json
+from pytest_pveha.terms.pytest_ids import without_target
 
 
 def read_versions(site: Site) -> dict[str, str]:
@@ -92,13 +93,31 @@ def _last_restores(inventory: InventoryFile, history: History) -> list[LastResto
         return None
     if not backup.restore.budget and not backup.restore.whole_tiers:
         return None
-    restore_of_guest = {restore.guest: restore for restore in last_restores(history, GuestRestored.kind)}
+    restore_of_guest = newest_restores(history)
     rows = []
     for guest in inventory.model.ha_guests:
         if not backup.tiers or guest.tier in backup.tiers:
             never_restored = LastRestore(guest.id)
             rows.append(restore_of_guest.get(guest.id, never_restored))
     return rows
+
+
+def newest_restores(history: History) -> dict[str, LastRestore]:
+    """Return each guest's newest accepted restore, for the report. Of several in one run, the slowest counts."""
+    newest = {}
+    for run in history.oldest_first:
+        seconds = {}
+        for sample in run.samples:
+            if sample.of == RESTORE:
+                seconds[without_target(sample.event), sample.subject] = sample.value
+        rows = []
+        for proof in run.proofs:
+            if proof.cell.fault == GuestRestored.kind:
+                sid = proof.cell.subject
+                rows.append(LastRestore(sid, proof.at, proof.run, seconds.get((proof.test, sid))))
+        for row in sorted(rows, key=lambda row: row.seconds or 0):
+            newest[row.guest] = row
+    return newest
 
 
 def write_outlook(

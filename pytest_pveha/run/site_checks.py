@@ -37,11 +37,12 @@ class SiteChecks:
 
     def repetition(self) -> Check:
         """Return the check that everything was proven again in time, and after each update."""
-        proven = self._run.asked.history.proven
-        last = None if proven is None else (proven.run, proven.at, proven.versions)
-        return _made(
-            organisation.repeated(self._run.declared, last, lambda: self._run.versions, repeats=self._run.asked.whole)
+        asked = self._run.asked
+        agenda = asked.history.agenda
+        lack = organisation.Repetition(
+            agenda.lacking, agenda.why_lacking, agenda.unchecked, is_under_way=asked.whole and not agenda.is_late
         )
+        return _made(organisation.repeated(self._run.declared, lack if agenda.is_begun else None))
 
     def after_outage(self) -> Check:
         """Return the check that every node switches on by itself when its power returns."""

@@ -6,10 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_pveha.judge.coverage import Cell, Proof
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.results.history.entry import HistoryEntry, entry
-from pytest_pveha.results.history.turns import last_proven, node_turns
 from pytest_pveha.results.report.gaps import gaps
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.stored_verdict import StoredVerdict
@@ -17,7 +15,6 @@ from pytest_pveha.results.report.summary import summarise
 from pytest_pveha.run.evacuations import DOWNTIME_NOT_GRANTED
 from pytest_pveha.scenario.roles import Hits, cast, leaders
 from tests.corpus.journals import journal
-from tests.support.moves_kit import after
 
 NODES = ("pve1", "pve2", "pve3")
 
@@ -44,43 +41,13 @@ def test_the_times_of_people_who_practise_arent_kept_as_the_sites() -> None:
     assert not [one for one in run.samples if one.fault.startswith("power-cut")]
 
 
-@pytest.mark.parametrize("verdict", ["rejected", "inconclusive"])
-def test_a_node_whose_test_was_not_accepted_loses_its_proof_and_keeps_its_turn(verdict: str) -> None:
-    history = after({"pve1": "accepted", "pve2": "accepted"}, {"pve1": "not proven", "pve2": verdict})
-    assert list(last_proven(history)) == ["pve1"]
-    assert node_turns(history, NODES) == {"pve2": 0, "pve3": 1, "pve1": 2}
-
-
-def test_after_a_whole_night_the_node_that_had_most_tests_is_last() -> None:
-    cells = [Cell("partition", "other", "pve1"), *(Cell("power-cut", "other", node) for node in NODES)]
-    history = replace(after(dict.fromkeys(NODES, "accepted")), proofs=tuple(Proof(cell, "", "0") for cell in cells))
-    assert node_turns(history, NODES) == {"pve1": 2, "pve2": 0, "pve3": 0}
-
-
 def test_nodes_that_are_not_emptied_take_turns_and_the_master_hands_over_last() -> None:
     master, taken = "pve1", list[str]()
     for _ in NODES:
-        turns = node_turns(after(*({node: "accepted"} for node in taken)), NODES)
+        turns = dict.fromkeys(NODES, 0) | {node: place for place, node in enumerate(taken, 1)}
         master = next(iter(leaders("other-1", NODES, master, {}, turns=turns)), master)
         taken.append(cast("other-1", NODES, master, {}, Hits(turns=turns)))
     assert taken == ["pve2", "pve3", "pve1"]
-
-
-@pytest.mark.parametrize(
-    ("runs", "place"),
-    [
-        ([{"pve2": "accepted"}, {}], 2),
-        ([{"pve1": "rejected"}, {}], 2),
-        ([{}, {"pve1": "rejected"}], 0),
-        ([{}, {}, {"pve2": "accepted"}, {"pve3": "accepted"}], 0),
-    ],
-)
-def test_a_node_that_could_not_be_emptied_waits_for_one_round(runs: list[dict[str, str]], place: int) -> None:
-    history = after(*runs)
-    first, second, *later = history.entries
-    history = replace(history, entries=(first, replace(second, not_emptied=("pve1",)), *later))
-    assert node_turns(history, NODES)["pve1"] == place
-    assert "pve1" not in last_proven(history)
 
 
 def test_the_store_keeps_which_node_was_not_emptied() -> None:

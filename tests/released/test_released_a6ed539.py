@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -10,10 +11,12 @@ from interface import lost
 from releases import SITES, keep_proofs, killed, unpack
 from test_released_suite import shape
 
+from pytest_pveha.acceptance.agenda import agenda
+from pytest_pveha.acceptance.status import read_status
+from pytest_pveha.inventory import load
 from pytest_pveha.record.journal import read
 from pytest_pveha.record.open_runs import open_faults
 from pytest_pveha.results.history import history
-from pytest_pveha.results.history.turns import last_proven, node_turns
 from tests.simulated.cli.commands.cli_kit import Shell
 from tests.simulated.plugin.plugin_kit import Bench
 
@@ -56,8 +59,8 @@ def test_the_run_counts_for_its_node_with_or_without_the_store(site: Path) -> No
     found = history(reports, name, cluster, simulated=True)
     assert ([run.run for run in found.runs], found.uncounted) == ([QUICK], ())
     assert {proof.cell.subject for proof in found.proofs} == {"pve1"}
-    assert {node: run.past.run for node, run in last_proven(found).items()} == {"pve1": QUICK}
-    assert node_turns(found, ["pve1", "pve2", "pve3"]) == {"pve1": 2, "pve2": 0, "pve3": 0}
+    status = read_status(reports, load(site / "site.yml"), None, datetime.now(UTC))
+    assert agenda(status).node_turns == {"pve1": 2, "pve2": 0, "pve3": 0}
     (reports / name / ".history.sqlite").unlink()
     assert history(reports, name, cluster, simulated=True) == found
 

@@ -8,7 +8,8 @@ from pathlib import Path
 from typing import Any
 
 from pytest_pveha.inventory import InventoryFile, load
-from pytest_pveha.results.history import History, HistoryEntry, PastRun
+from pytest_pveha.results.history import History
+from pytest_pveha.results.history.agenda import Agenda
 from pytest_pveha.run.evacuations import Evacuations
 from pytest_pveha.staging.provision.own_guest import OwnGuest
 from tests.support.provision_kit import Played
@@ -41,13 +42,9 @@ def guest(vmid: int = 110, node: str = "pve1", **more: Any) -> dict[str, Any]:
     return {"vmid": vmid, "name": f"guest{vmid}", "node": node, "ha": False, **more}
 
 
-def after(*runs: dict[str, str]) -> History:
-    """Return the history of runs with these verdicts about nodes."""
-    entries = [
-        HistoryEntry(str(number), "unit", "orcl", True, PastRun(str(number), "", "", {}, whole=False), nodes=nodes)
-        for number, nodes in enumerate(runs)
-    ]
-    return History(runs=tuple(entry.past for entry in entries), entries=tuple(entries))
+def proven_in_order(*nodes: str) -> History:
+    """Return a history in which these nodes were proven, the last one most recently. The others are open."""
+    return History(agenda=Agenda(node_turns={node: place for place, node in enumerate(nodes, 1)}))
 
 
 class Moving(Played):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
+from itertools import chain
 from typing import Any
 
 from pytest_pveha.clock import SECOND
@@ -14,15 +15,13 @@ from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.records import RunFacts, TestFacts, dicts, integer, mapping, strings, text
 from pytest_pveha.judge.tested_nodes import node_verdicts
 from pytest_pveha.record.journal import Line, of_kind
-from pytest_pveha.record.kinds import EventLine, Note, RecoveryTimes, TestClose, TestOpen
+from pytest_pveha.record.kinds import EventLine, Note, PlanLine, RecoveryTimes, TestClose, TestOpen
 from pytest_pveha.results.history.samples import GUEST_START, Sample, samples
 from pytest_pveha.results.history.software import software_of
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.updates import WATCH
-from pytest_pveha.terms.verdicts import GATE, UNCOUNTED
 
 _STEP = re.compile(r"(?:-|(?<=\[))step-\d+(?=\]$)")
-_LOOKS_ONLY = re.compile(r"(^|/)suites/readiness/")
 _STOPS = ("StopAsked", "Interrupted", "KeyboardInterrupt", "Unrecorded")
 
 
@@ -36,11 +35,9 @@ class PastRun:
     verdict: str
     versions: dict[str, str]
     """Node → version of Proxmox VE."""
-    whole: bool
-    """Whether the run included every fault that the site allows, and all its tests were accepted."""
 
     def to_json(self) -> dict[str, Any]:
-        return {"run": self.run, "at": self.at, "verdict": self.verdict, "pve": self.versions, "whole": self.whole}
+        return {"run": self.run, "at": self.at, "verdict": self.verdict, "pve": self.versions}
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,6 +87,8 @@ class HistoryEntry:
     """Guest → what tells it from other guests that have had its number."""
     not_emptied: tuple[str, ...] = ()
     """The nodes that it tried in vain to empty."""
+    unfit_nodes: tuple[Finding, ...] = ()
+    """Why it found that the test of their loss can't run on some nodes. Each has its node as the subject."""
     failed: Mapping[str, tuple[Finding, ...]] = field(default_factory=dict)
     """Test → the findings that made it rejected or invalid."""
     appended: int = 0
@@ -136,6 +135,7 @@ class HistoryEntry:
             "times": self.times.to_json(),
             "identities": dict(self.identities),
             "not_emptied": list(self.not_emptied),
+            "unfit_nodes": [why.to_json() for why in self.unfit_nodes],
             "failed": {test: [one.to_json() for one in findings] for test, findings in self.failed.items()},
             "appended": self.appended,
         }
@@ -153,7 +153,7 @@ class HistoryEntry:
             site=content["site"],
             cluster=content["cluster"],
             simulated=content["simulated"],
-            past=PastRun(past["run"], past["at"], past["verdict"], past["pve"], past["whole"]),
+            past=PastRun(past["run"], past["at"], past["verdict"], past["pve"]),
             inventory=content["inventory"],
             proven=content["coverage"][0],
             provable=content["coverage"][1],
@@ -176,6 +176,7 @@ class HistoryEntry:
             times=RecoveryTimes.from_json(content["times"]),
             identities=content["identities"],
             not_emptied=tuple(content["not_emptied"]),
+            unfit_nodes=tuple(map(Finding.from_json, content.get("unfit_nodes", ()))),
             failed={test: tuple(map(Finding.from_json, rows)) for test, rows in content["failed"].items()},
             appended=content.get("appended", 0),
         )
@@ -209,7 +210,7 @@ def entry(folder: str, lines: list[Line], verdict: Mapping[str, Any]) -> History
         site=opened.site,
         cluster=opened.cluster,
         simulated=opened.simulated,
-        past=_past(facts, verdict, tests),
+        past=_past(facts, verdict),
         inventory=opened.inventory_sha256,
         proven=integer(coverage.get("proven")) or 0,
         provable=integer(coverage.get("of")) or 0,
@@ -228,6 +229,7 @@ def entry(folder: str, lines: list[Line], verdict: Mapping[str, Any]) -> History
         times=recovery_times.measured(facts),
         identities=_identities(facts),
         not_emptied=tuple(note.not_emptied for _, note in of_kind(lines, Note) if note.not_emptied),
+        unfit_nodes=tuple(chain.from_iterable(plan.unfit_nodes for _, plan in of_kind(lines, PlanLine))),
         failed=_failed(dicts(verdict.get("tests"))),
     )
 
@@ -274,21 +276,9 @@ def _postponed(lines: list[Line]) -> set[str | None]:
     return {line.test for line, note in of_kind(lines, Note) if note.postponed}
 
 
-def _past(facts: RunFacts, verdict: Mapping[str, Any], tests: Iterable[_Judged]) -> PastRun:
-    opened = facts.opened
-    counted = [
-        test for test in tests if test.verdict not in UNCOUNTED and test.id != GATE and not _LOOKS_ONLY.search(test.id)
-    ]
-    finished = facts.close is not None and facts.close.exit_reason == "finished"
-    whole = (
-        finished
-        and mapping(verdict.get("gate")).get("verdict") == "accepted"
-        and not (opened.partial or opened.not_selected)
-        and any("fault.inject" in fault.kinds for fault in facts.faults)
-        and all(test.verdict == "accepted" for test in counted)
-    )
+def _past(facts: RunFacts, verdict: Mapping[str, Any]) -> PastRun:
     run, finish, word = (text(verdict.get(key)) for key in ("run", "finished", "verdict"))
-    return PastRun(run, finish, word, dict(opened.pve), whole)
+    return PastRun(run, finish, word, dict(facts.opened.pve))
 
 
 def _seconds(lines: list[Line], tests: Iterable[_Judged]) -> dict[str, float]:

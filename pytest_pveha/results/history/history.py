@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import reduce
 from pathlib import Path
@@ -12,6 +12,7 @@ from typing import Any
 from pytest_pveha.judge.coverage import Proof
 from pytest_pveha.judge.recovery_times import updated
 from pytest_pveha.record.kinds import RecoveryTimes
+from pytest_pveha.results.history.agenda import Agenda
 from pytest_pveha.results.history.entry import HistoryEntry, PastRun
 from pytest_pveha.results.history.runs import Tell, read_runs
 from pytest_pveha.terms.finding import Finding
@@ -44,12 +45,23 @@ class History:
     """Guest → its identity when a run last recorded one."""
     failed: Mapping[str, tuple[Finding, ...]] = field(default_factory=dict)
     """Test → the findings of its last failure, unless it was accepted since."""
+    agenda: Agenda = field(default_factory=Agenda)
+    """What still counts of all this, and what should run next. Only a pytest session has one."""
+
+    def with_agenda(self, agenda: Agenda, corrected: Iterable[HistoryEntry]) -> History:
+        """Return the history as the record's model reads it. Those entries replace the ones of their runs."""
+        replacing = {entry.folder: entry for entry in corrected}
+        if not replacing:
+            return replace(self, agenda=agenda)
+        entries = [replacing.get(entry.folder, entry) for entry in self.oldest_first]
+        return replace(_summed(entries, self.uncounted, {}), agenda=agenda)
 
     def about(self, identities: Mapping[str, str]) -> History:
         """Return the history without the proofs and boots of guests whose numbers now belong to others."""
-        if not _replaced(self.identities, identities):
+        former = _replaced(self.identities, identities)
+        if not former:
             return self
-        return _summed([*self.entries, *self.killed], self.uncounted, identities)
+        return replace(_summed(self.oldest_first, self.uncounted, identities), agenda=self.agenda.without(former))
 
     @property
     def oldest_first(self) -> list[HistoryEntry]:
@@ -60,11 +72,6 @@ class History:
     def ended(self) -> float:
         """When the last run ended (epoch seconds); 0: there was none."""
         return max((datetime.fromisoformat(run.at).timestamp() for run in self.runs), default=0.0)
-
-    @property
-    def proven(self) -> PastRun | None:
-        """Return the last run that proved everything."""
-        return max((run for run in self.runs if run.whole), key=lambda run: run.at, default=None)
 
     def guests(self, *, when_tested: bool = False) -> Found | None:
         """Return the guests that the last run found; None if none looked for them.

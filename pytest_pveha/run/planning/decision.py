@@ -16,7 +16,6 @@ from pytest_pveha.run.gate import Gate
 from pytest_pveha.run.plan import PlanScene, permitted, rooms_of
 from pytest_pveha.run.planning.predictions import PredictedFailure, prediction_for
 from pytest_pveha.run.planning.reaches import OsdsOn, Way, touched, ways
-from pytest_pveha.run.planning.watchdogs import tried_before
 from pytest_pveha.run.selection.granted import granted
 from pytest_pveha.run.selection.hazards import (
     EarlierResult,
@@ -29,7 +28,7 @@ from pytest_pveha.run.selection.hazards import (
     watchdogs_unproven,
 )
 from pytest_pveha.run.selection.suite_test import SuiteTest
-from pytest_pveha.run.selection.waivers import is_waived
+from pytest_pveha.run.selection.waivers import waiver_of
 from pytest_pveha.scenario.roles import Fit, Fits, place_of
 from pytest_pveha.scenario.target_needs import Need, ha_guests
 from pytest_pveha.terms.finding import Finding, define
@@ -97,6 +96,11 @@ class DecisionFacts:
     they are asked here only about a test with several faults, which must not be refused half-way."""
     keep_going: bool = False
     """Whether riskier tests run after a failure."""
+
+    @property
+    def node_turns(self) -> dict[str, int]:
+        """Each node of the inventory → how many nodes need their test more urgently."""
+        return {node: self.history.agenda.node_turns.get(node, 0) for node in self.inventory.model.nodes}
 
     def decide(self, test: SuiteTest, targets: Sequence[str], earlier: Sequence[EarlierResult]) -> Decision:
         """Decide about a destructive test.
@@ -201,14 +205,14 @@ class DecisionFacts:
     def _watchdogs_unproven(self, earlier: Sequence[EarlierResult], stops: Sequence[Finding]) -> list[Finding]:
         """Return the watchdogs that no test may rely on. A plan counts on no test of them that the consent lacks."""
         tests = [one for one in earlier if one.test.footprint.tries_watchdog and granted(one.test, self.inventory)]
-        return watchdogs_unproven(tests, stops, self._homes, tried_before(self.history)) if tests else []
+        return watchdogs_unproven(tests, stops, self._homes, self.history.agenda.tried_watchdogs) if tests else []
 
     def _watchdogs_failed(self, test: SuiteTest, earlier: Sequence[EarlierResult]) -> list[Finding]:
         """Return the watchdogs that earlier runs have disproved, where production depends on them without a waiver."""
         if not self._guards_watchdogs(test):
             return []
         failed = [why for why in watchdogs_failed(test, earlier, self.history) if why.subject in self._homes.values()]
-        return [why for why in failed if not is_waived(self.inventory, why.fields["test"])]
+        return [why for why in failed if not waiver_of(self.inventory, why.fields["test"])]
 
     @property
     def _homes(self) -> dict[str, str]:

@@ -11,6 +11,7 @@ from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.judge.classic import CLASSICS, named_like
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
+from pytest_pveha.observe.site_facts.standby import Takeover
 from pytest_pveha.passes import in_parallel
 from pytest_pveha.readiness.responding import PROCESS_ONLY
 from pytest_pveha.results.report.plan import Gap
@@ -20,6 +21,7 @@ from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.selection.covering import EVENT
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.footprint import Risk
+from pytest_pveha.scenario.takeover_steps import takeover_steps
 from pytest_pveha.scenario.target_needs import ha_guests
 from pytest_pveha.staging.moves.liveness import learn
 from pytest_pveha.staging.trials.frames import NetworkTrial
@@ -85,6 +87,8 @@ def foreseen_gaps(
     for row in (*asked.unprovable, *asked.not_granted):
         obstacles[row["id"]] = Finding.from_json(row["finding"])
 
+    if known.inventory.model.standby is not None:
+        return dict(_not_taken_over(observer, known.inventory, tests, obstacles))
     gaps = dict(_classic_tests(tests, obstacles))
     gaps.update(_nodes(known, asked.staging, tests, obstacles))
     untimed_vms = dict(_vms(observer, known, tests, obstacles))
@@ -95,6 +99,16 @@ def foreseen_gaps(
         gaps.update(_after_crashes(observer, document, obstacles, untimed_vms))
     gaps.update(_containers(observer, asked.staging))
     return gaps
+
+
+def _not_taken_over(
+    observer: Observer, inventory: InventoryFile, tests: Sequence[SuiteTest], obstacles: Mapping[str, Finding]
+) -> Iterator[tuple[str, Finding]]:
+    """Yield the guests that a standby's drill won't restore."""
+    refused = [obstacles[test.id] for test in tests if "standby_drill" in test.params and test.id in obstacles]
+    for step in takeover_steps(Takeover(observer.site), inventory.model.objectives):
+        if why := step.hindrance or next(iter(refused), None):
+            yield step.sid, why
 
 
 def _classic_tests(tests: Sequence[SuiteTest], obstacles: Mapping[str, Finding]) -> Iterator[tuple[str, Finding]]:
@@ -111,20 +125,28 @@ def _nodes(
 ) -> Iterator[tuple[str, Finding]]:
     losses = [test for test in tests if EVENT in test.fixtures]
     not_emptied = {why.subject: why for why in staging.without_turn}
+    unfit = {why.subject: why for why in unfit_nodes(known, tests)}
     for node in known.inventory.model.nodes:
         possible = [test for test in losses if test.pin.node in ("", node)]
         if not grants(known.inventory, target=node):
             yield node, left_out.NODE_NOT_GRANTED(node=node)
-        elif node in not_emptied:
-            yield node, not_emptied[node]
-        elif lack := known.lacks(ha_guests, node):
-            yield node, lack
+        elif why := not_emptied.get(node) or unfit.get(node):
+            yield node, why
         elif not possible:
             yield node, NOT_LOST(node)
         elif all(test.id in obstacles for test in possible):
             yield node, obstacles[possible[0].id]
-        elif unsafe := known.unsafe(possible[0], node):
-            yield node, unsafe[0]
+
+
+def unfit_nodes(known: DecisionFacts, tests: Sequence[SuiteTest]) -> Iterator[Finding]:
+    """Yield why a power loss can't be tested on a granted node, even if that is emptied. Runs record this too."""
+    losses = [test for test in tests if EVENT in test.fixtures]
+    for node in known.inventory.model.nodes:
+        if not losses or not grants(known.inventory, target=node):
+            continue
+        loss = next((test for test in losses if test.pin.node == node), losses[0])
+        if why := known.lacks(ha_guests, node) or next(iter(known.unsafe(loss, node)), None):
+            yield replace(why, subject=node)
 
 
 def _untried(inventory: InventoryFile, staging: Staging) -> Iterator[tuple[str, Finding]]:

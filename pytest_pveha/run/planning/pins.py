@@ -14,7 +14,6 @@ from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.judge.stand_ins import is_own
 from pytest_pveha.observe.failover.evacuation import Evacuation
 from pytest_pveha.results.history import plain
-from pytest_pveha.results.history.turns import node_turns
 from pytest_pveha.run.evacuations import DOWNTIME_NOT_GRANTED, NOT_GRANTED, STOPS_NOT_GRANTED, Evacuations
 from pytest_pveha.run.planning.decision import DecisionFacts
 from pytest_pveha.run.read_only import visited
@@ -228,7 +227,7 @@ class Pins:
             pin = self._pin(judging, fits[name].__getitem__, misfits)
             for test in judging:
                 test.pin = pin
-        if self.emptied or self.too_costly:
+        if self.emptied or self.too_costly or any(test.pin.refused for test in tests):
             self._look_ahead(node for node in nodes if any(fit[node] is not Fit.BARRED for fit in fits.values()))
 
     def within(self, limit: float, tests: Sequence[SuiteTest], downtimes: Downtimes) -> Pins:
@@ -264,7 +263,7 @@ class Pins:
 
     @cached_property
     def _turns(self) -> dict[str, int]:
-        return node_turns(self.known.history, self.known.inventory.model.nodes)
+        return self.known.node_turns
 
     def _oldest(self, tests: Iterable[tuple[SuiteTest, Mapping[str, Fit]]]) -> set[str]:
         """Return the first in turn of the nodes whose loss one of these tests can prove."""

@@ -10,7 +10,6 @@ from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.handles.cluster.cluster import MAX_WORKERS
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.coverage import plain_role
-from pytest_pveha.results.history.turns import node_turns
 from pytest_pveha.run.plan import Document, PlannedTest, PlanScene, proves
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.selection.suite_test import SuiteTest
@@ -121,13 +120,13 @@ def judging_with(test: SuiteTest, tests: Iterable[SuiteTest]) -> list[SuiteTest]
 def turns_for(tests: Sequence[SuiteTest], facts: DecisionFacts) -> Turns:
     """Return how the nodes take turns, from run to run, as the target of tests without a fixed node.
 
-    The node that was tested longest ago usually comes first. Turns apply only if every test that has a role just asks
+    The node that the record needs most comes first. Turns apply only if every test that has a role just asks
     for one node other than the CRM master (``other-1``).
     """
     for test in tests:
         if test.role not in ("", "other-1"):
             return NO_TURNS
-    return node_turns(facts.history, facts.inventory.model.nodes)
+    return facts.node_turns
 
 
 def subjects_of(tests: Sequence[SuiteTest], facts: DecisionFacts) -> list[PlannedTest]:

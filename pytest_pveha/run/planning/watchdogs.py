@@ -4,36 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from pytest_pveha.faults.crash import DaemonKilled, DaemonsFrozen
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.judge.coverage import Proof
-from pytest_pveha.results.history import History, plain
+from pytest_pveha.results.history import History
 from pytest_pveha.run.plan import Document
-from pytest_pveha.run.selection.covering import WATCHDOG
 from pytest_pveha.run.selection.granted import granted
 from pytest_pveha.run.selection.suite_test import SuiteTest
-from pytest_pveha.terms.pytest_ids import without_target
-
-
-def tried_before(history: History) -> set[str]:
-    """Return the nodes that their watchdog has reset in an accepted test, unless that proof has lapsed."""
-    kinds = (DaemonKilled.kind, DaemonsFrozen.kind)
-    proofs = [proof for proof in history.proofs if proof.cell.fault in kinds]
-    return {proof.cell.subject for proof in proofs if not _has_lapsed(proof, history)}
-
-
-def _has_lapsed(proof: Proof, history: History) -> bool:
-    """Return whether later runs have found other watchdogs, or hit the node in such a test without accepting it."""
-    since = [entry for entry in (*history.entries, *history.killed) if entry.past.at >= proof.at]
-    if len({entry.software["watchdog"] for entry in since if "watchdog" in entry.software}) > 1:
-        return True
-    for entry in since:
-        for test, hit in entry.targets.items():
-            function = without_target(test)
-            tries_it = function == proof.test or function.endswith(f"::{WATCHDOG}")
-            if tries_it and proof.cell.subject in hit and plain(test) not in entry.accepted:
-                return True
-    return False
 
 
 def to_come_first(selected: Sequence[SuiteTest], others: Sequence[SuiteTest]) -> list[SuiteTest]:
@@ -59,7 +34,8 @@ def untried(document: Document, tests: Sequence[SuiteTest], history: History) ->
     trying = [test for test in tests if test.footprint.tries_watchdog]
     possible = hosts & set().union(*(targets[test.id] for test in trying))
     # each role takes another node
-    tried = tried_before(history) | (possible if len({test.role for test in trying}) >= len(possible) else set())
+    tried = possible if len({test.role for test in trying}) >= len(possible) else set()
+    tried = tried | history.agenda.tried_watchdogs
     found: set[str] = set()
     for test in tests:
         if test in trying and len(targets[test.id]) == 1:

@@ -5,17 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
-from pytest_pveha.faults.backup_restore import GuestRestored
-from pytest_pveha.inventory import Inventory
-from pytest_pveha.inventory.workload import Guest
 from pytest_pveha.judge.classic import CLASSICS
-from pytest_pveha.results.history import History
-from pytest_pveha.results.history.restores import last_restores
-from pytest_pveha.run.selection.rotation import Suits
 from pytest_pveha.run.selection.suite_test import SuiteTest
-from pytest_pveha.run.selection.waivers import waives
 from pytest_pveha.scenario.footprint import Risk
-from pytest_pveha.terms.guest_id import GuestId
 
 RESTORE_ALL = "--pveha-restore-all"
 
@@ -52,16 +44,3 @@ def covers(asked: Sequence[SuiteTest], every: Sequence[SuiteTest]) -> bool:
         return Counter((test.place, test.role) for test in tests if test.declared is not None)
 
     return counted(asked) <= counted(every) - counted(outside(every))
-
-
-def restored(model: Inventory, guests: Sequence[Guest], test: str, history: History, suits: Suits) -> str | None:
-    """Return the guest of the preset's only restore: of those that suit, the one with the oldest proof.
-
-    Among equals, a VM whose boot was never timed is first, because an acceptance needs that time.
-    """
-    proven = {row.guest: place for place, row in enumerate(last_restores(history, GuestRestored.kind))}
-    untimed = {guest.id for guest in guests if GuestId.of(guest.id).is_vm} - history.times.boots.keys()
-    for guest in sorted(guests, key=lambda guest: (proven.get(guest.id, -1), guest.id not in untimed)):
-        if not any(waives(waiver, f"{test}[{guest.id}]") for waiver in model.waivers) and suits(guest.id):
-            return guest.id
-    return None

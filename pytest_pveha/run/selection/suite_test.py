@@ -12,7 +12,6 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import UsageError
 from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.inventory import InventoryFile
@@ -27,7 +26,7 @@ from pytest_pveha.run.selection.needs import (
 from pytest_pveha.run.selection.stopped_units import names_vital_unit
 from pytest_pveha.run.selection.suite_files import is_built_in
 from pytest_pveha.run.selection.targets import ROLE
-from pytest_pveha.run.selection.waivers import waives
+from pytest_pveha.run.selection.waivers import waiver_of
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.footprint import Footprint, footprint_of
 from pytest_pveha.scenario.played_events import EVENT_ATTRIBUTE, Event
@@ -269,10 +268,8 @@ class SuiteTest:
     @cached_property
     def waived(self) -> Finding | None:
         """Why the test is waived today, by whom, and until when; None if it counts."""
-        today = LiveClock().utc().date()
-        for waiver in self._inventory.model.waivers:
-            if waives(waiver, self.id) and today <= waiver.expires:
-                return left_out.WAIVED(why=waiver.reason, owner=waiver.owner, until=waiver.expires.isoformat())
+        if waiver := waiver_of(self._inventory, self.id):
+            return left_out.WAIVED(why=waiver.reason, owner=waiver.owner, until=waiver.expires.isoformat())
         return None
 
     def row(self, why: Finding | None = None) -> dict[str, Any]:

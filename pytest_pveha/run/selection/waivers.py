@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
-from datetime import date
+from datetime import datetime
 from difflib import get_close_matches
 
 from pytest_pveha.clock import LiveClock
@@ -24,26 +24,32 @@ def waives(waiver: Waiver, test: str) -> bool:
     return name in (test, without_target(test))
 
 
-def is_waived(inventory: InventoryFile, test: str) -> bool:
-    """Return whether a waiver that is in force names that test."""
-    today = LiveClock().utc().date()
-    return any(today <= waiver.expires and waives(waiver, test) for waiver in inventory.model.waivers)
+def in_force(inventory: InventoryFile, now: datetime | None = None) -> list[Waiver]:
+    """Return the waivers that haven't expired. Each holds until its last day ends in this machine's time zone."""
+    today = (now or LiveClock().utc()).astimezone().date()
+    return [waiver for waiver in inventory.model.waivers if today <= waiver.expires]
 
 
-def expired(inventory: InventoryFile, today: date) -> Iterator[str]:
+def waiver_of(inventory: InventoryFile, test: str, now: datetime | None = None) -> Waiver | None:
+    """Return the waiver in force that names that test."""
+    return next((waiver for waiver in in_force(inventory, now) if waives(waiver, test)), None)
+
+
+def expired(inventory: InventoryFile) -> Iterator[str]:
     """Yield a line for each waiver that no longer applies."""
+    active = in_force(inventory)
     for waiver in inventory.model.waivers:
-        if waiver.expires < today:
+        if waiver not in active:
             yield f"the waiver for {waiver.test} expired on {waiver.expires.isoformat()}, so this test runs and counts"
 
 
-def without_test(inventory: InventoryFile, tests: Collection[str], today: date) -> list[int]:
+def without_test(inventory: InventoryFile, tests: Collection[str]) -> list[int]:
     """Return the places of the active waivers that name none of these tests."""
-    return [
-        place
-        for place, waiver in enumerate(inventory.model.waivers)
-        if waiver.expires >= today and not any(waives(waiver, test) for test in tests)
-    ]
+    active, places = in_force(inventory), []
+    for place, waiver in enumerate(inventory.model.waivers):
+        if waiver in active and not any(waives(waiver, test) for test in tests):
+            places.append(place)
+    return places
 
 
 def deleted_tests(history: History, tests: Collection[str]) -> set[str]:

@@ -88,19 +88,18 @@ def years(new_bench: Callable[[], Bench]) -> tuple[Bench, dict[str, Result]]:
 
 @pytest.mark.slow
 def test_it_is_known_whether_all_was_repeated(years: tuple[Bench, dict[str, Result]]) -> None:
-    """Not at first; then until an update; again when the run is the repetition; and not when it is late."""
+    """It follows the record, which this suite of one test never completes. A whole run is the repetition."""
     _, runs = years
     verdicts = {name: answers(result)["repeated_after_updates_and_in_time"] for name, result in runs.items()}
     assert verdicts == {
         "first": "not applicable",
-        "soon": "accepted",
+        "soon": "warning",
         "updated": "warning",
         "repeated": "accepted",
         "late": "warning",
     }, runs["soon"].text
-    late = warned(runs["late"].test("repeated"))
-    assert "128 days ago; the limit is 90 days" in late
-    assert "9.1.9 → 9.1.10, and no run has proven it again" in warned(runs["updated"].test("repeated"))
+    assert "9.1.10" not in warned(runs["soon"].test("repeated"))
+    assert "9.1.9 → 9.1.10" in warned(runs["updated"].test("repeated"))
 
 
 @pytest.mark.slow

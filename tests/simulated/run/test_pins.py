@@ -12,13 +12,14 @@ import pytest
 from pytest_pveha.inventory import load
 from pytest_pveha.run.plan import PlanScene
 from pytest_pveha.run.planning.consent_block import as_yaml
+from pytest_pveha.run.planning.decision import DecisionFacts
 from pytest_pveha.run.planning.pins import Pins, hits_production, why_spared
 from pytest_pveha.run.planning.proposed_consent import ConsentRequest, proposed_consent
 from pytest_pveha.run.selection.covering import EVENT, WATCHDOG
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.footprint import footprint_of
 from pytest_pveha.scenario.roles import Fit
-from tests.support.moves_kit import Moving, after, guest
+from tests.support.moves_kit import Moving, guest, proven_in_order
 
 NODES = ("pve1", "pve2", "pve3")
 SCENE = PlanScene("orcl", NODES, (), connected=True)
@@ -49,9 +50,9 @@ def pinned(
     master=None,
 ) -> Pins:
     fits = dict.fromkeys(NODES, Fit.UNGRANTED) | dict.fromkeys(granted, Fit.GOOD)
-    history = after(*({node: "accepted"} for node in proven))
+    turns = DecisionFacts(site.inventory(), proven_in_order(*proven), SCENE).node_turns
     known = SimpleNamespace(
-        history=history, inventory=site.inventory(), scene=replace(SCENE, master=master), fits=lambda judging: fits.get
+        node_turns=turns, inventory=site.inventory(), scene=replace(SCENE, master=master), fits=lambda judging: fits.get
     )
     evacuations = site.evacuations(assume_shutdowns=shutdowns or not asking)
     pins = Pins(known, evacuations, lambda storage: [], asking, asks_for_shutdowns=shutdowns, master_last=bool(master))
@@ -140,6 +141,12 @@ def test_a_plan_asks_for_later_turns_or_says_why_a_node_gets_none(tmp_path, cons
     site.consent(**consent)
     pins = pinned(site, loss(site), **options)
     assert ([one.node for one in pins.later_turns], [why.subject for why in pins.without_turn]) == (later, never)
+
+
+def test_a_plan_says_why_for_each_node_if_none_can_be_emptied(tmp_path: Path) -> None:
+    site = Moving(tmp_path, *(guest(110 + number, node, **LOCAL) for number, node in enumerate(NODES)))
+    site.consent()
+    assert [why.subject for why in pinned(site, loss(site)).without_turn] == list(NODES)
 
 
 def test_each_role_of_the_watchdogs_test_has_another_node(tmp_path: Path) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
@@ -11,17 +10,19 @@ import pytest
 
 from pytest_pveha import __version__
 from pytest_pveha.acceptance.completeness import after_run
-from pytest_pveha.acceptance.repetition import DueRun, why_due
+from pytest_pveha.acceptance.repetition import DueRun, due_run
 from pytest_pveha.acceptance.requirements import restore_test
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import UsageError
 from pytest_pveha.inventory.consent import node_digest
 from pytest_pveha.record.evidence.manifest import MANIFEST, write_manifest
 from pytest_pveha.run.evacuations import MOVES_UNKNOWN, STOPS_NOT_GRANTED
-from pytest_pveha.run.present import HaGuest, PresentSite
+from pytest_pveha.run.present import HaGuest
+from pytest_pveha.scenario.target_needs import ha_guests
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.completeness import Completeness, Kind, State
 from pytest_pveha.terms.finding import Finding
+from tests.support.journal_builder import Entry
 from tests.unit.acceptance.conftest import NODES, NOW, OTHERS, POWER, Lab
 from tests.unit.acceptance.test_record import KILLED
 
@@ -111,7 +112,7 @@ def commands(lab: Lab, **present: Any) -> list[str]:
 
 
 def due(lab: Lab, node: str, *more: str, days: int = 0, **present: Any) -> DueRun:
-    return why_due(lab.reports, lab.inventory(), PresentSite(**present), NOW + timedelta(days), [POWER, *more], [node])
+    return due_run(lab.status(days=days, **present), [POWER, *more], [node])
 
 
 def test_it_is_complete_once_every_node_has_had_its_turn(lab: Lab) -> None:
@@ -256,11 +257,12 @@ def test_a_node_that_couldnt_be_read_is_still_missing(lab: Lab) -> None:
     assert open_(lab)["pve3"] == State.MISSING
 
 
-def test_a_node_that_the_preset_passes_over_cant_be_proven(lab: Lab) -> None:
-    preset = [left_out.row(KILLED, "", left_out.OUTSIDE_PRESET(preset="quick"))]
-    for node, state in (("pve1", State.MISSING), ("pve2", State.MISSING), ("pve1", State.UNPROVABLE)):
-        turn(lab, node, not_selected=preset)
-        assert open_(lab)["pve3"] == state
+def test_a_node_without_guests_cant_be_proven_until_it_has_one(lab: Lab) -> None:
+    del lab.blocks["test_guests"], lab.blocks["production"]
+    idle = ha_guests.unproven("pve3", why="it runs no HA guest")
+    lab.run(more=(Entry("plan", {"unfit_nodes": [idle.to_json()]}),))
+    assert (open_(lab)["pve2"], open_(lab)["pve3"]) == (State.MISSING, State.UNPROVABLE)
+    assert open_(lab, guests={"vm:101": HaGuest("db", "pve3")})["pve3"] == State.MISSING
 
 
 @pytest.mark.parametrize(("isolated", "state"), [(NODES, State.MISSING), (NODES[1:], State.PROVEN)])

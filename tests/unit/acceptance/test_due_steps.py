@@ -9,8 +9,7 @@ import pytest
 from pytest_pveha.acceptance.repetition import DueRun, due_steps
 from pytest_pveha.acceptance.requirements import restore_test
 from pytest_pveha.hooks import session
-from pytest_pveha.run.present import PresentSite
-from tests.unit.acceptance.conftest import NODES, NOW, POWER, Lab
+from tests.unit.acceptance.conftest import NODES, POWER, Lab
 from tests.unit.acceptance.test_completeness import BACKUP, CONSENT, UNTIMED, answers, commands, spared, turn, turns
 
 __all__ = ["spared"]
@@ -23,7 +22,7 @@ def due(lab: Lab, *more: str, nodes: tuple[str, ...] = NODES) -> DueRun:
     return due_steps(lab.status(), [*LOSSES, *more], LOSSES, nodes)
 
 
-@pytest.mark.parametrize(("reached", "lost"), [(NODES, ["pve2", "pve3"]), (NODES[:2], ["pve2"]), (NODES[:1], [])])
+@pytest.mark.parametrize(("reached", "lost"), [(NODES, ["pve2", "pve3"]), (NODES[:2], ["pve2"])])
 def test_only_open_nodes_within_reach_are_lost(lab: Lab, reached: tuple[str, ...], lost: list[str]) -> None:
     turn(lab, "pve1")
     found = due(lab, nodes=reached)
@@ -53,13 +52,12 @@ def test_one_command_proves_the_rest_under_a_consent_for_the_preset(lab: Lab) ->
 
 def test_only_the_job_of_a_whole_acceptance_fails_for_what_it_cannot_add(lab: Lab, monkeypatch) -> None:
     turn(lab, "pve1")
-    monkeypatch.setattr(session, "look", lambda inventory: PresentSite())
-    monkeypatch.setattr(session.LiveClock, "utc", lambda clock: NOW)
-    job = session.RunSession(MagicMock(), None, *(MagicMock() for _ in range(5)))
+    selected = MagicMock(status=lab.status(), nodes_to_lose=lambda tests: set())
+    job = session.RunSession(MagicMock(), None, MagicMock(), selected, MagicMock(), MagicMock(), MagicMock())
 
     def ask(*, is_whole: bool) -> DueRun:
         monkeypatch.setattr(session.acceptance, "is_whole", lambda config: is_whole)
-        return job._due(MagicMock(), [], lab.inventory(), lab.reports)
+        return job._due([], lab.inventory())
 
     assert ask(is_whole=False) == DueRun(is_finished=False)
     with pytest.raises(pytest.exit.Exception) as ended:

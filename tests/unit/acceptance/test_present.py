@@ -10,8 +10,9 @@ import pytest
 import yaml
 
 from pytest_pveha.acceptance.document import NOT_SELECTED, document
-from pytest_pveha.acceptance.repetition import why_due
+from pytest_pveha.acceptance.repetition import due_run
 from pytest_pveha.acceptance.rows import WarningRow
+from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.record.evidence.manifest import digest, write_manifest
 from pytest_pveha.results.comparison.changes import updates
 from pytest_pveha.results.history import History
@@ -30,7 +31,8 @@ MINE = "test_mine.py::test_try"
 
 def is_due(lab: Lab, *, days: int = 31, test: str = POWER, node: str = "pve1", **present: Any) -> bool:
     now = datetime(2026, 1, 1, 12, tzinfo=UTC) + timedelta(days=days)
-    return bool(why_due(lab.reports, lab.inventory(), PresentSite(**present), now, [test], node.split()).reasons)
+    status = read_status(lab.reports, lab.inventory(), PresentSite(**present), now)
+    return bool(due_run(status, [test], node.split()).reasons)
 
 
 @pytest.mark.parametrize(
@@ -68,9 +70,7 @@ def test_what_the_job_cannot_remedy_is_not_due(lab: Lab) -> None:
     """A stale test outside its selection, and nodes that it never reaches."""
     lab.run(test=KILLED, node="pve3")
     lab.run(pve={"pve1": "9.2.1"})
-    assert [is_due(lab), is_due(lab, node="")] == [False, True]
-    lab.run(pve={"pve1": "9.2.1"})
-    assert not is_due(lab, node="")
+    assert [is_due(lab, node=nodes) for nodes in ("pve1", "", "pve1 pve2")] == [False, False, True]
 
 
 def test_a_failed_step_is_due_until_each_node_has_had_a_turn(lab: Lab) -> None:

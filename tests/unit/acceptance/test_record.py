@@ -37,7 +37,7 @@ def test_the_newest_result_counts_and_the_way_to_it_is_listed(lab: Lab) -> None:
     lab.promise("2 min").run()
     assert lab.record()["verdict"] == "rejected"
     lab.promise("10 min")
-    assert (lab.record()["verdict"], relaxed(lab)) == ("rejected", [(120, 600, None)])
+    assert (lab.record()["verdict"], relaxed(lab)) == (ACCEPTED, [(120, 600, None)])
     lab.run(test=f"pytest_pveha/{POWER}")
     record = lab.record()
     assert (record["verdict"], power(record), relaxed(lab)) == (ACCEPTED, ("accepted", "r2"), [(120, 600, "r2")])
@@ -85,7 +85,7 @@ def test_a_stopped_update_counts_when_the_rest_is_proven(lab: Lab, state: str, f
 
 @pytest.mark.parametrize("other", [{"guest": "vm:102"}, {"guest": "vm:9100", "spare": True}])
 def test_a_guests_rejection_stays_until_that_guest_passes(lab: Lab, other: dict[str, Any]) -> None:
-    lab.promise("2 min").run()
+    lab.promise("2 min").run(objectives={})  # so the longer RTO doesn't end the rejection by itself
     lab.promise("5 min").run(**other)
     record = lab.record()
     assert power(record) == ("rejected", "r1")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from datetime import UTC, date, datetime
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -113,37 +112,25 @@ def test_an_acknowledgement_to_come_is_none(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("days", "then", "now", "repeats", "verdict", "saw"),
+    ("names", "unchecked", "is_under_way", "verdict", "saw"),
     [
-        (20, "9.1.8", "9.1.8", False, "yes", "run r1 proved everything 20 days ago, with the present versions"),
-        (91, "9.1.8", "9.1.8", True, "no", "the limit is 90 days"),
-        (20, "9.1.8", "9.1.9", False, "no", "pve1 9.1.8 → 9.1.9, and no run has proven it again"),
-        (20, "9.1.8", "9.1.9", True, "yes", "this run is the repetition"),
-        (20, "9.1.8", "unknown", True, "cant_tell", "the version on pve1 is unknown"),
-        (20, "unknown", "9.1.9", False, "cant_tell", "pve1"),
+        ([], [], False, "yes", "lacks nothing"),
+        (["pve1"], [], False, "no", "lacks pve1. Updated since"),
+        (["pve1"], [], True, "yes", "this run is the repetition"),
+        ([], ["Updates weren't checked."], False, "cant_tell", "Updates weren't checked."),
     ],
 )
-def test_all_is_repeated(tmp_path: Path, days: int, then: str, now: str, repeats: bool, verdict: str, saw: str) -> None:
-    """In time, and after each update; a run that breaks everything again is that repetition."""
-    last = ("r1", datetime.fromtimestamp(NOW.timestamp() - days * DAY, UTC).isoformat(), {"pve1": then})
-    versions: Any = lambda: {"pve1": now}  # noqa: E731
-    check = organisation.repeated(site(tmp_path, ORGANISATION), last, versions, repeats=repeats)
-    found = answer(check)
+def test_all_is_repeated(
+    tmp_path: Path, names: list, unchecked: list, is_under_way: bool, verdict: str, saw: str
+) -> None:
+    """The check says what the record says; a run that breaks everything again is the repetition."""
+    lack = organisation.Repetition(names, "Updated since: corosync.", unchecked, is_under_way)
+    found = answer(organisation.repeated(site(tmp_path, ORGANISATION), lack))
     assert found[0] == verdict
     assert saw in found[1]
 
 
-def test_a_node_that_was_not_there_then_is_a_change(tmp_path: Path) -> None:
-    """What holds for three nodes was not proven of four."""
-    last = ("r1", NOW.isoformat(), {"pve1": "9.1.9"})
-    two: Any = lambda: {"pve1": "9.1.9", "pve2": "9.1.9"}  # noqa: E731
-    verdict, saw = answer(organisation.repeated(site(tmp_path, ORGANISATION), last, two, repeats=False))
-    assert verdict == "no"
-    assert "pve2 absent → 9.1.9" in saw
-
-
 def test_nothing_is_repeated_where_nothing_was(tmp_path: Path) -> None:
     """The first run repeats nothing, and without an interval nobody knows what would be late."""
-    none: Any = dict
-    assert "no earlier run" in str(organisation.repeated(site(tmp_path, ORGANISATION), None, none, repeats=True))
-    assert "revalidate_every" in str(organisation.repeated(site(tmp_path), None, none, repeats=True))
+    assert "no earlier run" in str(organisation.repeated(site(tmp_path, ORGANISATION), None))
+    assert "revalidate_every" in str(organisation.repeated(site(tmp_path), None))

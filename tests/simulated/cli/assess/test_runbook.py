@@ -102,7 +102,7 @@ def test_only_an_untouched_draft_is_overwritten(site: Played, drafted: str, tmp_
 def test_a_time_is_the_longest_of_the_newest_run_that_has_it() -> None:
     def run(day: str, event: str, *times: float) -> HistoryEntry:
         samples = tuple(Sample("downtime", "vm:1", event, "", time, 0, time) for time in times)
-        return HistoryEntry(day, "lab", "lab", False, PastRun(day, day, "accepted", {}, False), samples=samples)
+        return HistoryEntry(day, "lab", "lab", False, PastRun(day, day, "accepted", {}), samples=samples)
 
     past = History(entries=(run("2026-01-01", "a", 500), run("2026-01-02", "a", 9, 61.2), run("2026-01-03", "b", 1)))
     assert (took(past, "downtime", "a"), took(past, "downtime", "c")) == (

@@ -7,8 +7,9 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from pytest_pveha.acceptance.repetition import why_due
+from pytest_pveha.acceptance.repetition import due_run
 from pytest_pveha.acceptance.standby import DRILL
+from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.inventory import load
 from pytest_pveha.run.present import PresentSite
 from pytest_pveha.terms.completeness import State
@@ -80,7 +81,7 @@ def test_a_drill_with_an_operator_is_recorded_and_repeated_when_it_is_due():
 
         def reasons(days, inventory=inventory):
             now = datetime.now(UTC) + timedelta(days)
-            return why_due(here.reports, inventory, PresentSite(), now, [DRILL], []).reasons
+            return due_run(read_status(here.reports, inventory, PresentSite(), now), [DRILL], []).reasons
 
         assert reasons(30) == []
         assert "90 days" in reasons(92)[0]

@@ -190,7 +190,7 @@ def test_a_run_keeps_the_verdict_that_the_rules_of_its_time_gave(tmp_path: Path)
     """Rules that changed since take no proof away."""
     sealed_as_accepted(tmp_path, RULES - 1)
     (run,) = of(tmp_path).runs
-    assert (run.verdict, run.whole) == ("accepted (simulated)", True)
+    assert run.verdict == "accepted (simulated)"
     assert [proof.cell.subject for proof in of(tmp_path).proofs] == ["pve1"]
     assert list(of(tmp_path).seconds) == [TEST]
 

@@ -14,7 +14,7 @@ from pytest_pveha.judge.coverage import Cell, Proof
 from pytest_pveha.record.kinds import RecoveryTimes, Timed
 from pytest_pveha.results.history import History, history
 from pytest_pveha.results.history.entry import HistoryEntry, PastRun
-from pytest_pveha.results.history.restores import last_restores
+from pytest_pveha.run.opening import newest_restores
 
 BOTH = {"vm:101", "vm:102"}
 
@@ -23,7 +23,7 @@ def after(*identities: str) -> History:
     """Return the history of runs that saw these identities of vm:101. The first one restored and timed both guests."""
     entries = []
     for number, identity in enumerate(identities):
-        past, sids = PastRun(f"r{number}", "2026-01-01", "accepted", {}, False), () if number else BOTH
+        past, sids = PastRun(f"r{number}", "2026-01-01", "accepted", {}), () if number else BOTH
         proofs = tuple(Proof(Cell("guest-restored", "", sid), past.at, past.run, "test") for sid in sids)
         times = RecoveryTimes(boots=dict.fromkeys(sids, Timed(5, 9)))
         seen = {"vm:101": identity, "vm:102": "same"} if identity else {}
@@ -47,7 +47,7 @@ def after(*identities: str) -> History:
 )
 def test_only_another_identity_ends_boots_and_proofs(seen: list[str], now: dict[str, str], kept: set[str]) -> None:
     past = after(*seen).about(now)
-    assert {row.guest for row in last_restores(past, "guest-restored")} == past.times.boots.keys() == kept
+    assert newest_restores(past).keys() == past.times.boots.keys() == kept
 
 
 def test_a_vm_is_known_by_its_uuid_and_a_container_by_its_mac_address() -> None:

@@ -152,7 +152,7 @@ def test_a_failed_restore_outweighs_older_proofs(runs: list[str], stops: bool) -
     """In each run, ``+`` is an accepted restore and ``-`` a rejected one."""
     proof = Proof(Cell("guest-restored", "", "vm:101"), "2026-03-01", "a", "restore")
     failure = {"restore[vm:102]": (next(one for one in CODES if one.name == "restore-failed")(),)}
-    blank = HistoryEntry("", "unit", "orcl", True, PastRun("", "", "", {}, whole=False))
+    blank = HistoryEntry("", "unit", "orcl", True, PastRun("", "", "", {}))
     entries = tuple(
         replace(blank, folder=str(number), proofs=(proof,) * ("+" in run), failed=failure if "-" in run else {})
         for number, run in enumerate(runs)

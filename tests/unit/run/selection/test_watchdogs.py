@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.judge.coverage import Cell, Proof
 from pytest_pveha.results.history import History, HistoryEntry, PastRun
+from pytest_pveha.results.history.agenda import Agenda
 from pytest_pveha.run.plan import PlacedGuest, PlanScene
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.planning.notices import also_approved
@@ -30,6 +30,7 @@ from tests.unit.run.selection.test_order import breaking, watchdog_test
 CUT = breaking("cut", "partition", victim="other-1")
 FIRST, SECOND = watchdog_test(), watchdog_test("other-2")
 EITHER = ["pve1", "pve2"]
+TRIED_ON_PVE1 = History(agenda=Agenda(tried_watchdogs=frozenset({"pve1"})))
 UNSEEN = Code("reset-not-seen", "we can't tell whether the node was reset", "Repeat the test", "unknown")()
 
 
@@ -57,35 +58,8 @@ def test_a_plan_names_the_nodes_that_no_test_of_the_watchdog_has_hit() -> None:
     assert named((FIRST, EITHER), (SECOND, EITHER), (CUT, EITHER)) == []
 
 
-@pytest.mark.parametrize(("fault", "nodes"), [("daemon-killed", ["pve2"]), ("power-cut", EITHER)])
-def test_an_earlier_run_counts_if_the_watchdog_did_the_reset(fault: str, nodes: list[str]) -> None:
-    history = History(proofs=(Proof(Cell(fault, "other", "pve1"), "2026-03-01", "a"),))
-    assert named((CUT, EITHER), history=history) == nodes
-
-
-@pytest.mark.parametrize(
-    ("day", "accepted", "nodes"),
-    [("2026-04-01", False, EITHER), ("2026-04-01", True, ["pve2"]), ("2026-02-01", False, ["pve2"])],
-)
-def test_a_proof_lapses_when_the_watchdog_fails_its_test_later(day: str, accepted: bool, nodes: list[str]) -> None:
-    test = f"suites/nodes/test_watchdog.py::{WATCHDOG}[other-1-watchdog-mux]"
-    past = PastRun("b", day, "", {}, whole=False)
-    entry = HistoryEntry(
-        "b", "unit", "orcl", True, past, targets={test: ["pve1"]}, accepted=(test,) if accepted else ()
-    )
-    history = History(proofs=(Proof(Cell("daemons-frozen", "other", "pve1"), "2026-03-01", "a"),), entries=(entry,))
-    assert named((CUT, EITHER), history=history) == nodes
-
-
-@pytest.mark.parametrize(("driver", "nodes"), [("softdog", ["pve2"]), ("", ["pve2"]), ("ipmi_watchdog", EITHER)])
-def test_a_proof_lapses_with_its_watchdog_driver(driver: str, nodes: list[str]) -> None:
-    def run(day: str, driver: str) -> HistoryEntry:
-        software = {"watchdog": driver} if driver else {}
-        return HistoryEntry(day, "unit", "orcl", True, PastRun(day, day, "", {}, whole=False), software=software)
-
-    proof = Proof(Cell("daemon-killed", "other", "pve1"), "2026-03-01", "2026-03-01")
-    entries = (run("2026-02-01", "iTCO_wdt"), run("2026-03-01", "softdog"), run("2026-04-01", driver))
-    assert named((CUT, EITHER), history=History(proofs=(proof,), entries=entries)) == nodes
+def test_a_watchdog_that_the_record_counts_as_tried_isnt_named() -> None:
+    assert named((CUT, EITHER), history=TRIED_ON_PVE1) == ["pve2"]
 
 
 def test_no_watchdog_is_named_where_production_cannot_run_twice() -> None:
@@ -165,8 +139,7 @@ def test_a_cut_that_must_avoid_the_tried_node_takes_no_untried_one(tmp_path: Pat
 
 @pytest.mark.parametrize(("verdict", "nodes"), [("not proven", []), ("inconclusive", EITHER)])
 def test_an_earlier_proof_outlasts_only_a_refusal(tmp_path: Path, verdict: str, nodes: list[str]) -> None:
-    history = History(proofs=(Proof(Cell("daemon-killed", "other", "pve1"), "2026-03-01", "a"),))
-    known = knowing(tmp_path, "network", "process", history=history)
+    known = knowing(tmp_path, "network", "process", history=TRIED_ON_PVE1)
     assert [why.subject for why in known.stops(CUT, [EarlierResult(FIRST, verdict, nodes=["pve1"])])] == nodes
 
 
@@ -196,7 +169,7 @@ def after_runs(*runs: tuple[str, str, str]) -> History:
     entries = []
     for number, (test, node, code) in enumerate(runs):
         result = {"failed": {test: (found(code),)}} if code else {"accepted": (test,)}
-        past = PastRun(str(number), "", "", {}, whole=False)
+        past = PastRun(str(number), "", "", {})
         entries.append(HistoryEntry(str(number), "unit", "orcl", True, past, targets={test: [node]}, **result))
     return History(entries=tuple(entries))
 

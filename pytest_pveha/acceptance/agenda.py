@@ -1,0 +1,123 @@
+"""Reads from a site's status whose turn it is. The selection of a run has no rules of its own about that."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+from pytest_pveha.acceptance.evidence import TRIES, Evidence
+from pytest_pveha.acceptance.model import ProvingRun, Status
+from pytest_pveha.acceptance.repetition import restores_in_vain
+from pytest_pveha.acceptance.requirements import restore_test
+from pytest_pveha.faults.crash import DaemonKilled, DaemonsFrozen
+from pytest_pveha.results.history import History
+from pytest_pveha.results.history.agenda import Agenda
+from pytest_pveha.results.report.values import Outcome
+from pytest_pveha.run.selection.covering import WATCHDOG
+from pytest_pveha.terms.completeness import Kind, State
+from pytest_pveha.terms.pytest_ids import function_of, target_of
+
+_RESETS: Final = frozenset({DaemonKilled.kind, DaemonsFrozen.kind})
+
+
+def with_agenda(history: History, status: Status) -> History:
+    """Return the history with the agenda, and with the verdicts that corrected limits have changed."""
+    return history.with_agenda(agenda(status), (run.entry for run in status.evidence.runs if run.as_sealed))
+
+
+def agenda(status: Status) -> Agenda:
+    site = status.evidence
+    tested = [run for run in site.runs if run.entry.targets and not run.watched]
+    return Agenda(
+        node_turns=_node_turns(status),
+        due_tests=due_tests(status),
+        last_turns=_last_turns(site),
+        tried_watchdogs=_tried_watchdogs(site),
+        is_begun=bool(tested),
+        lacking=[needed.label for needed in status.due],
+        why_lacking=next((needed.why for needed in status.due if needed.why), ""),
+        is_late=bool(tested and site.why_old(tested[-1])),
+        unchecked=site.present.unchecked,
+    )
+
+
+def _ways(status: Status, kind: Kind) -> Iterator[ProvingRun]:
+    """Yield the runs that would prove or renew the requirements of that kind."""
+    expiring = status.expiring
+    for needed in status.of(kind):
+        if way := needed.retry if needed in expiring else needed.way:
+            yield way
+
+
+class _Turn(NamedTuple):
+    """Why a node can wait, with the weightiest reason first."""
+
+    has_nothing_to_repeat: bool
+    is_proven_or_given_up: bool
+    nothing_else_needs_it: bool
+    last_turn: str
+    """The folder of the last run that took it down, or tried to empty it."""
+    passes: int
+
+
+def _node_turns(status: Status) -> dict[str, int]:
+    """A node whose test wasn't accepted keeps its turn. One that couldn't be emptied has had it."""
+    site, turns = status.evidence, {}
+    needed = {way.node for way in (*_ways(status, Kind.TEST), *_ways(status, Kind.GUEST))}
+    runs = [*site.runs, *(gap.killed for gap in site.gaps if gap.killed)]
+    for node in status.of(Kind.NODE):
+        name = node.id
+        own = [run for run in runs if name in run.tested_nodes or name in run.entry.not_emptied]
+        last = max(own, key=lambda run: run.folder, default=None)
+        is_given_up = site.tries_in_vain(name) >= TRIES
+        turns[name] = _Turn(
+            has_nothing_to_repeat=last is None or last.loss_of(name) in (Outcome.ACCEPTED, Outcome.NOT_PROVEN),
+            is_proven_or_given_up=node.state is State.PROVEN or is_given_up,
+            nothing_else_needs_it=name not in needed or is_given_up,
+            last_turn=last.folder if last else "",
+            passes=sum(name in result.targets for result in site.passes),
+        )
+    queue = sorted(turns.values())
+    return {name: queue.index(turn) for name, turn in turns.items()}
+
+
+def due_tests(status: Status) -> frozenset[str]:
+    """Return the tests that didn't pass, and the restores that the record needs and that no job has given up."""
+    site = status.evidence
+    sids = {way.restore for way in _ways(status, Kind.GUEST)} - {""}
+    sids = sids or {way.restore for way in _ways(status, Kind.TEST)} - {""}  # any restore proves the classic test
+    due = {restore_test(sid) for sid in sids if restores_in_vain(site, sid) < TRIES}
+    for result in site.fresh:
+        if result.outcome not in (Outcome.ACCEPTED, Outcome.NOT_PROVEN):
+            due.add(result.id)
+    return frozenset(due)
+
+
+def _last_turns(site: Evidence) -> dict[str, str]:
+    """A guest doesn't inherit the turn of an earlier one with its number."""
+    identities: dict[str, str] = {}
+    for run in site.runs:
+        identities |= run.entry.identities
+    turns: dict[str, str] = {}
+    for run in site.runs:
+        former = {sid for sid, identity in run.entry.identities.items() if identity != identities[sid]}
+        turns = {test: folder for test, folder in turns.items() if target_of(test) not in former}
+        for result in run.results:
+            if result.had_its_turn and target_of(result.id) not in former:
+                turns[result.id] = run.folder
+    return turns
+
+
+def _tried_watchdogs(site: Evidence) -> frozenset[str]:
+    """A proof lapses if a later test of a watchdog hits the node, and isn't accepted."""
+    resets = [result for result in site.passes if result.faults & _RESETS]
+    functions = {WATCHDOG, *(function_of(result.id) for result in resets)}
+    tried: set[str] = set()
+    for run in site.runs:
+        for result in resets:
+            if result.run is run:
+                tried |= result.targets
+        for result in run.results:
+            if not result.is_accepted and function_of(result.id) in functions:
+                tried -= result.targets
+    return frozenset(tried)

@@ -1,0 +1,132 @@
+"""Judges a run again if it missed a limit that the inventory has raised since. Its measurements stay what they were."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from dataclasses import replace
+from math import inf
+from typing import Any, Final
+
+from pytest_pveha.acceptance.sources import SourceRun
+from pytest_pveha.acceptance.stored import Json
+from pytest_pveha.judge.verdict import dump, judge
+from pytest_pveha.record.evidence.manifest import extended_by_heal
+from pytest_pveha.record.journal import Line, read
+from pytest_pveha.record.kinds import ClaimLine, OutlookLine
+from pytest_pveha.record.rules import RULES
+from pytest_pveha.results.history.entry import entry
+from pytest_pveha.results.report.values import Claim, InTime, Outcome
+from pytest_pveha.scenario.objectives import tier_of_test_guest
+from pytest_pveha.terms.pytest_ids import function_of
+
+_OF_A_TIER: Final = {
+    **dict.fromkeys(("recovery_time", "recovery_in_turn", "downtime", "takeover_time"), "rto"),
+    **dict.fromkeys(("data_loss", "lost_span", "worst_lost_span", "worst_loss"), "rpo"),
+    "write_stall": "write_stall",
+    "backup_age": "restore_rpo",
+}
+_OF_THE_SITE: Final = {
+    "restore_time": "restore_rto",
+    **dict.fromkeys(("write_slowdown", "answer_slowdown"), "slowdown"),
+    **dict.fromkeys(("load_slowdown", "rebuild_slowdown"), "rebuild_slowdown"),
+    **{key: key for key in ("rebuild_time", "host_rebuild_time")},
+}
+"""Measure → the key of ``objectives`` that limits it in our suites."""
+_FORECAST: Final = "power_loss_of_one_node"
+
+_Limits = Mapping[tuple[str, str, str, float | None], float]
+"""A claim's test, measure, subject and former limit → its present limit; infinite if it has none now."""
+
+
+def with_present_limits(run: SourceRun, objectives: Json) -> SourceRun:
+    """Return the run as it would have been judged with these objectives, if one of its misses meets them.
+
+    A run of other rules stays as it is, because today's judge might change more than that.
+    """
+    has_limits = run.objectives.keys() >= {"tiers", "scenarios", "guests"}
+    if run.opened.get("rules") != RULES or not has_limits or run.objectives == objectives:
+        return run
+    limits, rtos = _met_limits(run, objectives), _raised_rtos(run, objectives)
+    late = [forecast for forecast in run.forecasts.values() if forecast.in_time in (InTime.NO, InTime.MAYBE)]
+    if not limits and not any((forecast.latest or inf) <= rtos.get(forecast.sid, 0) for forecast in late):
+        return run
+    extended = extended_by_heal(run.path)
+    sealed = extended.sealed if extended else read(run.path / "journal.jsonl")
+    lines = [_corrected(line, limits, rtos) for line in sealed]
+    verdict = json.loads(dump(judge(lines)))
+    summary = replace(entry(run.folder, lines, verdict), past=run.entry.past, appended=run.entry.appended)
+    return replace(run, entry=summary, verdict=verdict, as_sealed=run)
+
+
+def _met_limits(run: SourceRun, objectives: Json) -> _Limits:
+    limits = {}
+    for result in run.results:
+        if not result.id.startswith("suites/"):  # nobody knows where an own test takes its limit from
+            continue
+        scenario = function_of(result.id).removeprefix("test_")
+        for claim in result.claims:
+            if claim.outcome is Outcome.ACCEPTED or claim.high is None or claim.is_minimum:
+                continue
+            limit = _present_limit(run, objectives, claim, scenario)
+            if limit is not None and limit != claim.objective and not claim.may_miss(limit):
+                limits[result.stored["id"], claim.measure, claim.subject, claim.objective] = limit
+    return limits
+
+
+def _present_limit(run: SourceRun, objectives: Json, claim: Claim, scenario: str) -> float | None:
+    """Return today's value of the objective that gave the claim its limit; None if none is known to have."""
+    if claim.objective is None:
+        return None
+    if key := _OF_THE_SITE.get(claim.measure):
+        if run.objectives.get(key) != claim.objective:
+            return None
+        return inf if objectives[key] is None else float(objectives[key])
+    if claim.measure not in _OF_A_TIER:
+        return None
+    key, limits = _OF_A_TIER[claim.measure], []
+    for then, now in zip(_tiers(run, run.objectives, claim), _tiers(run, objectives, claim), strict=False):
+        if _of_tier(run.objectives, then, scenario, key) == claim.objective:
+            limits.append(_of_tier(objectives, now, scenario, key) or 0.0)
+    return min(limits, default=None)
+
+
+def _tiers(run: SourceRun, objectives: Json, claim: Claim) -> list[str]:
+    """Return the tier of the claim's guest. A test guest has one of two, and the journal doesn't say which."""
+    if claim.subject in run.test_guests:
+        return [tier_of_test_guest(objectives["tiers"], replicated=replicated) for replicated in (False, True)]
+    tier = objectives["guests"].get(claim.subject)
+    return [tier] if tier else []
+
+
+def _of_tier(objectives: Json, tier: str, scenario: str, key: str) -> float | None:
+    limits: dict[str, float | None] = objectives["tiers"][tier] | objectives["scenarios"].get(scenario, {}).get(
+        tier, {}
+    )
+    return limits.get(key)
+
+
+def _raised_rtos(run: SourceRun, objectives: Json) -> dict[str, float]:
+    rtos = {}
+    for sid, forecast in run.forecasts.items():
+        if sid in objectives["guests"] and forecast.rto is not None:
+            rto = _of_tier(objectives, objectives["guests"][sid], _FORECAST, "rto")
+            if rto is not None and rto > forecast.rto:
+                rtos[sid] = rto
+    return rtos
+
+
+def _corrected(line: Line, limits: _Limits, rtos: Mapping[str, float]) -> Line:
+    data: dict[str, Any] = dict(line.data)
+    if line.kind == OutlookLine.KIND:
+        data["guests"] = dict(data["guests"])
+        for sid in rtos.keys() & data["guests"].keys():
+            data["guests"][sid] = {**data["guests"][sid], "rto": rtos[sid]}
+        return replace(line, data=data)
+    if line.kind != ClaimLine.KIND:
+        return line
+    claim = ClaimLine.from_json(data)
+    limit = limits.get((line.test or "", claim.measure, claim.subject, claim.objective))
+    if limit is None or claim.limit_in_test:
+        return line
+    return replace(line, data=data | ({"objective": None, "reported": True} if limit == inf else {"objective": limit}))

@@ -1,0 +1,181 @@
+"""What is lacking decides what runs next, and no printed command is a dead end."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from pytest_pveha.acceptance.agenda import agenda
+from pytest_pveha.acceptance.model import ProvingRun
+from pytest_pveha.acceptance.repetition import due_run, due_steps
+from pytest_pveha.acceptance.requirements import restore_test
+from pytest_pveha.hooks.acceptance_record import foresee_record
+from pytest_pveha.run.evacuations import NO_ROOM
+from pytest_pveha.run.present import HaGuest
+from pytest_pveha.run.selection.covering import WATCHDOG
+from pytest_pveha.terms import refusals
+from pytest_pveha.terms.completeness import Kind, State
+from pytest_pveha.terms.finding import Finding
+from tests.support.journal_builder import Entry
+from tests.unit.acceptance.conftest import NODES, POWER, Lab
+from tests.unit.acceptance.test_completeness import (
+    BACKUP,
+    CONSENT,
+    SEEN,
+    UNTIMED,
+    add_container,
+    answers,
+    commands,
+    open_,
+    passed,
+    passing_over,
+    restored,
+    spared,
+    turn,
+    turns,
+)
+from tests.unit.acceptance.test_due_steps import LOSSES
+from tests.unit.acceptance.test_record import KILLED
+from tests.unit.acceptance.test_what_counts import refuse
+
+__all__ = ["spared"]
+
+GUESTS = ("vm:101", "vm:102")
+JOB = "pveha run lab.yml --preset acceptance --if-due"
+UPDATED = {"pve": dict.fromkeys(NODES, "9.2.1")}
+FULL = {node: NO_ROOM(node, guests=["vm:101"], gib=8) for node in NODES}
+IN_PRESET = [{"id": KILLED, "finding": {"code": "outside-preset"}}]
+
+
+def queue(lab: Lab, **present: Any) -> list[str]:
+    turns = agenda(lab.status(**present)).node_turns
+    return sorted(turns, key=turns.__getitem__)
+
+
+def test_a_failed_node_keeps_its_turn_and_open_nodes_come_before_proven_ones(lab: Lab) -> None:
+    turn(lab, "pve1")
+    turn(lab, "pve3", "no")
+    assert queue(lab) == ["pve3", "pve2", "pve1"]
+
+
+def test_a_reopened_node_comes_before_an_older_proof(lab: Lab) -> None:
+    lab.snapshot = {"configuration": {"node pve3": {"/etc/default/pve-ha-manager": "a"}}}
+    turns(lab)
+    assert queue(lab) == list(NODES)
+    assert queue(lab, configuration={"node pve3": {"/etc/default/pve-ha-manager": "b"}})[0] == "pve3"
+
+
+def test_the_node_of_an_untimed_container_comes_before_other_proven_ones(lab: Lab) -> None:
+    turns(lab)
+    add_container(lab)
+    assert queue(lab, guests={"ct:200": HaGuest("dns", "pve2")})[0] == "pve2"
+
+
+def test_a_node_that_cant_be_emptied_keeps_no_other_from_its_turn(lab: Lab) -> None:
+    in_vain = (Entry("note", {"text": "", "not_emptied": "pve1"}),)
+    turn(lab, "pve2")
+    lab.run(test=None, more=in_vain)
+    assert queue(lab) == ["pve3", "pve1", "pve2"]
+    lab.run(test=None, more=in_vain)
+    assert queue(lab) == ["pve3", "pve2", "pve1"]
+    assert "pveha run lab.yml --preset quick --node pve1" in commands(lab)
+
+
+def test_an_untimed_vm_is_due_until_the_job_has_given_it_up(lab: Lab) -> None:
+    lab.blocks["backup"] = BACKUP
+    turn(lab, "pve1", judged=answers(web=UNTIMED))
+    for expected in ({restore_test("vm:102")}, {restore_test("vm:102")}, set()):
+        assert agenda(lab.status()).due_tests == expected
+        restored(lab, "vm:102", **answers(web=UNTIMED))
+
+
+def test_a_tried_watchdog_lapses_like_any_other_proof(lab: Lab) -> None:
+    test = f"suites/nodes/test_watchdog.py::{WATCHDOG}[other-1-watchdog-mux]"
+    lab.run(node="pve2")
+    lab.run(test=test, fault="daemon-killed", judged=passed(test, "recovery_time"))
+    tried = [agenda(status).tried_watchdogs for status in (lab.status(), lab.status(days=70), lab.status(**UPDATED))]
+    assert tried == [{"pve1"}, set(), set()]
+    lab.run("cant_tell", test=test.replace("other-1", "crm-master"), fault="daemon-killed")
+    assert agenda(lab.status()).tried_watchdogs == set()
+
+
+def test_the_readiness_test_gets_what_the_record_lacks(lab: Lab) -> None:
+    assert not agenda(lab.status()).is_begun
+    turns(lab)
+    assert (agenda(lab.status()).is_begun, agenda(lab.status()).lacking) == (True, [])
+    assert {*NODES} < {*agenda(lab.status(**UPDATED)).lacking}
+    assert [agenda(lab.status(days=days)).is_late for days in (0, 70)] == [False, True]
+
+
+def test_a_full_cluster_lacks_what_its_plan_has_named_and_no_run_is_advised_in_vain(lab: Lab) -> None:
+    lab.blocks |= {"consent": CONSENT | {"purpose": "acceptance"}, "backup": BACKUP}
+    announced = {gap.id for gap in foresee_record(lab.status(), FULL | {"power-cut": FULL["pve1"]}).gaps}
+    assert announced == {"power-cut", *NODES, *GUESTS}
+
+    rows = [passing_over(why)["not_proven"][0] for why in FULL.values()]
+    refuse(lab, NO_ROOM.name, not_proven=rows)
+    restored(lab, "vm:101", **answers(UNTIMED, UNTIMED))
+    assert open_(lab) == dict.fromkeys(announced, State.UNPROVABLE)
+    assert [command.split()[1] for command in commands(lab)] == ["acceptance", "plan", "run"]
+    assert not due_steps(lab.status(), LOSSES, LOSSES, (), refused=LOSSES).reasons
+
+    # the owner has made room
+    assert due_steps(lab.status(), LOSSES, LOSSES, NODES).nodes == list(NODES)
+    assert {gap.id for gap in foresee_record(lab.status(), {}).gaps}.isdisjoint(announced)
+
+
+def test_a_job_tells_the_record_once_why_it_cant_reach_a_node(lab: Lab) -> None:
+    turn(lab, "pve1")
+    turn(lab, "pve2")
+    assert due_steps(lab.status(), LOSSES, LOSSES, NODES[:2]).nodes == ["pve3"]
+    refuse(lab, NO_ROOM.name, LOSSES[2], **passing_over(FULL["pve3"]))
+    assert (open_(lab), due_steps(lab.status(), LOSSES, LOSSES, NODES[:2]).reasons) == ({"pve3": State.UNPROVABLE}, [])
+
+
+def test_a_smaller_job_takes_only_the_nodes_that_are_due(lab: Lab) -> None:
+    turn(lab, "pve1")
+    assert due_run(lab.status(), [POWER], NODES).nodes == ["pve2", "pve3"]
+
+
+def test_the_record_prints_no_job_that_has_given_up(lab: Lab) -> None:
+    lab.blocks["consent"] = CONSENT | {"purpose": "acceptance"}
+    turn(lab, "pve1", "no", not_selected=IN_PRESET)
+    assert commands(lab) == [JOB]
+    turn(lab, "pve1", "no", not_selected=IN_PRESET)
+    assert commands(lab)[0] == "pveha run lab.yml --preset quick --node pve1"
+
+
+def test_a_doubt_repeats_its_own_test(lab: Lab) -> None:
+    lab.blocks["backup"] = BACKUP
+    turns(lab)
+    slow = Finding("restore-time", "fail", "rejected", "the restore was slow", "Speed it up", "vm:102")
+    failure = passed(restore_test("vm:102"), "restore_time", verdict="rejected", findings=[slow.to_json()])
+    doubted = answers(web={"doubt": slow.headline, "in_time": "unknown", "result": "not shown"})
+    restored(lab, "vm:102", **failure | doubted | {"gate": {"checks": [{"id": "quorum", "answer": "yes"}]}})
+    assert lab.status().of(Kind.GUEST)[1].way == ProvingRun(restore="vm:102")
+    job = due_steps(lab.status(), [*LOSSES, *map(restore_test, GUESTS)], LOSSES, NODES)
+    assert (job.nodes, job.only) == ([], [restore_test("vm:102")])
+
+
+@pytest.mark.parametrize(("rto", "state"), [("130 s", State.FAILED), ("5 min", State.PROVEN)])
+def test_a_measurement_that_meets_a_corrected_limit_counts_without_a_repetition(lab: Lab, rto: str, state: str) -> None:
+    lab.promise("2 min").run()
+    status = lab.promise(rto).status()
+    assert [needed.state for needed in status.requirements if needed.id in ("power-cut", "pve1")] == [state, state]
+    record = lab.record()
+    assert [run["verdict"] for run in record["runs"]] == ["rejected"]
+    assert (bool(record["earlier_rejections"]), bool(record["relaxed"])) == (state is State.PROVEN, True)
+
+
+@pytest.mark.parametrize(("audit", "tier"), [("no", "gold"), ("yes", "silver")])
+def test_a_corrected_limit_ends_no_other_rejection(lab: Lab, audit: str, tier: str) -> None:
+    lab.promise("2 min").run(audit)
+    lab.blocks["objectives"]["tiers"][tier]["rto"] = "10 min"
+    assert open_(lab)["power-cut"] == State.FAILED
+
+
+def test_a_refused_run_takes_nothing_from_what_was_seen_on_a_guests_next_node(lab: Lab) -> None:
+    turn(lab, "pve1", judged=answers(web=UNTIMED))
+    refuse(lab, refusals.TOO_LATE.name, **answers(web=UNTIMED | {"shown": dict.fromkeys(SEEN, "unknown")}))
+    assert lab.record()["come_back"]["guests"][1]["shown"] == SEEN
