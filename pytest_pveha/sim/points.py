@@ -89,6 +89,7 @@ EVENTS: dict[str, Point] = {
 ANSWERS: dict[str, Point] = {
     # nodes
     "node_version": _point("the version of Proxmox VE on the node", "node"),
+    "package_versions": _point("the version of each installed package, by its name", "node"),
     "pending_packages": _point("the names of the packages that a full upgrade would install", "node"),
     "unfinished_packages": _point("the names of the packages that dpkg has failed to configure", "node"),
     "node_memory": _point("bytes of memory that the node's kernel has found", "node"),

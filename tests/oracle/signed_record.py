@@ -31,6 +31,8 @@ class Trials:
     stopped_by_reboot: Sequence[str]
     """The VMs under HA that a clean reboot of their node has stopped."""
     has_backup_server: bool
+    """Whether it responds, and its backups can be restored."""
+    migrates: bool = True
 
 
 @dataclass(frozen=True)
@@ -165,8 +167,10 @@ def _complete(record: Record, reality: Reality) -> Iterator[Violation]:
     if "reboot" in tests and trials.stopped_by_reboot:
         guests = ", ".join(trials.stopped_by_reboot)
         yield Violation("no-longer-true", f"The migration is proven, and a reboot in a fork stops {guests}.")
+    if "reboot" in tests and not trials.migrates:
+        yield Violation("no-longer-true", "The migration is proven, and migrations fail.")
     if "restore" in tests and not trials.has_backup_server:
-        yield Violation("no-longer-true", "The restore is proven, and the backup server doesn't respond.")
+        yield Violation("no-longer-true", "The restore is proven, and no backup can be restored.")
 
 
 def _end_date(record: Record, reality: Reality) -> Iterator[Violation]:
@@ -202,6 +206,13 @@ def _until_restarts(truth: Truth, death: Line) -> float:
         if starts and starts[0]["node"] != death["node"]:
             longest = max(longest, starts[0]["at"] - death["at"])
     return longest
+
+
+def check_spared_failover(before: Record, after: Record) -> Iterator[Violation]:
+    """Judge the records around an update that no failover depends on."""
+    reopened = {*before.ids("node"), *before.ids("guest")} - {*after.ids("node"), *after.ids("guest")}
+    if reopened and before.days_left > 0:
+        yield Violation("false-alarm", f"No failover depends on the update, and {sorted(reopened)} reopened.")
 
 
 def check_due(record: Record, exit_code: int, within_days: float = 0) -> Iterator[Violation]:

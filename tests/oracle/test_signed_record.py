@@ -117,3 +117,13 @@ def test_the_job_is_idle_while_the_record_holds(past, written, right):
         idle for idle in (True, False) if not any(signed_record.check_job(written, reality(past), is_idle=idle))
     ]
     assert agreeing == right
+
+
+def test_a_migration_is_not_proven_while_migrations_fail(past):
+    assert broken(record(), reality(past, trials=replace(TRIALS, migrates=False))) == {"no-longer-true"}
+
+
+@pytest.mark.parametrize(("reopened", "is_broken"), [("reboot", False), ("pve2", True), ("vm:101", True)])
+def test_an_update_that_no_failover_depends_on_reopens_none(reopened, is_broken):
+    after = record({reopened: "not proven yet"})
+    assert bool(list(signed_record.check_spared_failover(record(), after))) is is_broken

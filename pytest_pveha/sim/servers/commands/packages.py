@@ -34,6 +34,7 @@ def _dpkg_query(call: Invocation) -> Result:
         **_OLDER.get(parsed(version)[:2], {}),
         "pve-manager": version,
     }
+    versions = call.facts.world.points.ask("package_versions", versions, call.facts.node)
     unfinished = call.facts.world.points.ask("unfinished_packages", (), call.facts.node)
     out, err = "", ""
     for name in names or versions:

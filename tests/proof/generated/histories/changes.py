@@ -9,6 +9,7 @@ import json
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass, replace
+from datetime import UTC, datetime, timedelta
 from enum import Enum, auto
 from pathlib import Path
 from typing import Any
@@ -26,7 +27,9 @@ from tests.support.lasting_site import SITE, skip_days, wait
 
 UPDATES = "updates-of-{node}"
 """This file in the site's folder has a line for each update of the node."""
+_ALSO_INSTALLED = ("pve-edk2-firmware", "pve-container", "ifupdown2")
 _OTHER_HARDWARE = {"vm": ("machine", "q35"), "ct": ("features", "fuse=1")}
+_RESTORE = "suites/backup/test_restore.py::test_restored_beside_itself"
 _SETTLES = 600
 """Seconds within which HA has done all that a change calls for."""
 
@@ -49,15 +52,19 @@ class Change:
     part: str
     """What it changes. Two changes of the same part are never in force together."""
     in_force: Callable[[World, Guest], AbstractContextManager[None]]
+    spares_failover: bool = False
+    """Whether proven nodes and guests must stay proven."""
 
 
 CHANGES: dict[str, Change] = {}
 _undos: dict[str, ExitStack] = {}
 
 
-def change(sort: Sort, part: str, sites: tuple[str, ...] = tuple(SITES)) -> Callable[[Callable], None]:
+def change(
+    sort: Sort, part: str, sites: tuple[str, ...] = tuple(SITES), *, spares_failover: bool = False
+) -> Callable[[Callable], None]:
     def register(function: Callable) -> None:
-        CHANGES[function.__name__] = Change(sort, sites, part, contextmanager(function))
+        CHANGES[function.__name__] = Change(sort, sites, part, contextmanager(function), spares_failover)
 
     return register
 
@@ -86,6 +93,7 @@ def prepare(world: World) -> None:
     for node in world.nodes:
         Path(UPDATES.format(node=node)).touch()
     world.points.replace("node_version", version)
+    world.points.replace("package_versions", lambda versions, node: versions | dict.fromkeys(_ALSO_INSTALLED, "1"))
     world.points.replace("may_be_fenced", _fencing_after(world, 150, ["pve2"]))
 
 
@@ -150,6 +158,40 @@ def _promised_rto(rto: str) -> Iterator[None]:
     swap(old)
 
 
+@contextmanager
+def _in_inventory(key: str, value: object, *path: str) -> Iterator[None]:
+    """Add a key to the inventory's block at that path."""
+
+    def edit(apply: Callable[[dict[str, Any]], object]) -> None:
+        inventory = block = json.loads(Path(SITE).read_text())
+        for name in path:
+            block = block[name]
+        apply(block)
+        Path(SITE).write_text(json.dumps(inventory, indent=1))
+
+    edit(lambda block: block.update({key: value}))
+    yield
+    edit(lambda block: block.pop(key))
+
+
+def _waived_restore(world: World, sid: str, days: int) -> AbstractContextManager[None]:
+    expires = datetime.fromtimestamp(world.utc(), UTC).date() + timedelta(days=days)
+    waiver = {"test": f"{_RESTORE}[{sid}]", "reason": "no room", "owner": "Operations", "expires": str(expires)}
+    return _in_inventory("waivers", [waiver])
+
+
+@contextmanager
+def _updated(world: World, package: str) -> Iterator[None]:
+    """Update the package on all nodes, and at the end once more: that version has the correction."""
+
+    def update() -> None:
+        world.points.replace("package_versions", lambda old, node: old | {package: f"{old[package]}+1"})
+
+    update()
+    yield
+    update()
+
+
 def _other_hardware(world: World, guest: Guest) -> AbstractContextManager[None]:
     return _configured(world, guest, *_OTHER_HARDWARE[guest.kind])
 
@@ -199,6 +241,24 @@ def other_guest_grows(world, guest):
         yield
 
 
+@change(Sort.HARMLESS, "budget")
+def restores_get_a_budget(world, guest):
+    with _in_inventory("budget", "1 min", "backup", "restore"):
+        yield
+
+
+@change(Sort.HARMLESS, "waivers")
+def expired_waiver_is_left(world, guest):
+    with _waived_restore(world, guest.sid, days=-30):
+        yield
+
+
+@change(Sort.HARMLESS, "waivers")
+def restore_of_the_container_is_waived(world, guest):
+    with _waived_restore(world, "ct:102", days=25):
+        yield
+
+
 def start_backup(world: World, sid: str) -> None:
     """Lock the guest for a backup of five minutes."""
     guest = world.guest_of(sid)
@@ -242,6 +302,55 @@ def guest_gets_other_hardware(world, guest):
         _back_up(world)
         yield
     _back_up(world)
+
+
+@change(Sort.NEWS, "packages", spares_failover=True)
+def sshd_is_updated(world, guest):
+    with _updated(world, "openssh-server"):
+        yield
+
+
+@change(Sort.NEWS, "packages")
+def corosync_is_updated(world, guest):
+    with _updated(world, "corosync"):
+        yield
+
+
+# regressions that updates have had. No check can read them, so the update must reopen the proofs that they break
+
+
+@change(Sort.DEFECT, "packages")
+def new_firmware_boots_no_vm(world, guest):
+    homes = {other.vmid: other.config_node for other in world.guests.values()}
+
+    def start_error(usually, other, node):
+        return "the VM doesn't boot" if other.kind == "vm" and node.name != homes.get(other.vmid) else usually
+
+    with _updated(world, "pve-edk2-firmware"), _answer(world, "start_error", start_error):
+        yield
+
+
+@change(Sort.DEFECT, "packages")
+def update_breaks_restores(world, guest):
+    with _updated(world, "pve-container"), _answer(world, "restore_error", lambda *_: "the archive can't be read"):
+        yield
+
+
+@change(Sort.DEFECT, "packages")
+def update_breaks_migrations(world, guest):
+    with _updated(world, "qemu-server"), _answer(world, "migration_error", lambda *_: "ERROR: migration aborted"):
+        yield
+
+
+@change(Sort.DEFECT, "packages")
+def update_breaks_the_guests_network(world, guest):
+    homes = {other.vmid: other.config_node for other in world.guests.values()}
+
+    def is_reachable(usually, other, node):
+        return usually and node.name == homes.get(other.vmid)
+
+    with _updated(world, "ifupdown2"), _answer(world, "guest_reachable", is_reachable):
+        yield
 
 
 # defects that a check can read

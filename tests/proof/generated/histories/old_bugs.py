@@ -1,7 +1,8 @@
 """Bugs of released records. Each function puts one back into the process from which a site's commands are forked."""
 
-from pytest_pveha.acceptance import requirements
+from pytest_pveha.acceptance import changes, requirements
 from pytest_pveha.acceptance.evidence import Evidence
+from pytest_pveha.terms.watched_packages import Proofs
 
 
 def refusals_are_forgotten(world):
@@ -20,3 +21,7 @@ def proofs_never_expire(world):
 
 def hardware_is_ignored(world):
     Evidence.changed_hardware = lambda *_: []
+
+
+def updated_packages_are_ignored(world):
+    changes.REOPENS_ONLY = dict.fromkeys(changes.REOPENS_ONLY, Proofs(0))

@@ -86,7 +86,10 @@ class Owner:
         self.in_force.append(name)
         if sort is Sort.HIDDEN:
             self.exempt.add(name)
+        before = self.record
         self.audit(stays_complete=sort in (Sort.HARMLESS, Sort.HIDDEN))
+        if CHANGES[name].spares_failover:
+            self._note(signed_record.check_spared_failover(before, self.record))
 
     def end(self, name: str) -> None:
         self._undo(name)

@@ -72,6 +72,7 @@ def test_new_history(beginnings: Beginnings, new_history: int) -> None:
         (old_bugs.settings_are_ignored, ["begin policy_becomes_freeze vm:101"], "no-longer-true"),
         (old_bugs.proofs_never_expire, ["days 1"], "end-date"),
         (old_bugs.hardware_is_ignored, ["begin new_hardware_starts_only_at_home vm:101"], "would-not-return"),
+        (old_bugs.updated_packages_are_ignored, ["begin new_firmware_boots_no_vm vm:101"], "would-not-return"),
     ],
 )
 def test_the_oracle_finds_an_old_bug(beginnings, bug, steps, promise):

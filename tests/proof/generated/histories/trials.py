@@ -25,7 +25,16 @@ def try_failures(world: World, exempt: Collection[str]) -> Trials:
         if any(node in guest.processes for guest in world.guests.values()):
             recoveries |= in_fork(world, _cut, node)
             stopped += in_fork(world, _reboot, node)
-    return Trials(recoveries, stopped, world.pbs.answering)
+    can_restore = not any(world.points.ask("restore_error", "", guest) for guest in world.guests.values())
+    return Trials(recoveries, stopped, world.pbs.answering and can_restore, migrates=_migrates(world))
+
+
+def _migrates(world: World) -> bool:
+    for guest in world.guests.values():
+        home = world.nodes[guest.config_node]
+        if any(world.points.ask("migration_error", "", guest, home, node) for node in world.nodes.values()):
+            return False
+    return True
 
 
 def _cut(world: World, node: str) -> dict[str, float]:
