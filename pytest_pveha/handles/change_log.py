@@ -1,4 +1,4 @@
-"""The readable list of all that a run or a heal changed, and of the calls that failed.
+"""The readable list of all that a run or a heal changed, of how its tasks ended, and of the calls that failed.
 
 Each change is appended before it is sent, so the list of a killed run is complete. At the end, a list with folded
 repeats replaces those lines. It comes from memory, so it also closes the gaps that a full disk has left.
@@ -18,11 +18,12 @@ from typing import Any
 from pytest_pveha.clock import SECOND, Instant
 from pytest_pveha.errors import PvehaError
 from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.our_tasks import FailureLog, OurTasks
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.wire import transcript
 from pytest_pveha.handles.wire.transcript import Call
 from pytest_pveha.handles.wire.transcript_file import append_to
-from pytest_pveha.handles.wire.transcript_secrets import safe_line
+from pytest_pveha.handles.wire.transcript_secrets import safe_line, safe_reply
 from pytest_pveha.passes import in_parallel, one_pass
 from pytest_pveha.whole_files import write_whole
 
@@ -69,6 +70,7 @@ class ChangeLog:
         self._latest_changes: dict[_Key, _Entry] = {}
         self._failed_reads: dict[_Key, _Entry] = {}
         self._unlisted_reads = 0
+        self._tasks = OurTasks()
         self._bmcs: dict[str, Mapping[str, str]] = {}
         self._targets: set[str] = set()
         self._restore = ExitStack()
@@ -98,6 +100,8 @@ class ChangeLog:
 
     def after_call(self, call: Call) -> None:
         self._targets.add(call.target)
+        with self._lock:
+            self._follow_tasks(call)
         if not (call.changes or call.failed):
             return
         key = (call.target, _TIME_LIMIT.sub("", call.request), _TIME_LIMIT.sub("", call.result))
@@ -112,6 +116,13 @@ class ChangeLog:
             if self._bmcs.get(target) != identity:
                 self._bmcs[target] = identity
                 self._append(f"{target}: {_model(identity)}\n")
+
+    def note_end(self, node: str, task: str, error: str | None) -> None:
+        self._add_task_line(f"{node}: {task} -> {'ended OK' if error is None else f'FAILED: {error}'}")
+
+    def expect_migration(self, number: str) -> None:
+        with self._lock:
+            self._tasks.expect_migration(number, self._site.clock.now())
 
     def ask_other_bmcs(self) -> None:
         """Read model and firmware of the BMCs that haven't told them yet, unless this run has used no BMC at all."""
@@ -141,6 +152,21 @@ class ChangeLog:
             except OSError as error:
                 warnings.append(f"warning: the list of changes in {path} may be incomplete: {error.strerror}")
         return warnings
+
+    def _follow_tasks(self, call: Call) -> None:
+        for news in self._tasks.learn(call):
+            if isinstance(news, FailureLog):
+                self._add_task_line(f"the log of {news.upid} ends with:", safe_reply("\n".join(news.lines), ""))
+            else:
+                self.note_end(news.node, f"{news.type} {news.id} ({news.upid}, {news.took} s)", news.error or None)
+
+    def _add_task_line(self, line: str, details: str = "") -> None:
+        now = self._site.clock.now()
+        text = f"{now.iso()[:23]}Z TASK {safe_line(line)}\n"
+        text += "".join(f"    | {detail}\n" for detail in details.splitlines())
+        with self._lock:
+            self._append(text)
+            self._changes.append(_Entry(text, now, now))
 
     def _add_change(self, key: _Key, call: Call) -> None:
         self._under_way.pop(id(call), None)
@@ -175,6 +201,7 @@ class ChangeLog:
         parts.append("\n## Changes\n\n")
         parts += map(str, sorted(self._changes, key=lambda entry: entry.first))
         parts += [f"{call.heading} -> sending\n" for call in self._under_way.values()]
+        parts += [f"We didn't see how the task {safe_line(upid)} ended.\n" for upid in self._tasks.unended]
         parts.append(
             "\n## Reads that failed\n\nMany are expected, such as those of a node that a test has taken down.\n\n"
         )

@@ -381,6 +381,8 @@ def _write(path: Path, description: Description, site: _Site, packages: MissingP
     say()
     for where, why in draft.unread.items():
         prose(f"not read: {'.'.join(where)}: {why}")
+    for warning in draft.warnings:
+        prose(f"warning: {warning}")
     say(f"written: {path} ({counted(len(draft.get('nodes')), 'node')}, {guests})")
     say(f"         {record_of(path)}, for `pveha init --update` and `pveha simulate`")
     words = re.findall(r"# (guess|confirm|missing|not read): ", text)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -15,12 +16,13 @@ from pytest_pveha.cli.describe.lasting_trust import prefer_authority
 from pytest_pveha.cli.describe.network_blocks import bmcs, networks, quorum_device
 from pytest_pveha.cli.describe.own_guests import propose
 from pytest_pveha.cli.describe.people import Person
+from pytest_pveha.cli.describe.proxlb import propose_for_tags
 from pytest_pveha.cli.describe.simulated_copy import simulated_copy
 from pytest_pveha.cli.describe.source import Source
 from pytest_pveha.cli.describe.standby import propose_standby
 from pytest_pveha.cli.describe.storage_blocks import backup, ceph, replication, storages
 from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import PvehaError
+from pytest_pveha.errors import PvehaError, SiteError
 from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.node import Node
@@ -116,4 +118,12 @@ def read_blocks(source: Source, draft: Draft, say: Callable[[str], None]) -> Des
         say(read.__name__.replace("_", " "))
         read(source, draft)
     draft.unread |= source.trouble
-    return Description(draft, simulated_copy(source, draft), partial(propose, source), partial(propose_standby, source))
+    return Description(
+        draft, simulated_copy(source, draft), partial(_propose, source), partial(propose_standby, source)
+    )
+
+
+def _propose(source: Source, draft: Draft) -> None:
+    propose(source, draft)
+    with suppress(SiteError):  # the block `guests` reports it
+        propose_for_tags(source.guests.values(), draft)

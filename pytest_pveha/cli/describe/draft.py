@@ -42,6 +42,8 @@ class Draft:
     """The nodes on which no BMC was found."""
     addresses: dict[str, str] = field(default_factory=dict)
     """The address that was chosen for each node, before any port forward."""
+    warnings: list[str] = field(default_factory=list)
+    """Sentences for the terminal."""
 
     def put(self, *where: str, value: Any, guess: str = "") -> None:
         """Set a value, and say why if it is only a guess."""

@@ -66,6 +66,8 @@ LISTING = 130.0
 """Seconds for reading what a storage holds. PVE gives a backup server 120 (pve-storage 9.1.7, PBSPlugin.pm)."""
 _TRY_LISTING = 35.0
 """Most seconds of these for one of several endpoints. pveproxy itself answers 596 after 30 (seen on 9.2)."""
+TASK_STARTED, QUEUED = "task started", "queued for HA"
+_HA_MOVE = re.compile(r"POST /cluster/ha/resources/[^/]+/(?:migrate|relocate)")
 _LISTINGS = re.compile(r"/nodes/[^/]+/(?:storage/[^/]+/content|vzdump/extractconfig)|/admin/datastore/[^/]+/snapshots")
 
 NODE_UNREACHABLE = frozenset({595, 596, 597, 599})
@@ -362,16 +364,14 @@ class PveApi:
         """Send one request, and write it into the transcript."""
         in_guest = "/agent/exec" in path or "/agent/file" in path
         request = _described(method, path, params, in_guest=in_guest)
-        with transcript.Call(
-            self._clock, "api", line.door.endpoint.name, request, changes=changes, private=in_guest
-        ) as call:
+        with transcript.Call(self._clock, "api", line.door.endpoint.name, request, changes=changes) as call:
             try:
                 reply = self._send(line, method, path, params, deadline)
             except ProtocolError as error:
                 if in_guest and error.status == HTTPStatus.OK:  # the message quotes the reply
                     call.answered("the reply can't be read", failed=True)
                 raise
-            call.answered("ok", reply.value)
+            call.answered(_result(request, reply.value), reply.value)
         return reply
 
     def _send(self, line: _Line, method: str, path: str, params: Mapping[str, Any], deadline: Deadline) -> Reply:
@@ -403,6 +403,13 @@ class PveApi:
         if isinstance(self._transport, DirectTransport):
             return _DirectLine(door, self._token, self._service, self._transport.api(door.endpoint.port))
         return _Line(door, self._token, self._service)
+
+
+def _result(request: str, value: object) -> str:
+    """Return the result of a request that was accepted. Only a later reply says how its task has ended."""
+    if isinstance(value, str) and value.startswith("UPID:"):
+        return TASK_STARTED
+    return QUEUED if _HA_MOVE.match(request) else "ok"
 
 
 def _described(method: str, path: str, params: Mapping[str, Any], *, in_guest: bool) -> str:

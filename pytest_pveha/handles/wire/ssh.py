@@ -59,10 +59,6 @@ own mode. We read the commands' messages, so they must be in English; LC_ALL=C a
 """
 _SUDO = "sudo --preserve-env=SSH_CONNECTION -n sh"
 """Root's shell. -n never asks for a password; SSH_CONNECTION tells faults which path they must not cut (sudo(8))."""
-_PRIVATE_OUTPUT = re.compile(
-    r"lxc-attach|pct exec|qm guest exec|/agent/(?:exec|file)|cat /etc/(?:pve/priv/(?!pveha)|shadow)|\bps (?:aux|-ef)"
-)
-"""Commands that print a guest's data, a node's keys, or the arguments of all processes."""
 _INPUT_POLL_MS = 20
 _REVOKED, _AUTHORITY = "@revoked", "@cert-authority"
 """Markers of a known_hosts file."""
@@ -133,7 +129,7 @@ def logged_command(
     request = command
     if input:
         request += f" <<< {input.decode(errors='replace')}" if command == "nft -f -" else " (with input)"
-    return transcript.Call(clock, "ssh", who, request, changes=changes, private=bool(_PRIVATE_OUTPUT.search(command)))
+    return transcript.Call(clock, "ssh", who, request, changes=changes)
 
 
 class Ssh:

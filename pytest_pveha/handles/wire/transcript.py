@@ -16,7 +16,7 @@ from typing import Protocol, Self
 from pytest_pveha.clock import SECOND, Clock
 from pytest_pveha.errors import PvehaError
 from pytest_pveha.handles.wire import transcript_file
-from pytest_pveha.handles.wire.transcript_secrets import safe_line, safe_reply
+from pytest_pveha.handles.wire.transcript_secrets import has_private_reply, safe_line, safe_reply
 
 _LONGEST_REPLY = 64_000
 """Characters of a reply in the full transcript."""
@@ -36,6 +36,10 @@ class Listener(Protocol):
 
     def note_bmc(self, target: str, identity: Mapping[str, str]) -> None: ...
 
+    def note_end(self, node: str, task: str, error: str | None) -> None: ...
+
+    def expect_migration(self, number: str) -> None: ...
+
 
 listener: Listener | None = None
 """There is at most one, because a process runs or heals one site at a time."""
@@ -46,14 +50,11 @@ class Call:
 
     Args:
         changes: the request may change something.
-        private: the reply may hold a guest's data, so it is written nowhere.
     """
 
-    def __init__(
-        self, clock: Clock, protocol: str, target: str, request: str, *, changes: bool = False, private: bool = False
-    ) -> None:
+    def __init__(self, clock: Clock, protocol: str, target: str, request: str, *, changes: bool = False) -> None:
         self._clock = clock
-        self._private = private or _is_private.get()
+        self._private = _is_private.get() or has_private_reply(request)
         self._reply: tuple[object, ...] = ()
         self.protocol = protocol
         self.target = target
@@ -72,6 +73,11 @@ class Call:
         """Note how a program ended. The status None means that we killed it."""
         result = "killed at its deadline" if status is None else f"exit {status}"
         self.answered(result, *reply, failed=status not in good)
+
+    @property
+    def value(self) -> object:
+        """The first part of the reply as it came, with its secrets; None without one."""
+        return self._reply[0] if self._reply else None
 
     @cached_property
     def heading(self) -> str:
@@ -167,3 +173,15 @@ def note_bmc(target: str, identity: Mapping[str, str]) -> None:
     """Pass a BMC's model and firmware on to the list of changes."""
     if listener is not None:
         listener.note_bmc(target, identity)
+
+
+def note_end(node: str, task: str, error: str | None) -> None:
+    """Tell the list of changes how commands have ended that we had left running on that node."""
+    if listener is not None:
+        listener.note_end(node, task, error)
+
+
+def expect_migration(number: str) -> None:
+    """Tell the list of changes that a node is about to migrate the guest with that number for us."""
+    if listener is not None:
+        listener.expect_migration(number)

@@ -14,7 +14,7 @@ from pytest_pveha.errors import printable
 from pytest_pveha.handles.wire.redaction import BLANK, scrub
 
 _SECRET = (
-    r"(?:pass(?:wd|word|phrase)?|pwd|secret|psk|community(?:string)?|credentials?|key|ticket"
+    r"(?:pass(?:wd|word|phrase)?|pwd|secret|psk|community(?: ?string)?|credentials?|key|ticket"
     r"|token(?![\"':= ]+\d{1,6}(?:[\s,]|$)))"  # corosync's token is a timeout
     r"(?:[_-]?(?:in|out|hash|value|\d))?"
 )
@@ -45,6 +45,17 @@ _CLUSTER_FILES = re.compile(r"(?:^/etc/pve/\S+\.(?:conf|cfg|fw|cron):.*\n?)+", r
 """What grep prints of all configuration files, which a run only compares."""
 _PROCESS = re.compile(r"^( *\d+ +\d+ +\S+(?: -id \d+| -F -n \d+)?) .+", re.MULTILINE)
 """A line of ps: id, age, the program, a guest's number, and other arguments."""
+_PRIVATE_REPLIES = (
+    r"lxc-attach|pct exec|qm guest exec|/agent/(?:exec|file)",  # a guest's data
+    r"cat /etc/(?:pve/priv/(?!pveha)|shadow)",  # a node's keys
+    r"\bps (?:aux|-ef)",  # the arguments of all processes
+    # We need only a few fields of the following replies.
+    r"ipmitool lan print",  # the BMC's SNMP community
+    r"iscsiadm -m session -P",  # CHAP logins
+    r"(?:GET|pvesh get) /access/users",  # all users' names, addresses and old TOTP secrets
+    r"(?:GET|pvesh get) /storage(?![/\w])",  # other vendors' plugins keep their logins under any name
+)
+_HAS_PRIVATE_REPLY = re.compile("|".join(_PRIVATE_REPLIES))
 
 _passwords: tuple[str, ...] = ()
 
@@ -55,6 +66,11 @@ def remember(password: str) -> str:
     if password not in _passwords:
         _passwords = tuple(sorted((*_passwords, password), key=len, reverse=True))
     return password
+
+
+def has_private_reply(request: str) -> bool:
+    """Return whether the reply to that command or API request must not be logged at all."""
+    return _HAS_PRIVATE_REPLY.search(request) is not None
 
 
 def safe_line(text: str) -> str:

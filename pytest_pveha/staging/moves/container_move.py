@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 from pytest_pveha.faults.safety.dead_man import ACT, DeadMen
+from pytest_pveha.handles import transcript
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.nodes.leftovers import LASTING
 from pytest_pveha.handles.shell import all_of, one_of, piped, quote
@@ -31,6 +32,7 @@ def begin(site: Site, dead_men: DeadMen, row: GuestRow, target: str) -> None:
     )
     node, script, deadline = site.nodes[row.node], f"{dead_men.base_path(name)}.sh", site.clock.deadline(ACT)
     node.disk.write(script, "\n".join(("#!/bin/sh", *lines, "")), deadline)
+    transcript.expect_migration(number)
     node.units.arm(dead_men.tag(name), 1, script, deadline)
 
 

@@ -10,7 +10,7 @@ from pytest_pveha.clock import READ, SECOND, Deadline, heed_interrupt
 from pytest_pveha.errors import CantTell, NotMet, ProtocolError, SiteError, Unreachable
 from pytest_pveha.faults.ha_requests import request
 from pytest_pveha.faults.safety.dead_man import DeadMen
-from pytest_pveha.handles.cluster.cluster import GuestRow, HaService, Manager
+from pytest_pveha.handles.cluster.cluster import GuestRow, HaService, Manager, RecentTask
 from pytest_pveha.observe import progress
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
@@ -21,7 +21,7 @@ from pytest_pveha.observe.watchers.cluster_tasks import first_failure
 from pytest_pveha.staging.moves import container_move
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.guest_id import GuestId
-from pytest_pveha.terms.tasks import BACKUP, task_type
+from pytest_pveha.terms.tasks import BACKUP, MIGRATIONS, STARTS, task_type
 
 AGAIN = 6 * ha_timers.ROUND
 """Seconds after which a request is repeated that had no effect. HA needs a round of the CRM and one of the LRM."""
@@ -29,11 +29,17 @@ AGAIN = 6 * ha_timers.ROUND
 SHOWS = 3 * ha_timers.ROUND
 """Seconds after which a request shows on the site. Until then a guest may look as if it had never left."""
 
+AFTER_FAILURE = ha_timers.ROUND
+"""Seconds after which a request is repeated whose task has failed. A lock that was in its way may be free by then."""
+
 EVERY = 2.0
 """Seconds between two looks."""
 
 _MOVES = ("is moved by HA", "migrates", "migrates live", "restarts")
 """The steps that take a guest to another node."""
+
+_TASKS = dict.fromkeys(_MOVES, tuple(MIGRATIONS)) | {"starts": STARTS, "shuts down": ("qmshutdown", "vzshutdown")}
+"""The tasks that carry out each step. HA's own task ``hamigrate`` succeeds as soon as it has queued the request."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +69,9 @@ class Mover:
         self._since = self._clock.now().utc / SECOND
         self._due: dict[tuple[str, str, Goal], Deadline] = {}
         self._tries = Counter[tuple[str, str, Goal]]()
+        self._known_failures: set[str] = set()
+        self._tasks: tuple[RecentTask, ...] | None = None
+        """The cluster's tasks, if the present look has read them."""
         self._errors: dict[str, str] = {}
         self._sending = progress.Replications()
 
@@ -98,6 +107,7 @@ class Mover:
     def _waiting(self, manager: Manager) -> Iterator[str]:
         if not self.goals:
             return
+        self._tasks = None
         busy = {task.id for task in self._cluster.running_tasks() if task_type(task.type).begun == "also by HA"}
         rows, wanted = self._cluster.guests(), self._cluster.wanted()
         for sid, goal in list(self.goals.items()):
@@ -171,10 +181,13 @@ class Mover:
 
     def _request(self, row: GuestRow, step: str, goal: Goal) -> str:
         asked = row.sid, step, goal
+        costs_a_restart = GuestId.of(row.sid).is_container and step in ("restarts", "is moved by HA")
+        has_no_try_left = self._tries[asked] == (1 if costs_a_restart else progress.TRIES)
+        if self._has_new_failure(row, step) and asked in self._due:
+            self._due[asked] = self._clock.deadline(0 if has_no_try_left else AFTER_FAILURE)
         if asked in self._due and not self._due[asked].expired():
             return step
-        costs_a_restart = GuestId.of(row.sid).is_container and step in ("restarts", "is moved by HA")
-        if self._tries[asked] == (1 if costs_a_restart else progress.TRIES):
+        if has_no_try_left:
             self._give_up(row, step)
             return ""
         if why := self._against_route(row, step, goal):
@@ -192,6 +205,18 @@ class Mover:
                 self.unanswered.add(row.sid)
             self._observer.tolerate(f"the request for {row.sid} may be repeated", error)
         return step
+
+    def _has_new_failure(self, row: GuestRow, step: str) -> bool:
+        """Return whether a task for that step has failed since we last asked this."""
+        if self._tasks is None:
+            self._tasks = self._cluster.recent_tasks(self._since)
+        failed = set()
+        for task in self._tasks:
+            if task.error and task.id == GuestId.of(row.sid).number and task.type in _TASKS.get(step, ()):
+                failed.add(task.upid)
+        is_new = not failed <= self._known_failures
+        self._known_failures |= failed
+        return is_new
 
     def _against_route(self, row: GuestRow, step: str, goal: Goal) -> str:
         """Return why the versions of both nodes forbid that step. Raises SiteError if they can't be read."""

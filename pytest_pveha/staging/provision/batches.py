@@ -130,6 +130,8 @@ def run_all(
     def advance(_: Observer) -> Answer:
         for batch in list(running):
             state = states[batch] = batch.state(site)
+            if not state.running:
+                transcript.note_end(batch.node, f"the commands of {batch.folder}", None if state.done else str(state))
             if not (state.running or state.done or may_fail):
                 return never(f"{batch.guest.sid} on {batch.node}: {state}")
             if not state.running:

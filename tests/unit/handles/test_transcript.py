@@ -322,3 +322,60 @@ def test_an_unexpected_error_points_to_the_transcript(tmp_path: Path) -> None:
         cli._run(options)
     assert "ValueError" in options.transcript.read_text()
     assert PLANTED not in options.transcript.read_text()
+
+
+def test_replies_of_which_we_need_only_a_few_fields_are_left_out(bench: Bench) -> None:
+    bench.reply = f"Any Field : {PLANTED}"
+    bench.ssh.run("ipmitool lan print 2")
+    bench.ssh.run("pvesh get /access/users --output-format json")
+    bench.reply = [{"keys": PLANTED}]
+    bench.api.get("/access/users", full=True)
+    bench.api.get("/storage")
+    assert PLANTED not in bench.written()
+    bench.api.get("/nodes/pve1/storage")
+    assert PLANTED in bench.written()
+
+
+def ended_task(kind: str, status: str, began: int = 100) -> dict[str, Any]:
+    task = {"upid": f"UPID:pve1:{began}:{kind}:101:", "node": "pve1", "type": kind, "id": "101", "status": status}
+    return task | {"starttime": began, "endtime": began + 2}
+
+
+def task_lines(bench: Bench, *tasks: dict[str, Any]) -> list[str]:
+    """Read these tasks twice, and return what the list of changes says about the ends of tasks."""
+    bench.reply = list(tasks)
+    for _ in range(2):
+        bench.api.get("/cluster/tasks")
+    return [line.partition(" TASK ")[2] for line in bench.changes.read_text().splitlines() if " TASK " in line]
+
+
+def test_a_failed_task_is_listed_with_the_end_of_its_log(bench: Bench) -> None:
+    ours = ended_task("qmigrate", "migration aborted")
+    bench.reply = ours["upid"]
+    bench.api.post("/nodes/pve1/qemu/101/migrate", deadline=bench.deadline)
+    assert task_lines(bench, ours, ended_task("vzdump", "job errors")) == [
+        f"pve1: qmigrate 101 ({ours['upid']}, 2 s) -> FAILED: migration aborted"
+    ]
+    bench.reply = [{"n": 1, "t": "ERROR: failed to start DBus VMState service"}]
+    bench.api.get(f"/nodes/pve1/tasks/{ours['upid']}/log")
+    bench.log.close()
+    assert "    | ERROR: failed to start DBus" in bench.changes.read_text()
+    assert "-> ok" not in bench.changes.read_text()
+
+
+@pytest.mark.parametrize("path", ["/cluster/ha/resources/vm:101/migrate", "/nodes/pve1/qemu/101/migrate"])
+def test_a_migration_that_we_asked_of_ha_is_listed_with_its_own_end(bench: Bench, path: str) -> None:
+    queueing = ended_task("hamigrate", "OK")
+    bench.clock.seconds = 100
+    bench.reply = queueing["upid"] if path.startswith("/nodes") else None
+    bench.api.post(path, deadline=bench.deadline)
+    earlier, ours = ended_task("qmigrate", "OK", 50), ended_task("qmigrate", "migration aborted", 115)
+    migrations = [line for line in task_lines(bench, ours, queueing, earlier) if "qmigrate" in line]
+    assert migrations == [f"pve1: qmigrate 101 ({ours['upid']}, 2 s) -> FAILED: migration aborted"]
+
+
+def test_a_task_whose_end_we_did_not_see_is_named(bench: Bench) -> None:
+    bench.reply = "UPID:pve1:1:qmstart:101:"
+    bench.api.post("/nodes/pve1/qemu/101/status/start", deadline=bench.deadline)
+    bench.log.close()
+    assert bench.reply in bench.changes.read_text().partition("## Reads")[0]

@@ -150,6 +150,7 @@ def _answer(facts: NodeFacts, machine: Node, words: tuple[str, ...]) -> Result:
                 out="IP Address Source       : Static Address\n"
                 f"IP Address              : {facts.world.network.bmc_address(machine)}\n"
                 f"Subnet Mask             : 255.255.255.0\nMAC Address             : {machine.spec.bmc_mac}\n"
+                "SNMP Community String   : sim-community\n"
             )
         case ("session", "info", *_):
             return Result(

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import HealFailed, Interrupted, NotMet, PreflightRefused, Unreachable
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.handles.cluster.cluster import Cluster
@@ -16,7 +17,7 @@ from pytest_pveha.staging.healing.site_as_found import heal_site
 from pytest_pveha.staging.moves import guarded_moves, maintenance, undo
 from pytest_pveha.staging.moves.changes import Unproven
 from pytest_pveha.staging.moves.liveness import learn
-from pytest_pveha.staging.moves.mover import Goal, Mover
+from pytest_pveha.staging.moves.mover import AGAIN, Goal, Mover
 from pytest_pveha.staging.moves.planned_moves import at_once
 from tests.simulated.staging.moves.night_kit import HOME, TEST_GUEST, Night, freeze, guest, local
 from tests.support.provision_kit import Played
@@ -291,6 +292,22 @@ def test_errors_that_change_how_guests_move_are_recorded(monkeypatch):
     fail_once(monkeypatch, Cluster, "ring_addresses")
     assert at_once(night.site, [HOME], night.observer.tolerate) == 1
     assert tolerated(night) == ["Unreachable: no answer"] * 2
+
+
+@pytest.mark.parametrize("ha", [False, True])
+def test_a_failed_migration_is_repeated_once_and_not_waited_for(ha):
+    night, tries = Night(guest(201, ha=ha)), []
+
+    def refuse(*_):
+        tries.append(night.world.timeline.now)
+        return "ERROR: no way"
+
+    night.sim.replace("migration_error", refuse)
+    mover = Mover(night.observer, None, {"vm:201": Goal("pve3")})
+    mover.reach("vm:201 is on pve3")
+    assert "no way" in mover.failed["vm:201"]
+    assert len(tries) == TRIES
+    assert (night.world.timeline.now - tries[-1]) / SECOND < AGAIN / 2
 
 
 def test_a_guest_that_ha_keeps_running_does_not_count_as_shut_down():

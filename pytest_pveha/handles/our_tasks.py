@@ -1,0 +1,85 @@
+"""Follows the tasks that our requests have begun, in the replies that the run reads anyway. It sends nothing."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from urllib.parse import unquote
+
+from pytest_pveha.clock import SECOND, Instant
+from pytest_pveha.errors import ProtocolError
+from pytest_pveha.handles.cluster.tasks import RecentTask, parse_task
+from pytest_pveha.handles.json_reply import some_rows
+from pytest_pveha.handles.wire.pve_api import QUEUED, TASK_STARTED
+from pytest_pveha.handles.wire.transcript import Call
+from pytest_pveha.terms.changes import SLACK
+from pytest_pveha.terms.tasks import ASK_TO_MOVE, MIGRATIONS
+
+_LOG_LINES = 10
+_TASKS = re.compile(r"GET /(?:cluster|nodes/[^/]+)/tasks(?: |$)")
+_LOG = re.compile(r"GET /nodes/[^/]+/tasks/(?P<upid>[^/]+)/log")
+_HA_GUEST = re.compile(r"/cluster/ha/resources/(?:\w+:)?(?P<number>\d+)/")
+
+
+@dataclass(frozen=True, slots=True)
+class FailureLog:
+    """The last lines of a failed task's log."""
+
+    upid: str
+    lines: tuple[str, ...]
+
+
+class OurTasks:
+    """The tasks that we started, and the migrations that HA or a node started because we asked for them."""
+
+    def __init__(self) -> None:
+        self.unended: dict[str, Instant] = {}
+        """Each task whose end we haven't seen → when we asked for it."""
+        self._queued: dict[str, Instant] = {}
+        """Guest number → when we asked HA or a node to migrate it."""
+        self._ended: set[str] = set()
+        self._lacking_log: set[str] = set()
+
+    def expect_migration(self, number: str, since: Instant) -> None:
+        """Count the next migration of the guest with that number as ours."""
+        self._queued[number] = since
+
+    def learn(self, call: Call) -> list[RecentTask | FailureLog]:
+        """Return what that call newly shows: tasks of ours that have ended, or the log of one that has failed."""
+        if call.protocol != "api" or call.failed:
+            return []
+        if call.result == TASK_STARTED:
+            self.unended[str(call.value)] = call.began
+        elif call.result == QUEUED and (guest := _HA_GUEST.search(unquote(call.request))):
+            self.expect_migration(guest["number"], call.began)
+        news: list[RecentTask | FailureLog] = []
+        with suppress(ProtocolError):  # the caller reports a malformed reply
+            if (self.unended or self._queued) and _TASKS.match(call.request):
+                news += self._newly_ended(call)
+            elif (log := _LOG.match(call.request)) and (upid := unquote(log["upid"])) in self._lacking_log:
+                self._lacking_log.remove(upid)
+                rows = some_rows(call.value, call.request)[-_LOG_LINES:]
+                news.append(FailureLog(upid, tuple(row.word("t", "") for row in rows)))
+        return news
+
+    def _newly_ended(self, call: Call) -> Iterator[RecentTask]:
+        tasks = map(parse_task, some_rows(call.value, call.request))
+        for task in sorted(tasks, key=lambda task: (task.began, task.type != ASK_TO_MOVE)):
+            if self._is_expected(task):
+                self.unended[task.upid] = self._queued.pop(task.id)
+            if task.upid not in self.unended or task.took is None:
+                continue
+            asked = self.unended.pop(task.upid)
+            self._ended.add(task.upid)
+            if task.error:
+                self._lacking_log.add(task.upid)
+            elif task.type == ASK_TO_MOVE:  # it has only queued the migration
+                self.expect_migration(task.id, asked)
+            yield task
+
+    def _is_expected(self, task: RecentTask) -> bool:
+        if task.type not in MIGRATIONS or task.id not in self._queued or task.upid in self._ended:
+            return False
+        return task.began * SECOND >= self._queued[task.id].utc - SLACK
