@@ -6,6 +6,7 @@ It doesn't block: the interlock asks the same model before each fault.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from pytest_pveha.observe.answer import Answer, cant_tell, unless, yes
 from pytest_pveha.observe.failover.memory import MEMORY_SHARE
@@ -61,5 +62,16 @@ def _findings(outcome: GuestOutcome) -> Iterator[Finding]:
         yield capacity.code(outcome.sid, outcome.why, node=outcome.home)
     elif outcome.overcommits:
         yield TIGHT(outcome.sid, outcome.overcommits, node=outcome.home)
-    elif outcome.fate == "no-node" and outcome.certain:
-        yield NO_FAILOVER(outcome.sid, node=outcome.home)
+    if outcome.fate == "no-node":
+        yield _no_failover(outcome)
+
+
+def _no_failover(outcome: GuestOutcome) -> Finding:
+    finding = NO_FAILOVER(outcome.sid, node=outcome.home)
+    if outcome.certain:
+        return finding
+    headline = (
+        f"{outcome.sid} may have no failover: if {outcome.home} fails, guests that HA keeps apart from it may occupy "
+        "all its other nodes"
+    )
+    return replace(finding, headline=headline, details=outcome.why_unsure)

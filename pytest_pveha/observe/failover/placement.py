@@ -239,9 +239,12 @@ class _Recovery:
         if sid in self._untold:
             return frozenset(self._online) or frozenset([NOWHERE])
         company = ha.rivals.get(sid, frozenset()) | ha.partners.get(sid, frozenset())
-        if company and (self._unsettled or ha.rebalances):  # its partners and rivals may be elsewhere by then
+        if company and self._unsettled:  # its partners and rivals may be elsewhere by then
             allowed = self._first_choice.get(sid, frozenset(self._online))
             rivals = len(ha.rivals.get(sid, ()))
+        elif company and ha.rebalances:
+            allowed = self._open_to(sid, self._immovable)
+            rivals = sum(self._may_take(rival, allowed) for rival in ha.rivals.get(sid, ()))
         else:
             sure = {other: earlier[other].likely for other in company & earlier.keys() if not earlier[other].why_unsure}
             allowed = self._allowed(sid, sure)
@@ -250,6 +253,34 @@ class _Recovery:
                 allowed = self._first_choice.get(sid, frozenset(self._online))
             rivals = sum(bool(earlier[other].nodes & allowed) for other in unsure & ha.rivals.get(sid, frozenset()))
         return allowed | {NOWHERE} if rivals >= len(allowed) else allowed
+
+    @cached_property
+    def _immovable(self) -> dict[str, str]:
+        """The services that automatic rebalancing can't move → their nodes.
+
+        It moves a service only to a preferred node that has no rival (``get_resource_migration_candidates``). So
+        rivals that occupy all of each other's nodes hold each other in place.
+        """
+        staying = {}
+        for sid in self._ha.rivals:
+            for node in self._nodes_of(sid, {}):
+                staying[sid] = node
+        while movable := [sid for sid, node in staying.items() if self._open_to(sid, staying) - {node}]:
+            for sid in movable:
+                del staying[sid]
+        return staying
+
+    def _open_to(self, sid: str, staying: Mapping[str, str]) -> frozenset[str]:
+        """Return the service's preferred nodes, without those on which one of its rivals stays."""
+        taken = {staying[rival] for rival in self._ha.rivals.get(sid, ()) if rival in staying}
+        return self._first_choice.get(sid, frozenset(self._online)) - taken
+
+    def _may_take(self, rival: str, nodes: frozenset[str]) -> bool:
+        """Return whether the service may be on one of these nodes after a rebalancing, or after its own recovery."""
+        service = self._ha.services.get(rival)
+        if service is None or (service.state == "stopped" and service.node in self._online):
+            return False
+        return service.node in nodes or not nodes.isdisjoint(self._open_to(rival, self._immovable))
 
 
 def _after(course: _Course, sid: str, size: Size, node: str) -> _Course:

@@ -109,3 +109,21 @@ def test_unknown_values_cant_tell() -> None:
     site = one_on_each(4)
     del site.replies["/cluster/resources"][0]["mem"]
     assert site.found(capacity) == [("capacity", "?", "")]
+
+
+@pytest.mark.parametrize(
+    ("rules", "headlines"),
+    [
+        (["vm:101,vm:102,vm:103"], ["vm:101 has no failover", "vm:102 has no failover", "vm:103 has no failover"]),
+        (["vm:101,vm:102", "vm:101,vm:103"], ["vm:101 may have no failover"]),
+    ],
+)
+def test_automatic_rebalancing_hides_no_guest_without_a_failover(rules: list[str], headlines: list[str]) -> None:
+    site = one_on_each(4)
+    site.replies["/cluster/options"] = {"crs": {"ha": "dynamic", "ha-auto-rebalance": 1}}
+    for sids in rules:
+        rule = {"rule": sids, "type": "resource-affinity", "affinity": "negative", "resources": sids}
+        site.replies["/cluster/ha/rules"].append(rule)
+    findings = site.findings(capacity)
+    assert [finding.headline.partition(": ")[0] for finding in findings] == headlines
+    assert {(finding.code, finding.level) for finding in findings} == {("no-failover", "warning")}

@@ -120,3 +120,24 @@ def test_unknowable_choice_is_every_node_that_the_rules_allow(more: dict[str, An
 def test_two_lost_nodes_may_be_fenced_in_either_order() -> None:
     ha = state({"vm:1": "n1", "vm:2": "n2"}, nodes=dict.fromkeys(("n1", "n2", "n3", "n4", "n5"), 64))
     assert chosen(ha, "n1", "n2") == {"vm:1": "n3|n4", "vm:2": "n3|n4"}
+
+
+THREE = {"vm:1": "n1", "vm:2": "n2", "vm:3": "n3"}
+FOUR_NODES = dict.fromkeys(("n1", "n2", "n3", "n4"), 64)
+
+
+@pytest.mark.parametrize(
+    ("guests", "rules", "nodes", "expected"),
+    [
+        (THREE, [kept("negative", "vm:1,vm:2,vm:3")], None, {NOWHERE}),
+        (THREE, [kept("negative", "vm:1,vm:2,vm:3")], FOUR_NODES, {"n2", "n3", "n4"}),
+        (THREE, [kept("negative", "vm:1,vm:2"), kept("negative", "vm:1,vm:3")], None, {"n2", "n3", NOWHERE}),
+        (THREE | {"vm:3": "stopped@n3"}, [kept("negative", "vm:1,vm:2,vm:3")], None, {"n2", "n3"}),
+        (THREE, [kept("negative", "vm:1,vm:2"), on("n2", "vm:2", strict="1")], None, {"n3"}),
+    ],
+)
+def test_rebalancing_moves_a_rival_only_to_a_node_that_its_rules_leave_it(
+    guests: dict[str, str], rules: list[dict[str, str]], nodes: dict[str, int] | None, expected: set[str]
+) -> None:
+    ha = state(guests, *rules, nodes=nodes, mode="dynamic", rebalances=True)
+    assert places(ha, ["n1"])["vm:1"].nodes == expected
