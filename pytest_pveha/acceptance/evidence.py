@@ -38,6 +38,7 @@ from pytest_pveha.terms import left_out, refusals
 from pytest_pveha.terms.boot_settings import changed_settings
 from pytest_pveha.terms.finding import Code, Finding
 from pytest_pveha.terms.pytest_ids import target_of, without_file, without_target
+from pytest_pveha.terms.replaced_guests import is_replaced
 from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, GATE
 
 EARLY: Final = 0.9
@@ -542,8 +543,7 @@ class Evidence:
     def is_another_guest(self, sid: str, run: SourceRun) -> bool:
         """Return whether that run found another guest under this number."""
         guest = (self.present.guests or {}).get(sid)
-        then, now = run.entry.identities.get(sid), guest.identity if guest else ""
-        return bool(then and now and then != now)
+        return is_replaced(run.entry.identities.get(sid, ""), guest.identity if guest else "")
 
     def was_different(self, sid: str, run: SourceRun) -> bool:
         """Return whether that run found this HA guest without HA, or another guest under its number."""

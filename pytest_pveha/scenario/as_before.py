@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 
+from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import CantTell, NotMet, SiteError
 from pytest_pveha.handles.guests.guest import Guest, Guests
 from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.audits import Scene
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.guest_systems import guest_systems, identities
 from pytest_pveha.observe.state import same_guest
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.observe.unobserved import note_unobserved
@@ -43,7 +45,10 @@ class Baseline:
         named = observer.site.guests
         others = [sid for sid in running if GuestId.of(sid).is_vm and sid not in named.sids]
         self._guests = Guests([*named, *(Guest(sid, "", None, ()) for sid in others)])
+        self._since = observer.site.clock.now().utc / SECOND
         self._marks = same_guest.read_marks(observer, self._guests)
+        comparable = [sid for sid, marks in self._marks.items() if marks.pages or marks.name is not None]
+        self._identities = identities(guest_systems(observer.site, comparable))
 
     def moved(self, before: Snapshot) -> dict[str, str]:
         """Return the guests that HA was last seen to run on another node than ``before``, with that node."""
@@ -100,7 +105,7 @@ class Baseline:
             for sid in list(differing):
                 found = same_guest.compare(observer, guests[sid], places[sid], self._marks[sid])
                 differing[sid] = list(filter(matters, found))
-                if not differing[sid]:
+                if not differing[sid] or self._forget_if_replaced(sid):
                     del differing[sid]
             return unless([finding for found in differing.values() for finding in found], yes("they are"))
 
@@ -110,6 +115,20 @@ class Baseline:
             with suppress(NotMet, CantTell):
                 wait_until(Condition("guests are the same as before", compare), within, self._observer, every=EVERY)
         return [finding for found in differing.values() for finding in found]
+
+    def _forget_if_replaced(self, sid: str) -> bool:
+        """Return whether somebody has given the VMID to a new guest. That one is compared with nothing."""
+        site = self._observer.site
+        if not site.cluster.proxmox:
+            return False
+        try:
+            if not same_guest.was_replaced(site, sid, self._since, site.nodes.names, self._identities.get(sid, "")):
+                return False
+        except SiteError:  # the comparison is repeated while the guest differs
+            return False
+        self._guests = Guests([guest for guest in self._guests if guest.sid != sid])
+        self._observer.tell("", f"somebody has replaced {sid} with a new guest, so we don't compare it any more")
+        return True
 
 
 def _was_seen(finding: Finding) -> bool:

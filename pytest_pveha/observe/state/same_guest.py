@@ -20,8 +20,11 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.guests.agent import Agent
 from pytest_pveha.handles.guests.application import Page
 from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.guest_systems import guest_systems, identities
 from pytest_pveha.terms.finding import Finding, Premise, define
+from pytest_pveha.terms.replaced_guests import is_replaced
 
 LOOKS = 3
 """How often a page is read at first. What differs between these answers isn't compared later."""
@@ -89,6 +92,24 @@ class Marks:
     name: str | None = None
     clock: bool = False
     """Whether its clock could be read and was right."""
+
+
+def was_replaced(site: Site, sid: str, since: float, nodes: Collection[str], identity: str = "") -> bool:
+    """Return whether somebody has destroyed the guest since then (epoch s), or its VMID has another guest now.
+
+    Args:
+        nodes: those on which it may have been destroyed. Only the ones that are online are asked.
+        identity: the one that it had then, if that is known. It also shows a replacement whose task is lost.
+
+    Raises:
+        SiteError: a node's tasks can't be read.
+    """
+    tasks = []
+    for node in site.cluster.online_nodes():
+        if node in nodes and node in site.nodes:
+            tasks += [task.type for task in site.cluster.guest_tasks(sid, node, since) if not task.error]
+    present = identities(guest_systems(site, [sid])) if identity else {}
+    return is_replaced(identity, present.get(sid, ""), tasks)
 
 
 def read_marks(observer: Observer, guests: Collection[Guest]) -> dict[str, Marks]:

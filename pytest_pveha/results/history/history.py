@@ -16,6 +16,7 @@ from pytest_pveha.results.history.entry import HistoryEntry, PastRun
 from pytest_pveha.results.history.runs import Tell, read_runs
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.found_guests import Found, found_from_json
+from pytest_pveha.terms.replaced_guests import is_replaced
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,7 +149,7 @@ def _without_former_guests(entries: Sequence[HistoryEntry], present: Mapping[str
 
 
 def _replaced(before: Mapping[str, str], now: Mapping[str, str]) -> set[str]:
-    return {sid for sid in before.keys() & now.keys() if before[sid] != now[sid]}
+    return {sid for sid in before.keys() & now.keys() if is_replaced(before[sid], now[sid])}
 
 
 def _another(entry: HistoryEntry, site: str, cluster: str, *, simulated: bool) -> str:

@@ -12,6 +12,7 @@ from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.cluster.ha_homes import rightful
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.state.same_guest import was_replaced
 from pytest_pveha.observe.state.traces import as_task, read_power_offs
 from pytest_pveha.staging.moves.changes import Moved, Stopped
 from pytest_pveha.staging.moves.held_settings import Held, is_held
@@ -49,7 +50,7 @@ def interrupted_on_purpose(
 def placed_by_others(site: Site, move: Moved, row: GuestRow) -> bool:
     """Return whether somebody has moved the guest on, or has given its number to a new guest. Raises SiteError."""
     if row.node == move.target:
-        return _was_removed(site, move.sid, move.target, move.since)
+        return was_replaced(site, move.sid, move.since, [move.target])
     return not row.ha_state or interrupted_on_purpose(site, move.sid, move.target, move.since, how=ChangeKind.DOWN)
 
 
@@ -84,7 +85,7 @@ def stopped_by_others(observer: Observer, stop: Stopped, row: GuestRow) -> bool:
     it and then stopped it again.
     """
     site = observer.site
-    if row.template or _was_removed(site, stop.sid, stop.node, stop.since):
+    if row.template or was_replaced(site, stop.sid, stop.since, {stop.node, row.node}):
         return True
     if site.cluster.guest_status(row.sid, row.node) != "stopped":
         return False
@@ -96,11 +97,6 @@ def stopped_by_others(observer: Observer, stop: Stopped, row: GuestRow) -> bool:
     last_start = max((task.began for task in tasks if task.type in STARTS), default=None)
     stops = [task.began for task in tasks if ChangeKind.STOPPED in task_type(task.type).does]
     return last_start is not None and any(began > last_start for began in stops)
-
-
-def _was_removed(site: Site, sid: str, node: str, since: float) -> bool:
-    tasks = site.cluster.guest_tasks(sid, node, since) if _can_ask(site, node) else ()
-    return any(task.type in REMOVALS and not task.error for task in tasks)
 
 
 def _can_ask(site: Site, node: str) -> bool:

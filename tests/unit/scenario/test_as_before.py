@@ -18,7 +18,7 @@ BEFORE = Snapshot("c", True, {}, dict.fromkeys(HOME, "started@n1"), {}, {})
 @pytest.fixture
 def site(monkeypatch):
     """Two guests, of which HA has moved the first. ``answers`` has what each says on a node, if it isn't the same."""
-    state = SimpleNamespace(answers={}, read=[])
+    state = SimpleNamespace(answers={}, read=[], replaced=set())
 
     def read_marks(observer, guests):
         state.read.append([guest.sid for guest in guests])
@@ -32,6 +32,7 @@ def site(monkeypatch):
     monkeypatch.setattr(as_before, "wait_until", lambda *_, **__: None)
     monkeypatch.setattr(as_before.same_guest, "read_marks", read_marks)
     monkeypatch.setattr(as_before.same_guest, "compare", compare)
+    monkeypatch.setattr(as_before.same_guest, "was_replaced", lambda site, sid, *_: sid in state.replaced)
     seen = {"service/vm:101": "started@n2", "service/vm:102": "started@n1"}
     observer = fake_observer(guests=[guest(sid, canary=True) for sid in HOME], seen=seen)
     state.before = as_before.Baseline(observer, (), Levels())
@@ -64,3 +65,11 @@ def test_a_change_without_a_restart_is_reported_once(site):
     site.answers["vm:102", "n1"] = [OTHER_NAME("vm:102")]
     site.before.guests(site.scene)
     assert site.read[1:] == [["vm:102"]]
+
+
+@pytest.mark.parametrize("code", [OTHER_NAME, AGENT_OR_PAGE_SILENT])
+def test_a_guest_that_others_have_replaced_is_compared_with_nothing(site, code):
+    site.answers["vm:101", "n1"] = [code("vm:101")]
+    site.replaced.add("vm:101")
+    assert site.before.guests(site.scene).verdict == "yes"
+    assert site.before.moved(BEFORE) == {}
