@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from ipaddress import IPv4Address
 from typing import TYPE_CHECKING, Any
 
@@ -146,6 +146,15 @@ class Site:
         """Somebody inside the guest reboots it."""
         for name in list(guest.processes):
             self.world.guest_acts.reboot(guest, self.world.nodes[name])
+
+    def lose_storage(self, name: str, nodes: Collection[Node]) -> None:
+        """These nodes call the storage inactive from now on."""
+        names = sorted(node.name for node in nodes)
+        self.replace(
+            "storage_active", lambda on, storage, node: on and (storage.name != name or node.name not in names)
+        )
+        users = [guest.sid for guest in self.guests if self.world.storage_of(guest) == name]
+        self.tell_truth("storage_lost", storage=name, nodes=names, used_by=users)
 
     def give_address(self, guest: Guest, address: str | None) -> None:
         """The guest has this IPv4 address instead of 127.0.0.1/24, or none. It answers only at one in 127.0.0.0/8."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from pytest_pveha.sim.world import commands, disarm
+from pytest_pveha.sim.world.balancer import Balancer
 from pytest_pveha.sim.world.group_migration import GroupMigration
 from pytest_pveha.sim.world.lifecycle import Lifecycle
 from pytest_pveha.sim.world.manager import Manager
@@ -25,6 +26,7 @@ class Master(Manager):
         super().__init__(world, node, say)
         self._groups = GroupMigration(self)
         self._lifecycle = Lifecycle(self)
+        self._balancer = Balancer(self)
 
     def round(self, members: frozenset[str]) -> None:
         """One round, by what its node saw when it began."""
@@ -41,6 +43,8 @@ class Master(Manager):
         self.weigh()
         self.compile()
         commands.take(self)
+        if "disarm" not in self.status:
+            self._balancer.round()
         waiting = disarm.proceed(self) if "disarm" in self.status else None
         if waiting is None or waiting:
             self._lifecycle.settle(waiting)

@@ -24,6 +24,8 @@ CLEANS_UP = (9, 1, 9)
 """A CRM becomes master just to drop removed services, and an LRM forgets a released lock (pve-ha-manager 5.1.2)."""
 SPELLING = (9, 1, 9)
 """The LRM's log lines without their typing errors (pve-ha-manager 5.1.2)."""
+BALANCES = (9, 2)
+"""Automatic rebalancing of HA resources (pve-ha-manager 5.2.0)."""
 IDENTITY = (9, 2, 33)
 """Guests get a ``uid``, and ``next-id`` can be enforced: the features of 9.3."""
 MESSAGE = (8, 4)

@@ -335,3 +335,20 @@ def test_equal_nodes_are_taken_by_name() -> None:
         load = Load(dict.fromkeys(NODES, Size(8, 64.0)), {"vm:1": Size(1, 4.0)}, static)
         services = {"vm:1": {"state": "recovery", "node": "gone", "uid": "x"}}
         assert choose("vm:1", services, Compiled(), load, failback=True, wanted=BEST) == "pve1"
+
+
+@pytest.mark.parametrize(("rivals", "moves"), [((), 1), (("vm:101", "vm:102"), 0)])
+def test_automatic_rebalancing_moves_no_guest_to_a_rival(rivals: tuple[str, ...], moves: int) -> None:
+    """pve1 is the fullest node, and only vm:101 may leave it, for pve2."""
+    guests = [guest(101, "pve1"), guest(102, "pve2"), *(guest(vmid, "pve1") for vmid in (103, 104, 105))]
+    rules = [
+        pin("pve1", "pve2", strict=True, guests=("vm:101",)),
+        pin("pve1", strict=True, guests=("vm:103", "vm:104", "vm:105")) | {"name": "first"},
+        pin("pve2", strict=True, guests=("vm:102",)) | {"name": "second"},
+    ]
+    if rivals:
+        rules.append(affinity("negative", *rivals))
+    site = Site(*guests, rules=rules, version="9.2.2")
+    site.world.pmxcfs.store.options["crs"] = {"ha": "static", "ha-auto-rebalance": 1}
+    site.play(180)
+    assert (len(site.said("auto rebalance")), site.running(101)) == (moves, ["pve2" if moves else "pve1"])
