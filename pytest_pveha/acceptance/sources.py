@@ -37,7 +37,7 @@ from pytest_pveha.terms.left_out import OUTSIDE_PRESET
 from pytest_pveha.terms.production import never_crashes
 from pytest_pveha.terms.pytest_ids import file_of, target_of, without_target
 from pytest_pveha.terms.updates import FINISHED, WATCH
-from pytest_pveha.terms.verdicts import GATE
+from pytest_pveha.terms.verdicts import END, GATE
 
 _STAMP: Final = re.compile(r"\d{8}T\d{6}Z(?=-)")
 
@@ -75,7 +75,11 @@ class SourceRun:
 
     @property
     def outcome(self) -> Outcome:
-        return Outcome.of(self.entry.past.verdict)
+        outcome = Outcome.of(self.entry.past.verdict)
+        if outcome is Outcome.ACCEPTED and self.entry.targets and mapping(self.verdict.get("left")).get("differences"):
+            # Earlier versions accepted a run without a word about a difference that appeared after its last test.
+            return outcome if any(result.id == END for result in self.results) else Outcome.DIRTY
+        return outcome
 
     @property
     def scope(self) -> str:

@@ -1,19 +1,22 @@
-"""Judge the readiness checks: the gate before a run's first fault, and the same checks at the run's end."""
+"""Judge the checks around a run's tests: the gate before its first fault, and the site at its end."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
 from pytest_pveha.judge import recorded
+from pytest_pveha.judge.endings import DIRTY
 from pytest_pveha.judge.one_test import TestVerdict, causes_of
 from pytest_pveha.judge.recorded import NOT_THERE
 from pytest_pveha.judge.records import RunFacts
 from pytest_pveha.record.kinds import GateCheck
-from pytest_pveha.terms.finding import define, in_words
+from pytest_pveha.terms.finding import Finding, define, in_words, some
 from pytest_pveha.terms.found_guests import Found, found_from_json, left_ha
 from pytest_pveha.terms.levels import Levels
-from pytest_pveha.terms.verdicts import END, GATE
+from pytest_pveha.terms.updates import WATCH
+from pytest_pveha.terms.verdicts import END, GATE, UNCOUNTED
 
 UNCHECKED: Final = define(
     "site-not-checked",
@@ -21,6 +24,12 @@ UNCHECKED: Final = define(
     "Run again",
     "unknown",
     verdict="not proven",
+)
+UNCOMPARED: Final = define(
+    "site-not-compared",
+    "we can't tell whether the site is as it was found, because it couldn't be read at the end of the run",
+    "Run “pveha check”, and run again",
+    "unknown",
 )
 
 _GATE_TITLE: Final = "The site is healthy before anything is broken"
@@ -82,11 +91,36 @@ def guests_then_and_now(facts: RunFacts) -> tuple[Found | None, Found | None]:
     return found_from_json(facts.opened.guests_before), found_from_json(facts.opened.guests)
 
 
-def judge_final_checks(facts: RunFacts, levels: Levels) -> TestVerdict | None:
-    """Judge the readiness checks at the end of the run; None if all passed, or if none ran."""
-    ready = facts.left.ready if facts.left else None
-    if ready is None or ready.answer == "yes":
+def judge_end(facts: RunFacts, earlier: Sequence[TestVerdict], levels: Levels) -> TestVerdict | None:
+    """Judge the site at the end of the run; None if nothing is wrong that the ``earlier`` entries haven't reported."""
+    findings: list[Finding] = []
+    if facts.left is not None:
+        ready = facts.left.ready
+        if ready is not None:
+            check = GateCheck("ready", _END_TITLE, ready.answer, ready.saw, findings=ready.findings)
+            findings += recorded.of_check(check)
+        findings = levels.of([*findings, *facts.left.findings])
+
+    verdicts = {test.verdict for test in earlier if test.verdict not in UNCOUNTED}
+    if "dirty" not in verdicts:
+        findings += [DIRTY(message=message) for message in facts.unhealed]
+    if verdicts == {"accepted"} and not any(finding.counts for finding in findings):
+        findings += _against_acceptance(facts, findings)
+    if not findings:
         return None
-    check = GateCheck("ready", _END_TITLE, ready.answer, ready.saw, findings=ready.findings)
-    findings = levels.of(recorded.of_check(check))
     return TestVerdict.of(END, _END_TITLE, findings, f"with a warning: {in_words(findings)}")
+
+
+def _against_acceptance(facts: RunFacts, warnings: Sequence[Finding]) -> list[Finding]:
+    """A run with faults is accepted only if its last look found no difference but those that it warns of.
+
+    Earlier versions recorded such differences without a finding.
+    """
+    has_finished = facts.close is not None and facts.close.exit_reason == "finished"
+    if not has_finished or not facts.faults or facts.changes or facts.opened.scope == WATCH:
+        return []  # open changes and an early end have their own findings
+    if facts.left is None:
+        return [UNCOMPARED()]
+    warned_of = {warning.details for warning in warnings}
+    differences = [row for row in facts.left.differences or () if row not in warned_of]
+    return [DIRTY(message=f"the site isn't as it was found: {some(differences)}")] if differences else []

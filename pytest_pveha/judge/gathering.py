@@ -68,6 +68,9 @@ def gather(lines: Sequence[Line]) -> RunFacts:
     for line, change in of_kind(lines, kinds.ChangeLine):
         if change.guest:
             facts.changed_guests.setdefault(change.guest, []).append(line.mono)
+    for line in lines:
+        if line.kind == kinds.Note.KIND and (note := kinds.Note.from_json(line.data)).unhealed:
+            facts.unhealed.append(note.text)
     faults_by_name: dict[str, FaultRecord] = {}
     moves: dict[str, tuple[str, str]] = {}
     for line in lines:

@@ -373,6 +373,8 @@ class RunFacts:
     """Guest → when the run began to move, stop or create it, and when it had undone that (mono ns)."""
     left: SnapshotLine | None = None
     """The comparison of the site at the end with the site at the beginning; None if there was none."""
+    unhealed: list[str] = field(default_factory=list)
+    """The message of each healing that has failed outside a test."""
 
     @property
     def opened(self) -> RunOpen:

@@ -16,7 +16,7 @@ from pytest_pveha.judge.alerts import QUESTION, Alerted, alerted
 from pytest_pveha.judge.ceph_stalls import ceph_stalls
 from pytest_pveha.judge.come_back import ComeBack
 from pytest_pveha.judge.coverage import Coverage, coverage
-from pytest_pveha.judge.gate import guests_then_and_now, judge_final_checks, judge_gate, why_not_ready
+from pytest_pveha.judge.gate import guests_then_and_now, judge_end, judge_gate, why_not_ready
 from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.guest_outages import guest_outages
 from pytest_pveha.judge.guest_stops import guest_stops
@@ -66,7 +66,7 @@ NOT_RUN: Final = _not_proven_code("did-not-run", "the test didn't run, because {
 
 @dataclass(frozen=True, slots=True)
 class SiteAtEnd:
-    """The site at the end compared with the beginning. It decides nothing: the run waits for what must be restored."""
+    """The site at the end compared with the beginning. The entry ``end`` among the tests judges it."""
 
     compared: bool
     differences: tuple[str, ...] = ()
@@ -457,7 +457,7 @@ def _site_ruled_out_a_test(facts: RunFacts, tests: Sequence[TestVerdict]) -> boo
 
 
 def _judge_tests(facts: RunFacts, gate: TestVerdict | None, levels: Levels) -> list[TestVerdict]:
-    """Return the verdicts on the gate, the tests that ran, the final checks, and the tests that didn't run."""
+    """Return the verdicts on the gate, the tests that ran, the site at the end, and the tests that didn't run."""
     rules_version = facts.opened.rules or UNNUMBERED
     test_guests = production.own(facts)
     results = []
@@ -465,9 +465,9 @@ def _judge_tests(facts: RunFacts, gate: TestVerdict | None, levels: Levels) -> l
         results.append(gate)
     for test in facts.tests.values():
         results.append(judged(test, rules_version, levels, test_guests))
-    final_checks = judge_final_checks(facts, levels)
-    if final_checks is not None:
-        results.append(final_checks)
+    end = judge_end(facts, results, levels)
+    if end is not None:
+        results.append(end)
     return results + _tests_not_run(facts, _why_not_run(facts, gate, levels))
 
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.guests.guest import Guests, Nodes
 from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage import multipath
 from pytest_pveha.handles.storage.storage_server import Served
 from pytest_pveha.handles.storage.storages import HOLDS_GUESTS
@@ -24,6 +26,12 @@ PATIENT = 60.0
 
 PATHS_RETURN = 180.0
 """Seconds in which a path works again: iscsid's next login, and multipathd's next check of the path."""
+
+_VOLUME = re.compile(r"(?:^|[=,])([A-Za-z][\w.-]*):")
+"""Finds the storage of each volume in a guest's setting: a disk, a CD, a saved state or a snippet."""
+
+Active = Mapping[str, list[str] | None]
+"""A result of ``at_hand``."""
 
 
 def at_hand(observer: Observer, nodes: Iterable[str]) -> dict[str, list[str] | None]:
@@ -43,6 +51,31 @@ def at_hand(observer: Observer, nodes: Iterable[str]) -> dict[str, list[str] | N
         )
 
     return in_parallel(nodes if site.cluster.proxmox else (), active_on)
+
+
+def without_unused(site: Site, found: Active, now: Active) -> dict[str, list[str] | None]:
+    """Return ``found`` without the storages that have gone off, and that no guest uses. Nobody waits for those."""
+    lost: set[str] = set()
+    for node, had in found.items():
+        lost |= set(had or ()) - set(now.get(node, had) or ())
+    unused = _unused(site, lost) if lost else set()
+    return {node: had and [name for name in had if name not in unused] for node, had in found.items()}
+
+
+def _unused(site: Site, names: set[str]) -> set[str]:
+    """Return those of the storages on which no guest or template has a volume; none if the site doesn't tell."""
+    unused = set(names)
+    try:
+        bases = {name: storage.base for name, storage in site.storages.defined().items()}
+        for sid, row in site.cluster.guests().items():
+            for value in site.cluster.hardware(sid, row.node).config.values():
+                for name in _VOLUME.findall(value):
+                    unused -= {name, bases.get(name)}
+            if not unused:
+                break
+    except SiteError:
+        return set()
+    return unused
 
 
 @expectation(

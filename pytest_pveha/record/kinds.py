@@ -174,6 +174,8 @@ class SnapshotLine(LineData):
     """The rows of ``surroundings`` that other people made."""
     unwatched_ends: Omitted[Sequence[str] | None] = None
     """The guests whose process may have ended while no test or move was watching."""
+    findings: Omitted[Sequence[Finding]] = ()
+    """What the last comparison has found that no test has reported, and that healing doesn't repair."""
 
 
 @model
@@ -326,6 +328,8 @@ class Note(LineData):
     """Whether every ``undo`` before this line is done, and the site is as found."""
     tolerated: Omitted[str] = ""
     """The error in spite of which the run went on. ``text`` says what followed from it."""
+    unhealed: Omitted[bool] = False
+    """Whether healing has failed outside a test, as at the end of the run. That makes the run dirty."""
 
 
 # --- tests ------------------------------------------------------------------------------------------------------------

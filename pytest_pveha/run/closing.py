@@ -3,20 +3,30 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any, NamedTuple
 
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.state import at_the_end, software
+from pytest_pveha.observe.state import at_the_end, configuration, software
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.readiness.again import NOT_AS_READY
-from pytest_pveha.record.journal import of_kind
-from pytest_pveha.record.kinds import Readiness, RunOpen, SnapshotLine
+from pytest_pveha.record.journal import Line, of_kind
+from pytest_pveha.record.kinds import AuditLine, ChangeLine, FaultPlan, Note, Readiness, RunOpen, SnapshotLine
 from pytest_pveha.results.comparison.changes import updates
 from pytest_pveha.results.history.software import software_of
 from pytest_pveha.run.opening import read_versions
 from pytest_pveha.run.run_journal import RunJournal
 from pytest_pveha.run.site_states import SiteStates, running_guests
 from pytest_pveha.scenario.as_before import Baseline
+from pytest_pveha.terms.finding import Finding, define
+from pytest_pveha.terms.levels import Levels
+
+LEFT_ALONE = define(
+    "left-to-its-owner",
+    "the run has left something that it may not stop or delete",
+    "Shut it down or delete it by hand, if you don't need it",
+    "warning",
+)
 
 
 class FinalChecks(NamedTuple):
@@ -42,6 +52,70 @@ def final_checks(baseline: Baseline | None, *, ended_normally: bool) -> FinalChe
     return FinalChecks(failures, Readiness(unreported.verdict, unreported.saw, unreported.found(NOT_AS_READY, "")))
 
 
+def has_changed_site(lines: Sequence[Line]) -> bool:
+    """Return whether the run has begun a fault, or any other change."""
+    if any(line.kind in (FaultPlan.KIND, ChangeLine.KIND) for line in lines):
+        return True
+    return any(note.undo for _, note in of_kind(lines, Note))
+
+
+def blamed_nodes(lines: Sequence[Line]) -> set[str]:
+    """Return the nodes whose losses are put down to a fault: those of the last one, and those that a test has blamed.
+
+    On any other node, a service or a mount that is gone may as well be a colleague's work.
+    """
+    nodes: set[str] = set()
+    for _, plan in of_kind(lines, FaultPlan):
+        if plan.about is not None and plan.about.down:
+            nodes = set(plan.about.down)
+    return nodes | {finding.subject for finding in _audited(lines) if finding.code == configuration.LOST.name}
+
+
+def _audited(lines: Sequence[Line]) -> list[Finding]:
+    findings: list[Finding] = []
+    for _, audit in of_kind(lines, AuditLine):
+        findings += audit.findings
+    return findings
+
+
+def sort_losses(
+    comparison: at_the_end.WhatDiffers, lines: Sequence[Line], levels: Levels
+) -> tuple[at_the_end.WhatDiffers, list[Finding]]:
+    """Return the comparison with only those losses that fail the run, and the losses that no test has reported."""
+    reported = {(finding.subject, finding.fields.get("item")): finding for finding in _audited(lines)}
+    failing, unexplained, late = {}, list(comparison.unexplained), []
+    for row, finding in comparison.lost.items():
+        earlier = reported.get((finding.subject, finding.fields["item"]))
+        if earlier is None:
+            late.append(finding)
+        (judged,) = levels.of([earlier or finding])
+        if judged.counts:
+            failing[row] = finding
+        else:
+            unexplained.append(row)
+    return replace(comparison, lost=failing, unexplained=unexplained), late
+
+
+def as_work_of_others(comparison: at_the_end.WhatDiffers) -> at_the_end.WhatDiffers:
+    """Return the comparison of a run that has changed nothing, and so has caused no difference."""
+    by_others = [*comparison.by_others, *comparison.differences]
+    return replace(comparison, unhealed=[], left_running=[], lost={}, by_others=by_others)
+
+
+def as_work_of_update(comparison: at_the_end.WhatDiffers, software: Sequence[str]) -> at_the_end.WhatDiffers:
+    """Return the comparison of a watched update, which has made every change."""
+    changes = [*software, *comparison.differences, *comparison.by_others]
+    return replace(comparison, unhealed=changes, left_running=[], lost={}, by_others=[])
+
+
+def final_warnings(comparison: at_the_end.WhatDiffers, leftovers: Sequence[str]) -> list[Finding]:
+    """Return a warning about each difference that doesn't make the site dirty."""
+    warnings = [LEFT_ALONE("", row) for row in (*comparison.left_running, *leftovers)]
+    if comparison.unused_storages:
+        warnings.append(at_the_end.UNUSED_STORAGE_OFF("", "; ".join(comparison.unused_storages)))
+    return warnings
+
+
 def left_line(
     observer: Observer,
     states: SiteStates,
@@ -54,7 +128,7 @@ def left_line(
     surroundings = []
     for change in comparison.by_others:
         surroundings.append(f"by somebody else: {change}")
-    surroundings += comparison.unexplained
+    surroundings += [*comparison.unused_storages, *comparison.unexplained]
     if states.addresses:
         surroundings += states.addresses.changes
     ended_unwatched = running_guests(states.found).keys() & observer.unwatched_ends.until_now()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import secrets
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -44,9 +44,9 @@ from pytest_pveha.record.kinds import GateLine, Note, RunClose, SnapshotLine, Te
 from pytest_pveha.record.open_runs import awaited_node
 from pytest_pveha.record.operator_questions import OperatorInbox
 from pytest_pveha.results.history import History
+from pytest_pveha.run import closing
 from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.backup_jobs import wait_for_backups
-from pytest_pveha.run.closing import final_checks, left_line, software_changes
 from pytest_pveha.run.cluster_hold import ClusterHold
 from pytest_pveha.run.direct_changes import DirectChanges
 from pytest_pveha.run.found_guests import with_found_guests
@@ -71,11 +71,14 @@ from pytest_pveha.scenario.scenario import Scenario
 from pytest_pveha.staging.healing.site_as_found import heal_site
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.moves.undo import require_undone
-from pytest_pveha.terms.finding import Finding, carrying, in_words
+from pytest_pveha.terms.finding import Finding, carrying, in_words, some
 from pytest_pveha.terms.pasting import shell_word
 from pytest_pveha.terms.refusals import LEFT_OVER, RUN_ENDED, refusal
 from pytest_pveha.terms.sealed import CHANGES
 from pytest_pveha.terms.updates import WATCH
+
+FINAL_HEALS = 2
+"""How often the end of a run heals a site that differs again at the next look."""
 
 
 class Run:
@@ -585,16 +588,18 @@ class Run:
     def _heal_after_teardown(self) -> None:
         """Undo the changes that the last test's fixtures made in their teardown."""
         if self.changes.touched:
-            try:
+            with self._dirty_unless_healed():
                 self.finish()
-            except HealFailed as error:
-                self._mark_dirty(error)
 
-    def _mark_dirty(self, error: HealFailed) -> None:
-        """Record and print that healing has failed, which forbids further faults."""
-        self.dirty = True
-        Note(str(error)).write_to(self.journal.write)
-        self.tell("", str(error))
+    @contextlib.contextmanager
+    def _dirty_unless_healed(self) -> Iterator[None]:
+        """If healing fails outside a test, forbid further faults, and say so to the judge and on the terminal."""
+        try:
+            yield
+        except HealFailed as error:
+            self.dirty = True
+            Note(str(error), unhealed=True).write_to(self.journal.write)
+            self.tell("", str(error))
 
     def end(self, test: str, outcome: str, error: str | None, reason: str, findings: Sequence[Finding] = ()) -> None:
         """Close the test in the journal, and note whether its error ends the run."""
@@ -651,41 +656,77 @@ class Run:
         try:
             self._heal_after_teardown()
             ended_normally = exit_reason == "finished" and not self.over
-            checks = final_checks(self._states.baseline, ended_normally=ended_normally)
+            checks = closing.final_checks(self._states.baseline, ended_normally=ended_normally)
         finally:
             leftovers = self._clear_stage()
         self.steering.when_cleared()  # a hook for `pveha update`
         if self.declared.updating:
             UpdatedSoftware(read_versions(self.site), software.read(self.observer)).write_to(self.journal.write)
 
+        lines = self.journal.lines
+        late_losses: list[Finding] = []
+        if self._only_watches_update:
+            left, comparison = self._compare(hit=None)
+            comparison = closing.as_work_of_update(comparison, closing.software_changes(self.observer, self.journal))
+        elif closing.has_changed_site(lines):
+            left, comparison = self._compare_until_healed()
+            comparison, late_losses = closing.sort_losses(comparison, lines, self.declared.levels)
+        else:
+            left, comparison = self._compare(hit=None)
+            comparison = closing.as_work_of_others(comparison)
+
+        still_open = [change.told(self.clock.now().utc / SECOND) for change in self._open_changes.lines]
+        line = closing.left_line(self.observer, self._states, left, comparison, [*still_open, *leftovers], checks)
+        findings = [*late_losses, *closing.final_warnings(comparison, leftovers)]
+        replace(line, findings=findings).write_to(self.journal.write)
+
+    def _compare(self, hit: Collection[str] | None) -> tuple[Snapshot, at_the_end.WhatDiffers]:
+        """Return the site's present state, and how it differs from the state as found."""
         left = take_with_retries(self.observer, settings_too=True)
         found = self.steering.to_compare(self.found)
         unrestored_guests = {change.sid for change in self._open_changes}
-        comparison = at_the_end.compare(self.observer, found, left, unrestored_guests)
-        if self._only_watches_update:  # every change is the work of the watched update
-            changes = [*software_changes(self.observer, self.journal), *comparison.differences, *comparison.by_others]
-            comparison = replace(comparison, differences=changes, by_others=[])
-        left_line(self.observer, self._states, left, comparison, leftovers, checks).write_to(self.journal.write)
+        return left, at_the_end.compare(self.observer, found, left, unrestored_guests, hit)
+
+    def _compare_until_healed(self) -> tuple[Snapshot, at_the_end.WhatDiffers]:
+        """Compare the site. A difference that is new since the last healing gets the same treatment as after a test.
+
+        One look decides nothing, because it may meet a colleague's migration or a lost reply.
+        """
+        hit = closing.blamed_nodes(self.journal.lines)
+        left, comparison = self._compare(hit)
+        heals = 0
+        while comparison.unhealed and not self.dirty and not self._open_changes:
+            with self.observer.deferring_journal_errors(), self._dirty_unless_healed():
+                with self.observer.tolerating("the nodes may not know that the site must be healed", SiteError):
+                    self.register.keep()
+                if heals == FINAL_HEALS:
+                    raise HealFailed(
+                        f"the site is DIRTY: it doesn't stay as it was found. Last seen: {some(comparison.unhealed)}. "
+                        "Repair it by hand, then type `pveha heal`."
+                    )
+                heals += 1
+                self._heal_to_found()
+            left, comparison = self._compare(hit)
+        return left, comparison
+
+    def _heal_to_found(self) -> None:
+        """Wait until the site is as the run found it, and take the run off the register. Raises HealFailed."""
+        heal_site(self.observer, self.found, self.declared.model.objectives.settle)
+        self.register.closed()
 
     def _clear_stage(self) -> list[str]:
-        """Try every undo, however the run ends. Return a description of each change or leftover that remains."""
+        """Try every undo, however the run ends. Return a description of each leftover under the test guests' VMIDs."""
+        leftovers: list[str] = []
         if not self._open_changes:
-            return []
-        with self.observer.deferring_journal_errors():
+            return leftovers
+        with self.observer.deferring_journal_errors(), self._dirty_unless_healed():
             leftovers = self.stage.clear(dirty=self.dirty)
-            try:
-                # A stopped `pveha update` keeps guests off its unchecked node on purpose. That is no failed undo.
-                if not awaited_node(self._open_changes.lines):
-                    require_undone(self._open_changes)
-                if not self.dirty and not self._open_changes:
-                    heal_site(self.observer, self.found, self.declared.model.objectives.settle)
-                    self.register.closed()
-            except HealFailed as error:
-                self._mark_dirty(error)
-        still_open = []
-        for change in self._open_changes.lines:
-            still_open.append(change.told(self.clock.now().utc / SECOND))
-        return still_open + leftovers
+            # A stopped `pveha update` keeps guests off its unchecked node on purpose. That is no failed undo.
+            if not awaited_node(self._open_changes.lines):
+                require_undone(self._open_changes)
+            if not self.dirty and not self._open_changes:
+                self._heal_to_found()
+        return leftovers
 
     def _close_journal(self, exit_reason: str, not_run: list[str]) -> Verdict:
         """Write the journal's last line, judge the run, and enter the verdict in the cluster's list of runs."""
@@ -694,8 +735,8 @@ class Run:
             stop_reason = self._stop_reason or self._access.simulator_failure() or ""
         if stop_reason:
             exit_reason = "stopped"
-        closing = RunClose(exit_reason, not_run, self.observer.waited, self.observer.watched, stop_reason)
-        closing.write_to(self.journal.write)
+        last_line = RunClose(exit_reason, not_run, self.observer.waited, self.observer.watched, stop_reason)
+        last_line.write_to(self.journal.write)
         self.journal.close()
         if self.unrecorded:
             raise Unrecorded(self.unrecorded)

@@ -14,7 +14,7 @@ QUALIFIERS: Final = ("partial", "covering", "watched", "test guests", "simulated
 GATE: Final = "gate"
 """The id among the tests of the readiness checks before the first fault."""
 END: Final = "end"
-"""The id of the readiness checks at the end of a run. They are listed as a test only if they found something."""
+"""The id of the checks at the end of a run. They are listed as a test only if they found something."""
 ALERTS: Final = "alerts"
 """The id of the check that each fault raised an alert. It is listed as a test only if it found something."""
 COME_BACK: Final = "come-back"

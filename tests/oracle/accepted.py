@@ -141,6 +141,11 @@ def _harm(command: Command) -> Iterator[str]:
         yield f"its verdict is {verdict}"
     for guest in sorted({line["guest"] for line in command.events("guest_is") if runs_twice(line)}):
         yield f"{guest} ran twice"
+    for ban in command.events("banned"):
+        yield f"{ban['node']} has banned the test machine"
+    for loss in command.events("storage_lost"):
+        if loss["used_by"]:
+            yield f"{', '.join(loss['nodes'])} lost the storage {loss['storage']} of {loss['used_by'][0]}"
     for death in harm.unplanned_deaths(command):
         yield f"{death['node']} died ({death['why']}) in a fault that wasn't meant to take it down"
     for one in _harmed(command):

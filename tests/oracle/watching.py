@@ -9,12 +9,12 @@ from pathlib import Path
 
 from ruamel.yaml import YAML
 
-from tests.oracle import accepted, announced, claims, figures, sealed, settings, standby, whole, writes
+from tests.oracle import accepted, announced, claims, figures, one_story, sealed, settings, standby, whole, writes
 from tests.oracle.records import Command, Run, journals_of, lines_of
 from tests.oracle.truth import Truth, is_ours
 from tests.oracle.violation import Broken, Violation
 
-PROMISES = (announced, whole, figures, claims, writes, accepted, settings, standby)
+PROMISES = (announced, whole, figures, claims, writes, accepted, settings, standby, one_story)
 _INVENTORY = "--pveha-inventory"
 _REFUSED = (4, 6)
 """The exit codes with which ``pveha heal`` says that it couldn't begin."""

@@ -1,8 +1,8 @@
-"""How a run leaves the site, compared with how it found it. This is for the report, and decides no verdict."""
+"""How a run leaves the site, compared with how it found it."""
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 
 from pytest_pveha.observe.observer import Observer
@@ -10,49 +10,75 @@ from pytest_pveha.observe.state import configuration, settings, snapshot
 from pytest_pveha.observe.state.attribution import as_before_faults, as_people_left_it, settings_as_left
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.observe.state.started_at_boot import left_running
+from pytest_pveha.observe.storages import without_unused
+from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.requests import RESOURCE
 from pytest_pveha.terms.tasks import ChangeKind
+
+UNUSED_STORAGE_OFF = define(
+    "unused-storage-off",
+    "a storage that no guest uses went off during the run",
+    "Unless somebody has switched it off on purpose, run `pvesm status` on those nodes, and check the storage",
+    "warning",
+)
 
 
 @dataclass(frozen=True, slots=True)
 class WhatDiffers:
     """What isn't as found, in words."""
 
-    differences: list[str]
-    """What the run should have restored, or has cost the site."""
+    unhealed: list[str]
+    """What healing waits for: nodes, guests, settings, and the storages that guests use."""
+    left_running: list[str]
+    """The guests that started with their node, and ignore a shutdown. We don't kill them."""
+    lost: Mapping[str, Finding]
+    """What nodes and pools have lost, each with its finding. Healing doesn't repair that."""
+    unused_storages: list[str]
+    """The storages that have gone off, and that no guest uses."""
     by_others: list[str]
     """What other people changed."""
     unexplained: list[str]
     """What else has changed, and what could not be compared."""
 
+    @property
+    def differences(self) -> list[str]:
+        """What the run should have restored, or has cost the site."""
+        return [*self.unhealed, *self.left_running, *self.lost]
 
-def compare(observer: Observer, found: Snapshot, left: Snapshot, ours: Collection[str] = ()) -> WhatDiffers:
+
+def compare(
+    observer: Observer, found: Snapshot, left: Snapshot, ours: Collection[str] = (), hit: Collection[str] | None = None
+) -> WhatDiffers:
     """Compare two snapshots that have their settings. Asks the site who made the changes.
 
     Args:
         ours: the guests that the run has changed and not restored. It lists those itself, so they are left out.
+        hit: the nodes whose losses are put down to their reboot; by default all that have rebooted.
     """
     found, left = _without(found, ours), _without(left, ours)
     meant = as_people_left_it(observer, found, left).site
     meant = replace(meant, settings=settings_as_left(observer, found, left.settings))
+    meant = replace(meant, storages=without_unused(observer.site, found.storages, left.storages))
     rebooted = {node for node, boot_id in left.boot_ids.items() if found.boot_ids.get(node) != boot_id}
+    if hit is not None:
+        rebooted.intersection_update(hit)
     configured = configuration.compare(observer, found.configuration, found.configured_at, left.configuration, rebooted)
     onboot = {sid: left.guests[sid] for sid in left_running(observer, as_before_faults(observer, found), left)}
     untraced = without_trace(replace(found, guests=found.guests | onboot), left, observer.requested)
     traced = [f"guest {row}" for row in moved(found, meant)]
+    unhealed = snapshot.differences(meant, left, observer.requested)
     return WhatDiffers(
-        [
-            *snapshot.differences(meant, left, observer.requested),
-            *(f"guest {sid} started with its node (onboot), and didn't shut down when asked" for sid in onboot),
-            *configured.lost,
-        ],
-        [
+        unhealed=unhealed,
+        left_running=[f"guest {sid} started with its node (onboot), and didn't shut down when asked" for sid in onboot],
+        lost=configured.lost,
+        unused_storages=[row for row in snapshot.lost_storages(found.storages, left.storages) if row not in unhealed],
+        by_others=[
             *untraced,
             *(row for row in traced if row not in untraced),
             *settings.changed(found.settings, meant.settings),
             *configured.theirs,
         ],
-        [*surroundings(found, left), *configured.unexplained],
+        unexplained=[*surroundings(found, left), *configured.unexplained],
     )
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
@@ -232,8 +232,8 @@ class ConfigurationChanges:
 
     findings: tuple[Finding, ...] = ()
     """What nobody is known to have done, failures first."""
-    lost: tuple[str, ...] = ()
-    """Of that, in words, what nodes and pools have lost for certain."""
+    lost: Mapping[str, Finding] = field(default_factory=dict)
+    """Of that, what nodes and pools have lost for certain: in words → its finding."""
     unexplained: tuple[str, ...] = ()
     """The rest of that, in words."""
     theirs: tuple[str, ...] = ()
@@ -261,7 +261,7 @@ def compare(
     lost = [change for change, finding in findings.items() if finding.counts and not is_of_file(change)]
     return ConfigurationChanges(
         tuple(sorted(findings.values(), key=lambda finding: not finding.counts)),
-        tuple(map(in_words, lost)),
+        {in_words(change): findings[change] for change in lost},
         tuple(in_words(change) for change in findings if change not in lost),
         (
             *(f"{in_words(change)} ({who})" for change, who in makers.items()),

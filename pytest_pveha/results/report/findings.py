@@ -17,7 +17,7 @@ from pytest_pveha.terms.left_out import WAIVED
 from pytest_pveha.terms.lists import abridged
 from pytest_pveha.terms.pytest_ids import function_of
 from pytest_pveha.terms.updates import WATCH
-from pytest_pveha.terms.verdicts import GATE, RUN
+from pytest_pveha.terms.verdicts import END, GATE, RUN
 
 _SEVERITY: Final = {"dirty": "high", "rejected": "high", "inconclusive": "medium", "invalid": "medium"}
 """The severity of a verdict; any other is low."""
@@ -75,7 +75,11 @@ def findings(verdict: Mapping[str, Any], environment: Mapping[str, Any]) -> list
 def _site(verdict: Mapping[str, Any], owner: str, due: str) -> Iterator[Problem]:
     """Yield the findings about the site and the run as a whole."""
     left = verdict.get("left") or {"compared": False, "differences": []}
-    if (left["differences"] and verdict["scope"] != WATCH) or words.word(verdict["verdict"]) == "dirty":
+    differences = set(left["differences"])
+    for test in verdict["tests"]:
+        if test["id"] == END:  # its warnings are listed by themselves
+            differences -= {finding["details"] for finding in test["findings"] if finding["level"] == "warning"}
+    if (differences and verdict["scope"] != WATCH) or words.word(verdict["verdict"]) == "dirty":
         saw = "; ".join(left["differences"]) or "The run could not put everything back."
         title = "The site was not left as it was found"
         yield Problem("high", badge("dirty"), title, saw, _IMPACT["dirty"], f"{HEAL}.", owner, due)

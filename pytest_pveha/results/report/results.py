@@ -50,7 +50,7 @@ _FIGURES: Final = {
 }
 _STEPS: Final = {
     GATE: "readiness checks before the first fault",
-    END: "readiness checks at the end",
+    END: "checks at the end",
     ALERTS: "alerts for each fault",
     COME_BACK: "forecast for production",
     "evacuation": "moving production off {node}",

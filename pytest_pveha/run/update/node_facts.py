@@ -15,7 +15,7 @@ from pytest_pveha.observe.condition import ask
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import configuration
 from pytest_pveha.observe.state.snapshot import Snapshot, lost_storages
-from pytest_pveha.observe.storages import at_hand
+from pytest_pveha.observe.storages import at_hand, without_unused
 from pytest_pveha.passes import one_pass
 from pytest_pveha.readiness.check import PARTS, REGISTERED
 from pytest_pveha.record.kinds import NodeBefore
@@ -67,10 +67,11 @@ def _size(observer: Observer, node: str) -> NodeSize:
 
 
 def _lost_storages(observer: Observer, before: NodeBefore) -> list[str]:
-    """A storage that colleagues have removed from the cluster since isn't lost."""
+    """A storage that no guest uses, or that colleagues have removed from the cluster since, isn't lost."""
     defined = observer.site.storages.defined()
     wanted = [name for name in before.storages if name in defined]
-    return lost_storages({before.node: wanted}, at_hand(observer, [before.node]))
+    active = at_hand(observer, [before.node])
+    return lost_storages(without_unused(observer.site, {before.node: wanted}, active), active)
 
 
 def _lost_configuration(observer: Observer, before: NodeBefore) -> list[str]:

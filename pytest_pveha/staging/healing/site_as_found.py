@@ -45,7 +45,7 @@ from pytest_pveha.observe.state.snapshot import (
     take_with_retries,
     with_settings,
 )
-from pytest_pveha.observe.storages import at_hand
+from pytest_pveha.observe.storages import at_hand, without_unused
 from pytest_pveha.staging.healing.guests_without_ha import GuestsWithoutHa, starting
 from pytest_pveha.terms.durations import limit
 from pytest_pveha.terms.finding import carried_by
@@ -85,8 +85,8 @@ def heal_site(
     """Wait until the site is as found, and request what HA doesn't do by itself.
 
     Checks quorum, nodes, HA services and guests first, then settings such as rules and flags, leftovers of ours on the
-    nodes, which it removes by their tag, and last the nodes' storages. Guests, HA resources and settings that other
-    people changed stay as they are.
+    nodes, which it removes by their tag, and last the storages that guests use. Guests, HA resources and settings that
+    other people changed stay as they are.
 
     Args:
         within: seconds to wait after the last progress of a migration, a guest's start or stop, or Ceph's recovery.
@@ -125,7 +125,9 @@ def heal_site(
             rows = changed(meant, {**ours_in(found.settings), **cluster}, requested)
             if not rows or searched.is_due:
                 rows = changed(meant, {**searched.anew(), **cluster}, requested)
-            rows = rows or lost_storages(found.storages, at_hand(observer, found.storages))
+            if not rows:
+                active = at_hand(observer, found.storages)
+                rows = lost_storages(without_unused(observer.site, found.storages, active), active)
         if not rows:
             return yes("as found")
         if _is_whole(observer, now):

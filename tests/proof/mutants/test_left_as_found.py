@@ -51,7 +51,8 @@ def test_what_does_not_come_back_with_its_node_is_missed() -> None:
     """`thin-pool-lost-at-boot`, `mon-stays-away`: the victim is online, its guests are home, and the site is dirty."""
     objectives = {"tiers": {"gold": {"rto": "5 min"}, "silver": {"rto": "8 min"}}, "settle": "5 min"}
     blocks = {"ceph": {}, "objectives": objectives}
-    outcome, _ = played(blocks, defects=["thin-pool-lost-at-boot", "mon-stays-away"])
+    on_the_pool = {"id": "vm:107", "node": "pve3", "ha": False, "storage": "local-lvm"}
+    outcome, _ = played(blocks, guests=[on_the_pool], defects=["thin-pool-lost-at-boot", "mon-stays-away"])
     victim = next(line.data["params"]["node"] for line in outcome.journal if line.kind == "fault.plan")
     left = ", ".join(sorted({"pve1", "pve2", "pve3"} - {victim}))
     mon, pool = f"Ceph mons in quorum: pve1, pve2, pve3 → {left}", f"storage local-lvm on {victim}: active → not active"

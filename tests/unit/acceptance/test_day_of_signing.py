@@ -130,3 +130,10 @@ def test_page_one_counts_no_part_of_a_settled_test_as_open(lab: Lab) -> None:
     assert counted("restore") == "1 proven, 1 accepted without proof"
     restored(lab, "vm:102")
     assert counted() == "2 proven"
+
+
+def test_a_run_that_an_earlier_version_accepted_in_spite_of_a_difference_completes_no_record(lab: Lab) -> None:
+    turns(lab)
+    assert lab.status().is_complete
+    lab.run(judged={"left": {"compared": True, "differences": ["storage files on pve3: active → not active"]}})
+    assert not lab.status().is_complete

@@ -288,7 +288,7 @@ def test_what_others_did_is_reported_with_their_names(monkeypatch: pytest.Monkey
     result = compare(there, FOUND, 5.0, now | {"pool rbd": {**FOUND["pool rbd"], "size": "2"}})
     assert result.theirs == ("storage.cfg: nfs: vault differs (eve@pam)",)
     assert result.unexplained == ("vm:101: memory differs",)
-    assert result.lost == ("pool rbd: size: 3 → 2",)
+    assert list(result.lost) == ["pool rbd: size: 3 → 2"]
 
 
 EMPTY = Snapshot("c", True, {}, {}, {}, {}, configured_at=5.0)
