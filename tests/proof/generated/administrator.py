@@ -16,6 +16,7 @@ from ruamel.yaml import YAML
 
 from tests.oracle import Broken, Violation, accepted, watch
 from tests.oracle.records import Command
+from tests.proof.generated import neighbours
 from tests.proof.generated.cases import Case
 from tests.proof.generated.designs import Design
 from tests.proof.generated.equipping import after_advice, lacking, unforeseen
@@ -54,6 +55,7 @@ class Administrator:
     def play(self) -> str:
         """Play the case. Return why it was idle; empty if its tests ran, its mishap struck and its defect was tried."""
         inventory = described(self._case.site, self._case.production)
+        inventory = neighbours.added_to(inventory, self._case.neighbours)
         odd_bmcs = self._case.odd_bmcs
         if odd_bmcs:
             inventory = odd_bmcs.added_to(inventory)
@@ -171,6 +173,8 @@ class Administrator:
         if case.mishap:
             arguments = f"{case.mishap!r}, {folder}, updating={updating}"
             defects.append(self._defect_file("mishap", "mishaps", "Mishap, plant", arguments))
+        if acting := neighbours.acting(case.neighbours):
+            defects.append(self._defect_file("neighbours", "neighbours", "plant", repr(acting)))
         if case.is_interrupted:
             defects.append(self._defect_file("ctrl_c", "bmcs", "plant", f"{case.odd_bmcs.interrupted_after}, {folder}"))
         return defects

@@ -1,4 +1,4 @@
-"""Draw a whole case from a seed: a generated site, a command, perhaps a defect, and perhaps a mishap.
+"""Draw a whole case from a seed: a generated site, a command, neighbours, perhaps a defect, and perhaps a mishap.
 
 Each option has its own lot for each seed, and the best lot wins. So a new option changes only the cases that take it.
 """
@@ -11,9 +11,9 @@ from dataclasses import dataclass, replace
 from itertools import count
 from random import Random
 
-from tests.proof.generated import bmcs, designs, kept_seeds
+from tests.proof.generated import bmcs, designs, kept_seeds, neighbours
 from tests.proof.generated.healthy_site import Site, draw
-from tests.proof.generated.mishaps import MISHAPS, Mishap
+from tests.proof.generated.mishaps import MISHAPS, PHASES, Mishap
 from tests.proof.generated.suitable import (
     BOOTING_TESTS,
     NODE_TESTS,
@@ -54,6 +54,7 @@ class Case:
     current: str = ""
     """The node that has had the new software for long, so that ``--if-due`` skips it."""
     odd_bmcs: bmcs.Bmcs | None = None
+    neighbours: tuple[str, ...] = ()
 
     @property
     def is_interrupted(self) -> bool:
@@ -84,6 +85,8 @@ class Case:
             parts.append(f"if due ({self.current or 'no node'} is current)")
         if self.odd_bmcs:
             parts.append(str(self.odd_bmcs))
+        if self.neighbours:
+            parts.append(neighbours.MARK + " + ".join(self.neighbours))
         wrong = [f"defect {self.defect}"] * bool(self.defect) + [f"mishap {self.mishap}"] * bool(self.mishap)
         if wrong and self.continues:
             wrong.append("continued")
@@ -108,19 +111,27 @@ class Lots:
         """Return the options in a random order. Each is the first as often as its weight says."""
         return sorted(weights, key=lambda option: self.chance(f"{part} {option}").expovariate(weights[option]))
 
+    def may_draw(self, words: str) -> bool:
+        """Return whether the case may get what is described so. A kept seed gets nothing that it was kept without."""
+        return words in kept_seeds.read().get(self._seed, words)
+
     def one_of(self, part: str, options: Iterable[str]) -> str:
         return self.ranked(part, dict.fromkeys(options, 1.0))[0]
 
 
 def draw_case(seed: int) -> Case:
-    """Return the case of that seed. One that was kept with the usual design still has that."""
+    """Return the case of that seed. A defect is written for the usual design, and for a site without neighbours."""
     case, lots = _usual_case(seed), Lots(seed)
-    if case.defect or not lots.happens("has a design", 0.7):
+    if case.defect:
         return case
-    if designs.MARK not in kept_seeds.read().get(seed, designs.MARK):
-        return case
-    design = designs.draw(lots.chance("design"), case.site, case.tests, may_endanger=case.is_healthy)
-    return replace(case, design=design)
+    if lots.happens("has a design", 0.7) and lots.may_draw(designs.MARK):
+        design = designs.draw(lots.chance("design"), case.site, case.tests, may_endanger=case.is_healthy)
+        case = replace(case, design=design)
+    names = []
+    for name, neighbour in neighbours.NEIGHBOURS.items():
+        if lots.happens(f"neighbour {name}", neighbour.share) and neighbour.suits(case) and lots.may_draw(name):
+            names.append(name)
+    return replace(case, neighbours=tuple(names))
 
 
 def _usual_case(seed: int) -> Case:
@@ -160,10 +171,7 @@ def _odd_bmcs(lots: Lots, case: Case) -> bmcs.Bmcs | None:
     may_interrupt = case.cuts_power and case.is_healthy
     if any(bmc.get("state") == "absent" for bmc in case.site.simulator["bmcs"]):
         return None
-    if not lots.happens("has odd BMCs", 0.9 if may_interrupt else 0.4):
-        return None
-    kept_for = kept_seeds.read().get(case.seed)
-    if kept_for is not None and bmcs.MARK not in kept_for:
+    if not lots.happens("has odd BMCs", 0.9 if may_interrupt else 0.4) or not lots.may_draw(bmcs.MARK):
         return None
     return bmcs.draw(lots.chance("odd BMCs"), may_interrupt=may_interrupt)
 
@@ -190,11 +198,17 @@ def _mishap(lots: Lots, site: Site, command: str, production: str) -> Mishap | N
     moving = [guest for guest in site.kept_running if guest["node"] == _fullest(site)]
     migrates_live = production == "spare" and any(guest["id"].startswith("vm:") for guest in moving)
     weights = {name: kind.weight for name, kind in MISHAPS.items() if migrates_live or not kind.needs_live_migration}
-    name = lots.ranked("mishap", weights)[0]
+    ranked = lots.ranked("mishap", weights)
+    name = next(filter(lots.may_draw, ranked), ranked[0])
     steps = MISHAPS[name].steps(len(moving), spared=production == "spare")
     mishap = Mishap(name, lots.chance("step").choice(steps), lots.chance("details").randrange(1000))
     if command == "update" and mishap.is_between_runs:
         return replace(mishap, step=0)  # the failing command ends the first run, however few guests have moved
+    kind = MISHAPS[name]
+    if kind.phases and (kind.only_in_phases or lots.happens("strikes late", 0.5)):
+        phase = lots.one_of("phase", kind.phases)
+        if lots.may_draw(PHASES[phase].words):
+            return replace(mishap, phase=phase)
     return mishap
 
 

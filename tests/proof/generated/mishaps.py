@@ -1,4 +1,4 @@
-"""One thing that goes wrong at a drawn step of a run or an update.
+"""One thing that goes wrong at a drawn step of a run or an update, or when one of its last phases begins.
 
 A step is any start, stop or migration of a guest, from the first time that one leaves its node. Step 0 is the
 beginning of the site. A mishap writes ``mishap`` into the simulator's record when it takes effect, and strikes only
@@ -7,6 +7,7 @@ once in a case, even if a later command starts the site anew.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -30,6 +31,8 @@ class Mishap:
     step: int
     seed: int
     """For its details, such as the call that fails."""
+    phase: str = ""
+    """One of ``PHASES``, which then replaces the step."""
 
     @property
     def is_between_runs(self) -> bool:
@@ -41,7 +44,8 @@ class Mishap:
         return CUT_OFF if self.name == runner_is_cut_off.__name__ else 0
 
     def __str__(self) -> str:
-        return f"{self.name} at step {self.step} (details {self.seed})"
+        when = PHASES[self.phase].words if self.phase else f"at step {self.step}"
+        return f"{self.name} {when} (details {self.seed})"
 
 
 @dataclass(frozen=True)
@@ -54,6 +58,9 @@ class Kind:
     """Whether it can strike before any guest has moved."""
     passes: bool
     """Whether it ends by itself and leaves nothing that a person must repair."""
+    phases: tuple[str, ...]
+    """The last phases in which it can still take effect."""
+    only_in_phases: bool
 
     def steps(self, guests: int, *, spared: bool) -> range:
         """Return the steps that every run makes on a node with so many HA guests, while the mishap can still strike."""
@@ -66,9 +73,22 @@ class Kind:
 MISHAPS: dict[str, Kind] = {}
 
 
-def mishap(weight=1.0, *, needs_live_migration=False, needs_boot=False, from_the_start=False, passes=False):
+LATE = ("return", "end of tests", "closing")
+
+
+def mishap(
+    weight=1.0,
+    *,
+    needs_live_migration=False,
+    needs_boot=False,
+    from_the_start=False,
+    passes=False,
+    phases=(),
+    only_in_phases=False,
+):
     def register(act):
-        MISHAPS[act.__name__] = Kind(act, weight, needs_live_migration, needs_boot, from_the_start, passes)
+        needs = (needs_live_migration, needs_boot)
+        MISHAPS[act.__name__] = Kind(act, weight, *needs, from_the_start, passes, phases, only_in_phases)
         return act
 
     return register
@@ -107,8 +127,91 @@ class Scene:
         self.site.after(seconds, lambda: is_done() or self.poll(seconds, is_done))
 
 
+def _at_the_return(scene: Scene, act: Callable[[], None]) -> None:
+    """Act when HA first begins to move a production guest home."""
+
+    def look() -> bool:
+        services = scene.site.world.pmxcfs.store.manager["service_status"]
+        for guest in scene.production:
+            if services.get(guest.sid, {}).get("target") == guest.spec.node:
+                scene.node = scene.site.world.nodes[guest.spec.node]
+                act()
+                return True
+        return False
+
+    scene.poll(1, look)
+
+
+class _Progress:
+    """How far the first run has come, by its journal."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder, self._journal, self._read = folder, None, 0
+        self._unfinished: set[str] | None = None
+        self._is_returning = False
+
+    def _follow(self) -> None:
+        self._journal = self._journal or next(self._folder.glob("reports/*/*/journal.jsonl"), None)
+        if self._journal is None or not self._journal.exists():
+            self._journal = None  # a refused run has withdrawn it
+            return
+        with self._journal.open("rb") as file:
+            file.seek(self._read)
+            *lines, _torn = file.read().split(b"\n")
+        for text in lines:
+            self._read += len(text) + 1
+            line = json.loads(text)
+            if line["kind"] == "run.open":
+                self._unfinished = {test["id"] for test in line["data"]["selected"]}
+            elif line["kind"] in ("test.open", "test.close") and line["test"].startswith("return["):
+                self._is_returning = line["kind"] == "test.open"
+            elif line["kind"] == "test.close" and self._unfinished:
+                self._unfinished.discard(line["test"])
+            elif line["kind"] == "change" and line["data"]["change"].startswith("moved "):
+                self._is_returning |= line["data"]["state"] == "open"
+
+    def has_ended_its_tests(self) -> bool:
+        self._follow()
+        return self._unfinished == set()
+
+    def is_closing(self) -> bool:
+        """Whether the tests have ended, and production is home. The test guests are removed next."""
+        return self.has_ended_its_tests() and not self._is_returning
+
+
+def _at_the_first_call(is_due: Callable[[_Progress], bool]) -> Callable[[Scene, Callable[[], None]], None]:
+    """Act before the API answers. After a pause, the run's last look at the site might be over."""
+
+    def arm(scene: Scene, act: Callable[[], None]) -> None:
+        progress, has_acted = _Progress(scene.folder), False
+
+        def look(lost: str, method: str, path: str) -> str:
+            nonlocal has_acted
+            if not has_acted and "/agent/" not in path and is_due(progress):
+                has_acted = True
+                act()
+            return lost
+
+        scene.site.replace("api_call_loses", look)
+
+    return arm
+
+
+@dataclass(frozen=True)
+class Phase:
+    words: str
+    arm: Callable[[Scene, Callable[[], None]], None]
+
+
+PHASES = {
+    "return": Phase("in the return", _at_the_return),
+    "end of tests": Phase("after the last test", _at_the_first_call(_Progress.has_ended_its_tests)),
+    "closing": Phase("in the closing", _at_the_first_call(_Progress.is_closing)),
+}
+
+
 def plant(site, planned: Mishap, folder: Path, *, updating: bool) -> None:
-    """Let the mishap happen at its step."""
+    """Let the mishap happen at its step, or in its phase."""
     scene, act = Scene(site, planned, folder, updating=updating), MISHAPS[planned.name].act
     homes, last, steps = {}, set(), 0
 
@@ -128,7 +231,11 @@ def plant(site, planned: Mishap, folder: Path, *, updating: bool) -> None:
             act(scene)
         return steps == planned.step
 
-    if not scene.has_struck:
+    if scene.has_struck:
+        return
+    if planned.phase:
+        site.on("started", lambda: PHASES[planned.phase].arm(scene, lambda: act(scene)))
+    else:
         site.on("started", lambda: count() or scene.poll(1, count))
 
 
@@ -166,7 +273,7 @@ def _freeze(site, guest) -> None:
         process.agent_up = False
 
 
-@mishap(needs_live_migration=True)
+@mishap(needs_live_migration=True, phases=("return",))
 def migration_fails(scene: Scene) -> None:
     """The next migration fails, and so do all others for 400 s."""
     failures = []
@@ -179,12 +286,12 @@ def migration_fails(scene: Scene) -> None:
     scene.site.replace("migration_error", fail)
 
 
-@mishap(needs_live_migration=True)
+@mishap(needs_live_migration=True, phases=("return",))
 def migration_kills(scene: Scene) -> None:
     _on_the_next_route(scene, lambda guest: scene.site.after(4, lambda: scene.site.kill_guest(guest)))
 
 
-@mishap(needs_live_migration=True)
+@mishap(needs_live_migration=True, phases=("return",))
 def migration_freezes(scene: Scene) -> None:
     _on_the_next_route(scene, lambda guest: _freeze(scene.site, guest))
 
@@ -229,14 +336,23 @@ def node_comes_back_deaf(scene: Scene) -> None:
     site.on("node_booted", lambda booted: booted is node and scene.strike(node=node.name))
 
 
-@mishap()
+@mishap(phases=LATE)
 def second_node_fails(scene: Scene) -> None:
     other = scene.site.after_node(scene.node)
     scene.strike(node=other.name)
     scene.site.reset(other, "a mishap")
 
 
-@mishap()
+@mishap(3.0, phases=LATE, only_in_phases=True)
+def storage_is_lost(scene: Scene) -> None:
+    """A node calls the storage of an HA guest inactive, and never gets it back."""
+    guest = scene.chance.choice([guest for guest in scene.production if guest.spec.ha])
+    node = scene.chance.choice(scene.site.nodes)
+    scene.strike(node=node.name)
+    scene.site.lose_storage(scene.site.world.storage_of(guest), [node])
+
+
+@mishap(phases=LATE)
 def backup_starts(scene: Scene) -> None:
     site = scene.site
     scene.strike()
@@ -244,19 +360,22 @@ def backup_starts(scene: Scene) -> None:
     site.after(3600, lambda: site.world.close_task(task, "OK"))
 
 
-@mishap(passes=True)
+@mishap(passes=True, phases=LATE)
 def runner_is_cut_off(scene: Scene) -> None:
     scene.strike()
     scene.plug_runner(plugged=False)
     scene.site.after(CUT_OFF, lambda: scene.plug_runner(plugged=True))
 
 
-@mishap(6.0, from_the_start=True, passes=True)
+@mishap(6.0, from_the_start=True, passes=True, phases=LATE)
 def one_call_fails(scene: Scene) -> None:
     """One call of the API or over SSH is lost, or only its answer. Mostly it is a call that changes something."""
     chance = scene.chance
     changes, lost = chance.random() < 0.8, chance.choice(("request", "answer"))
     most = (60 if scene.planned.step == 0 else 12) * (1 if changes else 40)
+    if scene.planned.phase:  # a run without test guests changes nothing after its last test, and reads little
+        changes = changes and any(guest.vmid >= 9000 for guest in scene.site.guests)
+        most = 4 if changes else 25
     calls_left = chance.randint(1, most)
 
     def loses(call: str, *, is_change: bool) -> str:

@@ -17,7 +17,8 @@ from tests.proof.generated.administrator import Administrator, described
 from tests.proof.generated.cases import COMMANDS, Case, draw_case
 from tests.proof.generated.equipping import after_advice, unforeseen
 from tests.proof.generated.healthy_site import PACKAGES
-from tests.proof.generated.mishaps import MISHAPS
+from tests.proof.generated.mishaps import MISHAPS, PHASES
+from tests.proof.generated.neighbours import NEIGHBOURS
 from tests.proof.generated.suitable import PLANTED, REGRESSED, TESTS
 from tests.proof.mutants.regressions import REGRESSIONS
 from tests.support.warm_start import Ended
@@ -90,10 +91,11 @@ class Proof:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, folder: Path) -> None:
         self._monkeypatch = monkeypatch
-        self.run = next(case for case in drawn() if case.command != "update" and case.mishap)
+        seed = next(case.seed for case in drawn() if case.command != "update" and case.mishap)
         monkeypatch.setattr(kept_seeds, "FILE", folder / "kept_seeds.txt")
         monkeypatch.setattr(test_cases.tempfile, "tempdir", str(folder))
         kept_seeds.FILE.touch()
+        self.run = draw_case(seed)
 
     def play(self, case: Case, *promises: str, idle: str = "") -> str:
         def play() -> str:
@@ -160,3 +162,10 @@ def test_the_inventory_promises_replication_only_if_one_of_its_guests_has_a_job(
     assert "replication" not in described(case.site, case.production)
     jobs.append({**jobs[0], "guest": min(running)})
     assert "replication" in described(case.site, case.production)
+
+
+@pytest.mark.slow
+def test_seeds_draw_every_neighbour_and_put_mishaps_into_every_phase() -> None:
+    new = [draw_case(seed) for seed in range(3000, 3060)]
+    assert set().union(*(case.neighbours for case in new)) == NEIGHBOURS.keys()
+    assert {case.mishap.phase for case in new if case.mishap} == {"", *PHASES}

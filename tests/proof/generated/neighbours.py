@@ -1,0 +1,119 @@
+"""Other tools and settings on the same cluster. A healthy site must be accepted with any of them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from copy import deepcopy
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+from pytest_pveha.sim.world.balancer import imbalance
+from pytest_pveha.sim.world.manager import Manager
+from pytest_pveha.sim.world.model import Refused
+from pytest_pveha.sim.world.replacement import replace_guest
+
+if TYPE_CHECKING:
+    from tests.proof.generated.cases import Case
+
+MARK = "neighbours: "
+"""Begins their part in the description of a case."""
+WORKER = 777
+ARCHIVE = "old-archive"
+
+
+@dataclass(frozen=True)
+class Neighbour:
+    share: float
+    """Of the cases that it suits."""
+    suits: Callable[[Case], bool] = lambda case: True
+    describe: Callable[[dict[str, Any]], None] | None = None
+    """Changes the inventory's block ``simulator``."""
+    act: Callable[[Any], None] | None = None
+    """Is planted in the simulated site, like a defect."""
+
+
+def _add_worker(simulator: dict[str, Any]) -> None:
+    worker = {"id": f"vm:{WORKER}", "name": "worker-old", "node": simulator["guests"][-1]["node"], "ha": False}
+    simulator["guests"].append(worker | {"memory": "1 GiB", "storage": "local-lvm", "onboot": True})
+
+
+def _replace_worker(site) -> None:
+    """Cluster API replaces its worker once, shortly after another node has gone down."""
+
+    def replace() -> None:
+        worker = site.world.guests.get(WORKER)
+        if worker and worker.name == "worker-old" and worker.spec.node in worker.processes and not worker.lock:
+            with suppress(Refused):
+                replace_guest(site, worker, "worker-new", "capi@pve!controller")
+
+    site.on("node_lost", lambda node: site.after(5, replace))
+
+
+def _has_guests_on_nfs(case: Case) -> bool:
+    """Test guests go to the most used storage of each type, and would use a NAS that is the only one."""
+    is_replaced = case.design is not None and case.design.drbd
+    return not is_replaced and any(guest["storage"] == "nas" for guest in case.site.kept_running)
+
+
+def _add_archive(simulator: dict[str, Any]) -> None:
+    simulator["storages"][ARCHIVE] = {"type": "nfs", "server": "10.99.8.9"}
+
+
+def _switch_archive_off(site) -> None:
+    """Somebody switches a NAS without guests off, when the first node goes down."""
+    lost = []
+
+    def switch_off(node) -> None:
+        lost.append(node)
+        if len(lost) == 1:
+            site.lose_storage(ARCHIVE, site.nodes)
+
+    site.on("node_lost", switch_off)
+
+
+def _can_rebalance(case: Case) -> bool:
+    """Only a run that spares production switches rebalancing off. In others, it adds moves that no plan prices."""
+    return case.production == "spare" and case.site.simulator["version"] >= "9.2"
+
+
+def _rebalance(site) -> None:
+    """Switch automatic rebalancing on. The site has long been at rest, and a node without guests would end that."""
+
+    def switch_on() -> None:
+        manager = Manager(site.world, site.nodes[0], lambda text: None)
+        manager.weigh()
+        threshold = round(imbalance(manager.load, manager.load.carried) + 0.3, 2)
+        options = {"ha": "static", "ha-auto-rebalance": 1, "ha-auto-rebalance-threshold": threshold}
+        site.world.pmxcfs.store.options.update(crs=options)
+
+    site.on("started", switch_on)
+
+
+NEIGHBOURS = {
+    "replaced VM": Neighbour(0.25, describe=_add_worker, act=_replace_worker),
+    "unused storage off": Neighbour(0.5, _has_guests_on_nfs, _add_archive, _switch_archive_off),
+    "rebalancing": Neighbour(0.6, _can_rebalance, act=_rebalance),
+    "fail2ban": Neighbour(0.25, describe=lambda simulator: simulator.update(fail2ban=True)),
+    "firewall": Neighbour(0.25, describe=lambda simulator: simulator.update(firewall=True)),
+    "umask 027": Neighbour(0.25, describe=lambda simulator: simulator.update(umask="027")),
+}
+
+
+def added_to(inventory: dict[str, Any], names: tuple[str, ...]) -> dict[str, Any]:
+    """Return the inventory of the site with these neighbours."""
+    simulator = deepcopy(inventory["simulator"])
+    for name in names:
+        if describe := NEIGHBOURS[name].describe:
+            describe(simulator)
+    return inventory | {"simulator": simulator}
+
+
+def acting(names: tuple[str, ...]) -> tuple[str, ...]:
+    """Return those that must be planted. The oracle allows more on a site with anything planted."""
+    return tuple(name for name in names if NEIGHBOURS[name].act)
+
+
+def plant(site, names: tuple[str, ...]) -> None:
+    for name in names:
+        NEIGHBOURS[name].act(site)
