@@ -49,26 +49,21 @@ def ways(observer: Observer, nodes: Nodes) -> Answer:
             addresses[name] = at
     by_file = site.nodes.named(addresses).each(migration.known_by_file)
 
-    def peers(node: Node) -> dict[str, str]:
-        return {
-            other: at for other, at in addresses.items() if other != node.name and (node in nodes or other in nodes)
-        }
-
-    def ask(node: Node) -> dict[str, str]:
-        return migration.refusals(node, {other: (at, by_file[other]) for other, at in peers(node).items()})
-
-    def ask_sshd(node: Node) -> list[str]:
-        return migration.forwarding_refusals(node, addresses[node.name], peers(node).values())
-
-    refusals = site.nodes.each(ask)
-    wrong += [
-        f"{name} to {other} ({at}): {why}"
-        for other, at in addresses.items()
-        for name in refusals
-        if (why := refusals[name].get(other))
-    ]
     has_vms = any(not GuestId.of(sid).is_container for sid in site.cluster.guests())
-    if has_vms and migration.is_tunnelled(site.cluster):
-        for refused in site.nodes.named(addresses).each(ask_sshd).values():
-            wrong += refused
+    needs_forwarding = has_vms and migration.is_tunnelled(site.cluster)
+
+    def ask(node: Node) -> tuple[dict[str, str], list[str]]:
+        others = [other for other in addresses if other != node.name and (node in nodes or other in nodes)]
+        paths = {other: (addresses[other], by_file[other]) for other in others}
+        if needs_forwarding and node.name in addresses:
+            return migration.refusals_and_forwarding(node, paths, addresses[node.name])
+        return migration.refusals(node, paths), []
+
+    answers = site.nodes.each(ask)
+    for other, at in addresses.items():
+        for name, (refusals, _) in answers.items():
+            if why := refusals.get(other):
+                wrong.append(f"{name} to {other} ({at}): {why}")
+    for _, forbidden in answers.values():
+        wrong += forbidden
     return no("; ".join(wrong)) if wrong else yes(f"each of {len(site.nodes)} nodes can log in to each other")

@@ -6,7 +6,7 @@ Source: pve-cluster, SSHInfo.pm and pvecm.pm (mtunnel); the option ``migration``
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
@@ -108,23 +108,25 @@ def refusals(node: Node, ways: Mapping[str, tuple[str, bool]]) -> dict[str, str]
     return dict(zip(ways, map(_refused, node.run_each(lines) if lines else ()), strict=True))
 
 
-def forwarding_refusals(node: Node, at: str, sources: Iterable[str]) -> list[str]:
-    """Return why this node's sshd forbids the forwarding of a live migration; nothing if it allows it or doesn't say.
+def refusals_and_forwarding(
+    node: Node, ways: Mapping[str, tuple[str, bool]], own_address: str
+) -> tuple[dict[str, str], list[str]]:
+    """Return the ``refusals``, and why this node's sshd forbids those nodes the forwarding of a live migration.
 
-    sshd is asked about each connection, because a Match block may allow the nodes what it forbids others (sshd(8), -C).
-
-    Args:
-        at: this node's address for migrations.
-        sources: the other nodes' addresses.
+    Both take one request. An sshd that doesn't print its settings forbids nothing. It is asked about each connection,
+    because a Match block may allow the nodes what it forbids others (sshd(8), -C).
     """
-    lines = []
-    for source in sources:
-        lines.append(quote("/usr/sbin/sshd", "-T", "-C", f"user=root,host={source},addr={source},laddr={at},lport=22"))
-    refused = set()
-    for result in node.run_each(lines) if lines else ():
+    logins, questions = [], []
+    for other, (at, by_file) in ways.items():
+        logins.append(_login(other, at, by_file=by_file))
+        connection = f"user=root,host={at},addr={at},laddr={own_address},lport=22"
+        questions.append(quote("/usr/sbin/sshd", "-T", "-C", connection))
+    results = node.run_each([*logins, *questions]) if ways else []
+    forbidden = set()
+    for result in results[len(logins) :]:
         if setting := _forbidding_setting(result.stdout.decode(errors="replace")):
-            refused.add(f"the sshd of {node.name} has `{setting}`, but a live migration needs a forwarded socket")
-    return sorted(refused)
+            forbidden.add(f"the sshd of {node.name} has `{setting}`, but a live migration needs a forwarded socket")
+    return dict(zip(ways, map(_refused, results[: len(logins)]), strict=True)), sorted(forbidden)
 
 
 def _forbidding_setting(settings: str) -> str | None:
