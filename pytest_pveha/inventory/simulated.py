@@ -107,6 +107,10 @@ class SimulatedGuest(Block):
     """`false`: it ignores shutdown requests until the timeout stops it."""
     agent: bool = True
     """A guest agent runs in it."""
+    guest_exec: bool = True
+    """`false`: its agent runs no programs, like that of RHEL."""
+    freeze_seconds: Annotated[float, Field(ge=0, le=600)] = 0.0
+    """How long its agent is busy with the freeze for a replication or a backup."""
     storage: StorageId | None = None
     """Storage of its disk. Default: the shared one."""
     start_failures: Annotated[int, Field(ge=0, le=1000)] = 0
@@ -526,6 +530,8 @@ def _ha_of(play: SimulatedGuest) -> dict[str, Any]:
         "vlan": play.vlan or 0,
         "acpi": play.acpi,
         "agent": play.agent,
+        "guest_exec": play.guest_exec,
+        "freeze_seconds": play.freeze_seconds,
         "storage": play.storage or "",
         "start_failures": play.start_failures,
         "answer_seconds": play.answer_seconds,

@@ -37,6 +37,8 @@ class SimulatedStorage(Block):
     """SAN: NVMe over Fabrics, whose paths only the kernel knows."""
     plugin: Word | None = None
     """SAN: the type of a vendor's plug-in that uses the LUN instead of LVM, or `nvmeof`."""
+    volume_chain: bool = False
+    """SAN: `snapshot-as-volume-chain`. New disks are qcow2 by default, and need machine version 10.0."""
     no_path_retry: Annotated[int, Field(ge=0, le=10000)] | Literal["queue"] = 24
     """SAN: for how many checks of 5 s multipath queues without a path."""
 
@@ -85,6 +87,7 @@ def storages_spec(storages: Mapping[StorageId, SimulatedStorage]) -> list[dict[s
             "fibre": storage.fibre or storage.nvme,
             "standby": storage.standby,
             "nvme": storage.nvme,
+            "volume_chain": storage.volume_chain,
             "plugin": storage.plugin or "",
             "no_path_retry": None if storage.no_path_retry == "queue" else storage.no_path_retry,
         }

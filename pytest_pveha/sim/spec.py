@@ -191,6 +191,10 @@ class GuestSpec:
     vlan: int = field(default=0, kw_only=True)
     shutdown_seconds: float = 3.0
     agent: bool = True
+    guest_exec: bool = field(default=True, kw_only=True)
+    """Whether its agent may run programs."""
+    freeze_seconds: float = field(default=0.0, kw_only=True)
+    """How long its agent needs to freeze the file systems, and takes no other command."""
     storage: str = ""
     """The storage with its disk; empty: the site's shared one. With a local one it can only start where its disk is,
     and a migration copies the disk.
@@ -281,6 +285,8 @@ class StorageSpec:
     """san: whether it is one NVMe namespace, without SCSI disks and multipathd."""
     plugin: str = ""
     """san: its type in storage.cfg, if that isn't LVM."""
+    volume_chain: bool = False
+    """san: whether it has ``snapshot-as-volume-chain``, so that new disks are qcow2 by default."""
 
     def __post_init__(self) -> None:
         _known(f"storage {self.name}: kind", self.kind, STORAGE_KINDS)

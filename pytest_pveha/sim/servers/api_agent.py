@@ -31,7 +31,7 @@ def agent_ping(call: Call, node: str, vmid: str) -> dict[str, Any]:
 @route("GET", f"{_AGENT}/get-time", AUDIT, _VM)
 def agent_time(call: Call, node: str, vmid: str) -> dict[str, Any]:
     """Return the guest's wall clock, ns since 1970."""
-    guest, _ = answering(call, vmid)
+    guest, _ = _allowing(call, vmid, "guest-get-time")
     ahead = call.world.points.ask("guest_clock", 0.0, guest)
     return {"result": call.world.spec.epoch_utc * SECOND + call.world.timeline.now + round(ahead * SECOND)}
 
@@ -39,14 +39,14 @@ def agent_time(call: Call, node: str, vmid: str) -> dict[str, Any]:
 @route("GET", f"{_AGENT}/get-host-name", AUDIT, _VM)
 def agent_host_name(call: Call, node: str, vmid: str) -> dict[str, Any]:
     """Return the guest's host name."""
-    guest, _ = answering(call, vmid)
+    guest, _ = _allowing(call, vmid, "guest-get-host-name")
     return {"result": {"host-name": call.world.points.ask("guest_name", guest.name, guest)}}
 
 
 @route("GET", f"{_AGENT}/get-osinfo", AUDIT, _VM)
 def agent_osinfo(call: Call, node: str, vmid: str) -> dict[str, Any]:
     """Return the guest's operating system."""
-    guest, _ = answering(call, vmid)
+    guest, _ = _allowing(call, vmid, "guest-get-osinfo")
     if is_windows(call.world, guest):
         return {"result": {"id": "mswindows", "pretty-name": "Windows Server 2022 Standard", "version-id": "2022"}}
     return {"result": {"id": "debian", "pretty-name": "Debian GNU/Linux 12 (bookworm)", "version-id": "12"}}
@@ -54,9 +54,9 @@ def agent_osinfo(call: Call, node: str, vmid: str) -> dict[str, Any]:
 
 @route("POST", f"{_AGENT}/fsfreeze-status", AUDIT, _VM)
 def agent_frozen(call: Call, node: str, vmid: str) -> dict[str, Any]:
-    """Return whether the guest's file systems are frozen; in this simulation they never are."""
-    answering(call, vmid)
-    return {"result": "thawed"}
+    """Return whether the guest's file systems are frozen."""
+    _, process = answering(call, vmid)
+    return {"result": "frozen" if call.world.timeline.now < process.frozen_until else "thawed"}
 
 
 @route("POST", f"{_AGENT}/exec", _ANYTHING, _VM)
@@ -67,7 +67,7 @@ def agent_exec(call: Call, node: str, vmid: str) -> dict[str, Any]:
     given = call.params.get("input-data", "")
     if len(given) > _LONGEST_INPUT:
         raise ApiError(400, PARAMETERS, {"input-data": f"value may only be {_LONGEST_INPUT} characters long"})
-    guest, process = answering(call, vmid)
+    guest, process = _allowing(call, vmid, "guest-exec")
     if words[0] not in installed(call.world, guest):
         if not is_windows(call.world, guest):  # pvedaemon can't send the quotes in GLib's message (PVE 9.2.11)
             raise ApiError(596, "Broken pipe")
@@ -80,13 +80,22 @@ def agent_exec(call: Call, node: str, vmid: str) -> dict[str, Any]:
 def agent_exec_status(call: Call, node: str, vmid: str) -> dict[str, Any]:
     """Return how the program ended; the agent tells it once."""
     pid = int(call.needed("pid"))
-    guest, _ = answering(call, vmid)
+    guest, _ = _allowing(call, vmid, "guest-exec-status")
     result = call.world.canaries.result(guest, pid)
     if result is None:
         raise ApiError(500, f"Agent error: Invalid parameter 'pid': PID {pid} does not exist")
     status, out, err = result
     answer: dict[str, Any] = {"exited": 1, "exitcode": status}
     return answer | ({"out-data": out} if out else {}) | ({"err-data": err} if err else {})
+
+
+def _allowing(call: Call, vmid: str, command: str) -> tuple[Guest, GuestProcess]:
+    """Return the same as ``answering`` if the agent takes that command. A frozen one doesn't (QEMU, qga/main.c)."""
+    guest, process = answering(call, vmid)
+    is_blocked = command.startswith("guest-exec") and not guest.spec.guest_exec
+    if is_blocked or call.world.timeline.now < process.frozen_until:
+        raise ApiError(500, f"Agent error: Command {command} has been disabled: the command is not allowed")
+    return guest, process
 
 
 def answering(call: Call, vmid: str) -> tuple[Guest, GuestProcess]:
@@ -97,6 +106,6 @@ def answering(call: Call, vmid: str) -> tuple[Guest, GuestProcess]:
         raise ApiError(500, "No QEMU guest agent configured")
     if process is None:
         raise ApiError(500, f"VM {vmid} is not running")
-    if not process.agent_up:
+    if not process.agent_up or call.world.timeline.now < process.freezing_until:
         raise ApiError(500, "QEMU guest agent is not running")
     return guest, process

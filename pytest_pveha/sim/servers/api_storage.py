@@ -74,6 +74,7 @@ def _configured(world: World, storage: Storage) -> dict[str, Any]:
             known |= {"type": "nvmeof", "subsysnqn": f"{NQN}:{storage.name}", "portals": portals}
         case "san":
             known |= {"type": storage.spec.plugin} if storage.spec.plugin else {"vgname": storage.name}
+            known |= {"snapshot-as-volume-chain": 1} if storage.spec.volume_chain else {}
         case "rbd":
             known |= {"pool": storage.name, "krbd": 0}
         case "cephfs":

@@ -48,6 +48,6 @@ def _back_up(world: Core, node: Node) -> None:
             guest.lock = ""
             step()
 
-        world.on(node, EACH, done, f"{guest.sid} is backed up")
+        world.on(node, guest.freeze(world.timeline.now) + EACH, done, f"{guest.sid} is backed up")
 
     step()

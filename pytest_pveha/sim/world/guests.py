@@ -249,7 +249,10 @@ class GuestActs:
             self._world.on(node, seconds, lambda: self._arrive(move), f"{guest.sid} moves")
             return task
         sending = self._send(move, self._disk_bytes(guest, target) + guest.spec.memory_bytes)
-        self._world.on(node, self._rng.uniform(5.5, 8.5) + sending, lambda: self._switch(move), f"{guest.sid} moves")
+        seconds = self._rng.uniform(5.5, 8.5) + sending
+        if any(job.guest is guest and job.target == target for job in self._replication.jobs.values()):
+            seconds += guest.freeze(move.began)  # the migration runs that job first (QemuMigrate.pm, phase1)
+        self._world.on(node, seconds, lambda: self._switch(move), f"{guest.sid} moves")
         self._report(move, 0.0, sending)
         return task
 

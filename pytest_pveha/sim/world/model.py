@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
+from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.spec import GuestSpec, NodeSpec
 
 if TYPE_CHECKING:
@@ -83,6 +84,9 @@ class GuestProcess:
     """The node that started it, once it has migrated."""
     boot_seconds: float = field(default=0.0, kw_only=True)
     """How long its application takes to answer, from ``booted_at``."""
+    freezing_until: int = field(default=0, kw_only=True)
+    """Until then (ns) its agent is busy with a freeze."""
+    frozen_until: int = field(default=0, kw_only=True)
 
     def __post_init__(self) -> None:
         if self.booted_at < 0:
@@ -153,6 +157,18 @@ class Guest:
     def agent_up(self) -> bool:
         """Whether its guest agent answers."""
         return any(process.agent_up for process in self.processes.values())
+
+    def freeze(self, now: int) -> float:
+        """Let a VM's agent freeze the file systems, and thaw them a second later. Return the seconds until then.
+
+        The agent takes one command at a time (qemu-server 9.2.6, QemuServer/Agent.pm).
+        """
+        if self.kind != "vm" or not self.agent_up or not self.spec.freeze_seconds:
+            return 0.0
+        for process in self.processes.values():
+            process.freezing_until = now + round(self.spec.freeze_seconds * SECOND)
+            process.frozen_until = process.freezing_until + SECOND
+        return self.spec.freeze_seconds + 1
 
 
 @dataclass(frozen=True, slots=True)

@@ -51,6 +51,8 @@ class BackupSnapshot:
     finished: bool = True
     boot_seconds: float | None = None
     """How long the system in it takes to boot."""
+    guest_exec: bool = True
+    """Whether the agent in it may run programs."""
 
     @property
     def saved(self) -> list[str]:
@@ -156,6 +158,7 @@ class Pbs:
             content=guest.sid,
             files=_files(guest.kind),
             boot_seconds=guest.spec.boot_seconds,
+            guest_exec=guest.spec.guest_exec,
         )
         self.snapshots.append(self._world.points.ask("backup", snapshot, newer))
 

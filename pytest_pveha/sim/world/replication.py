@@ -220,7 +220,7 @@ class Replication:
         job.log = [f"{job.id}: start replication job", f"{job.id}: volumes => {self.volume(job.guest)}"]
         began = self._world.timeline.now
         error = self._why_it_fails(job, there)
-        seconds = _REFUSED if error else job.seconds
+        seconds = _REFUSED if error else job.guest.freeze(began) + job.seconds
 
         def end() -> None:
             state.pid = 0  # a migration may have given the job another state since

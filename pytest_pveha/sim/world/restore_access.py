@@ -12,12 +12,12 @@ from collections.abc import Iterator, Mapping
 from pytest_pveha.sim.world.access import AccessControl
 
 
-def refusal(access: AccessControl, config: Mapping[str, str]) -> str:
+def refusal(access: AccessControl, config: Mapping[str, str], version: str) -> str:
     """Return PVE's words if the token may not restore that configuration, else an empty text."""
-    return next(_refusals(access, config), "")
+    return next(_refusals(access, config, version), "")
 
 
-def _refusals(access: AccessControl, config: Mapping[str, str]) -> Iterator[str]:
+def _refusals(access: AccessControl, config: Mapping[str, str], version: str) -> Iterator[str]:
     container = "rootfs" in config
     for key, value in sorted(config.items()):
         kind = re.sub(r"\d+$", "", key)
@@ -36,7 +36,7 @@ def _refusals(access: AccessControl, config: Mapping[str, str]) -> Iterator[str]
             else:
                 folder = "usb" if kind == "usb" else "pci"
                 yield from _lacking(access, f"/mapping/{folder}/{options['mapping']}", "Mapping.Use")
-    if container and config.get("unprivileged") != "1":
+    if container and config.get("unprivileged") != "1" and not version.startswith("8."):  # since pve-container 6.0.6
         yield from _lacking(access, "/", "Sys.Modify")
 
 

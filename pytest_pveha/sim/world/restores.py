@@ -136,7 +136,8 @@ class Restores:
         snapshot, guest, pbs = restore.snapshot, restore.guest, self._pbs
         assert pbs.spec is not None
         is_root = restore.task.user == "root@pam"
-        if not is_root and (refused := restore_access.refusal(self._world.access, snapshot.config)):
+        version = self._world.version_of(restore.node)
+        if not is_root and (refused := restore_access.refusal(self._world.access, snapshot.config, version)):
             self._fail(restore, refused, begun=False)
             return
         log = restore.task.log
@@ -174,7 +175,8 @@ class Restores:
         storage = volume.partition(":")[0]
         self.volumes[volume] = (storage, vmid, size)
         self.only_on.pop(volume, None)
-        if not next(known for known in self._world.storages if known.name == storage).shared:
+        self._world.storages.lvm.created(self._world.storages[storage].spec, node, vmid)
+        if not self._world.storages[storage].shared:
             self.only_on[volume] = node.name
         return volume
 
@@ -275,6 +277,7 @@ class Restores:
             memory_bytes=int(config.get("memory", "512")) * MIB,
             boot_seconds=snapshot.boot_seconds or guest.spec.boot_seconds,
             agent=config.get("agent", "0").startswith("1"),
+            guest_exec=snapshot.guest_exec,
             disk_bytes=snapshot.size,
             onboot=config.get("onboot") == "1",
         )
@@ -377,6 +380,7 @@ class Restores:
             if vmid == guest.vmid and (unreferenced or volume in named):
                 del self.volumes[volume]
                 task.log.append(f"removing volume {volume}")
+        world.storages.lvm.deleted(task.node, guest.vmid)
         world.guests.pop(guest.vmid, None)
         world.access.forget(f"/vms/{guest.vmid}")
         world.pmxcfs.store.reports.pop(guest.vmid, None)

@@ -11,6 +11,7 @@ over TCP); iscsid.conf, node.session.timeo.replacement_timeout; TCP sends again 
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import lru_cache, partial
@@ -18,6 +19,7 @@ from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.spec import SERVED, StorageSpec
+from pytest_pveha.sim.world.lvm_devices import LvmDevices
 from pytest_pveha.sim.world.model import Guest, Node
 from pytest_pveha.sim.world.sans import San
 
@@ -32,6 +34,7 @@ Drag = tuple[int, int | None, float]
 """When writes became slower and when that ended (ns; None while they still are), and by how many seconds."""
 
 PORTS = {"nfs": 2049, "iscsi": 3260}
+_ON_A_BUS = re.compile(r"(?:scsi|virtio|sata|ide)\d+")
 _RTO = 0.2
 _LOGIN = (0.5, 2.5)
 """Seconds until iscsid, which retries every few, has logged in again."""
@@ -124,6 +127,7 @@ class Storages:
         self._world = world
         self._replication = replication
         self._rng = world.rng("storages")
+        self.lvm = LvmDevices(world)
         self._named = {name: Storage(world, spec) for name, spec in world.spec.every_storage.items()}
         self._served = [storage for storage in self._named.values() if storage.served]
         disk = 1
@@ -343,11 +347,30 @@ class Storages:
         storage = self.of(guest)
         if storage.served and not self.active(node, storage):
             return f"storage '{storage.name}' is not online"
+        if busy := self.lvm.refusal(storage.spec, node, guest.vmid):
+            return busy
+        if too_old := self._needs_newer_machine(guest):
+            return too_old
         if storage.shared or guest.disk_node == node.name:
             return None
         if storage.kind == "zfs":
             return self._replication.why_not(guest, node)
         return f"no such logical volume pve/vm-{guest.vmid}-disk-0"
+
+    def _needs_newer_machine(self, guest: Guest) -> str | None:
+        """Return why a new VM can't use a volume chain's qcow2 (qemu-server 9.2.6, QemuServer.pm)."""
+        config = guest.config or {}
+        pinned = re.search(r"-(\d+)\.\d+", config.get("machine", ""))
+        if not guest.created or pinned is None or int(pinned[1]) >= 10:
+            return None
+        for key, drive in config.items():
+            storage = self._named.get(drive.partition(":")[0]) if _ON_A_BUS.fullmatch(key) else None
+            if storage is not None and storage.spec.volume_chain and "format=raw" not in drive:
+                return (
+                    f"storage for '{drive.partition(',')[0]}.qcow2' is configured for snapshots as a volume chain - "
+                    "this requires QEMU machine version >= 10.0"
+                )
+        return None
 
     def starts(self, guest: Guest, node: Node) -> None:
         """Start the guest on the node with the data that its storage has there."""

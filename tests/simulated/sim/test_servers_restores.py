@@ -66,11 +66,13 @@ def test_a_restore_fails_for_what_the_backup_has() -> None:
     assert "Permission check failed (/sdn/zones/localnetwork/vmbr0, SDN.Use)" in status
     container = {"rootfs": "local-lvm:subvol-102-disk-0", "unprivileged": "1"}
     everything = Bench().world.access
-    assert refusal(everything, container) == ""
-    assert refusal(everything, container | {"mp0": "/srv,mp=/srv"}).endswith("is only possible for root")
-    assert refusal(everything, {"hostpci0": "0000:3b:00.0,pcie=1"}).startswith("only root can set 'hostpci0'")
+    assert refusal(everything, container, "9.2") == ""
+    assert refusal(everything, container | {"mp0": "/srv,mp=/srv"}, "9.2").endswith("is only possible for root")
+    assert refusal(everything, {"hostpci0": "0000:3b:00.0,pcie=1"}, "9.2").startswith("only root can set 'hostpci0'")
     lacking = Bench(token_lacks=["Sys.Modify"]).world.access
-    assert refusal(lacking, {**container, "unprivileged": "0"}) == "Permission check failed (/, Sys.Modify)"
+    privileged = container | {"unprivileged": "0"}
+    assert refusal(lacking, privileged, "9.2") == "Permission check failed (/, Sys.Modify)"
+    assert refusal(lacking, privileged, "8.4.21") == ""
 
 
 def test_roles_on_a_guests_path_go_with_it() -> None:

@@ -63,7 +63,7 @@ def with_new_drives(facts: NodeFacts, guest: Guest, given: dict[str, str]) -> di
         if asked := re.fullmatch(r"([^:]+):(1|cloudinit)(,.*)?", given[key]):
             storage, name, options = asked[1], f"disk-{len(made) + 1}", asked[3] or ""
             if asked[2] == "cloudinit":
-                name, options = "cloudinit", ",media=cdrom"
+                name, options = "cloudinit", f"{options},media=cdrom"
             volid = f"{storage}:vm-{guest.vmid}-{name}"
             facts.world.restores.volumes[volid] = (storage, guest.vmid, 4 * _MIB)
             made[key] = f"{volid}{options},size=4M"
@@ -159,6 +159,8 @@ def _allocate(facts: NodeFacts, guest: Guest, name: str, size: int) -> Result | 
     world = facts.world
     if not any(storage.name == name and world.storages.active(facts.node, storage) for storage in world.storages):
         return Result(255, err=f"storage '{name}' is not online\n")
+    if busy := world.storages.lvm.refusal(world.storages[name].spec, facts.node, guest.vmid):
+        return Result(255, err=f"lvcreate '{name}/vm-{guest.vmid}-disk-0' error: {busy}\n")
     guest.spec = replace(guest.spec, storage=name)
     world.restores.allocate(name, facts.node, guest.vmid, size, guest.kind)
     return None

@@ -6,6 +6,7 @@ Formats: multipath-tools 0.9 (libmultipath/print.c), lsblk(8), pvs(8); tests/dae
 from __future__ import annotations
 
 import json
+import re
 from typing import Any
 
 from pytest_pveha.sim.servers.commands.registry import command
@@ -45,6 +46,22 @@ def _under_lvm(lun: Lun) -> bool:
 def _namespaces(facts: NodeFacts) -> dict[str, StorageSpec]:
     """Return the storages on NVMe, by their disks."""
     return {f"nvme{at}n1": one.spec for at, one in enumerate(facts.world.storages) if one.spec.nvme}
+
+
+@command("lvchange")
+def _lvchange(call: Invocation) -> Result:
+    """Deactivate volumes on this node. That fails for one in use (lvchange(8))."""
+    world, node = call.facts.world, call.facts.node
+    if call.args[:1] != ["-an"]:
+        return Result(3, err="lvchange: only -an is played here\n")
+    for path in call.args[1:]:
+        if (name := re.search(r"-(\d+)-", path.partition("/")[2])) is None:
+            return Result(5, err=f'  Failed to find logical volume "{path}"\n')
+        guest = world.guests.get(int(name[1]))
+        if guest is not None and node.name in guest.processes:
+            return Result(5, err=f"  Logical volume {path} in use.\n")
+        world.storages.lvm.deactivate(node.name, int(name[1]))
+    return Result()
 
 
 @command("pvs")
