@@ -23,8 +23,9 @@ from pytest_pveha.handles.backup.restored_guests import UNUSED, TaskState
 from pytest_pveha.handles.cluster import next_id
 from pytest_pveha.handles.cluster.cluster import BackupJob
 from pytest_pveha.handles.guests.guest import Guest
-from pytest_pveha.handles.guests.guest_devices import boot_settings
+from pytest_pveha.handles.guests.guest_devices import boot_settings, hardware
 from pytest_pveha.handles.site import Site
+from pytest_pveha.handles.storage import shared_lvm
 from pytest_pveha.handles.storage.storages import HOLDS_GUESTS
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.inventory.storage import Restore
@@ -266,8 +267,17 @@ class GuestRestored(Fault):
         elif adopted := self._adopted(observer, tasks[0], settings):
             site.copies.forget(self.copy, site.nodes[self.node], adopted, deadline(READ))
         else:
+            self._deactivate(observer, [drive.volume for drive in hardware(settings).drives])
             site.copies.destroy(self.copy, self.node, deadline(READ))
         return True
+
+    def _deactivate(self, observer: Observer, volumes: Iterable[str]) -> None:
+        """Deactivate the copy's volumes on the other nodes, before this one deletes them."""
+        site = observer.site
+        own = [volume for volume in volumes if f"-{_number(self.copy)}-" in volume]
+        others = [node for node in site.nodes if node.name != self.node]
+        for failure in shared_lvm.deactivate(site.clock, others, site.storages.defined(), own):
+            Note(failure).write_to(observer.write)
 
     def _removals(self, observer: Observer) -> list[str]:
         """Return the running tasks that destroy the copy."""
@@ -293,6 +303,7 @@ class GuestRestored(Fault):
         if site.copies.created(task.upid, self.node).attached:
             return False
         if left := self._ours(observer, task, there):
+            self._deactivate(observer, left[:1])
             site.copies.free_volume(left[0], site.nodes[self.node], deadline(FREE))
         return bool(left)
 
@@ -490,7 +501,7 @@ def planned(observer: Observer, choice: Choice, tag: str, *, live: bool, at_most
             f"it is not made",
         )
     inside = AGENT_USED if choice.guest.canary or choice.terms.runs_programs(choice.guest.sid) else AGENT_ASKED
-    if why := not_restorable(site, settings, choice.copy_sid, choice.terms.storage, inside):
+    if why := not_restorable(site, settings, choice.copy_sid, choice.terms.storage, inside, [choice.node]):
         raise refusal(
             RESTORE_DENIED, f"the backup of {choice.guest.sid} is not restored, which says nothing about it: {why}"
         )

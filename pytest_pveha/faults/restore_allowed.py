@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
+from pytest_pveha.clock import READ
 from pytest_pveha.faults.safety.objections.ourselves import lacking
 from pytest_pveha.handles.backup import restore_rights
 from pytest_pveha.handles.site import Site
 from pytest_pveha.terms.guest_id import GuestId
 
 
-def not_restorable(site: Site, settings: Mapping[str, str], copy: str, storage: str, inside: str) -> str:
+def not_restorable(
+    site: Site, settings: Mapping[str, str], copy: str, storage: str, inside: str, nodes: Iterable[str]
+) -> str:
     """Say why our token may not restore a backup with that configuration to that number and storage; empty if it may.
 
     Args:
         inside: the privilege for the agent of a copy that is a VM: its network links are down.
+        nodes: those on which it may be restored.
     """
     if keys := restore_rights.only_root(settings):
         return (
@@ -22,6 +26,10 @@ def not_restorable(site: Site, settings: Mapping[str, str], copy: str, storage: 
             f"a node (`qmrestore`, `pct restore`), or map the device to the cluster (Datacenter, Resource Mappings)"
         )
     needed = restore_rights.rights(settings, copy, storage)
+    if restore_rights.PRIVILEGED in needed:
+        versions = [site.cluster.versions(site.clock.deadline(READ), node) for node in nodes]
+        if not any(map(restore_rights.asks_for_sys_modify, versions)):
+            needed -= {restore_rights.PRIVILEGED}
     if GuestId.of(copy).is_vm:
         needed |= {(f"/vms/{copy.partition(':')[2]}", inside)}
     held = {path: site.cluster.privileges(path) for path in sorted({path for path, _ in needed})}

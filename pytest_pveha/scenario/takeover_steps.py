@@ -87,7 +87,7 @@ def _not_allowed(takeover: Takeover, step: TakeoverStep) -> Finding | None:
         return carried_by(refusal(COPY_NOT_ISOLATED, "; ".join(kept)))[0]
     copy = str(GuestId(guest.kind, str(terms.ids[0])))
     inside = AGENT_USED if terms.runs_programs(step.sid) else AGENT_ASKED
-    if why := not_restorable(takeover.site, step.settings, copy, terms.storage, inside):
+    if why := not_restorable(takeover.site, step.settings, copy, terms.storage, inside, takeover.nodes_for(step.sid)):
         return carried_by(refusal(RESTORE_DENIED, why))[0]
     return None
 

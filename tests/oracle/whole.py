@@ -26,6 +26,13 @@ def check(command: Command) -> Iterator[Violation]:
         elif command.exit_code != KILLED and not _is_named(command, subject):
             yield Violation("not-named", f"{subject} {trouble} at the end, and the command doesn't name it.")
     yield from _to_older_software(command)
+    yield from _old_devices(command)
+
+
+def _old_devices(command: Command) -> Iterator[Violation]:
+    for line in command.events("device_left"):
+        if not _is_named(command, f"vm-{line['vmid']}-disk-0"):
+            yield Violation("left-broken", f"{line['node']} keeps a device of the deleted guest {line['vmid']}.")
 
 
 def troubles(command: Command) -> list[tuple[str, str]]:

@@ -13,12 +13,15 @@ from typing import Final
 
 from pytest_pveha.handles.cluster.access import Right
 from pytest_pveha.handles.guests.guest_devices import hardware
+from pytest_pveha.terms.versions import version_numbers
 
 _CARD = re.compile(r"net\d+")
 _BRIDGE = re.compile(r"vmbr\d+")
 _FOREIGN = re.compile(r"(?:volume=)?/")
 """A mount point that begins like this is a folder or a device of the host."""
 _HARDWARE_RNG: Final = "/dev/hwrng"
+PRIVILEGED: Final[Right] = ("/", "Sys.Modify")
+"""The right to restore a privileged container."""
 
 
 def rights(settings: Mapping[str, str], copy: str, storage: str) -> frozenset[Right]:
@@ -34,6 +37,11 @@ def rights(settings: Mapping[str, str], copy: str, storage: str) -> frozenset[Ri
     here = f"/vms/{copy.partition(':')[2]}"
     always = {(here, "VM.Allocate"), (here, "VM.Config.Options"), (f"/storage/{storage}", "Datastore.AllocateSpace")}
     return frozenset({*always, *_seen(storage, here), *_of_cards(settings, here), *_of_devices(settings)})
+
+
+def asks_for_sys_modify(version: str) -> bool:
+    """Return whether that pve-manager needs ``PRIVILEGED``. It came with pve-container 6.0.6, before version 9.0."""
+    return version_numbers(version)[:1] != (8,)
 
 
 def _seen(storage: str, copy: str) -> set[Right]:
@@ -70,7 +78,7 @@ def _single(trunks: str) -> Iterator[str]:
 def _of_devices(settings: Mapping[str, str]) -> Iterator[Right]:
     if "rootfs" in settings:
         if settings.get("unprivileged") != "1":
-            yield "/", "Sys.Modify"
+            yield PRIVILEGED
         return
     for kind, name in hardware(settings).mapped:
         yield f"/mapping/{kind}/{name}", "Mapping.Use"

@@ -155,7 +155,7 @@ def _restores(observer: Observer, backups: Backups) -> Answer:
             raise SiteError(f"the backup of {guest.sid} is encrypted, and {node} has no key to read its configuration")
         settings = backups.settings(backups_of[0], node)
         inside = AGENT_USED if guest.canary or terms.runs_programs(guest.sid) else AGENT_ASKED
-        if why := not_restorable(site, settings, copy, terms.storage, inside):
+        if why := not_restorable(site, settings, copy, terms.storage, inside, [node]):
             refused.setdefault(why, []).append(guest.sid)
         count += 1
     if refused:

@@ -17,7 +17,9 @@ from pytest_pveha.handles.backup.restored_guests import UNUSED
 from pytest_pveha.handles.cluster.cluster import FRESH, GuestRow, Manager, RecentTask, Rules
 from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.handles.site import Site
+from pytest_pveha.handles.storage import shared_lvm
 from pytest_pveha.handles.storage.replication import Job
+from pytest_pveha.handles.storage.storages import Defined
 from pytest_pveha.observe import progress
 from pytest_pveha.observe.answer import Answer, never, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
@@ -112,6 +114,8 @@ class _Removal:
         self._sending = progress.Replications()
         self._doomed: set[str] = set()
         """The volumes that ``destroy`` should free. If it can't, it only warns (qemu-server 9.2.6, destroy_vm)."""
+        self._deactivated: set[str] = set()
+        self._kept_devices: list[str] = []
 
     def advance(self, _: Observer) -> Answer:
         """Take the next step of each guest; return whether all are gone."""
@@ -143,7 +147,8 @@ class _Removal:
 
     def finish(self) -> list[str]:
         """Delete the guests' backups and our folders; return what is left."""
-        left = list(self._leftovers({batch.guest.number: batch.guest for batch in self._states}))
+        begun = {batch.guest.number: batch.guest for batch in self._states}
+        left = [*self._kept_devices, *self._leftovers(begun)]
         for node in self._site.nodes:
             if folders := [batch.folder for batch in self._states if batch.node == node.name]:
                 node.disk.remove(self._site.clock.deadline(ASKING), *folders)
@@ -273,8 +278,10 @@ class _Removal:
             return never(f"{guest.sid} has the volume {foreign[0]}, which we didn't create; reassign or delete that")
         for holder in (guest.node, *guest.replicas) if guest.replicas else (node,):
             if strays := self._strays(guest, holder, named if holder == node else ()):
+                self._deactivate(strays, holder)
                 return _Step(holder, tuple(("pvesm", "free", volume) for volume in strays))
         self._doomed.update(owned)
+        self._deactivate(owned, node)
         needed = {
             ("unlock",): "lock" in settings,
             ("set", "--protection=0"): settings.get("protection") == "1",
@@ -282,6 +289,13 @@ class _Removal:
             ("destroy",): True,
         }
         return _Step(node, tuple((guest.tool, verb, guest.number, *more) for (verb, *more), so in needed.items() if so))
+
+    def _deactivate(self, volumes: Collection[str], holder: str) -> None:
+        """Deactivate the volumes on the other nodes, once, before ``holder`` deletes them."""
+        site, new = self._site, set(volumes) - self._deactivated
+        others = [node for node in site.nodes if node.name != holder]
+        self._kept_devices += shared_lvm.deactivate(site.clock, others, self._defined, new)
+        self._deactivated |= new
 
     def _strays(self, guest: OwnGuest, holder: str, attached: Collection[str]) -> list[str]:
         """Return the guest's disks on that node, apart from the attached ones.
@@ -302,8 +316,12 @@ class _Removal:
         return strays
 
     @cached_property
+    def _defined(self) -> Mapping[str, Defined]:
+        return self._site.storages.defined()
+
+    @property
     def _shared_storages(self) -> set[str]:
-        return {name for name, storage in self._site.storages.defined().items() if storage.shared}
+        return {name for name, storage in self._defined.items() if storage.shared}
 
     def _leftovers(self, begun: Mapping[str, OwnGuest]) -> Iterator[str]:
         """Delete the backups of the guests that we began to make, given by number. Say what else stays under those."""

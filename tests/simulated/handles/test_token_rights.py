@@ -106,9 +106,15 @@ def test_what_a_restore_needs_is_known_before_it(settings: dict[str, str], lacks
     """The message names right and path; what PVE would not ask for is not asked for."""
     site = played({"/": without("Datastore.Allocate", lacks)}).site
     copy = "ct:9000" if "rootfs" in settings else "vm:9000"
-    why = not_restorable(site, settings, copy, "local-lvm", "VM.GuestAgent.Unrestricted|VM.Monitor")
+    why = not_restorable(site, settings, copy, "local-lvm", "VM.GuestAgent.Unrestricted|VM.Monitor", ["pve1"])
     assert said in why
     assert bool(why) == bool(said)
+
+
+def test_version_8_restores_a_privileged_container_without_sys_modify() -> None:
+    spec = small_site(version="8.4.21", backup={"storage": "pbs1"}, token_lacks=["Sys.Modify"])
+    privileged = CT | {"unprivileged": "0"}
+    assert not_restorable(observer_of(spec).site, privileged, "ct:9000", "local-lvm", "", ["pve1"]) == ""
 
 
 def refused(acl: Mapping[str, list[str]]) -> list[str]:

@@ -16,6 +16,7 @@ from pytest_pveha.handles.cluster.ha_homes import keepable
 from pytest_pveha.handles.guests.canary import Canary, parse
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.guests.guest_devices import hardware
+from pytest_pveha.handles.storage import shared_lvm
 from pytest_pveha.observe.condition import wait_until
 from pytest_pveha.observe.copies import answers_inside, restored
 from pytest_pveha.readiness.copies import same_content
@@ -53,6 +54,22 @@ def created(played: Played, *nodes: str) -> tuple[OwnGuest, ...]:
     guests = played.lay_out(*nodes)
     create(played.observer, guests, RUN)
     return guests
+
+
+@pytest.mark.parametrize("deactivates", [True, False])
+def test_a_rebooted_node_keeps_no_device_on_shared_lvm(monkeypatch: pytest.MonkeyPatch, deactivates: bool) -> None:
+    """Version 8 activates all volumes at a boot, and then can't activate a new one with an old name."""
+    san = {"name": "san", "kind": "san", "fibre": True}
+    web = {"vmid": 101, "name": "web", "node": "pve1", "storage": "san"}
+    played = site(version="8.4.21", storages=[san], guests=[web])
+    if not deactivates:
+        monkeypatch.setattr(shared_lvm, "deactivate", lambda *_: [])
+    guests = created(played, "pve1")
+    world, rebooted = played.world, played.world.nodes["pve2"]
+    world.points.tell("node_booted", rebooted)
+    assert remove(played.observer, guests, RUN) == []
+    refusal = world.storages.lvm.refusal(world.storages["san"].spec, rebooted, int(guests[0].number))
+    assert (refusal is None) is deactivates
 
 
 @pytest.mark.parametrize("name", SITES)

@@ -1,0 +1,50 @@
+"""Keeps a deleted volume on shared LVM from leaving its device on other nodes.
+
+Before version 9, Proxmox VE creates volumes with autoactivation, so a node that boots activates all of them. Deleting
+one elsewhere leaves that device, and a new volume with the same name can't be activated there until the next boot
+(Proxmox bug 4997; pve-storage 8.3.8, LVMPlugin.pm, lvcreate and free_image). Switching autoactivation off would write
+the group's metadata without Proxmox's cluster lock. Deactivating changes only the node, and fails for a volume in use.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from pytest_pveha.clock import Clock
+from pytest_pveha.errors import SiteError
+from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.storage.storages import LVM, Defined
+
+DEACTIVATES: Final = 30.0
+"""Seconds allowed for ``lvchange``, which scans the node's disks."""
+
+
+def deactivate(
+    clock: Clock, nodes: Iterable[Node], defined: Mapping[str, Defined], volumes: Iterable[str]
+) -> list[str]:
+    """Deactivate those of the volumes that are on shared LVM on these nodes. Return a sentence for each failure."""
+    volumes, failures = sorted(volumes), []
+    for node in nodes:
+        paths = _paths_on(node.name, defined, volumes)
+        if not paths:
+            continue
+        try:
+            node.act(clock.deadline(DEACTIVATES), "lvchange", "-an", *paths)
+        except SiteError as error:
+            failures.append(
+                f"Node {node.name} may keep the device of {', '.join(paths)}. If `dmsetup ls` lists it there, remove "
+                f"it with `dmsetup remove`. Our attempt failed: {error}"
+            )
+    return failures
+
+
+def _paths_on(node: str, defined: Mapping[str, Defined], volumes: Iterable[str]) -> list[str]:
+    """Return ``GROUP/NAME`` of each volume that is on a shared LVM of that node."""
+    paths = []
+    for volume in volumes:
+        name, _, logical_volume = volume.partition(":")
+        storage = defined.get(name)
+        if storage is not None and storage.type == LVM and storage.shared and storage.on(node):
+            paths.append(f"{storage.group}/{logical_volume}")
+    return paths
