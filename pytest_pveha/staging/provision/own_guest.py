@@ -77,6 +77,8 @@ class OwnGuest:
     extra_drives: Mapping[str, str] = field(default_factory=dict, hash=False)
     """The drives that a trial adds, as ``qm set`` takes them."""
     iothread: bool = False
+    disk_format: str = ""
+    """Of its boot disk; empty for the storage's default."""
 
     @property
     def number(self) -> str:
@@ -130,6 +132,7 @@ class OwnGuest:
     def drive_options(self) -> str:
         """The options of our own disk. A job that backs up all guests leaves it out."""
         wanted = {"backup=0": True, f"cache={self.cache}": self.cache, "iothread=1": self.iothread}
+        wanted[f"format={self.disk_format}"] = self.disk_format
         return ",".join(filter(wanted.get, wanted))
 
     @property

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from typing import TypeVar
 
 from pytest_pveha.handles.guests.guest_devices import (
+    Drive,
     boot_disk,
     controller_of,
     disks_of,
@@ -35,7 +36,9 @@ _DRIVERS = {
 _NOT_IN_OVMF = ("lsi", "megasas")
 """OVMF may be built without their drivers, so a test guest with UEFI gets VirtIO instead. Proxmox's builds have the
 one for PVSCSI (pve-edk2-firmware 4.2025.05, debian/rules)."""
-_EFI_DISK, _TPM, _CLOUD_INIT = "EFI disk", "TPM state", "cloud-init drive"
+_BOOT_DISK, _EFI_DISK, _TPM, _CLOUD_INIT = "boot disk", "EFI disk", "TPM state", "cloud-init drive"
+_RAW = "raw"
+_FORMAT_IN_NAME = re.compile(r"\.(qcow2|vmdk)$")
 _CPUS_OF_32_BITS = re.compile(r"486|pentium\d?|athlon|coreduo|kvm32|qemu32")
 _ON = ("1", "on", "yes", "true")
 
@@ -63,10 +66,14 @@ class VmKind:
     multiqueue: bool = False
     elsewhere: tuple[tuple[str, str], ...] = ()
     """Each of its small drives that isn't beside the boot disk, with its storage."""
+    formats: tuple[tuple[str, str], ...] = ()
+    """Each of its drives that isn't raw, with its format. A storage's default may be one with which the machine type
+    doesn't start: a volume chain's qcow2 needs version 10.0 (qemu-server 9.2.6, print_drive_commandline_full)."""
 
     def __str__(self) -> str:
         cpu = self.cpu and f"CPU {self.cpu}"
         parts = [self._firmware, self.machine, cpu, self.ostype, self.controller, *self._devices, *self._nics]
+        parts += [f"{name} {drive}" for drive, name in self.formats]
         others = "".join(f", {drive} on {storage}" for drive, storage in self.elsewhere)
         return f"VM with {', '.join(filter(None, parts))} on {self.storage}{others}"
 
@@ -78,9 +85,10 @@ class VmKind:
     def features(self) -> set[Hashable]:
         """What it shows. Proxmox sets the firmware up by machine and OS type, and the firmware reads the disk."""
         with_firmware = {(self.efi, one) for one in (self.machine, self.ostype, self.controller)}
-        on_storage = {(device, self.storage) for device in ("boot disk", *self._devices)}
+        on_storage = {(device, self.storage) for device in (_BOOT_DISK, *self._devices)}
         with_machine = {(nic, self.machine) for nic in self._nics}
-        return {*with_firmware, ("cpu", self.cpu), *on_storage, *self.elsewhere, *with_machine}
+        with_format = {(drive, name, self._storage_of(drive)) for drive, name in self.formats}
+        return {*with_firmware, ("cpu", self.cpu), *on_storage, *self.elsewhere, *with_machine, *with_format}
 
     @property
     def backup_features(self) -> set[Hashable]:
@@ -90,8 +98,11 @@ class VmKind:
     @property
     def for_backup(self) -> VmKind:
         """It without what no backup holds. A restore puts all drives on one storage, which must hold a TPM's state."""
-        storage = self._storage_of(_TPM)
-        return replace(self, storage=storage, cloud_init=False, nics=(), multiqueue=False, elsewhere=())
+        return replace(self.all_on(self._storage_of(_TPM)), cloud_init=False, nics=(), multiqueue=False)
+
+    def all_on(self, storage: str) -> VmKind:
+        """Return it with all drives on that storage. They are raw, because not every storage takes other formats."""
+        return replace(self, storage=storage, elsewhere=(), formats=())
 
     @property
     def needs_bridge(self) -> bool:
@@ -121,14 +132,17 @@ class VmKind:
             settings["cpu"] = self.cpu
         if self.efi:
             settings["bios"] = "ovmf"
-            drives["efidisk0"] = f"{self._storage_of(_EFI_DISK)}:1,efitype={self.efi}"
+            options = f"efitype={self.efi},format={self._format_of(_EFI_DISK)}"
+            drives["efidisk0"] = f"{self._storage_of(_EFI_DISK)}:1,{options}"
         if self.tpm:
             drives["tpmstate0"] = f"{self._storage_of(_TPM)}:1,version={self.tpm}"
         if self.cloud_init:
-            drives["ide2"] = f"{self._storage_of(_CLOUD_INIT)}:cloudinit"
+            drives["ide2"] = f"{self._storage_of(_CLOUD_INIT)}:cloudinit,format={self._format_of(_CLOUD_INIT)}"
+        disk_format = self._format_of(_BOOT_DISK)
         if self.replicated_disks:  # on this bus, Linux never gives it the boot disk's name
-            drives["virtio1"] = f"{self.storage}:{DISK / 2**30:g},backup=0"
+            drives["virtio1"] = f"{self.storage}:{DISK / 2**30:g},backup=0,format={disk_format}"
         guest = replace(plain, memory=VM_MEMORY, iothread=self.iothread, extra=settings, extra_drives=drives)
+        guest = replace(guest, disk_format=disk_format)
         if self.controller in ("virtio", "sata", "ide"):
             return replace(guest, bus=self.controller)
         return replace(guest, controller=self.controller)
@@ -146,6 +160,9 @@ class VmKind:
 
     def _storage_of(self, drive: str) -> str:
         return dict(self.elsewhere).get(drive, self.storage)
+
+    def _format_of(self, drive: str) -> str:
+        return dict(self.formats).get(drive, _RAW)
 
     @property
     def _nics(self) -> list[str]:
@@ -243,7 +260,8 @@ def kind_of(config: Mapping[str, str]) -> Kind | None:
         cloud_init=_CLOUD_INIT in small,
         nics=tuple(sorted({nic.model for nic in own_nics if nic.model})),
         multiqueue=any(nic.has_multiqueue for nic in own_nics),
-        elsewhere=tuple(sorted((name, storage) for name, storage in small.items() if storage != disk.storage)),
+        elsewhere=tuple(sorted((name, own.storage) for name, own in small.items() if own.storage != disk.storage)),
+        formats=tuple(sorted(_formats(config, {_BOOT_DISK: disk, **small}))),
     )
 
 
@@ -282,9 +300,18 @@ def fewest(offers: Mapping[Choice, Set[Hashable]], wanted: Set[Hashable]) -> lis
     return chosen
 
 
-def _small_drives(config: Mapping[str, str]) -> dict[str, str]:
-    """Return the storage of each drive that Proxmox fills itself."""
+def _formats(config: Mapping[str, str], drives: Mapping[str, Drive]) -> Iterator[tuple[str, str]]:
+    """Yield each of these drives that isn't raw, with its format. Proxmox chooses that of a TPM's state itself."""
+    for name, drive in drives.items():
+        ending = _FORMAT_IN_NAME.search(drive.volume)
+        disk_format = ending[1] if ending else option(config, drive.key, "format", _RAW)
+        if disk_format != _RAW and name != _TPM:
+            yield name, disk_format
+
+
+def _small_drives(config: Mapping[str, str]) -> dict[str, Drive]:
+    """Return the drives that Proxmox fills itself, by their names."""
     names = {"tpmstate0": _TPM, "efidisk0": _EFI_DISK} if config.get("bios") == "ovmf" else {"tpmstate0": _TPM}
     drives = [drive for drive in hardware(config).drives if drive.storage]
     names |= {drive.key: _CLOUD_INIT for drive in drives if drive.made_anew}
-    return {names[drive.key]: drive.storage for drive in drives if drive.key in names}
+    return {names[drive.key]: drive for drive in drives if drive.key in names}

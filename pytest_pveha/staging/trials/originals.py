@@ -81,7 +81,7 @@ def _only_to_boot(survey: TrialSurvey, kind: Kind, node: str) -> Kind:
         return kind
     storage = next((name for name in usable if defined[name].type == defined[kind.storage].type), usable[0])
     if isinstance(kind, VmKind):
-        return replace(kind, storage=storage, elsewhere=())
+        return kind.all_on(storage)
     return replace(kind, storage=storage, in_folder=False)
 
 

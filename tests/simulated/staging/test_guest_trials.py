@@ -14,6 +14,7 @@ import pytest
 
 from pytest_pveha.errors import PreflightRefused, SiteError
 from pytest_pveha.faults.safety.dead_man import DeadMen
+from pytest_pveha.handles.guests.guest_devices import option
 from pytest_pveha.handles.nodes import software
 from pytest_pveha.inventory import load
 from pytest_pveha.inventory.own_guests import OwnGuests
@@ -26,7 +27,7 @@ from pytest_pveha.sim.world.configs import config_of
 from pytest_pveha.staging.moves.changes import left_in
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.moves.undo import remove_test_guests
-from pytest_pveha.staging.provision.own_guest import CONTENT_FILE, volumes_in
+from pytest_pveha.staging.provision.own_guest import CONTENT_FILE, OwnGuest, volumes_in
 from pytest_pveha.staging.trials import backup
 from pytest_pveha.staging.trials.backup import BackupTrial
 from pytest_pveha.staging.trials.baseline import still_required
@@ -38,7 +39,9 @@ from tests.simulated.staging.moves.night_kit import INVENTORY
 from tests.support.provision_kit import RUN, ZFS, Played
 
 NODES = ("pve1", "pve2", "pve3")
+NAS = {"name": "nas", "kind": "nfs", "server": "10.9.0.1"}
 VAULT = {"name": "vault", "kind": "nfs", "server": "10.9.0.2"}
+CHAIN = {"name": "san", "kind": "san", "fibre": True, "volume_chain": True}
 CONTAINER = {"rootfs": "nas:subvol-1-disk-0,size=8G", "features": "nesting=1"}
 UEFI = {"bios": "ovmf", "machine": "q35", "scsihw": "virtio-scsi-single", "efidisk0": "nas:vm-1-disk-1,efitype=4m"}
 WINDOWS = UEFI | {
@@ -62,7 +65,7 @@ class Tried:
         ]
         self.played = Played(
             guests=[guest | {"ha": ha, "node": settings[guest["vmid"]].pop("node", "pve1")} for guest in guests],
-            storages=[{"name": "nas", "kind": "nfs", "server": "10.9.0.1"}, ZFS, VAULT],
+            storages=[CHAIN] if storage == "san" else [NAS, ZFS, VAULT],
             backup={"storage": "pbs1"},
             **spec,
         )
@@ -117,6 +120,20 @@ def test_trial_guest_has_the_hardware_and_boots_and_migrates_on_each_node():
     assert (config["bios"], config["machine"], config["ostype"]) == ("ovmf", "q35", "win11")
     options = {"efidisk0": "efitype=4m", "tpmstate0": "version=v2.0", "scsi0": "iothread=1", "ide2": "cloudinit"}
     assert [key for key, option in options.items() if option not in config[key]] == []
+
+
+@pytest.mark.parametrize(("ending", "machine", "disk_format"), [("", "9.0", "raw"), (".qcow2", "10.0", "qcow2")])
+def test_trial_guest_has_the_disk_format_that_suits_its_machine_type(ending, machine, disk_format):
+    drives = {"sata0": f"san:vm-1-disk-0{ending},size=8G", "ide0": f"san:vm-1-cloudinit{ending},media=cdrom"}
+    tried = Tried({"machine": f"pc-q35-{machine}", "boot": "order=sata0", **drives}, storage="san")
+    started = tried.started_guests()
+    assert where(tried.prove(), "hardware", Trial.PASSED) == [*NODES]
+    assert [option(started[0], key, "format") for key in ("sata0", "ide2")] == [disk_format, disk_format]
+
+
+def test_a_volume_chains_default_format_needs_a_new_machine_type(monkeypatch):
+    monkeypatch.setattr(OwnGuest, "drive_options", "backup=0")
+    assert where(Tried({"machine": "pc-q35-9.0"}, storage="san").prove(), "hardware", Trial.FAILED)
 
 
 def test_trial_guest_follows_the_replicas_of_its_guest():
