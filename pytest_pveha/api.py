@@ -63,6 +63,7 @@ from pytest_pveha.observe.answer import yes as yes
 from pytest_pveha.observe.condition import Condition as Condition
 from pytest_pveha.observe.observer import Observer as Observer
 from pytest_pveha.readiness import backups as _backups
+from pytest_pveha.readiness import booted_copies as _booted_copies
 from pytest_pveha.readiness import cluster as _cluster
 from pytest_pveha.readiness import copies as _copies
 from pytest_pveha.readiness import inside_copies as _inside_copies
@@ -88,6 +89,7 @@ node_state = _nodes
 application_checks = _inside_copies.application
 backup_server_agrees = _backups.server_agrees
 backup_verified = _backups.verified
+copy_finishes_boot = _booted_copies.boot_ends
 copy_has_same_content = _copies.same_content
 copy_isolated = _copies.apart
 guests_brought_home = _cluster.brought_home

@@ -50,10 +50,11 @@ def _shown(status: Status) -> Iterator[str]:
     if proven:
         yield f"It would bring back {_share(guests, 'HA guest')} within the RTO."
         yield "That is a forecast from each guest's measured boot."
+        yield "An application may need longer than its system to start."
     elif guests:
         yield "No HA guest is proven to return within the RTO."
     if limited := [guest.label for guest in proven if guest.why]:
-        yield f"It holds for {listed(limited, 8)} only until the guest agent responds."
+        yield f"It holds for {listed(limited, 8)} only until the guest agent responds, or a ping."
 
 
 def _share(requirements: Sequence[Requirement], noun: str) -> str:

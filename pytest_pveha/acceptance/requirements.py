@@ -34,6 +34,7 @@ from pytest_pveha.readiness.backups import NO_BACKUP
 from pytest_pveha.readiness.defaults import shutdown_policy
 from pytest_pveha.readiness.responding import PROCESS_ONLY
 from pytest_pveha.results.report import words
+from pytest_pveha.results.report.come_back import ONLY_AGENT
 from pytest_pveha.results.report.values import Forecast, InTime, Outcome
 from pytest_pveha.run import evacuations
 from pytest_pveha.run.present import HaGuest
@@ -41,6 +42,7 @@ from pytest_pveha.terms import left_out, refusals, verdicts
 from pytest_pveha.terms.come_back import WOULD_MISS_RTO
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.durations import length, limit
+from pytest_pveha.terms.expectations import NO_PROGRAMS
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.found_guests import WITHOUT_HA
 from pytest_pveha.terms.guest_id import GuestId
@@ -51,7 +53,6 @@ from pytest_pveha.terms.pytest_ids import target_of, without_file, without_targe
 ACCEPT: Final = "--accept"
 ANYTHING: Final = "classic"
 """The id of the requirement that at least one other is proven."""
-ONLY_AGENT: Final = "Its restored copy was timed until its guest agent responded, but not its application."
 
 
 def evaluate(site: Evidence, accepted: Collection[str] = (), foreseen: Mapping[str, Finding] | None = None) -> Status:
@@ -104,7 +105,7 @@ _REMEDIES: Final = {
     caveats.STOPPED: "Find out in HA's log why it didn't migrate them.",
     caveats.NO_MIGRATION: "Give the tested node an HA guest that can migrate.",
     caveats.NO_POWER_CUT: "Add `bmc`, `pdu` or `operator` to a node in the inventory.",
-    caveats.NO_CONTENT: "Set `backup.restore.checksum_file` in the inventory to a file that never changes.",
+    caveats.NO_CONTENT: "In `backup.restore.guests`, give the guest a `checksum_file` that never changes.",
     caveats.NO_FAILBACK: "Add `test_guests` to the inventory, or give a guest an HA rule that prefers its node.",
     caveats.NO_REBUILD: "Add an OSD to each host, so that Ceph has a place for a rebuild.",
     caveats.NO_HA: "Put a guest under HA: `ha-manager add vm:VMID`.",
@@ -137,6 +138,8 @@ def _classic(site: Evidence, result: ClassicResult, nodes: Mapping[str, Requirem
         return test.excepted(f"The inventory waives it: {words.sentence(result.note)}")
     if result.outcome.is_failure:
         return test.failed(note, repetition(site, result.sources[0]))
+    if result.outcome is Outcome.INCONCLUSIVE and (forbidden := _forbidden_programs(result)):
+        return test.ruled_out(forbidden, retry=repetition(site, result.sources[0]))
     if result.outcome in (Outcome.INVALID, Outcome.INCONCLUSIVE):
         return test.missing(note, repetition(site, result.sources[0]))
     if result.outcome is Outcome.ACCEPTED:
@@ -181,11 +184,22 @@ def _passed_classic(
         for node in _switched_nodes(site):
             if nodes[node].state is not State.UNPROVABLE:
                 return test.missing(caveat, nodes[node].way or ProvingRun(node=node))
+    if caveats.NO_CONTENT in caveat and (forbidden := _forbidden_programs(result)):
+        return test.ruled_out(forbidden, retry=ProvingRun(restore=forbidden.subject))
     may_differ = since.entry.inventory != site.inventory.sha256 or since.version != __version__
     if _lacks_a_test(site, classic) or (caveats.NO_CONTENT in caveat and may_differ):
         return test.missing(caveat, again)
     remedies = [remedy for known, remedy in _REMEDIES.items() if known in caveat]
     return test.unprovable(caveat, words.joined(*remedies) or _MEASURE_GUESTS, retry=again)
+
+
+def _forbidden_programs(result: ClassicResult) -> Finding | None:
+    """Return the finding of a restore whose guest agent may run no programs. No setting of ours helps then."""
+    for source in result.sources:
+        for finding in source.findings:
+            if finding.code == NO_PROGRAMS.name:
+                return finding
+    return None
 
 
 def _limited_by_design(site: Evidence, test: Requirement) -> Requirement | None:
@@ -571,6 +585,9 @@ class _Guest:
             return guest.missing(why, self._timing)
         if GuestId.of(self.sid).is_vm and (ruled_out := self._without_restore):
             return replace(ruled_out, why=f"Only a restore can time its boot without stopping it. {ruled_out.why}")
+        was_restored = any(result.id == restore_test(self.sid) and result.is_accepted for result in self.site.fresh)
+        if self._without_restore is None and not was_restored:  # a container's copy times its boot too
+            return guest.missing(why, ProvingRun(restore=self.sid))
         if self._has_had_its_turn:
             why = "It was restarted, but we couldn't see when it was ready."
             remedy = "Give it a probe that reaches it, under `guests` in the inventory."

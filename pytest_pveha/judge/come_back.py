@@ -25,7 +25,7 @@ from pytest_pveha.terms.updates import UNPROVEN
 from pytest_pveha.terms.verdicts import COME_BACK
 
 InTime = Literal["yes", "no", "maybe", "agent", "unknown"]
-"""``agent``: its agent would respond in time, and its application was never timed."""
+"""``agent``: its agent or its address would respond in time, and the end of its boot wasn't seen."""
 
 _ELECTION: Final = ha_timers.MASTER_FENCED[1] - ha_timers.FENCED[1]
 """Seconds that the loss of the CRM master adds."""
@@ -77,7 +77,7 @@ class GuestRecovery:
             return "maybe"
         if self.boot is None or not self.failovers or self.doubt:
             return "unknown"
-        return "agent" if self.guest.serves and self.boot.by != Timed.RESTART else "yes"
+        return "yes" if self.boot.ended else "agent"
 
     @property
     def result(self) -> str:

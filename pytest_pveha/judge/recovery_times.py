@@ -5,7 +5,7 @@ Method: docs/explanation/come-back.md.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -13,12 +13,12 @@ from pytest_pveha.judge import guest_history, production
 from pytest_pveha.judge.guest_outages import live_migrations, stays_of
 from pytest_pveha.judge.intervals import Span, ValuePeriod, spells_of, touches
 from pytest_pveha.judge.measured import seconds_down, seconds_up
-from pytest_pveha.judge.outages import asked_by, readdressed, timing_probes
+from pytest_pveha.judge.outages import OBSERVES, asked_by, readdressed, timing_probes
 from pytest_pveha.judge.phases import first_start, reassigned
 from pytest_pveha.judge.records import RunFacts, TestFacts, strings
 from pytest_pveha.record.kinds import NEVER, RecoveryTimes, Timed
 from pytest_pveha.terms.boot_settings import changed_settings
-from pytest_pveha.terms.expectations import COPY_BOOTS, COPY_RUNS
+from pytest_pveha.terms.expectations import BOOTED, COPY_BOOTS, COPY_RUNS, copy_state
 from pytest_pveha.terms.guest_id import GuestId
 
 NETWORK_WAIT: Final = 120.0
@@ -35,19 +35,25 @@ def measured(facts: RunFacts) -> RecoveryTimes:
     boots: dict[str, list[Timed]] = {}
     copies: dict[str, list[Timed]] = {}
     guests = facts.outlook.guests if facts.outlook else {}
+    serving = {sid for sid, guest in guests.items() if guest.serves}
     for test in undamaged(facts):
-        for found, into in ((_failovers(test), failovers), (_boots(test), boots), (_boots_of_copies(test), copies)):
+        restarts = _boots(test, serving)
+        for found, into in ((_failovers(test), failovers), (restarts, boots), (_boots_of_copies(test), copies)):
             for subject, timed in found:
                 present = guests[subject].settings if subject in guests else None
                 if changed_settings(timed.settings, present):  # the backup has the guest's former hardware
                     continue
                 into.setdefault(subject, []).append(replace(timed, run=facts.opened.run, settings=present))
+    ranges = {sid: _range_of(timings) for sid, timings in boots.items()}
     for sid, timings in copies.items():
-        complete = [timed for timed in timings if timed.by == Timed.COPY]
-        boots.setdefault(sid, complete or timings)
+        copy = _range_of([timed for timed in timings if timed.by == Timed.COPY] or timings)
+        if sid not in ranges:
+            ranges[sid] = copy
+        elif copy.ended and not ranges[sid].ended:
+            ranges[sid] = _completed(ranges[sid], copy)
     return RecoveryTimes(
         {lost: _range_of(timings) for lost, timings in failovers.items()},
-        {sid: _range_of(timings) for sid, timings in boots.items() if sid not in production.own(facts)},
+        {sid: boot for sid, boot in ranges.items() if sid not in production.own(facts)},
     )
 
 
@@ -63,15 +69,27 @@ def undamaged(facts: RunFacts) -> list[TestFacts]:
 
 
 def _newest_boot(old: Timed | None, new: Timed) -> Timed:
-    """A copy shows only its agent. So it never replaces a boot of the guest itself, but it can cast doubt on one."""
-    if old is None or old.by != Timed.RESTART or new.by == Timed.RESTART:
+    """Return the new boot, unless the old one showed more. Then the new one can still cast doubt on it.
+
+    The guest itself shows more than a copy, and the end of a boot shows more than an agent.
+    """
+    if old is None or changed_settings(old.settings, new.settings):
         return new
-    if changed_settings(old.settings, new.settings):
-        return new
+    if old.by != Timed.RESTART or new.by == Timed.RESTART:
+        return replace(new, high=max(old.high, new.high)) if old.ended and not new.ended else new
+    if new.ended and not old.ended:
+        return _completed(old, new)
     old = replace(old, settings=old.settings or new.settings)
     agrees = new.low <= old.high and old.low <= new.high
     both = _range_of([old, new])
-    return replace(old, nodes=both.nodes) if agrees else both
+    if agrees and not (new.ended and new.high > old.high):
+        return replace(old, nodes=both.nodes)
+    return both
+
+
+def _completed(restart: Timed, copy: Timed) -> Timed:
+    """Return the boot of a guest whose restart showed only its agent, and whose copy showed the end of the boot."""
+    return replace(_range_of([copy, restart]), low=restart.low)
 
 
 def _range_of(timings: Sequence[Timed]) -> Timed:
@@ -80,6 +98,7 @@ def _range_of(timings: Sequence[Timed]) -> Timed:
         low=min(timed.low for timed in timings),
         high=max(timed.high for timed in timings),
         nodes=sorted({node for timed in timings for node in timed.nodes}),
+        ended=any(timed.ended for timed in timings),
     )
 
 
@@ -100,14 +119,20 @@ def _failovers(test: TestFacts) -> Iterator[tuple[str, Timed]]:
         yield RecoveryTimes.MASTER if had_master else RecoveryTimes.OTHER, _between(lost, min(starts))
 
 
-def _boots(test: TestFacts) -> Iterator[tuple[str, Timed]]:
-    """Yield the time from each cold start of a guest until it responded."""
+def _boots(test: TestFacts, serving: Collection[str]) -> Iterator[tuple[str, Timed]]:
+    """Yield the time from each cold start of a guest until it responded.
+
+    Args:
+        serving: the guests with a probe of a port or an application. A move watches them by that probe.
+    """
     if any(fault.proves not in _RESTARTS for fault in test.faults):
         return
     for sid in test.scene.guests:
         for node, stay in stays_of(test, sid):
             if _is_cold_start(test, sid, stay) and (responded := _first_response(test, sid, stay)):
-                yield sid, replace(_between(stay.begin, responded), by=Timed.RESTART, nodes=[node])
+                levels = {OBSERVES.get(asked_by(test, name), "process") for name in _boot_probes(test, sid)}
+                ended = levels != {"process"} if levels else sid in serving
+                yield sid, replace(_between(stay.begin, responded), by=Timed.RESTART, nodes=[node], ended=ended)
 
 
 def _is_cold_start(test: TestFacts, sid: str, stay: ValuePeriod) -> bool:
@@ -116,11 +141,15 @@ def _is_cold_start(test: TestFacts, sid: str, stay: ValuePeriod) -> bool:
     return not touches(stay.begin, [*live_migrations(test, sid), *guest_history.live_migrations(test, sid)])
 
 
+def _boot_probes(test: TestFacts, sid: str) -> list[str]:
+    """Return the guest's probes that its process alone can't answer. A container's shell responds at once."""
+    need_no_boot = ("process",) if GuestId.of(sid).is_vm else ("process", "agent")
+    return [name for name in timing_probes(test, sid) if asked_by(test, name) not in need_no_boot]
+
+
 def _first_response(test: TestFacts, sid: str, stay: ValuePeriod) -> Span | None:
     """Return when all probes that need a booted guest got an answer from that process; None if that wasn't seen."""
-    # a container's shell answers as soon as its process runs
-    need_no_boot = ("process",) if GuestId.of(sid).is_vm else ("process", "agent")
-    probes = [name for name in timing_probes(test, sid) if asked_by(test, name) not in need_no_boot]
+    probes = _boot_probes(test, sid)
     ways = [guest_history.silences(test, name) for name in probes] or [spells_of(test, f"responds/{sid}", "no", NEVER)]
     ends = []
     for silences in ways:
@@ -134,15 +163,23 @@ def _first_response(test: TestFacts, sid: str, stay: ValuePeriod) -> Span | None
 
 
 def _boots_of_copies(test: TestFacts) -> Iterator[tuple[str, Timed]]:
-    """Yield the time from the start of each VM's restored copy until its agent responded."""
+    """Yield the time from the start of each restored copy until its system had started, or else its agent responded.
+
+    Services may wait long for the network that a copy lacks. So the lower bound rests on the first response alone.
+    """
     met = [row for row in test.expects if row.outcome == "met"]
     for fault in test.faults:
         sid = fault.restores
         marks = [mark for claim in test.claims if claim.subject == sid for mark in strings(claim.params.get("marks"))]
         reached = {row.code: (row.low, row.high) for row in met if row.condition in marks and row.low and row.high}
-        if not GuestId.of(sid).is_vm or not reached.keys() >= {COPY_RUNS, COPY_BOOTS}:
+        states = test.told(copy_state(sid))
+        has_only_a_shell = GuestId.of(sid).is_container and not states
+        if has_only_a_shell or not reached.keys() >= {COPY_RUNS, COPY_BOOTS}:
             continue
-        boot = replace(_between(reached[COPY_RUNS], reached[COPY_BOOTS]), nodes=[fault.node or ""])
+        responded_from, latest = reached[COPY_BOOTS]
+        latest = max([latest, *(state.high for state in states)])  # also if it was still booting when we gave up
+        boot = replace(_between(reached[COPY_RUNS], (responded_from, latest)), nodes=[fault.node or ""])
+        boot = replace(boot, ended=any(state.new == BOOTED for state in states))
         boot = replace(boot, settings=_pairs(fault.params.get("boot_settings")))
         if fault.params.get("live"):
             yield sid, replace(boot, by=Timed.LIVE_COPY, low=0.0)

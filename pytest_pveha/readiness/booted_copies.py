@@ -1,19 +1,30 @@
-"""Whether the copy of another site's guest has finished its boot. There is no original to compare it with."""
+"""Waits until the system in a restored copy has started, which is later than its agent's first response."""
 
 from __future__ import annotations
 
 import re
 from dataclasses import dataclass
+from typing import Final
 
 from pytest_pveha.errors import AuthRefused
 from pytest_pveha.handles.guests import guest_system
-from pytest_pveha.handles.guests.agent import CannotRun, Inside
-from pytest_pveha.observe.answer import Answer, never, no, yes
+from pytest_pveha.handles.guests.agent import AgentForbids, CannotRun, Inside
+from pytest_pveha.observe.answer import Answer, never, no, wrong, yes
 from pytest_pveha.observe.copies import RestoredCopy
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.readiness.check import Check
 from pytest_pveha.readiness.inside_copies import BOOTED, GUEST_TIMEOUT, soon
+from pytest_pveha.record.kinds import Seen
+from pytest_pveha.terms import expectations
+from pytest_pveha.terms.expectations import NO_PROGRAMS
 from pytest_pveha.terms.finding import Finding, define
 
+SYSTEMD_APPEARS: Final = 60.0
+"""Seconds after which a copy in which systemd still doesn't respond has another init system."""
+
+_STARTED: Final = (*BOOTED, "listening")
+_RESCUE: Final = "maintenance"
+_UNFINISHED: Final = ("initializing", "starting", _RESCUE)
 _WINDOWS_PORTS = frozenset({445, 3389, 5985})
 """File sharing, remote desktop and remote management."""
 _HARMLESS_UNITS = re.compile(r".*-wait-online(?:@.*)?\.service|sys-kernel-.*\.mount")
@@ -38,41 +49,89 @@ UNITS_FAILED = define(
     "shows so",
     "warning",
 )
+UNFINISHED = define(
+    "copy-boot-unfinished",
+    "the restored copy of {subject} didn't finish its boot",
+    "Restore the guest by hand with its links down, and look at its console. If it only boots slowly without a "
+    "network, raise `backup.restore.boot_within`",
+    "warning",
+)
 
 
 @dataclass(frozen=True, slots=True)
 class Boot:
-    """How a copy's boot ended."""
+    """How a copy's boot ended in a standby's drill."""
 
     checked: str = ""
     """What was seen to be good."""
     finding: Finding | None = None
 
 
-def await_boot(observer: Observer, copy: RestoredCopy) -> Boot:
-    """Wait until the system in a copy that already responds has started its services."""
-    sid, inside = copy.of.sid, observer.site.inside(copy.sid, copy.node)
-    state = ""
+class _BootWatch:
+    """Follows the system in a copy that already responds."""
 
-    def ask(_: Observer) -> Answer:
-        nonlocal state
+    def __init__(self, observer: Observer, copy: RestoredCopy) -> None:
+        self._observer = observer
+        self._copy = copy
+        self._systemd_is_due = observer.site.clock.deadline(SYSTEMD_APPEARS)
+        self.inside = observer.site.inside(copy.sid, copy.node)
+        self.state = ""
+        """The last one that the copy told."""
+        self.is_forbidden = False
+
+    def wait(self) -> str:
+        """Wait until the boot has ended, or until we give up. Return what was seen last."""
+        title = f"the copy of {self._copy.of.sid} has booted"
+        return soon(self._observer, title, self._ask, self._copy.patience, every=1.0).saw
+
+    def _ask(self, observer: Observer) -> Answer:
         try:
-            state = _state(observer, inside)
+            self.state = _state(observer, self.inside)
         except (CannotRun, AuthRefused) as error:
+            self.is_forbidden = isinstance(error, AgentForbids)
             return never(str(error))
-        saw = f"its state is “{state}”"
-        if state == "maintenance":
-            return never(saw)
-        return yes(saw) if state in (*BOOTED, "listening") else no(saw)
+        saw = f"its state is “{self.state}”"
+        if self.state in _STARTED:
+            return yes(saw)
+        lacks_systemd = self.state not in _UNFINISHED and self._systemd_is_due.expired()
+        return never(saw) if lacks_systemd or self.state == _RESCUE else no(saw)
 
-    answer = soon(observer, f"the copy of {sid} has booted", ask, copy.patience, every=1.0)
-    if state == "maintenance":
+
+def boot_ends(copy: RestoredCopy) -> Check:
+    """Return the check that waits until the copy's system has started, and so times the guest's boot. It only warns."""
+    sid = copy.of.sid
+
+    def ask(observer: Observer) -> Answer:
+        clock, name = observer.site.clock, expectations.copy_state(sid)
+        watch, began = _BootWatch(observer, copy), clock.now().mono
+        saw = watch.wait()
+        now = clock.now().mono
+        if watch.state in _STARTED:
+            Seen(name, None, expectations.BOOTED, began, now, "api").write_to(observer.write)
+            return yes(f"the copy of {sid} has booted: {saw}")
+        if watch.state in _UNFINISHED:
+            Seen(name, None, expectations.BOOTING, began, now, "api").write_to(observer.write)
+            return wrong(UNFINISHED(sid, saw))
+        if watch.is_forbidden and not (copy.file or copy.command):  # the checks of those report it themselves
+            return wrong(NO_PROGRAMS(sid))
+        return Answer("not_there", f"we can't see when the system of {sid} has started: {saw}")
+
+    return Check.of(UNFINISHED, "Copy booted", "The copy finishes its boot", ask)
+
+
+def await_boot(observer: Observer, copy: RestoredCopy) -> Boot:
+    """Wait until the copy of another site's guest has booted, and read its failed units. It has no original here."""
+    sid, watch = copy.of.sid, _BootWatch(observer, copy)
+    saw = watch.wait()
+    if watch.is_forbidden:
+        return Boot(finding=NO_PROGRAMS(sid))
+    if watch.state == _RESCUE:
         return Boot(finding=RESCUE_MODE(sid))
-    if answer.verdict != "yes":
-        return Boot(finding=END_UNSEEN(sid, answer.saw))
-    if state == "listening":
+    if watch.state not in _STARTED:
+        return Boot(finding=END_UNSEEN(sid, saw))
+    if watch.state == "listening":
         return Boot("Windows' services listen")
-    failed = guest_system.failed_units(inside, observer.site.clock.deadline(GUEST_TIMEOUT))
+    failed = guest_system.failed_units(watch.inside, observer.site.clock.deadline(GUEST_TIMEOUT))
     if units := sorted(unit for unit in failed if not _HARMLESS_UNITS.fullmatch(unit)):
         return Boot("boot finished", UNITS_FAILED(sid, units=units))
     return Boot("boot finished, no service failed")

@@ -6,12 +6,14 @@ from dataclasses import replace
 
 from pytest_pveha.clock import Clock
 from pytest_pveha.errors import AuthRefused
-from pytest_pveha.handles.guests.agent import CannotRun, Inside
+from pytest_pveha.handles.guests.agent import AgentForbids, CannotRun, Inside
 from pytest_pveha.handles.guests.guest_system import ProgramFailed, checksum
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.copies import RestoredCopy, original, reaches, settings_of
+from pytest_pveha.observe.freezes import despite_freeze
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Check
+from pytest_pveha.readiness.inside_copies import forbidden
 from pytest_pveha.terms.finding import define
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.tasks import BACKUP
@@ -84,12 +86,18 @@ def same_content(copy: RestoredCopy) -> Check:
     """Return the check that the declared file, or else the system's files, are the same in original and copy."""
 
     def ask(observer: Observer) -> Answer:
+        return despite_freeze(observer.site, copy.of.sid, copy.original.node, lambda: compare(observer))
+
+    def compare(observer: Observer) -> Answer:
         site = observer.site
         both = site.inside(copy.of.sid, copy.original.node), site.inside(copy.sid, copy.node)
         windows = both[1].is_windows()
         if not copy.file or (windows and copy.file.startswith("/")):
             return _same_system_files(site.clock, *both, windows=windows)
-        here, there = (checksum(guest, copy.file, site.clock.deadline(HASHED), windows=windows) for guest in both)
+        try:
+            here, there = (checksum(guest, copy.file, site.clock.deadline(HASHED), windows=windows) for guest in both)
+        except AgentForbids:
+            return forbidden(copy.of.sid)
         if here != there:
             return no(f"{copy.file}: {here[:16]}… in {copy.of.sid}, {there[:16]}… in its copy")
         return yes(f"{copy.file} is {here[:16]}… in both")

@@ -7,15 +7,18 @@ The original is only read; the site's command runs in the copy alone.
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 
 from pytest_pveha.errors import CantTell, NotMet
 from pytest_pveha.handles.guests import guest_system
-from pytest_pveha.handles.guests.agent import CannotRun, Inside
-from pytest_pveha.observe.answer import Answer, cant_tell, no, wrong, yes
+from pytest_pveha.handles.guests.agent import AgentForbids, CannotRun, Inside
+from pytest_pveha.observe.answer import Answer, cant_tell, never, no, wrong, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.copies import RestoredCopy, reaches, settings_of
+from pytest_pveha.observe.freezes import despite_freeze
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Ask, Check
+from pytest_pveha.terms.expectations import NO_PROGRAMS
 from pytest_pveha.terms.finding import Code, define
 
 AGAIN = 5.0
@@ -55,14 +58,25 @@ def application(copy: RestoredCopy) -> list[Check]:
     return [*own, _units(copy), _ports(copy)] if copy.compared else own
 
 
+def forbidden(sid: str) -> Answer:
+    """Return "can't tell" for a check that the inventory asks for, and that the guest's agent doesn't allow."""
+    return wrong(replace(NO_PROGRAMS(sid), level="unknown", verdict="inconclusive"))
+
+
 def command_check(copy: RestoredCopy) -> Check:
     """Return the check that waits until the site's command succeeds in the copy."""
     program = copy.command[0]  # its arguments may hold a password
+    is_forbidden = False
 
     def succeeds(observer: Observer) -> Answer:
+        nonlocal is_forbidden
         site = observer.site
         deadline = site.clock.deadline(copy.patience)
-        ran = guest_system.run_program(site.inside(copy.sid, copy.node), deadline, *copy.command, reads=False)
+        try:
+            ran = guest_system.run_program(site.inside(copy.sid, copy.node), deadline, *copy.command, reads=False)
+        except AgentForbids as error:
+            is_forbidden = True
+            return never(str(error))
         if ran.status == 0:
             return yes(f"`{program}` succeeds in {copy.sid}")
         last = (ran.err.strip() or ran.out.strip() or "no output").splitlines()[-1]
@@ -72,7 +86,8 @@ def command_check(copy: RestoredCopy) -> Check:
         if trouble := reaches(observer, copy, settings_of(observer, copy)):
             return cant_tell(f"`{program}` was not run, because {copy.sid} isn't isolated: {'; '.join(trouble)}")
         title = f"the application works in the copy of {copy.of.sid}"
-        return _found(COMMAND_FAILED, copy, soon(observer, title, succeeds, copy.patience))
+        answer = soon(observer, title, succeeds, copy.patience)
+        return forbidden(copy.of.sid) if is_forbidden else _found(COMMAND_FAILED, copy, answer)
 
     return Check.of(COMMAND_FAILED, "Application restored", "The site's command succeeds in the copy", ask)
 
@@ -124,9 +139,10 @@ def _comparing(code: Code, copy: RestoredCopy, compare: Callable[[Observer, Insi
     """Return the question that compares original and copy. It decides nothing if the guest lacks the means."""
 
     def ask(observer: Observer) -> Answer:
-        inside = observer.site.inside
+        site = observer.site
+        original, restored = site.inside(copy.of.sid, copy.original.node), site.inside(copy.sid, copy.node)
         try:
-            answer = compare(observer, inside(copy.of.sid, copy.original.node), inside(copy.sid, copy.node))
+            answer = despite_freeze(site, original.sid, original.node, lambda: compare(observer, original, restored))
         except CannotRun as error:
             return Answer("not_there", f"not checked: {error}")
         return _found(code, copy, answer)

@@ -1047,6 +1047,9 @@ class Timed(Shape):
     """Where it booted."""
     settings: Omitted[Mapping[str, str] | None] = None
     """The virtual hardware with which it booted."""
+    ended: Omitted[bool] = False
+    """Whether the boot was timed until the system had started or a service responded. An agent or a ping responds
+    earlier. Versions before 0.6 didn't record this."""
 
 
 @model

@@ -11,6 +11,7 @@ from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import Inventory, InventoryFile
 from pytest_pveha.inventory.selected_guests import listed, selected, selectors
+from pytest_pveha.observe.freezes import despite_freeze
 from pytest_pveha.observe.watchers.agents import AGENT_TIMEOUT
 from pytest_pveha.passes import in_parallel, one_pass
 from pytest_pveha.results.history import History
@@ -104,8 +105,9 @@ def _replicated(written: Inventory, site: Site) -> set[int]:
 def _has_agent(site: Site, row: GuestRow) -> bool:
     if GuestId.of(row.sid).is_container:
         return True
+    agent = site.inside(row.sid, row.node)
     try:
-        site.inside(row.sid, row.node).ping(site.clock.deadline(AGENT_TIMEOUT))
+        despite_freeze(site, row.sid, row.node, lambda: agent.ping(site.clock.deadline(AGENT_TIMEOUT)))
     except SiteError:  # its process is watched instead, and the run warns of that
         return False
     return True

@@ -46,6 +46,7 @@ from pytest_pveha.record.kinds import Note, TakeoverTurn
 from pytest_pveha.scenario.scenario import Scenario
 from pytest_pveha.scenario.standby import first_steps
 from pytest_pveha.scenario.takeover_steps import TakeoverStep, planned_turn, takeover_steps
+from pytest_pveha.terms.expectations import NO_PROGRAMS
 from pytest_pveha.terms.finding import Finding, carried_by, define
 from pytest_pveha.terms.refusals import NETWORK_OPEN, NO_FREE_ID, SITE_CHANGING, refusal
 
@@ -301,7 +302,8 @@ class Drill:
             self._report(boot.finding)
             if boot.finding.counts:
                 return
-        if copy.command:
+        may_run_programs = boot.finding is None or boot.finding.code != NO_PROGRAMS.name
+        if copy.command and may_run_programs:
             self._run_command(turn, copy)
         else:
             turn.line = replace(turn.line, back=self._now())

@@ -15,7 +15,20 @@ REBOOT_ENDS: Final = "reboot-unfinished"
 
 COPY_RUNS: Final = "copy-not-running"
 COPY_BOOTS: Final = "copy-not-booting"
-"""The codes of the two conditions between which a restored copy boots."""
+"""The codes of the two conditions between which a restored copy boots until it responds."""
+
+BOOTING: Final = "booting"
+BOOTED: Final = "booted"
+"""The values of ``copy_state``."""
+
+NO_PROGRAMS: Final = define(
+    "agent-runs-no-programs",
+    "the guest agent of {subject} may run no programs, so we can't check its copy or see its boot end",
+    "In that guest, allow `guest-exec` and `guest-exec-status` in /etc/sysconfig/qemu-ga, and restart "
+    "qemu-guest-agent. SELinux must allow programs too: `semanage permissive -a virt_qemu_ga_t`. Then back the guest "
+    "up again",
+    "warning",
+)
 
 NOT_MET: Final = define(
     "not-met",
@@ -23,6 +36,11 @@ NOT_MET: Final = define(
     "Find out what happened instead from the test's timeline and the nodes' journals",
     ends_test=True,
 )
+
+
+def copy_state(sid: str) -> str:
+    """Return the name under which the journal has the state of the system in that guest's restored copy."""
+    return f"copy/{sid}"
 
 
 def not_met(code: Code, condition: str, within: float | None, saw: str, /, **fields: object) -> Finding:

@@ -13,6 +13,7 @@ from pytest_pveha.api import (
     backup_age,
     backup_verified,
     copies,
+    copy_finishes_boot,
     copy_has_same_content,
     copy_isolated,
     original_untouched,
@@ -36,6 +37,7 @@ def restore_beside_itself(guest, faults, run, objectives):
         run.expect(copies.runs(copy))
         run.expect(copies.answers_inside(copy))
         run.check(copy_isolated(copy))
+        run.check(copy_finishes_boot(copy))
         run.check(copy_has_same_content(copy))
         run.check_each(application_checks(copy))
         run.check(original_untouched(copy))

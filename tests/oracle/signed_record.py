@@ -7,7 +7,7 @@ simulator's own record of the past, or with what happens in a fork of the site t
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import date, datetime
 from math import inf
 
@@ -27,10 +27,12 @@ class Trials:
     """What has happened in forks of the site."""
 
     recoveries: Mapping[str, float]
-    """Each running guest's seconds from the power cut of its node until it responded; infinite if it never did."""
+    """Each running guest's seconds from the power cut of its node to the end of its boot; infinite without one."""
     stopped_by_reboot: Sequence[str]
     """The VMs under HA that a clean reboot of their node has stopped."""
     has_backup_server: bool
+    agents: Mapping[str, float] = field(default_factory=dict)
+    """The same seconds until its agent responded, if it did."""
 
 
 @dataclass(frozen=True)
@@ -112,6 +114,10 @@ class Record:
     def ids(self, kind: str, state: str = "proven") -> list[str]:
         return [row["id"] for row in self.requirements if (row["kind"], row["state"]) == (kind, state)]
 
+    def is_limited(self, guest: str) -> bool:
+        """Return whether the guest's row says that its proof ends with the agent's response."""
+        return any(row["id"] == guest and "agent" in row.get("why", "") for row in self.requirements)
+
     def classic(self, name: str) -> Line:
         return next(row for row in self.stored["classic"] if row["id"] == name)
 
@@ -132,6 +138,8 @@ def _guests(record: Record, reality: Reality) -> Iterator[Violation]:
     if record.is_complete:
         promised |= reality.listed.keys() - excepted
     for guest, seconds in reality.trials.recoveries.items():
+        if record.is_limited(guest) and seconds < inf:
+            seconds = min(seconds, reality.trials.agents.get(guest, inf))
         if guest in promised and seconds > reality.rto(guest):
             outcome = "stays down" if seconds == inf else f"needs {seconds:.0f} s"
             yield Violation("would-not-return", f"The record promises the RTO of {guest}, which {outcome} in a fork.")

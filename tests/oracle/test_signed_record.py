@@ -45,6 +45,14 @@ def broken(record, reality):
     return {violation.promise for violation in signed_record.check(record, reality)}
 
 
+@pytest.mark.parametrize(("why", "agent", "is_true"), [("", 290, False), ("agent", 290, True), ("agent", 310, False)])
+def test_a_guest_is_back_at_the_end_of_its_boot_unless_its_row_names_the_agent(past, why, agent, is_true):
+    trials = replace(TRIALS, recoveries={"vm:101": 375, "vm:103": 150}, agents={"vm:101": agent})
+    written = record()
+    next(row for row in written.requirements if row["id"] == "vm:101")["why"] = why
+    assert broken(written, reality(past, trials=trials)) == (set() if is_true else {"would-not-return"})
+
+
 def test_a_true_record_breaks_no_promise(past):
     assert broken(record(), reality(past)) == set()
 

@@ -28,9 +28,10 @@ def test_a_broken_bridge_stops_the_update_at_its_first_node():
 
 def test_no_rto_is_promised_while_ha_can_recover_guests_to_the_failed_node():
     def in_time(name):
-        return [row["guest"] for row in verdict(name)["come_back"]["guests"] if row["in_time"] == "yes"]
+        guests = verdict(name)["come_back"]["guests"]
+        return {row["guest"]: row["in_time"] for row in guests if row["in_time"] in ("yes", "agent")}
 
-    assert (in_time(BROKEN), in_time(REPAIRED)) == ([], ["vm:101"])
+    assert (in_time(BROKEN), in_time(REPAIRED)) == ({}, {"vm:101": "agent"})
 
 
 def test_the_repaired_update_is_accepted_with_its_packages_and_eases_nothing():

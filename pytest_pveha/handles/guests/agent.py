@@ -13,6 +13,8 @@ from __future__ import annotations
 
 import base64
 import re
+from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
@@ -37,12 +39,19 @@ LARGEST_READ: Final = 16 * 1024 * 1024
 ASK_AGAIN: Final = 0.1
 """Seconds between two checks whether a program in a guest has ended."""
 
-NOT_RUNNING: Final = ("QEMU guest agent is not running", "is not running", "No QEMU guest agent configured")
+THAW_POLL: Final = 1.0
+"""Seconds between two checks whether a guest's file systems are still frozen."""
+
+NO_REPLY: Final = "QEMU guest agent is not running"
+"""PVE's message if its ping times out. A busy agent causes it too, because it takes one command at a time."""
+NOT_RUNNING: Final = (NO_REPLY, "is not running", "No QEMU guest agent configured")
 """PVE's messages, with status 500, for a guest that can't answer (qemu-server, QemuServer/Agent.pm)."""
 
-_NOT_STARTED: Final = re.compile(r"Failed to execute (?:child process|helper program)|has been disabled")
-"""The agent's errors for a program that is missing (GLib's gspawn), and for a command that the guest's administrator or
-distribution has blocked (QEMU's qapi/qmp-dispatch.c)."""
+_NOT_STARTED: Final = re.compile(r"Failed to execute (?:child process|helper program)")
+"""The agent's errors for a program that is missing (GLib's gspawn)."""
+_DISABLED: Final = "has been disabled"
+"""The agent's error for a command that the guest's administrator or distribution has blocked. It says the same of most
+commands while the file systems are frozen (QEMU's qapi/qmp-dispatch.c and qga/main.c)."""
 _NO_INIT: Final = "Failed to get init pid"
 """Message of lxc-attach for a container that is stopped, or unknown on that node (seen with LXC 5.0.2)."""
 _KILLED: Final = 128 + 9
@@ -85,7 +94,7 @@ class Inside(Protocol):
 
         Raises:
             AgentAway: the guest doesn't answer; nothing ran.
-            CannotRun: a VM lacks the program, or its agent may run none.
+            CannotRun: a VM lacks the program. If its agent may run none, the error is an AgentForbids.
             Unreachable: the node doesn't answer, or the program didn't end by the deadline; it may have run.
             AuthRefused: the token lacks VM.GuestAgent.Unrestricted (VM.Monitor before PVE 9) on that guest.
         """
@@ -103,6 +112,10 @@ class AgentAway(ProtocolError):
 
 class CannotRun(ProtocolError):
     """The guest lacks a program or what it reads, or its agent may not run programs. Asking again doesn't help."""
+
+
+class AgentForbids(CannotRun):
+    """The agent's settings or SELinux forbid the command. RHEL and its clones ship without ``guest-exec``."""
 
 
 def inside(sid: str, node: str, api: PveApi, nodes: Nodes) -> Inside:
@@ -146,8 +159,8 @@ class Agent:
 
     def frozen(self, deadline: Deadline | None = None) -> bool:
         """Return whether the guest's file systems are frozen, as they are briefly during a backup."""
-        body = an_object(self._query("fsfreeze-status", deadline).value, f"POST {self._path('fsfreeze-status')}")
-        return body.word("result") == "frozen"
+        reply = self._send_once(self._api.query, "fsfreeze-status", deadline, {})
+        return an_object(reply.value, f"POST {self._path('fsfreeze-status')}").word("result") == "frozen"
 
     def start(self, deadline: Deadline, *words: str, input: str = "", reads: bool = False) -> int:
         """Start the program in the guest; return its process id there."""
@@ -217,27 +230,43 @@ class Agent:
         return api_path("nodes", self.node, "qemu", GuestId.of(self.sid).number, "agent", *below)
 
     def _get(self, what: str, deadline: Deadline | None, **params: Any) -> Reply:
-        try:
-            return self._api.get(self._path(what), deadline=deadline, **params)
-        except ProtocolError as error:
-            raise _meant(error) from None
+        return self._send(self._api.get, what, deadline, params)
 
     def _query(self, what: str, deadline: Deadline | None, **params: Any) -> Reply:
+        return self._send(self._api.query, what, deadline, params)
+
+    def _post(self, what: str, deadline: Deadline, **params: Any) -> Reply:
+        return self._send(self._api.post, what, deadline, params)
+
+    def _send(self, method: Callable[..., Reply], what: str, deadline: Deadline | None, params: Any) -> Reply:
+        """Send the command. A refusal is final only if the agent repeats it after it was seen thawed."""
         try:
-            return self._api.query(self._path(what), deadline=deadline, **params)
+            return self._send_once(method, what, deadline, params)
+        except AgentForbids:
+            with awaiting_answers():
+                self._await_thaw(deadline)
+                return self._send_once(method, what, deadline, params)
+
+    def _send_once(self, method: Callable[..., Reply], what: str, deadline: Deadline | None, params: Any) -> Reply:
+        try:
+            return method(self._path(what), deadline=deadline, **params)
         except ProtocolError as error:
             raise _meant(error) from None
 
-    def _post(self, what: str, deadline: Deadline, **params: Any) -> Reply:
-        try:
-            return self._api.post(self._path(what), deadline=deadline, **params)
-        except ProtocolError as error:
-            raise _meant(error) from None
+    def _await_thaw(self, deadline: Deadline | None) -> None:
+        """Raise AgentAway if the file systems stay frozen until the deadline."""
+        with suppress(AgentForbids):  # an agent that may not tell usually may not freeze either
+            while self.frozen(deadline):
+                if deadline is None or deadline.remaining() <= THAW_POLL:
+                    raise AgentAway(f"{self.sid}: its file systems are frozen, so its agent takes no command")
+                deadline.clock.sleep(THAW_POLL)
 
 
 def _meant(error: ProtocolError) -> ProtocolError:
     if error.status == 500 and any(text in str(error) for text in NOT_RUNNING):
         return AgentAway(str(error), status=error.status)
+    if error.status == 500 and _DISABLED in str(error):
+        return AgentForbids(str(error), status=error.status)
     if error.status == 500 and _NOT_STARTED.search(str(error)):
         return CannotRun(str(error), status=error.status)
     return error
@@ -312,4 +341,4 @@ class Container:
         return ran.out
 
 
-__all__ = ["Agent", "AgentAway", "CannotRun", "Container", "Inside", "ProgramResult", "inside"]
+__all__ = ["Agent", "AgentAway", "AgentForbids", "CannotRun", "Container", "Inside", "ProgramResult", "inside"]

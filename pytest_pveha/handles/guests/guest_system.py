@@ -11,12 +11,13 @@ from typing import Final
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles.guests.agent import Agent, CannotRun, Inside, ProgramResult
+from pytest_pveha.handles.guests.agent import Agent, AgentForbids, CannotRun, Inside, ProgramResult
 
 RANDOM_PORTS: Final = 32768
 """From here on the system hands out ports, so they differ at each boot (ip_local_port_range; Windows: 49152)."""
 
-_NOT_FOUND: Final = (126, 127)
+_DENIED: Final = 126
+_NOT_FOUND: Final = (_DENIED, 127)
 """Exit codes of env and lxc-attach for a program that they can't execute."""
 _SUM = re.compile(r"\\?(?P<sum>[0-9a-f]{64}) [ *].*", re.DOTALL)
 _WINDOWS_SUM = re.compile(r"^(?P<sum>[0-9a-f]{64})\r?$", re.MULTILINE)
@@ -37,6 +38,9 @@ def run_program(inside: Inside, deadline: Deadline, *words: str, reads: bool = T
     """
     through = ("env",) if isinstance(inside, Agent) and not inside.is_windows(deadline) else ()
     ran = inside.run(deadline, *through, *words, reads=reads)
+    is_denied = ran.status == _DENIED and ran.err.startswith("env: ") and "Permission denied" in ran.err
+    if is_denied and reads:  # our own programs are executable, so SELinux confines the agent
+        raise AgentForbids(f"the agent of {inside.sid} may not execute `{words[0]}`")
     if ran.status in _NOT_FOUND and ("Failed to exec" in ran.err or ran.err.startswith("env: ")):
         raise CannotRun(f"{inside.sid} has no program `{words[0]}` that it can run")
     return ran

@@ -15,12 +15,13 @@ from typing import Final
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.clock import SECOND, Instant
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.guests.agent import Agent
 from pytest_pveha.handles.guests.application import Page
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.site import Site
+from pytest_pveha.observe.freezes import despite_freeze
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.guest_systems import guest_systems, identities
 from pytest_pveha.terms.finding import Finding, Premise, define
@@ -186,9 +187,12 @@ def _inside(observer: Observer, guest: Guest, node: str) -> tuple[str | None, fl
     agent = site.inside(guest.sid, node) if node and site.cluster.proxmox else None
     if not isinstance(agent, Agent):
         return None, None
+
+    def ask() -> tuple[str, tuple[int, Instant, Instant]]:
+        return agent.host_name(site.clock.deadline(GUEST_TIMEOUT)), agent.time(site.clock.deadline(GUEST_TIMEOUT))
+
     try:
-        name = agent.host_name(site.clock.deadline(GUEST_TIMEOUT))
-        told, asked, answered = agent.time(site.clock.deadline(GUEST_TIMEOUT))
+        name, (told, asked, answered) = despite_freeze(site, guest.sid, node, ask)
     except SiteError:
         return None, None
     return name, (told - (asked.utc + answered.utc) / 2) / SECOND

@@ -8,10 +8,12 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
+from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError
 from pytest_pveha.handles.guests.agent import AgentAway, Inside
 from pytest_pveha.handles.guests.guest import Guest, Guests
 from pytest_pveha.handles.site import Site
+from pytest_pveha.observe.freezes import LONGEST_FREEZE, despite_freeze, freezer
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.guest_id import GuestId
 
@@ -20,6 +22,10 @@ EVERY: Final = 4
 seconds."""
 AGENT_TIMEOUT: Final = 3.7
 """Seconds for an answer."""
+
+
+class _AgentBusy(ProtocolError):
+    """A freeze may keep the agent from responding, so its silence says nothing about the guest."""
 
 
 class _ByItsNode(ABC):
@@ -86,12 +92,23 @@ class AgentProbe(_ByItsNode):
         super().__init__(observer, sid)
         self._inside: dict[str, Inside] = {}
         """Node → the way into the guest there. It knows whether its last question is still open."""
+        self._excused_until: Deadline | None = None
+        """While the agent is silent: until when a freeze can explain that."""
 
     def _trouble(self, node: str) -> str:
         site = self._observer.site
         if node not in self._inside:
             self._inside[node] = site.inside(self.subject, node)
-        self._inside[node].ping(site.clock.deadline(AGENT_TIMEOUT))
+        try:
+            self._inside[node].ping(site.clock.deadline(AGENT_TIMEOUT))
+        except AgentAway as away:
+            excused_until = self._excused_until or site.clock.deadline(LONGEST_FREEZE)
+            if not excused_until.expired() and (work := freezer(site, self.subject, node, away)):
+                self._excused_until = excused_until
+                raise _AgentBusy(f"its agent may be busy with the freeze for a {work}") from None
+            self._excused_until = site.clock.deadline(0)  # work that begins later doesn't explain this silence
+            raise
+        self._excused_until = None
         return ""
 
 
@@ -136,7 +153,7 @@ def lacks_agent(site: Site, sid: str, node: str) -> bool:
     if not state.agent or state.status != "running":
         return not state.agent
     try:
-        site.inside(sid, node).ping()
+        despite_freeze(site, sid, node, site.inside(sid, node).ping)
     except SiteError as error:  # any other error says nothing about the guest
         return isinstance(error, AgentAway)
     return False

@@ -31,6 +31,8 @@ _BOOTS: Final = {
     Timed.COPY: "Its restored copy's agent responded within {high} (run {run}).",
     Timed.LIVE_COPY: "Its copy's agent responded within {high} during a live restore (run {run}).",
 }
+_BOOTED_COPY: Final = "Its restored copy booted within {high} (run {run})."
+ONLY_AGENT: Final = "Its boot was timed only until its guest agent or its address responded. It may need longer."
 _FAILOVERS: Final = {
     RecoveryTimes.OTHER: "A failover took {time} (run {run}).",
     RecoveryTimes.MASTER: "A failover of the CRM master took {time} (run {run}).",
@@ -112,7 +114,7 @@ def _reasons(guest: Forecast) -> Iterator[str]:
     if guest.in_time in _LATE:
         yield _LATE[guest.in_time]
     elif guest.in_time is InTime.ONLY_AGENT:
-        yield "Only its agent was timed, not its application."
+        yield ONLY_AGENT
     elif guest.doubt:
         yield f"A test failed: {guest.doubt}."
     elif guest.stale is not None:
@@ -147,7 +149,9 @@ def _expected(guest: Forecast) -> Iterator[str]:
     yield time if boot else f"{time}, plus its boot"
     if guest.rto is not None:
         yield f"Its RTO is {limit(guest.rto)}."
-    if boot:
+    if boot and boot.ended and boot.by == Timed.COPY:
+        yield _told(_BOOTED_COPY, boot)
+    elif boot:
         yield _told(_BOOTS.get(boot.by, ""), boot)
 
 

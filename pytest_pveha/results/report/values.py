@@ -154,17 +154,22 @@ class Forecast:
 
     @classmethod
     def from_json(cls, row: Json) -> Forecast:
+        boot = Timed.from_json(row["boot"]) if row["boot"] else None
+        outcome, in_time = Outcome.of(row["result"]), InTime(row["in_time"])
+        if in_time is InTime.YES and boot is not None and not boot.ended:  # before 0.6, an agent's response was enough
+            in_time = InTime.ONLY_AGENT
+            outcome = Outcome.IN_PART if outcome is Outcome.ACCEPTED else outcome
         return cls(
             sid=row["guest"],
             name=row["name"],
             ha=row["ha"],
-            outcome=Outcome.of(row["result"]),
-            in_time=InTime(row["in_time"]),
+            outcome=outcome,
+            in_time=in_time,
             nodes=tuple(row["nodes"]),
             why=row["why"],
             doubt=row["doubt"],
             shown=row["shown"],
-            boot=Timed.from_json(row["boot"]) if row["boot"] else None,
+            boot=boot,
             expected=(row["expected"][0], row["expected"][1]) if row["expected"] else None,
             rto=row["rto"],
             uses=tuple(row.get("uses", ())),

@@ -66,6 +66,22 @@ def fencing_mails(document: Document, injecting: Iterable[SuiteTest]) -> Iterato
         yield f"expect up to {2 * fences} fencing e-mails: Proxmox VE sends two for each node that HA fences"
 
 
+def replication_mails(observer: Observer, tests: Iterable[SuiteTest]) -> Iterator[str]:
+    """Yield a line if replication jobs will fail while these tests take their target down.
+
+    The scheduler reports each of a job's first three failures in a row (pve-manager 9.2, API2/Replication.pm). How many
+    jobs are due during an outage depends on their schedules, and on where the guests run then.
+    """
+    if not any(test.footprint.may_boot for test in tests):
+        return
+    try:
+        jobs = observer.site.replication.jobs().values()
+    except SiteError:
+        return  # the readiness checks say why
+    if any(not job.disabled for job in jobs):
+        yield "expect e-mails about failed replication: Proxmox VE sends one when a job is due while its target is down"
+
+
 def first_loss_notice(inventory: InventoryFile, history: History, tests: Sequence[SuiteTest]) -> str | None:
     """Return a warning if the run will ask whether to go on after the first node loss, and more tests follow.
 

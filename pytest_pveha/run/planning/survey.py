@@ -23,7 +23,7 @@ from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.planning.gaps import foreseen_gaps
 from pytest_pveha.run.planning.live_facts import live_facts, unrecorded_observer, with_ceph
 from pytest_pveha.run.planning.losses import with_failovers
-from pytest_pveha.run.planning.notices import avoided_nodes, next_backup
+from pytest_pveha.run.planning.notices import avoided_nodes, next_backup, replication_mails
 from pytest_pveha.run.planning.onboot import changed_by_a_boot
 from pytest_pveha.run.planning.other_runs import ask_others
 from pytest_pveha.run.planning.pace import Pace, read_pace
@@ -128,6 +128,7 @@ class PlanSurvey:
         """Add upcoming backups and expiries, and the risks of boots, test guests, moves and a standby's drill."""
         site = observer.site
         findings.notices += next_backup(self._inventory, observer)
+        findings.notices += replication_mails(observer, self._tests)
         findings.notices += renewals(self._inventory, site)
         if any(test.footprint.may_boot for test in self._tests):
             boot = changed_by_a_boot(site)

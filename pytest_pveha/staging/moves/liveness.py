@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Callable, Collection, Iterable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 
@@ -13,11 +14,13 @@ from pytest_pveha.handles.guests.application import Host
 from pytest_pveha.handles.network.link_latency import echoes
 from pytest_pveha.handles.network.services import is_mac
 from pytest_pveha.observe.failover.evacuation import Evacuation
+from pytest_pveha.observe.freezes import despite_freeze
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.second_try import with_second_try
 from pytest_pveha.observe.watchers.agents import AgentProbe
 from pytest_pveha.observe.watchers.slow_probes import SlowProbe, slow_probes
 from pytest_pveha.passes import in_parallel
+from pytest_pveha.terms.guest_id import GuestId
 
 ADDRESSES = 4
 """How many of a guest's addresses are pinged."""
@@ -55,6 +58,9 @@ def learn(observer: Observer, sid: str, node: str, target: str = "") -> Liveness
         return LivenessProbes(ways, by_network=True)
     agent = partial(_agent_responds, observer, sid, {})
     responds = partial(_works, observer, agent, f"we don't watch {sid} by its agent")
+    if GuestId.of(sid).is_vm:
+        with suppress(SiteError):  # this only lets a freeze end; the probe decides
+            despite_freeze(observer.site, sid, node, observer.site.inside(sid, node).ping)
     return LivenessProbes({"its agent": agent} if responds() or responds() else {})
 
 

@@ -136,6 +136,14 @@ def test_a_containers_shell_isnt_its_boot(seconds, units, code):
     assert (finding and finding.code) == code
 
 
+def test_an_agent_that_runs_no_programs_isnt_told_to_run_a_command():
+    standby = Standby(first_site=[{"id": "vm:101", "guest_exec": False}])
+    copy = restore(standby)
+    start(standby, copy)
+    wait(standby.world, 60)
+    assert await_boot(standby.observer, copy).finding.code == "agent-runs-no-programs"
+
+
 def test_a_restore_with_a_stated_size_ends_before_the_storage_is_full():
     terms = BLOCKS["backup"]["restore"] | {"guests": {"vm:101": {"data_size": "1 GiB"}}}
     standby = Standby({"backup": {"storage": "offsite", "restore": terms}})

@@ -52,7 +52,7 @@ def spared(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
 
 def answers(db: dict[str, Any] | None = None, web: dict[str, Any] | None = None) -> dict[str, Any]:
     """Return a verdict's answers for the two guests. By default both would be back in time."""
-    boot = {"low": 20, "high": 20, "run": "r0", "by": "restart", "nodes": ["pve2"]}
+    boot = {"low": 20, "high": 20, "run": "r0", "by": "restart", "nodes": ["pve2"], "ended": True}
     fine = {"ha": True, "nodes": ["pve2"], "why": "", "doubt": "", "shown": SEEN, "boot": boot, "rto": 300}
     fine |= {"expected": [140, 225], "in_time": "yes", "result": "accepted"}
     guests = [

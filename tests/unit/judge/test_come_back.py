@@ -16,16 +16,16 @@ from pytest_pveha.record.kinds import ExpectLine, GuestOutlook, OutlookLine, Rec
 from pytest_pveha.results.history.entry import HistoryEntry, entry
 from pytest_pveha.results.report import come_back
 from pytest_pveha.results.report.summary import summarise
-from pytest_pveha.results.report.values import forecasts_of
-from pytest_pveha.terms.expectations import COPY_BOOTS, COPY_RUNS
+from pytest_pveha.results.report.values import InTime, Outcome, forecasts_of
+from pytest_pveha.terms.expectations import BOOTED, BOOTING, COPY_BOOTS, COPY_RUNS, copy_state
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, changed, claim, fault, ns, seen, task
 
 DB = "vm:200"
 GUEST = GuestOutlook("db", ha=True, restarts=True, nodes=["pve2"], rto=300)
 
 
-def booted(low: float, high: float, by: str = Timed.RESTART) -> RecoveryTimes:
-    return RecoveryTimes(boots={DB: Timed(low, high, "r0", by, ["pve3"])})
+def booted(low: float, high: float, by: str = Timed.RESTART, *, ended: bool = True) -> RecoveryTimes:
+    return RecoveryTimes(boots={DB: Timed(low, high, "r0", by, ["pve3"], ended=ended)})
 
 
 def trial(what: str, outcome: str = "passed", node: str = "pve2") -> Entry:
@@ -68,8 +68,9 @@ REJECTED = ("rejected", "rejected", ["would-miss-rto"])
     [
         (booted(20, 25), {}, ("accepted", "accepted", [])),
         (booted(20, 25), {"waits": 80}, WARNED),
-        (booted(0, 25, Timed.COPY), {"serves": False}, ("accepted", "accepted", [])),
-        (booted(0, 25, Timed.COPY), {"serves": True}, ("accepted", "shown in part", [])),
+        (booted(0, 25, Timed.COPY), {}, ("accepted", "accepted", [])),
+        (booted(0, 25, Timed.COPY, ended=False), {"serves": False}, ("accepted", "shown in part", [])),
+        (booted(20, 25, ended=False), {"serves": False}, ("accepted", "shown in part", [])),
         (booted(120, 121), {}, WARNED),
         (booted(245, 246), {}, REJECTED),
         (booted(0, 400, Timed.LIVE_COPY), {}, WARNED),
@@ -149,13 +150,50 @@ def test_a_copy_bounds_the_boot_of_a_vm(sid: str, live: bool, bounds: object) ->
     assert [(boot.low, boot.high) for boot in measured(gather(chained(entries))).boots.values()] == bounds
 
 
+@pytest.mark.parametrize("sid", [DB, "ct:200"])
+@pytest.mark.parametrize(("state", "ended"), [(BOOTED, True), (BOOTING, False)])
+def test_a_copy_is_timed_until_its_system_has_started(sid: str, state: str, ended: bool) -> None:
+    """Waits for the missing network must not reject the guest, so the lower bound stays that of its agent."""
+    entries = [*restore_of(sid), seen(copy_state(sid), None, state, 311, 500)]
+    boot = measured(gather(chained(entries))).boots[sid]
+    assert (boot.low, boot.high, boot.ended) == (179, 490, ended)
+
+
+@pytest.mark.parametrize(("probe", "ended"), [("tcp", True), ("http", True), ("agent", False), ("icmp", False)])
+def test_only_a_service_shows_the_end_of_a_restart(probe: str, ended: bool) -> None:
+    assert measured(gather(chained(changed(accepted_run(), "watch", what=probe)))).boots["vm:101"].ended is ended
+
+
+def test_a_restore_completes_a_restart_that_showed_only_the_agent() -> None:
+    first, *rest = changed(accepted_run(), "watch", what="agent")
+    copy = [*restore_of("vm:101"), seen(copy_state("vm:101"), None, BOOTED, 311, 500)]
+    of_another_test = [replace(entry, test="suites/backup/test_restore.py::test_restored") for entry in copy]
+    boot = measured(gather(chained([first, *of_another_test, *rest]))).boots["vm:101"]
+    assert (boot.low, boot.high, boot.ended) == (20, 490, True)
+
+
+def test_a_verdict_of_an_earlier_version_proves_only_the_agent() -> None:
+    stored = verdict(journal(booted(0, 25, Timed.COPY), *SHOWN))
+    del stored["come_back"]["guests"][0]["boot"]["ended"]
+    (forecast,) = forecasts_of(stored)
+    assert (forecast.in_time, forecast.outcome) == (InTime.ONLY_AGENT, Outcome.IN_PART)
+    assert come_back.ONLY_AGENT in come_back.rows([forecast])[0].result
+
+
 @pytest.mark.parametrize(
-    ("new", "bounds"),
-    [(booted(20, 21), (20, 21)), (booted(0, 21, Timed.COPY), (0, 246)), (booted(130, 250, Timed.COPY), (245, 246))],
+    ("old", "new", "expected"),
+    [
+        (booted(245, 246), booted(20, 21), (20, 21, True)),
+        (booted(245, 246), booted(0, 21, Timed.COPY), (0, 246, True)),
+        (booted(245, 246), booted(130, 250, Timed.COPY, ended=False), (245, 246, True)),
+        (booted(40, 41), booted(0, 200, Timed.COPY), (0, 200, True)),
+        (booted(120, 121, ended=False), booted(0, 200, Timed.COPY), (120, 200, True)),
+        (booted(0, 200, Timed.COPY), booted(120, 121, ended=False), (120, 200, False)),
+    ],
 )
-def test_only_a_restart_replaces_a_restart(new: RecoveryTimes, bounds: object) -> None:
-    boot = updated(booted(245, 246), new).boots[DB]
-    assert (boot.low, boot.high) == bounds
+def test_no_boot_replaces_one_that_showed_more(old: RecoveryTimes, new: RecoveryTimes, expected: object) -> None:
+    boot = updated(old, new).boots[DB]
+    assert (boot.low, boot.high, boot.ended) == expected
 
 
 OLD_CPU, NEW_CPU = {"CPU type": "kvm64"}, {"CPU type": "host"}
@@ -163,7 +201,7 @@ OLD_CPU, NEW_CPU = {"CPU type": "kvm64"}, {"CPU type": "host"}
 
 @pytest.mark.parametrize(("then", "result"), [(NEW_CPU, "accepted"), (None, "accepted"), (OLD_CPU, "not shown")])
 def test_a_boot_counts_only_for_its_hardware(then: dict[str, str] | None, result: str) -> None:
-    earlier = RecoveryTimes(boots={DB: Timed(20, 25, "r0", Timed.RESTART, settings=then)})
+    earlier = RecoveryTimes(boots={DB: Timed(20, 25, "r0", Timed.RESTART, settings=then, ended=True)})
     entries = journal(earlier, *SHOWN, settings=NEW_CPU, hosts=["pve1", "pve2"])
     validate(verdict(entries), verdict_schema())
     assert outcome(entries)[1] == result

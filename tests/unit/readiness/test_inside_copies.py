@@ -15,13 +15,14 @@ from pytest_pveha.errors import ProtocolError
 from pytest_pveha.faults.backup_restore import node_with_newest
 from pytest_pveha.handles.backup.backups import Backup
 from pytest_pveha.handles.guests import guest_system
-from pytest_pveha.handles.guests.agent import Agent, AgentAway, CannotRun, Inside, ProgramResult
+from pytest_pveha.handles.guests.agent import Agent, AgentAway, AgentForbids, CannotRun, Inside, ProgramResult
 from pytest_pveha.handles.guests.canary import Canary, NoShell
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.storage.storages import Defined
 from pytest_pveha.observe.answer import Answer
 from pytest_pveha.observe.condition import ask
 from pytest_pveha.observe.copies import Original, RestoredCopy
+from pytest_pveha.readiness.booted_copies import boot_ends
 from pytest_pveha.readiness.copies import LINUX_FILES, same_content
 from pytest_pveha.readiness.inside_copies import application
 from pytest_pveha.scenario.restores import Budget
@@ -136,6 +137,35 @@ def test_a_copy_that_has_not_booted_does_not_pass_for_lack_of_failed_units(state
 )
 def test_a_guest_without_the_means_is_not_checked(programs: Programs) -> None:
     assert [answer.verdict for answer in answers(programs, programs)] == ["not_there", "not_there"]
+
+
+FORBIDDEN: Programs = {"": AgentForbids("Command guest-exec has been disabled")}
+
+
+@pytest.mark.parametrize("copy", [COMMAND, replace(COPY, file="/etc/machine-id")])
+def test_a_check_that_the_agent_forbids_has_one_finding(copy: RestoredCopy) -> None:
+    (answer,) = answers(FORBIDDEN, FORBIDDEN, copy)
+    assert (answer.verdict, levels(answer)) == ("cant_tell", [("agent-runs-no-programs", "unknown")])
+
+
+@pytest.mark.parametrize(
+    ("programs", "verdict", "warning", "waited"),
+    [
+        ({"systemctl": [(1, ""), (1, "starting"), (1, "degraded")]}, "yes", None, 2),
+        ({"systemctl": (1, "starting")}, "no", "copy-boot-unfinished", 600),
+        ({"systemctl": (1, "maintenance")}, "no", "copy-boot-unfinished", 0),
+        ({"systemctl": (1, "offline")}, "not_there", None, 60),
+        ({}, "not_there", None, 0),
+        (FORBIDDEN, "no", "agent-runs-no-programs", 0),
+    ],
+)
+def test_the_end_of_a_boot_is_awaited_only_if_it_can_be_seen(programs, verdict, warning, waited) -> None:
+    observer = fake_observer(inside=lambda sid, node: system(sid, programs))
+    observer.keep_looking = lambda: None  # type: ignore[method-assign]
+    began = observer.site.clock.now().mono
+    answer = boot_ends(replace(COPY, patience=600)).ask(observer)
+    assert (answer.verdict, levels(answer)) == (verdict, [(warning, "warning")] if warning else [])
+    assert (observer.site.clock.now().mono - began) / 1e9 == pytest.approx(waited, abs=2)
 
 
 def test_ports_are_read_from_this_kernel() -> None:

@@ -20,26 +20,32 @@ def try_failures(world: World, exempt: Collection[str]) -> Trials:
     """Cut and reboot each node, after removing the defects that nobody can know of yet. Call it in a fork."""
     for name in exempt:
         changes.end(world, name)
-    recoveries, stopped = {}, []
+    recoveries, agents, stopped = {}, {}, []
     for node in world.nodes:
         if any(node in guest.processes for guest in world.guests.values()):
-            recoveries |= in_fork(world, _cut, node)
+            booted, responded = in_fork(world, _cut, node)
+            recoveries |= booted
+            agents |= responded
             stopped += in_fork(world, _reboot, node)
-    return Trials(recoveries, stopped, world.pbs.answering)
+    return Trials(recoveries, stopped, world.pbs.answering, agents)
 
 
-def _cut(world: World, node: str) -> dict[str, float]:
+def _cut(world: World, node: str) -> tuple[dict[str, float], dict[str, float]]:
+    """Return each guest's seconds until its boot had ended, and until its agent responded."""
     guests = [guest for guest in world.guests.values() if node in guest.processes]
     recoveries = dict.fromkeys((guest.sid for guest in guests), inf)
+    agents = {}
     world.mains(node, False)
     for second in range(1, _PATIENCE):
         world.timeline.run_until(world.timeline.now + SECOND)
         for guest in guests:
+            if guest.agent_up and node not in guest.processes:
+                agents.setdefault(guest.sid, second)
             if not world.guest_answering(guest.vmid):
                 recoveries[guest.sid] = inf
             elif recoveries[guest.sid] == inf:
                 recoveries[guest.sid] = second
-    return recoveries
+    return recoveries, agents
 
 
 def _reboot(world: World, node: str) -> list[str]:

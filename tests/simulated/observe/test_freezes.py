@@ -1,0 +1,85 @@
+"""An agent that is busy with a freeze says nothing about its guest, for a minute at most."""
+
+from __future__ import annotations
+
+from itertools import groupby
+
+import pytest
+
+from pytest_pveha.handles.guests.agent import AgentForbids
+from pytest_pveha.handles.guests.guest_system import run_program
+from pytest_pveha.observe.watchers.agents import AgentProbe, lacks_agent
+from pytest_pveha.sim.world import backup_job
+from tests.support.provision_kit import ZFS, Played
+
+SID = "vm:101"
+
+
+def site(**guest: object) -> Played:
+    vm = {"vmid": 101, "name": "erp", "node": "pve1", "storage": "tank", "freeze_seconds": 12, **guest}
+    return Played(guests=[vm], storages=[ZFS], replication=[{"guest": SID, "target": "pve2", "schedule": "0:0"}])
+
+
+def replicate(played: Played) -> None:
+    played.world.replication.run_alone(played.world.replication.jobs["101-0"], played.world.nodes["pve1"])
+
+
+def back_up(played: Played) -> None:
+    backup_job.schedule(played.world, 0.1)
+
+
+def migrate(played: Played) -> None:
+    world = played.world
+    world.guest_acts.migrate(world.guests[101], world.nodes["pve1"], "pve2", "root@pam", lambda good: None, ("qm", 1))
+
+
+def answers(played: Played, probe: AgentProbe, seconds: int) -> list[str]:
+    """Ask every four seconds, and return the answers without repetitions."""
+    seen = []
+    for _ in range(seconds // 4):
+        played.gate.play(4)
+        seen.append(probe.ask()[0])
+    return [answer for answer, _ in groupby(seen)]
+
+
+@pytest.mark.parametrize("work", [replicate, back_up, migrate])
+def test_the_silence_during_a_freeze_is_unknown(work) -> None:
+    played = site()
+    work(played)
+    assert answers(played, AgentProbe(played.observer, SID), 16) == ["unknown", "good"]
+
+
+def test_a_freeze_explains_only_a_minute() -> None:
+    played = site(freeze_seconds=300)
+    probe = AgentProbe(played.observer, SID)
+    replicate(played)
+    assert (answers(played, probe, 56), answers(played, probe, 20)) == (["unknown"], ["unknown", "bad"])
+
+
+def test_a_job_explains_no_silence_that_began_before_it() -> None:
+    played = site()
+    probe = AgentProbe(played.observer, SID)
+    played.world.guests[101].processes["pve1"].agent_up = False
+    before = answers(played, probe, 8)
+    replicate(played)
+    assert [*before, probe.ask()[0]] == ["bad", "bad"]
+
+
+def test_a_busy_agent_is_no_missing_agent() -> None:
+    played = site()
+    replicate(played)
+    assert not lacks_agent(played.site, SID, "pve1")
+
+
+@pytest.mark.parametrize("guest_exec", [True, False])
+def test_only_a_thawed_agent_refuses_programs_for_good(guest_exec: bool) -> None:
+    played = site(guest_exec=guest_exec)
+    replicate(played)
+    played.gate.play(12.5)
+    agent, deadline = played.site.inside(SID, "pve1"), played.site.clock.deadline(30)
+    assert played.world.timeline.now < played.world.guests[101].processes["pve1"].frozen_until
+    if guest_exec:
+        assert run_program(agent, deadline, "true").status == 0
+    else:
+        with pytest.raises(AgentForbids):
+            run_program(agent, deadline, "true")
