@@ -24,32 +24,29 @@ LONGEST_FREEZE: Final = 60.0
 _FREEZING_LOCKS: Final = ("backup", "snapshot")
 
 
-def freezer(site: Site, sid: str, node: str, error: AgentAway) -> str | None:
-    """Return the work that may keep the VM's agent busy now, such as ``backup``; None if none is seen."""
+def may_be_freezing(site: Site, sid: str, node: str, error: AgentAway) -> bool:
+    """Return whether work that freezes the VM is under way, and explains that error."""
     if NO_REPLY not in str(error):
-        return None
+        return False
     try:
         row = site.cluster.guests().get(sid)
         if row is not None and row.lock in _FREEZING_LOCKS:
-            return row.lock
+            return True
         is_replicated = any(job.vmid == GuestId.of(sid).vmid for job in site.replication.jobs().values())
     except SiteError:
-        return None
-    if not is_replicated:
-        return None
+        return False
     with awaiting_answers():  # a job takes only seconds, so a pass's answer is too old
-        return _replicating(site, GuestId.of(sid), node)
+        return is_replicated and _may_be_replicating(site, GuestId.of(sid), node)
 
 
-def _replicating(site: Site, guest: GuestId, node: str) -> str | None:
+def _may_be_replicating(site: Site, guest: GuestId, node: str) -> bool:
     try:
         if any(job.running and job.vmid == guest.vmid for job in site.replication.on(node).values()):
-            return "replication"
+            return True
         tasks = site.cluster.recent_tasks(0)
     except SiteError:  # the jobs' status takes a cluster lock, so a job may run although we don't see it
-        return "replication"
-    migrates = any(task.type in MIGRATIONS and task.id == guest.number and task.took is None for task in tasks)
-    return "migration" if migrates else None
+        return True
+    return any(task.type in MIGRATIONS and task.id == guest.number and task.took is None for task in tasks)
 
 
 def despite_freeze(site: Site, sid: str, node: str, ask: Callable[[], T]) -> T:
@@ -58,7 +55,7 @@ def despite_freeze(site: Site, sid: str, node: str, ask: Callable[[], T]) -> T:
     try:
         return ask()
     except AgentAway as away:
-        if freezer(site, sid, node, away) is None:
+        if not may_be_freezing(site, sid, node, away):
             raise
     with awaiting_answers():  # a pass would repeat the first answers
         while True:
@@ -66,5 +63,5 @@ def despite_freeze(site: Site, sid: str, node: str, ask: Callable[[], T]) -> T:
             try:
                 return ask()
             except AgentAway as away:
-                if patience.expired() or freezer(site, sid, node, away) is None:
+                if patience.expired() or not may_be_freezing(site, sid, node, away):
                     raise

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from pytest_pveha.clock import SECOND
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.watchers.agents import AgentProbe
 from pytest_pveha.observe.watchers.sampler import PROBE_TIMEOUT, PortTarget, asked_once
 from pytest_pveha.observe.watchers.slow_probes import slow_probes
 from pytest_pveha.observe.watchers.streaks import PLAINLY
@@ -41,7 +42,7 @@ def not_responding(observer: Observer, guests: Sequence[Guest], code: Code) -> l
     late = _too_slow(observer, [probe for probe in probes if answers[probe.name][0] == "good"])
     slow = [probe for guest in guests for probe in slow_probes(observer, guest)]
     for probe in slow:
-        answer, saw = probe.ask()
+        answer, saw = probe.ask_after_freeze() if isinstance(probe, AgentProbe) else probe.ask()
         answers[probe.name] = answer, saw or PLAINLY[answer]
     guest_of = {probe.name: probe.subject for probe in probes} | {probe.name: probe.subject for probe in slow}
     seen = [(guest_of[name], answer, f"{name}: {saw}") for name, (answer, saw) in sorted(answers.items())]

@@ -10,11 +10,12 @@ from typing import Final
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError
-from pytest_pveha.handles.guests.agent import AgentAway, Inside
+from pytest_pveha.handles.guests.agent import THAW_POLL, AgentAway, Inside
 from pytest_pveha.handles.guests.guest import Guest, Guests
 from pytest_pveha.handles.site import Site
-from pytest_pveha.observe.freezes import LONGEST_FREEZE, despite_freeze, freezer
+from pytest_pveha.observe.freezes import LONGEST_FREEZE, despite_freeze, may_be_freezing
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.passes import awaiting_answers
 from pytest_pveha.terms.guest_id import GuestId
 
 EVERY: Final = 4
@@ -22,10 +23,7 @@ EVERY: Final = 4
 seconds."""
 AGENT_TIMEOUT: Final = 3.7
 """Seconds for an answer."""
-
-
-class _AgentBusy(ProtocolError):
-    """A freeze may keep the agent from responding, so its silence says nothing about the guest."""
+_BUSY: Final = "its agent may be busy with the freeze for a replication, backup or migration"
 
 
 class _ByItsNode(ABC):
@@ -94,6 +92,22 @@ class AgentProbe(_ByItsNode):
         """Node → the way into the guest there. It knows whether its last question is still open."""
         self._excused_until: Deadline | None = None
         """While the agent is silent: until when a freeze can explain that."""
+        self.is_busy = False
+        """Whether a freeze explained its last silence."""
+
+    def ask_after_freeze(self) -> tuple[str, str]:
+        """Return what ``ask`` does, but first let a freeze end. This is for those who ask only once."""
+        answer = self.ask()
+        with awaiting_answers():  # a pass would repeat the first answer
+            while self.is_busy:
+                self._observer.site.clock.sleep(THAW_POLL)
+                answer = self.ask()
+        return answer
+
+    def ask(self) -> tuple[str, str]:
+        answer, saw = super().ask()
+        self.is_busy = saw == _BUSY
+        return answer, saw
 
     def _trouble(self, node: str) -> str:
         site = self._observer.site
@@ -103,9 +117,9 @@ class AgentProbe(_ByItsNode):
             self._inside[node].ping(site.clock.deadline(AGENT_TIMEOUT))
         except AgentAway as away:
             excused_until = self._excused_until or site.clock.deadline(LONGEST_FREEZE)
-            if not excused_until.expired() and (work := freezer(site, self.subject, node, away)):
+            if not excused_until.expired() and may_be_freezing(site, self.subject, node, away):
                 self._excused_until = excused_until
-                raise _AgentBusy(f"its agent may be busy with the freeze for a {work}") from None
+                raise ProtocolError(_BUSY) from None
             self._excused_until = site.clock.deadline(0)  # work that begins later doesn't explain this silence
             raise
         self._excused_until = None

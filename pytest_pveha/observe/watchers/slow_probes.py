@@ -89,8 +89,13 @@ class SlowProbes:
 
     @property
     def starting(self) -> bool:
-        """Whether a probe with a timeout of its own still waits for its first answer."""
-        return any(probe.timeout and name not in self._saw for name, (probe, _, _) in self._asked.items())
+        """Whether a probe with a timeout of its own still waits for its first answer, or an agent for a thaw."""
+        for name, (probe, _, _) in self._asked.items():
+            if probe.timeout and name not in self._saw:
+                return True
+            if isinstance(probe, AgentProbe) and probe.is_busy:
+                return True
+        return False
 
     def good_since(self, sid: str) -> int | None:
         """Since which question (mono ns) all probes of the guest answered well; None while one does not."""

@@ -7,9 +7,12 @@ from itertools import groupby
 import pytest
 
 from pytest_pveha.handles.guests.agent import AgentForbids
+from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.guests.guest_system import run_program
 from pytest_pveha.observe.watchers.agents import AgentProbe, lacks_agent
+from pytest_pveha.readiness.responding import not_responding
 from pytest_pveha.sim.world import backup_job
+from pytest_pveha.terms.expectations import NOT_MET
 from tests.support.provision_kit import ZFS, Played
 
 SID = "vm:101"
@@ -63,6 +66,14 @@ def test_a_job_explains_no_silence_that_began_before_it() -> None:
     before = answers(played, probe, 8)
     replicate(played)
     assert [*before, probe.ask()[0]] == ["bad", "bad"]
+
+
+@pytest.mark.parametrize(("seconds", "verdicts"), [(40, []), (300, ["rejected"])])
+def test_a_check_lets_a_freeze_end(seconds: int, verdicts: list[str]) -> None:
+    played = site(freeze_seconds=seconds)
+    replicate(played)
+    findings = not_responding(played.observer, [Guest(SID, "gold", None, (), agent=True)], NOT_MET)
+    assert [finding.verdict for finding in findings] == verdicts
 
 
 def test_a_busy_agent_is_no_missing_agent() -> None:
