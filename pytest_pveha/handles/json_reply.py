@@ -126,11 +126,17 @@ class JsonObject:
 
     def texts(self, without: tuple[str, ...] = ()) -> dict[str, str]:
         """Return every plain value as a text, sorted by key, with booleans as 1 and 0 and without nulls."""
-        return {
-            key: str(int(value)) if isinstance(value, bool) else self.word(key)
-            for key, value in sorted(self.values.items())
-            if key not in without and value is not None
-        }
+        texts = {}
+        for key, value in sorted(self.values.items()):
+            if key in without or value is None:
+                continue
+            if isinstance(value, bool):
+                texts[key] = str(int(value))
+            elif isinstance(value, float):  # such as the threshold of automatic rebalancing
+                texts[key] = str(value)
+            else:
+                texts[key] = self.word(key)
+        return texts
 
     def _value(self, key: str, default: object) -> Any:
         value = self.values.get(key)

@@ -84,7 +84,7 @@ def _rebalance(site) -> None:
         manager = Manager(site.world, site.nodes[0], lambda text: None)
         manager.weigh()
         threshold = round(imbalance(manager.load, manager.load.carried) + 0.3, 2)
-        options = {"ha": "static", "ha-auto-rebalance": 1, "ha-auto-rebalance-threshold": threshold}
+        options = {"ha": "static", "ha-auto-rebalance": 1, "ha-auto-rebalance-threshold": str(threshold)}
         site.world.pmxcfs.store.options.update(crs=options)
 
     site.on("started", switch_on)

@@ -120,7 +120,9 @@ def test_unknown_values_cant_tell() -> None:
 )
 def test_automatic_rebalancing_hides_no_guest_without_a_failover(rules: list[str], headlines: list[str]) -> None:
     site = one_on_each(4)
-    site.replies["/cluster/options"] = {"crs": {"ha": "dynamic", "ha-auto-rebalance": 1}}
+    site.replies["/cluster/options"] = {
+        "crs": {"ha": "dynamic", "ha-auto-rebalance": 1, "ha-auto-rebalance-threshold": 0.4}
+    }
     for sids in rules:
         rule = {"rule": sids, "type": "resource-affinity", "affinity": "negative", "resources": sids}
         site.replies["/cluster/ha/rules"].append(rule)
