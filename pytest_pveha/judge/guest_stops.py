@@ -53,13 +53,15 @@ def guest_stops(facts: RunFacts) -> list[dict[str, Any]]:
     for test in tests:  # somebody may start and stop a guest that was off when the test began
         for sid in counts.keys() - _running(facts, test):
             counts[sid][UNKNOWN] += len(history.ends(test, sid))
-    unwatched = facts.left.unwatched_ends if facts.left else None
-    for sid in counts.keys() & (unwatched or ()):
+    unwatched = counts.keys() & ((facts.left.unwatched_ends if facts.left else None) or ())
+    for sid in unwatched:
         counts[sid][UNKNOWN] += 1
     harm = [found for test in tests for audit in test.audits for found in audit.findings]
     rows = []
     for sid in sorted(counts.keys() - production.own(facts)):
         row = _row(sid, counts[sid], harm)
+        if sid in unwatched:  # a later look may show that it crashed, but not how often, nor for how long
+            row["complete"] = False
         if by_others[sid]:
             row["by_others"] = dict(sorted(by_others[sid].items()))
         rows.append(row)

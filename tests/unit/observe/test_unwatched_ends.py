@@ -9,6 +9,8 @@ from pytest_pveha.judge.guest_history import ends
 from pytest_pveha.judge.guest_outages import broken_tests
 from pytest_pveha.judge.guest_stops import guest_stops
 from pytest_pveha.observe.watchers.guest_processes import GuestProcesses
+from pytest_pveha.record.kinds import AuditLine
+from pytest_pveha.terms.move_harm import CRASHED
 from tests.corpus import journals
 from tests.support.provision_kit import Played
 
@@ -58,3 +60,13 @@ def test_so_are_those_of_a_guest_that_ends_in_a_test_at_whose_beginning_it_was_o
     facts.tests = {"off": opened_first, **facts.tests}  # a test is opened before the evacuation that it needs
     assert ended
     assert complete(facts) == before - ended
+
+
+def test_a_crash_that_is_noticed_later_does_not_complete_them():
+    """Nobody has seen how often the guest stopped, nor for how long."""
+    facts = gather(journals.journal("defects/slow-recovery"))
+    sid = min(complete(facts))
+    facts.left = replace(facts.left, unwatched_ends=[sid])
+    crashes = [CRASHED(sid), CRASHED(sid)]
+    next(iter(broken_tests(facts).values())).audits.append(AuditLine("moves", "no", findings=crashes))
+    assert sid not in complete(facts)
