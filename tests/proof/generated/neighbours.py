@@ -1,4 +1,7 @@
-"""Other tools and settings on the same cluster. A healthy site must be accepted with any of them."""
+"""Other tools and settings on the same cluster. A healthy site must be accepted with any of them.
+
+Slow boots behind an early agent, and shared LVM on version 8, are part of the drawn sites themselves.
+"""
 
 from __future__ import annotations
 
@@ -90,6 +93,43 @@ def _rebalance(site) -> None:
     site.on("started", switch_on)
 
 
+def _vms(simulator: dict[str, Any]) -> list[dict[str, Any]]:
+    return [guest for guest in simulator["guests"] if guest["id"].startswith("vm:")]
+
+
+def _freezes_guests(case: Case) -> bool:
+    return bool(case.site.simulator["replication"] or case.site.simulator.get("backup"))
+
+
+def _freeze_slowly(simulator: dict[str, Any]) -> None:
+    """Windows takes its time to freeze its file systems for each replication and backup."""
+    for guest in _vms(simulator):
+        guest["freeze_seconds"] = 20
+
+
+def _restores_nothing(case: Case) -> bool:
+    """A restore of a VM whose agent runs no programs proves less, and isn't accepted."""
+    may_restore = case.command == "quick" or any("restore" in test for test in case.tests)
+    return not (may_restore and "backup" in case.site.blocks)
+
+
+def _forbid_programs(simulator: dict[str, Any]) -> None:
+    for guest in _vms(simulator):
+        guest["guest_exec"] = False
+
+
+def _has_vms_on_a_san(case: Case) -> bool:
+    simulator = case.site.simulator
+    return simulator["version"] >= "9" and any(guest["storage"] == "array" for guest in _vms(simulator))
+
+
+def _chain_volumes(simulator: dict[str, Any]) -> None:
+    """The SAN has got volume chains, and one of its VMs still has a machine type from before them."""
+    simulator["storages"]["array"]["volume_chain"] = True
+    old = next(guest for guest in _vms(simulator) if guest["storage"] == "array")
+    old["settings"]["machine"] = "pc-q35-9.0"
+
+
 NEIGHBOURS = {
     "replaced VM": Neighbour(0.25, describe=_add_worker, act=_replace_worker),
     "unused storage off": Neighbour(0.5, _has_guests_on_nfs, _add_archive, _switch_archive_off),
@@ -97,6 +137,9 @@ NEIGHBOURS = {
     "fail2ban": Neighbour(0.25, describe=lambda simulator: simulator.update(fail2ban=True)),
     "firewall": Neighbour(0.25, describe=lambda simulator: simulator.update(firewall=True)),
     "umask 027": Neighbour(0.25, describe=lambda simulator: simulator.update(umask="027")),
+    "slow freezes": Neighbour(0.5, _freezes_guests, _freeze_slowly),
+    "agents without programs": Neighbour(0.25, _restores_nothing, _forbid_programs),
+    "volume chains": Neighbour(0.6, _has_vms_on_a_san, _chain_volumes),
 }
 
 
