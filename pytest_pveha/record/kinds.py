@@ -174,6 +174,8 @@ class SnapshotLine(LineData):
     """The rows of ``surroundings`` that other people made."""
     unwatched_ends: Omitted[Sequence[str] | None] = None
     """The guests whose process may have ended while no test or move was watching."""
+    findings: Omitted[Sequence[Finding]] = ()
+    """What the last comparison has found that no test has reported, and that healing doesn't repair."""
 
 
 @model
@@ -328,6 +330,8 @@ class Note(LineData):
     """Whether every ``undo`` before this line is done, and the site is as found."""
     tolerated: Omitted[str] = ""
     """The error in spite of which the run went on. ``text`` says what followed from it."""
+    unhealed: Omitted[bool] = False
+    """Whether healing has failed outside a test, as at the end of the run. That makes the run dirty."""
 
 
 # --- tests ------------------------------------------------------------------------------------------------------------
@@ -1045,6 +1049,9 @@ class Timed(Shape):
     """Where it booted."""
     settings: Omitted[Mapping[str, str] | None] = None
     """The virtual hardware with which it booted."""
+    ended: Omitted[bool] = False
+    """Whether the boot was timed until the system had started or a service responded. An agent or a ping responds
+    earlier. Versions before 0.6 didn't record this."""
 
 
 @model

@@ -15,13 +15,17 @@ from typing import Final
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from pytest_pveha.clock import SECOND
+from pytest_pveha.clock import SECOND, Instant
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.guests.agent import Agent
 from pytest_pveha.handles.guests.application import Page
 from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.handles.site import Site
+from pytest_pveha.observe.freezes import despite_freeze
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.guest_systems import guest_systems, identities
 from pytest_pveha.terms.finding import Finding, Premise, define
+from pytest_pveha.terms.replaced_guests import is_replaced
 
 LOOKS = 3
 """How often a page is read at first. What differs between these answers isn't compared later."""
@@ -89,6 +93,24 @@ class Marks:
     name: str | None = None
     clock: bool = False
     """Whether its clock could be read and was right."""
+
+
+def was_replaced(site: Site, sid: str, since: float, nodes: Collection[str], identity: str = "") -> bool:
+    """Return whether somebody has destroyed the guest since then (epoch s), or its VMID has another guest now.
+
+    Args:
+        nodes: those on which it may have been destroyed. Only the ones that are online are asked.
+        identity: the one that it had then, if that is known. It also shows a replacement whose task is lost.
+
+    Raises:
+        SiteError: a node's tasks can't be read.
+    """
+    tasks = []
+    for node in site.cluster.online_nodes():
+        if node in nodes and node in site.nodes:
+            tasks += [task.type for task in site.cluster.guest_tasks(sid, node, since) if not task.error]
+    present = identities(guest_systems(site, [sid])) if identity else {}
+    return is_replaced(identity, present.get(sid, ""), tasks)
 
 
 def read_marks(observer: Observer, guests: Collection[Guest]) -> dict[str, Marks]:
@@ -165,9 +187,12 @@ def _inside(observer: Observer, guest: Guest, node: str) -> tuple[str | None, fl
     agent = site.inside(guest.sid, node) if node and site.cluster.proxmox else None
     if not isinstance(agent, Agent):
         return None, None
+
+    def ask() -> tuple[str, tuple[int, Instant, Instant]]:
+        return agent.host_name(site.clock.deadline(GUEST_TIMEOUT)), agent.time(site.clock.deadline(GUEST_TIMEOUT))
+
     try:
-        name = agent.host_name(site.clock.deadline(GUEST_TIMEOUT))
-        told, asked, answered = agent.time(site.clock.deadline(GUEST_TIMEOUT))
+        name, (told, asked, answered) = despite_freeze(site, guest.sid, node, ask)
     except SiteError:
         return None, None
     return name, (told - (asked.utc + answered.utc) / 2) / SECOND

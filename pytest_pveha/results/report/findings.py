@@ -18,7 +18,7 @@ from pytest_pveha.terms.finding import Finding, some
 from pytest_pveha.terms.left_out import WAIVED
 from pytest_pveha.terms.lists import abridged
 from pytest_pveha.terms.pytest_ids import function_of
-from pytest_pveha.terms.verdicts import GATE, RUN
+from pytest_pveha.terms.verdicts import END, GATE, RUN
 
 _SEVERITY: Final = {"dirty": "high", "rejected": "high", "inconclusive": "medium", "invalid": "medium"}
 """The severity of a verdict; any other is low."""
@@ -69,9 +69,12 @@ def findings(run: StoredRun) -> list[Problem]:
 
 def _site(verdict: StoredVerdict, owner: str, due: str) -> Iterator[Problem]:
     """Yield the findings about the site and the run as a whole."""
-    differences = verdict.left.differences
+    differences = set(verdict.left.differences)
+    for test in verdict.tests:
+        if test.id == END:  # its warnings are listed by themselves
+            differences -= {finding.details for finding in test.findings if finding.level == "warning"}
     if (differences and not verdict.is_watched) or verdict.verdict == "dirty":
-        saw = "; ".join(differences) or "The run could not put everything back."
+        saw = "; ".join(verdict.left.differences) or "The run could not put everything back."
         title = "The site was not left as it was found"
         yield Problem("high", badge("dirty"), title, saw, _IMPACT["dirty"], f"{HEAL}.", owner, due)
     for item in verdict.not_proven:
