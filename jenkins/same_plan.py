@@ -7,5 +7,5 @@ from pytest_pveha.run.approval import not_covered
 from pytest_pveha.run.plan import parse
 
 approved, today = (parse(Path(name).read_bytes(), name) for name in sys.argv[1:])
-if refused := next(not_covered(approved, today["inventory_sha256"], today["tests"]), None):
+if refused := next(not_covered(approved, today.inventory_sha256, today.tests), None):
     sys.exit(f"Nothing was broken: {refused}")

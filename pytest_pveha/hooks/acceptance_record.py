@@ -16,12 +16,13 @@ from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.judge.verdict import exit_code
 from pytest_pveha.results.report import terminal
-from pytest_pveha.results.report.plan import Gap, gap_lines
+from pytest_pveha.results.report.plan import gap_lines
 from pytest_pveha.run.folder import given_key, reports
 from pytest_pveha.run.planning.gaps import NOT_TRIED, RecordOutlook
 from pytest_pveha.run.present import look
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.run_plan import Gap
 
 REJECTS = "Until that is corrected, the record will reject the site."
 

@@ -146,10 +146,10 @@ class PinnedTests:
         planner, pace = Planner(self._config, self.inventory), read_pace(site, self.staging.guests)
         known = DecisionFacts(self.inventory, pins.known.history, pins.known.scene)  # as a run has it for its price
 
-        def downtimes(tried: Pins) -> dict[str, float]:
+        def downtimes(tried: Pins) -> dict[str, int]:
             kept = [test for test in tests if test not in tried.left_out]
-            document = planner.priced({}, kept, known, pace, {}, replace(self.staging, emptied=tuple(tried.emptied)))
-            return {row["id"]: row["downtime"] for row in document["price"]["guests"]}
+            staging = replace(self.staging, emptied=tuple(tried.emptied))
+            return planner.price(kept, known, pace, {}, staging).downtimes
 
         return pins.within(consent.max_downtime, tests, downtimes)
 

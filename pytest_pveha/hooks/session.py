@@ -57,6 +57,7 @@ from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.run.selection.targets import left_out
 from pytest_pveha.run.selection.waivers import expired
 from pytest_pveha.terms.purposes import ACCEPTANCE, PURPOSES, QUICK
+from pytest_pveha.terms.run_plan import Price
 
 KEPT = (pytest.ExitCode.INTERRUPTED, pytest.ExitCode.INTERNAL_ERROR, pytest.ExitCode.USAGE_ERROR)
 """pytest's exit codes that a verdict does not replace, unless the site is dirty."""
@@ -293,12 +294,12 @@ class RunSession:
         gc.freeze()  # modules and collected tests stay to the end, and searching them for garbage takes long
         scene = scene_with(found_scene(inventory, run.found), asked.staging.guests)
         scene = with_ceph(scene, run.observer, tests)
-        run_folder.plan = planner.document(asked, tests, scene)
+        run_folder.plan = planned = planner.document(asked, tests, scene)
         if asked.destructive:
             self._outcomes.pace = read_pace(run.site, asked.staging.guests, asked.staging.trial_seconds)
             known = DecisionFacts(inventory, asked.history, scene)
-            run_folder.plan = planner.priced(run_folder.plan, tests, known, self._outcomes.pace, {}, asked.staging)
-            run.announce(run_folder.plan.get("price", {}))
+            run_folder.plan = planner.priced(planned, tests, known, self._outcomes.pace, {}, asked.staging)
+            run.announce(run_folder.plan.price or Price())
         expected = estimate(tests, asked.history.seconds, self._outcomes.pace, scene, run_folder.plan)
         self._outcomes.estimate = expected
         if run_folder.approved is not None:
@@ -317,7 +318,7 @@ class RunSession:
         if not expected.tests:
             return
         self._progress.prose(f"estimate: {expected}")
-        for line in not_granted(asked.not_granted):
+        for line in not_granted(planned.not_granted):
             self._progress.prose(line)
         if not self._prompt.listens and (notice := first_loss_notice(inventory, asked.history, tests)):
             self._progress.prose(f"warning: {notice}", "yellow")

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from datetime import datetime
 from hashlib import sha256
-from typing import Any
 
 from pytest_pveha.inventory.document import shown
 from pytest_pveha.inventory.load import InventoryFile
@@ -13,6 +12,7 @@ from pytest_pveha.inventory.people import FAULT_KINDS, Consent
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.production import MODES, TEST_GUESTS, exceeds
 from pytest_pveha.terms.purposes import ACCEPTANCE, NIGHT, PURPOSES, QUICK, UPDATE, includes, includes_scope
+from pytest_pveha.terms.run_plan import Price
 
 
 def node_digest(names: Sequence[str]) -> str:
@@ -147,12 +147,12 @@ def production_refusal(site: InventoryFile) -> str | None:
     )
 
 
-def price_refusal(site: InventoryFile, price: Mapping[str, Any]) -> str | None:
+def price_refusal(site: InventoryFile, price: Price) -> str | None:
     """Return why a plan's ``price`` is more than the consent allows; None if it isn't."""
     consent = site.model.consent
     if consent is None or (limit := consent.max_downtime) is None:
         return None
-    above = [f"{row['id']} for {length(row['downtime'])}" for row in price.get("guests", ()) if row["downtime"] > limit]
+    above = [f"{guest.id} for {length(guest.downtime)}" for guest in price.guests if guest.downtime > limit]
     if not above:
         return None
     return (

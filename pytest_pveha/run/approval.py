@@ -6,23 +6,19 @@ consent's window.
 
 from __future__ import annotations
 
-import json
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
-from typing import Any
 
 from pytest_pveha.errors import BadSignature, EvidenceError, PvehaError, UnsafeTarget, UsageError
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.record.evidence import sshsig
 from pytest_pveha.record.evidence.approved import NAMESPACE, PLAN, SUFFIX
 from pytest_pveha.record.evidence.manifest import write_durably
-from pytest_pveha.run.plan import Document, digest, parse
-
-_AGREED = ("role", "blast", "breaks", "families", "expected_seconds", "site_reset", "combined", "emptied")
-"""The approved fields of a test. The run chooses the target of a role when the test begins, within the consent."""
+from pytest_pveha.run.plan import digest, parse, period_of
+from pytest_pveha.terms.run_plan import ConsentPeriod, PlanEntry, RunPlan
 
 _AGAIN = "have the plan made and approved again"
 
@@ -75,7 +71,7 @@ def needed(inventory: InventoryFile) -> bool:
 
 
 def approved(
-    inventory: InventoryFile, tests: Sequence[Document], *, now: datetime, sealing_key: Callable[[], Path | None]
+    inventory: InventoryFile, tests: Sequence[PlanEntry], *, now: datetime, sealing_key: Callable[[], Path | None]
 ) -> Approved:
     """Return the approval that covers all destructive ones of these tests.
 
@@ -127,47 +123,47 @@ def _signed(
     return Approved(raw, signature, identity, parts.fingerprint)
 
 
-def _objections(plan: Document, inventory: InventoryFile, tests: Sequence[Document], now: datetime) -> Iterator[str]:
+def _objections(plan: RunPlan, inventory: InventoryFile, tests: Sequence[PlanEntry], now: datetime) -> Iterator[str]:
     consent = inventory.model.consent
     assert consent is not None
-    if plan.get("cluster") != consent.cluster:
-        yield f"the approved plan is for cluster {plan.get('cluster')}, this inventory for {consent.cluster}; {_AGAIN}"
-    window = {"not_before": consent.not_before.isoformat(), "not_after": consent.not_after.isoformat()}
-    if plan.get("window") != window or not consent.not_before <= now < consent.not_after:
+    if plan.cluster != consent.cluster:
+        yield f"the approved plan is for cluster {plan.cluster}, this inventory for {consent.cluster}; {_AGAIN}"
+    window = period_of(consent)
+    if plan.window != window or not consent.not_before <= now < consent.not_after:
         yield (
-            f"the approved plan is for the window {_span(plan.get('window'))}, the consent's is {_span(window)}, and "
+            f"the approved plan is for the window {_span(plan.window)}, the consent's is {_span(window)}, and "
             f"it is {now.isoformat(timespec='seconds')}; {_AGAIN}"
         )
-    if plan.get("node_digest") != consent.node_digest:
-        yield f"the approved plan is for other nodes ({plan.get('node_digest')}) than the consent; {_AGAIN}"
+    if plan.node_digest != consent.node_digest:
+        yield f"the approved plan is for other nodes ({plan.node_digest}) than the consent; {_AGAIN}"
     yield from not_covered(plan, inventory.sha256, tests)
 
 
-def not_covered(plan: Document, inventory_sha256: str, tests: Sequence[Document]) -> Iterator[str]:
+def not_covered(plan: RunPlan, inventory_sha256: str, tests: Sequence[PlanEntry]) -> Iterator[str]:
     """Yield why an approved plan doesn't cover a run of these tests with that inventory."""
-    if plan.get("inventory_sha256") != inventory_sha256:
+    if plan.inventory_sha256 != inventory_sha256:
         yield (
             f"the inventory was changed since the plan was made: its checksum is {inventory_sha256}, "
-            f"the approved plan's {plan.get('inventory_sha256')}; {_AGAIN}"
+            f"the approved plan's {plan.inventory_sha256}; {_AGAIN}"
         )
-    left = Counter(_agreed(test) for test in plan["tests"])
-    left.subtract(_agreed(test) for test in tests if test["destructive"])
-    if strange := [test["id"] for test in tests if test["destructive"] and left[_agreed(test)] < 0]:
+    left = Counter(_agreed(test) for test in plan.tests)
+    left.subtract(_agreed(test) for test in tests if test.destructive)
+    if strange := [test.id for test in tests if test.destructive and left[_agreed(test)] < 0]:
         yield (
             f"{', '.join(dict.fromkeys(strange))}: not in the approved plan, or it says now that it breaks something "
             f"else; leave out what was not approved, or {_AGAIN}"
         )
 
 
-def _agreed(test: Document) -> tuple[str, ...]:
-    commands = json.dumps(test.get("shell_faults"), sort_keys=True)
-    return (str(test["id"]), commands, *(repr(test.get(key)) for key in _AGREED))
+def _agreed(test: PlanEntry) -> Hashable:
+    """Return the approved fields. The run chooses the target of a role when the test begins, within the consent."""
+    own_faults = frozenset((test.shell_faults or {}).items())
+    harm = test.blast, test.breaks, test.families, test.site_reset, test.combined, test.emptied
+    return test.id, test.role, test.expected_seconds, harm, own_faults
 
 
-def _span(window: Any) -> str:
-    if not isinstance(window, dict):
-        return "of no consent"
-    return f"{window.get('not_before')} to {window.get('not_after')}"
+def _span(window: ConsentPeriod | None) -> str:
+    return "of no consent" if window is None else f"{window.not_before} to {window.not_after}"
 
 
 def _read(path: Path, what: str) -> bytes:

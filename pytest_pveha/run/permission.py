@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
-
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import UnsafeTarget
 from pytest_pveha.faults.fault import Fault, Reach
@@ -14,6 +11,7 @@ from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.run.stop_requests import WINDOW_END, time_for_tests
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.terms.refusals import TEST_INCOMPLETE, TOO_LATE, refusal
+from pytest_pveha.terms.run_plan import Price
 
 UNSAID = (
     "consent: the test does not say what it breaks, so nobody can have agreed to it; "
@@ -30,7 +28,7 @@ class Permission:
         self._declared: Declared | None = Declared()
         self._too_costly: str | None = None
 
-    def priced(self, price: Mapping[str, Any]) -> None:
+    def priced(self, price: Price) -> None:
         """Allow nothing if this price of the run is more than the consent allows."""
         self._too_costly = price_refusal(self._inventory, price)
 

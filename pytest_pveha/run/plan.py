@@ -1,7 +1,6 @@
 """Plan a run without running it: its faults, their order, their targets, and the guests that go down.
 
-A plan is one JSON document with canonical bytes, so that it can be hashed and signed. It doesn't say whether the
-consent grants it, because that depends on the time.
+A plan is stored as JSON with canonical bytes, so that it can be hashed and signed.
 """
 
 from __future__ import annotations
@@ -9,9 +8,11 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from datetime import datetime
 from typing import Any
+
+from pydantic import TypeAdapter, ValidationError
 
 from pytest_pveha.errors import UsageError
 from pytest_pveha.faults.catalogue import by_kind
@@ -19,6 +20,7 @@ from pytest_pveha.faults.process import ServiceStopped
 from pytest_pveha.faults.shell_fault import commands_of
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile, consent_refusals, grants, node_digest
+from pytest_pveha.inventory.people import Consent
 from pytest_pveha.observe.failover.model import running_guests
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.run.permission import UNSAID
@@ -26,8 +28,7 @@ from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.footprint import Footprint, announced_kinds
 from pytest_pveha.scenario.roles import Fits, Hits, NodeChooser, Turns, any_node, cast_side, leaders, possible
 from pytest_pveha.terms.placement import Placement
-
-SCHEMA = 1
+from pytest_pveha.terms.run_plan import SCHEMA, ConsentPeriod, HitGuest, OwnFault, PlanEntry, RunPlan, Target
 
 REPEATED = 2000
 """Number of guests up to which each test of a plan repeats those that go down with its targets. Larger plans name them
@@ -35,8 +36,6 @@ once, under ``down``: 32 nodes with 1,000 guests took 148 MB otherwise."""
 
 PROVEN_OF = {"sid": "guests", "storage": "storages", "switch": "switches"}
 """The field that names a fault's target → the kind of target in the coverage map. The default is nodes."""
-
-Document = dict[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,47 +149,49 @@ def found_scene(inventory: InventoryFile, found: Snapshot) -> PlanScene:
     return PlanScene(found.cluster, tuple(sorted(found.nodes)), guests, connected=True)
 
 
-def plan(
-    inventory: InventoryFile, scene: PlanScene, scope: str, subjects: Sequence[PlannedTest], **rest: object
-) -> Document:
-    """Return the plan of these tests, in their order.
-
-    Args:
-        rest: lists of what would not run: ``not_selected``, ``not_applicable``, ``waived``, ``unprovable``,
-            ``not_granted``.
-    """
+def plan(inventory: InventoryFile, scene: PlanScene, scope: str, subjects: Sequence[PlannedTest]) -> RunPlan:
+    """Return the plan of these tests, in their order. It has neither moves nor a price yet."""
     consent = inventory.model.consent
-    tests = list(_tests(inventory, scene, subjects))
-    hit = {target["name"] for test in tests for target in test["targets"]}
-    down = {name: _down(inventory, scene, name) for name in sorted(hit)}
-    repeated = sum(len(down[target["name"]]) for test in tests for target in test["targets"]) <= REPEATED
-    for test in tests:
-        for target in test["targets"] if repeated or test.get("emptied") else ():
-            target["guests"] = guests_down({"down": down}, test, target["name"])
-    return {
-        "schema": SCHEMA,
-        "site": inventory.name,
-        "simulated": inventory.simulated,
-        "inventory": inventory.path.name,
-        "inventory_sha256": inventory.sha256,
-        "cluster": scene.cluster,
-        "nodes": sorted(scene.nodes),
-        "node_digest": node_digest(scene.nodes),
-        "connected": scene.connected,
-        "window": None
-        if consent is None
-        else {"not_before": consent.not_before.isoformat(), "not_after": consent.not_after.isoformat()},
-        **({"recurring": str(consent.window)} if consent and consent.window else {}),
-        "scope": scope,
-        "tests": tests,
-        "down": down,
-        "expected_seconds": sum({test["event"] or test["id"]: test["expected_seconds"] for test in tests}.values()),
-        "unplaced": sorted(guest.id for guest in scene.guests if guest.node is None),
-        **rest,
-    }
+    tests = tuple(_tests(inventory, scene, subjects))
+    hit = set[str]().union(*(test.target_names for test in tests))
+    planned = RunPlan(
+        site=inventory.name,
+        simulated=inventory.simulated,
+        inventory=inventory.path.name,
+        inventory_sha256=inventory.sha256,
+        cluster=scene.cluster,
+        nodes=tuple(sorted(scene.nodes)),
+        node_digest=node_digest(scene.nodes),
+        connected=scene.connected,
+        window=period_of(consent) if consent else None,
+        recurring=str(consent.window) if consent and consent.window else None,
+        scope=scope,
+        tests=tests,
+        down={name: _down(inventory, scene, name) for name in sorted(hit)},
+        expected_seconds=sum({test.event_id: test.expected_seconds for test in tests}.values()),
+        unplaced=tuple(sorted(guest.id for guest in scene.guests if guest.node is None)),
+    )
+    return _with_guests_in_tests(planned)
 
 
-def _tests(inventory: InventoryFile, scene: PlanScene, subjects: Sequence[PlannedTest]) -> Iterator[Document]:
+def period_of(consent: Consent) -> ConsentPeriod:
+    return ConsentPeriod(consent.not_before.isoformat(), consent.not_after.isoformat())
+
+
+def _with_guests_in_tests(planned: RunPlan) -> RunPlan:
+    """Return the plan in which each test repeats the guests of its targets, unless they are too many."""
+    count = 0
+    for test in planned.tests:
+        count += sum(len(planned.down[name]) for name in test.target_names)
+    tests = list(planned.tests)
+    for place, test in enumerate(tests):
+        if count <= REPEATED or test.emptied:
+            targets = tuple(Target(target.name, planned.guests_down(test, target)) for target in test.targets)
+            tests[place] = replace(test, targets=targets)
+    return replace(planned, tests=tuple(tests))
+
+
+def _tests(inventory: InventoryFile, scene: PlanScene, subjects: Sequence[PlannedTest]) -> Iterator[PlanEntry]:
     settled = scene.master  # the master that is known; it moves when it is lost
     cast = NodeChooser()
     events: dict[str, list[str]] = {}
@@ -215,37 +216,36 @@ def _tests(inventory: InventoryFile, scene: PlanScene, subjects: Sequence[Planne
         ):
             settled = None
         said = declared or Declared()
-        shell_faults = _shell_faults(said)
-        yield {
-            "id": subject.id,
-            "title": subject.title,
-            "role": subject.role or _named(taken),
-            "destructive": declared is not None,
-            "blast": said.blast,
-            "breaks": announced_kinds(said),
-            "spares_guests": taken.spares_guests,
-            "may": list(said.may),
-            "families": list(said.families),
-            "expected_seconds": said.expected,
-            "site_reset": said.site_reset,
-            "combined": said.combined,
-            "targets": [{"name": name} for name in targets],
-            "second_node": taken.losses > 1,
-            **({"in_a_row": taken.in_a_row} if taken.in_a_row else {}),
-            **({"emptied": True} if subject.emptied else {}),
-            **({"shell_faults": shell_faults} if shell_faults else {}),
-            "event": subject.event,
-            "risk": str(taken.risk),
-        }
+        yield PlanEntry(
+            id=subject.id,
+            title=subject.title,
+            role=subject.role or _named(taken),
+            destructive=declared is not None,
+            blast=said.blast,
+            breaks=tuple(announced_kinds(said)),
+            spares_guests=taken.spares_guests,
+            may=tuple(said.may),
+            families=tuple(said.families),
+            expected_seconds=said.expected,
+            site_reset=said.site_reset,
+            combined=said.combined,
+            targets=tuple(map(Target, targets)),
+            second_node=taken.losses > 1,
+            in_a_row=taken.in_a_row,
+            emptied=subject.emptied,
+            shell_faults=_shell_faults(said) or None,
+            event=subject.event,
+            risk=str(taken.risk),
+        )
 
 
-def _shell_faults(declared: Declared) -> Document:
+def _shell_faults(declared: Declared) -> dict[str, OwnFault]:
     """Return family and commands of each fault that the site has defined itself, so that an approver can read them."""
     described = {}
     for kind in announced_kinds(declared):
         fault = by_kind()[kind]
         if commands := commands_of(fault):
-            described[kind] = {"family": fault.family, "resets_node": fault.may_reset, **asdict(commands)}
+            described[kind] = OwnFault(fault.family, fault.may_reset, **asdict(commands))
     return described
 
 
@@ -323,32 +323,19 @@ def permitted(inventory: InventoryFile, sid: str) -> bool:
     return (named is None or sid in named) and sid not in inventory.never_touch
 
 
-def _down(inventory: InventoryFile, scene: PlanScene, target: str) -> list[Document]:
+def _down(inventory: InventoryFile, scene: PlanScene, target: str) -> tuple[HitGuest, ...]:
     """Return the guests that go down with the target, which is a node or a guest."""
-    return [
-        {
-            "id": guest.id,
-            "name": guest.name,
-            "ha": guest.ha,
-            "listed": inventory.model.guest(guest.id) is not None or guest.id in inventory.own_ids,
-            **({"test_guest": True} if guest.id in inventory.own_ids else {}),
-            "permitted": permitted(inventory, guest.id),
-        }
-        for guest in scene.guests
-        if target in (guest.node, guest.id)
-    ]
-
-
-def guests_down(document: Document, test: Document, target: str) -> list[Document]:
-    """Return the guests that go down if the test hits that target."""
-    if set(test["families"]) == {"restore"}:  # a copy is made beside the guest, which goes on
-        return []
-    guests: list[Document] = document["down"][target]
-    return [guest for guest in guests if guest.get("test_guest") or not test.get("emptied")]
+    own, guests = inventory.own_ids, []
+    for guest in scene.guests:
+        if target in (guest.node, guest.id):
+            is_listed = guest.id in own or inventory.model.guest(guest.id) is not None
+            is_permitted = permitted(inventory, guest.id)
+            guests.append(HitGuest(guest.id, guest.name, guest.ha, is_listed, is_permitted, guest.id in own))
+    return tuple(guests)
 
 
 def refusals(
-    document: Document, inventory: InventoryFile, now: datetime, skipping: Collection[str] = ()
+    planned: RunPlan, inventory: InventoryFile, now: datetime, skipping: Collection[str] = ()
 ) -> dict[str, list[str]]:
     """Return for each destructive test why the consent refuses it now. An empty list means that it is granted.
 
@@ -356,32 +343,32 @@ def refusals(
         skipping: the ids of the tests that will skip themselves, and so hit no target.
     """
     return {
-        test["id"]: list(dict.fromkeys(_refused(document, inventory, test, now, hits=test["id"] not in skipping)))
-        for test in document["tests"]
-        if test["destructive"]
+        test.id: list(dict.fromkeys(_refused(planned, inventory, test, now, hits=test.id not in skipping)))
+        for test in planned.destructive_tests
     }
 
 
 def _refused(
-    document: Document, inventory: InventoryFile, test: Document, now: datetime, *, hits: bool
+    planned: RunPlan, inventory: InventoryFile, test: PlanEntry, now: datetime, *, hits: bool
 ) -> Iterator[str]:
-    if not test["breaks"] and not inventory.simulated:
+    if not test.breaks and not inventory.simulated:
         yield f"{inventory.path}: {UNSAID}"
-    for target in [target["name"] for target in test["targets"]] if hits else [None]:
-        for family in test["families"] or [None]:
+    targets: Sequence[Target | None] = test.targets if hits else [None]
+    for target in targets:
+        for family in test.families or [None]:
             yield from consent_refusals(
                 inventory,
                 now=now,
-                cluster_name=document["cluster"] if document["connected"] else None,
-                node_names=document["nodes"] if document["connected"] else None,
+                cluster_name=planned.cluster if planned.connected else None,
+                node_names=planned.nodes if planned.connected else None,
                 fault=family,
-                target=target,
-                site_reset=test["site_reset"],
-                combined=test.get("combined", False),
+                target=target.name if target else None,
+                site_reset=test.site_reset,
+                combined=test.combined,
             )
-        if target and (hit := [row["id"] for row in guests_down(document, test, target) if not row["permitted"]]):
+        if target and (hit := [guest.id for guest in planned.guests_down(test, target) if not guest.permitted]):
             yield (
-                f"{', '.join(hit)} on {target} would go down, and may not: neither `guests:` nor "
+                f"{', '.join(hit)} on {target.name} would go down, and may not: neither `guests:` nor "
                 "`consent.bystanders` names it, or `consent.never_touch` does"
             )
 
@@ -396,22 +383,21 @@ def digest(raw: bytes) -> str:
     return f"sha256:{hashlib.sha256(raw).hexdigest()}"
 
 
-def parse(raw: bytes, name: str) -> Document:
+def parse(raw: bytes, name: str) -> RunPlan:
     """Parse a plan.
 
     Raises:
         UsageError: it isn't a plan, has another schema, or was edited.
     """
     try:
-        document = json.loads(raw)
-        if not isinstance(document, dict) or document["schema"] != SCHEMA:
+        stored = json.loads(raw)
+        if not isinstance(stored, dict) or stored.get("schema") != SCHEMA:
             raise ValueError("not a plan of this version")
-        rows = [(test["id"], test["breaks"], test["targets"]) for test in document["tests"]]
-        known = all(isinstance(each, str) and isinstance(kinds, list) for each, kinds, _ in rows)
-        if not known or canonical(document) != raw:
+        if canonical(stored) != raw:
             raise ValueError("it was changed after it was written")
-    except (ValueError, KeyError, TypeError) as error:
-        raise UsageError(
-            f"{name}: is no plan that can be approved ({error}); make it with: pveha plan INVENTORY --json FILE"
-        ) from None
-    return document
+        return TypeAdapter(RunPlan).validate_python(stored)
+    except ValidationError as error:
+        why = f"its key {'.'.join(map(str, error.errors()[0]['loc']))} is missing or wrong"
+    except ValueError as error:
+        why = str(error)
+    raise UsageError(f"{name}: is no plan that can be approved ({why}); make it with: pveha plan INVENTORY --json FILE")

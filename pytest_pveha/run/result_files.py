@@ -31,6 +31,7 @@ from pytest_pveha.run.approval import Approved
 from pytest_pveha.run.plan import canonical
 from pytest_pveha.run.run import Run
 from pytest_pveha.terms.pasting import shell_word
+from pytest_pveha.terms.run_plan import RunPlan
 
 _PACKAGES = ("pytest", "pytest-html", "proxmoxer", "paramiko", "pyghmi", "pytest-testinfra", "requests", "cryptography")
 
@@ -50,7 +51,7 @@ class ResultFiles:
         self.root = root
         self._key = key
         self._typed = typed
-        self.plan: dict[str, Any] = {}
+        self.plan: RunPlan | None = None
         """What the run was to do."""
         self.approved: Approved | None = None
         """The second person's signature, if one was needed."""
@@ -88,7 +89,7 @@ class ResultFiles:
         environment = self._environment(run, finished) | more()
         _write_json(folder / "environment.json", environment)
         if self.plan:
-            _write(folder / "plan.json", canonical(self.plan))
+            _write(folder / "plan.json", canonical(self.plan.to_json()))
         for name, content in files.reports(verdict.to_json(), lines, environment).items():
             _write(folder / name, content)
         if self._inventory.simulated:

@@ -74,6 +74,7 @@ from pytest_pveha.staging.moves.undo import require_undone
 from pytest_pveha.terms.finding import Finding, carrying, in_words
 from pytest_pveha.terms.pasting import shell_word
 from pytest_pveha.terms.refusals import LEFT_OVER, RUN_ENDED, refusal
+from pytest_pveha.terms.run_plan import Price
 from pytest_pveha.terms.sealed import CHANGES
 from pytest_pveha.terms.updates import WATCH
 
@@ -353,7 +354,7 @@ class Run:
 
     # --- before a destructive test -----------------------------------------------------------------------------
 
-    def announce(self, price: Mapping[str, Any]) -> None:
+    def announce(self, price: Price) -> None:
         """Hold the run to the plan's price, and refuse every change if that is more than the consent allows."""
         self._permission.priced(price)
         self.stage.limit_downtime(price)

@@ -205,10 +205,9 @@ def test_every_key_of_the_plan_is_documented() -> None:
     )
     declared = Declared("one node", 60.0, ("power-cut",), in_a_row=1)
     subject = planned("test.py::test_power[pve1]", "It is fenced.", declared, node="pve1")
-    document = plan(site, scene, "all", [subject])
+    document = plan(site, scene, "all", [subject]).to_json()
     upper, _, lower = section("plan.md", "## The plan as a file").partition("Each of `tests`:")
-    listed = {"not_selected", "not_applicable", "waived", "unprovable", "not_granted", "price"}  # from the plugin
-    listed |= {"production", "test_guests", "emptied", "trials"}
+    listed = {"price", "production", "test_guests", "emptied", "trials"}
 
     def keys(text: str) -> set[str]:
         return {key for cells in re.findall(r"^\| (`.+?) \|", text, re.M) for key in re.findall(r"`(\w+)`", cells)}

@@ -22,6 +22,7 @@ from pytest_pveha.record.rules import other_rules
 from pytest_pveha.results.comparison.baseline import choose
 from pytest_pveha.results.history import history
 from pytest_pveha.run.approval import approved
+from pytest_pveha.run.plan import parse
 from tests.simulated.cli.commands.cli_kit import Shell
 from tests.simulated.plugin.plugin_kit import Bench
 
@@ -182,7 +183,7 @@ def test_an_update_compares_the_site_with_the_record(
 
 
 def test_the_approval_matches_until_its_window_is_over(inventory: Path) -> None:
-    site, tests = load(inventory), json.loads(inventory.with_name("plan.json").read_bytes())["tests"]
+    site, tests = load(inventory), parse(inventory.with_name("plan.json").read_bytes(), "plan.json").tests
     during, after = (datetime.fromisoformat(f"2026-12-26T{hour}:00+00:00") for hour in (15, 20))
     assert approved(site, tests, now=during, sealing_key=lambda: None).identity == "approver@pveha.invalid"
     with pytest.raises(UnsafeTarget, match="window"):

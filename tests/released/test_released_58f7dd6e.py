@@ -22,6 +22,7 @@ from pytest_pveha.run.update.record import UpdateRecord, last_update
 from pytest_pveha.staging.moves.changes import name_of
 from pytest_pveha.terms.found_guests import WITHOUT_HA, FoundGuest
 from tests.simulated.cli.commands.cli_kit import Shell
+from tests.support.plan_kit import downtime
 
 RELEASE = Path(__file__).with_name("58f7dd6e")
 QUICK, UPDATE = "8c2b580f", "0665a217"
@@ -114,8 +115,8 @@ def test_the_standing_consent_keeps_its_terms_for_production(standing: Inventory
     assert consent is not None
     assert (consent.production, consent.clean_stops, consent.after_first_loss) == ("spare", ("ct:201",), "continue")
     assert inventory.permitted is None
-    assert price_refusal(inventory, {"guests": [{"id": "ct:201", "downtime": 600}]}) is None
-    assert price_refusal(inventory, {"guests": [{"id": "ct:201", "downtime": 601}]}) is not None
+    assert price_refusal(inventory, downtime(["ct:201"], 600)) is None
+    assert price_refusal(inventory, downtime(["ct:201"], 601)) is not None
 
 
 @pytest.fixture

@@ -43,7 +43,8 @@ def run(options: argparse.Namespace) -> int:
         raise UsageError(str(error)) from None
     raw = options.plan.read_bytes()
     document = parse(raw, str(options.plan))
-    for text in PlanPage(document, digest(raw), risks=document.get("risks", [RISKS_UNKNOWN])).lines(details=True):
+    risks = [RISKS_UNKNOWN] if document.risks is None else document.risks
+    for text in PlanPage(document, digest(raw), risks=risks).lines(details=True):
         say(text)
     say()
     row("approved", f"by {options.identity}: {path}")

@@ -41,7 +41,7 @@ from pytest_pveha.handles.json_reply import JsonObject, an_object, kind, of_type
 from pytest_pveha.handles.network import services
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.wire.proxmoxer_reader import ProxmoxResource, reader
-from pytest_pveha.handles.wire.pve_api import WHOLE_LOG, PveApi, api_path
+from pytest_pveha.handles.wire.pve_api import WHOLE_LOG, PveApi, Reply, api_path
 from pytest_pveha.passes import in_parallel, once_per_pass
 from pytest_pveha.terms.guest_id import GuestId
 
@@ -91,6 +91,8 @@ class Cluster:
         self._resolvers = tuple(nodes)
         self._resolved: dict[str, str] = {}
         self._groups_are_gone = False
+        self._last_guests: tuple[Reply, dict[str, GuestRow]] | None = None
+        """The last list of guests with its reply. A pass repeats that reply, often once for each guest."""
 
     def __repr__(self) -> str:
         return "<cluster>"
@@ -485,11 +487,11 @@ class Cluster:
     def guests(self, deadline: Deadline | None = None) -> dict[str, GuestRow]:
         """Return all guests of the cluster, with and without HA, by service id (``vm:101``)."""
         path = "/cluster/resources"
-        guests = []
-        for row in of_type(self._rows(path, deadline, type="vm"), "qemu", "lxc"):
-            guest = parse_guest(row)
-            guests.append((guest.sid, guest))
-        return once(guests, f"GET {path}")
+        reply, last = self._api.get(path, deadline=deadline, type="vm"), self._last_guests
+        if last is None or last[0] is not reply:
+            guests = map(parse_guest, of_type(some_rows(reply.value, f"GET {path}"), "qemu", "lxc"))
+            self._last_guests = last = reply, once(((guest.sid, guest) for guest in guests), f"GET {path}")
+        return dict(last[1])
 
     def guest_status(self, sid: str, node: str, deadline: Deadline | None = None) -> str:
         """Return ``running``, ``stopped``, ``paused`` or ``io-error``, as the guest's own node sees it now."""

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from itertools import groupby
-from typing import Any, NamedTuple, Protocol
+from typing import Protocol
 
 from pytest_pveha.results.report.one_screen import COLUMNS, Cut, fitted
 from pytest_pveha.results.report.price import production_lines, staging_lines
@@ -19,22 +19,13 @@ from pytest_pveha.terms.estimates import as_range
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.pytest_ids import without_file
+from pytest_pveha.terms.run_plan import Gap, HitGuest, LeftOutTest, PlanEntry, RunPlan
 
 UNSAID = "does not say what it breaks"
 NAMED = 5
 """How many targets, tests or like findings a plan names without ``-v``."""
 
 Refusals = Mapping[str, Sequence[str]]
-Row = Mapping[str, Any]
-
-
-class Gap(NamedTuple):
-    """A classic test, node or guest that the acceptance record lacks."""
-
-    id: str
-    name: str
-    why: str
-    remedy: str
 
 
 def gap_lines(heading: str, gaps: Sequence[Gap], *, details: bool = False) -> Iterator[str]:
@@ -94,7 +85,7 @@ Decisions = Mapping[str, PlanDecision]
 class PlanPage:
     """A plan, and what else its reader must know."""
 
-    document: Row
+    document: RunPlan
     digest: str
     refusals: Refusals | None = None
     """Test id → what the consent refuses; None if the consent wasn't asked."""
@@ -142,13 +133,9 @@ class PlanPage:
         return [row for line in lines for row in wrapped(line, width)]
 
     @property
-    def _destructive(self) -> list[Row]:
-        return [test for test in self.document["tests"] if test["destructive"]]
-
-    @property
     def _seconds(self) -> Mapping[str, float]:
         if self.seconds is None:
-            return {_event(test): test["expected_seconds"] for test in self._destructive}
+            return {test.event_id: test.expected_seconds for test in self.document.destructive_tests}
         return self.seconds
 
     @property
@@ -157,16 +144,16 @@ class PlanPage:
         return {name: word for word, found in _outcomes(self.decisions).items() for name in found if word in _NOT_RUN}
 
     @property
-    def _running(self) -> list[Row]:
+    def _running(self) -> list[PlanEntry]:
         barred, seconds = self._barred, self._seconds
-        return [test for test in self._destructive if test["id"] not in barred and _event(test) in seconds]
+        return [test for test in self.document.destructive_tests if test.id not in barred and test.event_id in seconds]
 
     def _page(self, cut: Cut, width: int) -> Iterator[str]:
-        if self._destructive:
+        if self.document.destructive_tests:
             yield from production_lines(self.document, self._running, self.risks, cut, width)
             yield ""
         yield from _site(self.document, cut, with_window=not self.proposes)
-        yield from self.document.get("update", ())
+        yield from self.document.update
         yield from self._faults(cut)
         yield from self._figures(cut)
         if self.short_window:
@@ -189,9 +176,9 @@ class PlanPage:
 
     def _gaps(self, cut: Cut) -> Iterator[str]:
         """Yield what an acceptance will lack. No screen is too full for that."""
-        rows = self.document.get("stays_unproven")
+        rows = self.document.stays_unproven
         if rows:
-            yield from gap_lines("will stay unproven", [Gap(**row) for row in rows], details=cut is Cut.NOTHING)
+            yield from gap_lines("will stay unproven", rows, details=cut is Cut.NOTHING)
         elif rows is not None:
             yield "Nothing that we can foresee keeps the record from being complete."
 
@@ -202,24 +189,24 @@ class PlanPage:
                 yield from _timetable(self._running, seconds, {})
             elif self._running:
                 yield _faults_in_short(self._running, cut)
-            if (guests := document.get("test_guests")) and cut < Cut.REMARKS:
+            if (guests := document.test_guests) and cut < Cut.REMARKS:
                 yield f"The run creates {counted(len(guests), 'test guest')}, and removes what it has created."
             return
-        if not self._destructive:
+        if not self.document.destructive_tests:
             return
-        yield from _timetable(self._destructive, seconds, self._barred)
+        yield from _timetable(self.document.destructive_tests, seconds, self._barred)
         yield ""
-        if document.get("test_guests"):
+        if document.test_guests:
             yield from [*staging_lines(document), ""]
-        for number, test in enumerate(self._destructive, 1):
-            refused = None if self.refusals is None or self.proposes else self.refusals.get(test["id"], ())
-            yield from _test(document, number, test, seconds.get(_event(test), test["expected_seconds"]), refused)
+        for number, test in enumerate(self.document.destructive_tests, 1):
+            refused = None if self.refusals is None or self.proposes else self.refusals.get(test.id, ())
+            yield from _test(document, number, test, seconds.get(test.event_id, test.expected_seconds), refused)
             yield ""
 
     def _figures(self, cut: Cut) -> Iterator[str]:
         """Yield how many tests run and how many don't, and how long they take."""
         document, running = self.document, self._running
-        breaking = f"{_count(len(running))} would break something (scope {document['scope']})"
+        breaking = f"{_count(len(running))} would break something (scope {document.scope})"
         if self.expected:
             yield breaking
             yield f"estimate: {self.expected}"
@@ -227,11 +214,11 @@ class PlanPage:
             yield f"{breaking}, {_total(running, sum(self._seconds.values()))}"
         else:
             yield breaking
-        if looking := len(document["tests"]) - len(self._destructive):
+        if looking := len(document.tests) - len(self.document.destructive_tests):
             yield f"{looking} more only look{'s' if looking == 1 else ''}"
         yield from _left_out(document) if cut is Cut.NOTHING else _left_out_in_short(document, cut)
         if cut < Cut.REPEATS:
-            yield from not_granted(document.get("not_granted") or ())
+            yield from not_granted(document.not_granted)
 
     def _obstacles(self, cut: Cut, width: int) -> Iterator[str]:
         """Yield the warnings, and then what is known to go wrong."""
@@ -253,49 +240,49 @@ class PlanPage:
             yield f"second signature: {f'REFUSED: {self.approval}' if self.approval else 'valid'}"
 
 
-def _site(document: Row, cut: Cut, *, with_window: bool) -> Iterator[str]:
-    kind = "SIMULATED: nothing real is touched" if document["simulated"] else "real"
-    nodes = f": {', '.join(document['nodes'])}" if cut < Cut.REMARKS else ""
-    yield f"site {document['site']} ({kind}), cluster {document['cluster']}{nodes}"
-    if with_window and (window := document["window"]):
-        begin, end = (datetime.fromisoformat(window[key]) for key in ("not_before", "not_after"))
-        hours = document.get("recurring") or length((end - begin).total_seconds())
+def _site(document: RunPlan, cut: Cut, *, with_window: bool) -> Iterator[str]:
+    kind = "SIMULATED: nothing real is touched" if document.simulated else "real"
+    nodes = f": {', '.join(document.nodes)}" if cut < Cut.REMARKS else ""
+    yield f"site {document.site} ({kind}), cluster {document.cluster}{nodes}"
+    if with_window and (window := document.window):
+        begin, end = datetime.fromisoformat(window.not_before), datetime.fromisoformat(window.not_after)
+        hours = document.recurring or length((end - begin).total_seconds())
         yield f"window {begin:%Y-%m-%d %H:%M} to {end:%Y-%m-%d %H:%M %Z}, {hours}"
-    if not document["connected"]:
+    if not document.connected:
         yield "from the inventory alone: roles are not bound, guests on their preferred node, bystanders not known"
     elif cut is Cut.NOTHING:
         yield "targets are as roles and guests are now; each test looks again when it begins"
-    if document["unplaced"] and cut < Cut.REMARKS:
-        yield f"no preferred node, so not placed here: {', '.join(document['unplaced'])}"
+    if document.unplaced and cut < Cut.REMARKS:
+        yield f"no preferred node, so not placed here: {', '.join(document.unplaced)}"
 
 
 # --- what breaks
 
 
-def _timetable(tests: Sequence[Row], seconds: Mapping[str, float], barred: Mapping[str, str]) -> Iterator[str]:
+def _timetable(tests: Sequence[PlanEntry], seconds: Mapping[str, float], barred: Mapping[str, str]) -> Iterator[str]:
     """Yield a line for each event, or for equal ones in a row: from when, what breaks, where, and what it reaches."""
     yield " from  fault"
     begin = 0.0
 
-    def reach(test: Row) -> str:
-        if _event(test) not in seconds:
-            return f"{barred[test['id']]}, see below" if test["id"] in barred else "not applicable as the site is now"
-        return "production has left that node" if test.get("emptied") else str(test["blast"])
+    def reach(test: PlanEntry) -> str:
+        if test.event_id not in seconds:
+            return f"{barred[test.id]}, see below" if test.id in barred else "not applicable as the site is now"
+        return "production has left that node" if test.emptied else test.blast
 
-    for (breaks, reached), group in groupby(_events(tests), key=lambda test: (test["breaks"], reach(test))):
+    for (breaks, reached), group in groupby(_events(tests), key=lambda test: (test.breaks, reach(test))):
         alike = list(group)
         hours, minutes = divmod(round(begin / 60), 60)
-        begin += sum(seconds.get(_event(test), 0.0) for test in alike)
+        begin += sum(seconds.get(test.event_id, 0.0) for test in alike)
         times = f" ({len(alike)} times)" if len(alike) > 1 else ""
         what = f"{', '.join(breaks) or UNSAID} on {_places(alike)}{times}"
         yield f"{hours:>2}:{minutes:02}  {what}{f': {reached}' if reached else ''}"
 
 
-def _faults_in_short(tests: Sequence[Row], cut: Cut) -> str:
+def _faults_in_short(tests: Sequence[PlanEntry], cut: Cut) -> str:
     """Return each kind of fault once, with its targets or how often it comes."""
-    of_kind: dict[str, list[Row]] = {}
+    of_kind: dict[str, list[PlanEntry]] = {}
     for test in _events(tests):
-        for kind in test["families" if cut >= Cut.ADVICE else "breaks"] or ["unnamed faults"]:
+        for kind in (test.families if cut >= Cut.ADVICE else test.breaks) or ["unnamed faults"]:
             of_kind.setdefault(kind, []).append(test)
     if len(of_kind) > 2 * NAMED or cut >= Cut.LISTS:
         often = (f"{kind} ({len(alike)})" if len(alike) > 1 else kind for kind, alike in of_kind.items())
@@ -303,66 +290,54 @@ def _faults_in_short(tests: Sequence[Row], cut: Cut) -> str:
     return f"faults: {'; '.join(f'{kind} on {_places(alike)}' for kind, alike in of_kind.items())}"
 
 
-def _events(tests: Sequence[Row]) -> list[Row]:
+def _events(tests: Sequence[PlanEntry]) -> list[PlanEntry]:
     """Return one test for each event."""
-    return list({_event(test): test for test in tests}.values())
+    return list({test.event_id: test for test in tests}.values())
 
 
-def _event(test: Row) -> str:
-    """Return the id of the event that the test judges, or its own if it shares none."""
-    return str(test.get("event") or test["id"])
-
-
-def _places(tests: Sequence[Row]) -> str:
+def _places(tests: Sequence[PlanEntry]) -> str:
     places = list(dict.fromkeys(map(_where, tests)))
     return ", ".join(places[:NAMED]) + ", …" * (len(places) > NAMED)
 
 
-def _where(test: Row) -> str:
+def _where(test: PlanEntry) -> str:
     """Return the test's target, or its role if the node isn't known yet."""
-    if test["families"] == ["restore"] and len(test["targets"]) > 1:
-        return f"{len(test['targets'])} guests in turn"
-    return str(test["targets"][0]["name"] if len(test["targets"]) == 1 else test["role"] or "the cluster")
+    if test.only_restores and len(test.targets) > 1:
+        return f"{len(test.targets)} guests in turn"
+    return test.targets[0].name if len(test.targets) == 1 else test.role or "the cluster"
 
 
-def _down(document: Row, test: Row, name: str) -> Sequence[Row]:
-    """Return the guests that go down with the target. Plans of version 0.1.0 have them in each test alone."""
-    inline = next((target.get("guests") for target in test["targets"] if target["name"] == name), None)
-    rows: Sequence[Row] = document["down"][name] if inline is None else inline
-    return rows
-
-
-def _not_selected(document: Row) -> str:
+def _not_selected(document: RunPlan) -> str:
     """Return the words for tests that weren't selected. The plan of an acceptance lists its gaps separately."""
-    if "stays_unproven" in document:
+    if document.stays_unproven is not None:
         return "not part of the acceptance"
     return "left out, so the verdict will be partial"
 
 
-def _left_out_in_short(document: Row, cut: Cut) -> Iterator[str]:
-    words = {
-        "not_applicable": "not applicable",
-        "waived": "waived",
-        "unprovable": "not proven",
-        "not_granted": "not covered",
-        "not_selected": _not_selected(document),
+def _left_out_in_short(document: RunPlan, cut: Cut) -> Iterator[str]:
+    left_out = {
+        "not applicable": document.not_applicable,
+        "waived": document.waived,
+        "not proven": document.unprovable,
+        "not covered": document.not_granted,
+        _not_selected(document): document.not_selected,
     }
-    counts = [f"{len(document[key])} {word}" for key, word in words.items() if document.get(key)]
-    if counts and not document.get("update"):
+    counts = [f"{len(tests)} {word}" for word, tests in left_out.items() if tests]
+    if counts and not document.update:
         yield f"other tests: {', '.join(counts)}"
     unprovable: dict[str, list[str]] = {}
-    for row in document.get("unprovable") or ():
-        unprovable.setdefault(row["reason"], []).append(row["id"])
+    for row in document.unprovable:
+        unprovable.setdefault(row.reason, []).append(row.id)
     for reason, tests in unprovable.items() if cut < Cut.REMARKS else ():
         yield f"{_UNPROVEN}: {reason}"
         if cut < Cut.REPEATS:
             yield f"  tests: {_names(tests)}"
 
 
-def not_granted(rows: Sequence[Row]) -> Iterator[str]:
+def not_granted(rows: Sequence[LeftOutTest]) -> Iterator[str]:
     """Yield the tests that are left out for want of a consent of their own, and how to ask for it."""
-    for reason, remedy in dict.fromkeys((row["reason"], row["finding"]["remedy"]) for row in rows):
-        yield f"not covered, because {reason}: {_names([row['id'] for row in rows if row['reason'] == reason])}"
+    for reason, remedy in dict.fromkeys((row.reason, (row.finding or {}).get("remedy")) for row in rows):
+        yield f"not covered, because {reason}: {_names([row.id for row in rows if row.reason == reason])}"
         yield f"  what to do: {remedy}"
 
 
@@ -447,78 +422,80 @@ def _count(tests: int) -> str:
 # --- each test in detail
 
 
-def _left_out(document: Row) -> Iterator[str]:
-    left_out_for = {"waived": "waived", "not applicable": "not_applicable", "not proven": "unprovable"}
-    for word, key in left_out_for.items():
-        for row in document.get(key) or ():
-            yield f"{word}: {row['id']}: {row['reason']}"
-    if left_out := document.get("not_selected"):
-        yield f"{_not_selected(document)}: {', '.join(row['id'] for row in left_out)}"
+def _left_out(document: RunPlan) -> Iterator[str]:
+    rows_of = {"waived": document.waived, "not applicable": document.not_applicable, "not proven": document.unprovable}
+    for word, rows in rows_of.items():
+        for row in rows:
+            yield f"{word}: {row.id}: {row.reason}"
+    if left_out := document.not_selected:
+        yield f"{_not_selected(document)}: {', '.join(row.id for row in left_out)}"
 
 
-def _test(document: Row, number: int, test: Row, seconds: float, refused: Sequence[str] | None) -> Iterator[str]:
-    targets = [target["name"] for target in test["targets"]]
-    falls = set(test["families"]) != {"restore"}
+def _test(
+    document: RunPlan, number: int, test: PlanEntry, seconds: float, refused: Sequence[str] | None
+) -> Iterator[str]:
+    targets = test.target_names
+    falls = not test.only_restores
     on = f"one of {', '.join(targets)}" if falls and len(targets) > 1 else ", ".join(targets)
-    role = f" ({test['role']})" if test["role"] else ""
-    what = ", ".join(test["breaks"]) or UNSAID
+    role = f" ({test.role})" if test.role else ""
+    what = ", ".join(test.breaks) or UNSAID
     long = f"about {length(seconds)}" if seconds else "duration unknown"
     yield f"{number:>3}  {what}, on {on}{role}: {long}"
-    yield f"     {test['title']}"
-    yield f"     {test['id']}"
-    for kind, fault in test.get("shell_faults", {}).items():
-        yield f"     {kind} runs {fault['inject']!r} as root, and undoes it with {fault['undo']!r}"
-    if test.get("spares_guests", not falls):  # plans of earlier versions lack the key
+    yield f"     {test.title}"
+    yield f"     {test.id}"
+    for kind, fault in (test.shell_faults or {}).items():
+        yield f"     {kind} runs {fault.inject!r} as root, and undoes it with {fault.undo!r}"
+    if test.spares_guests or (test.spares_guests is None and not falls):
         yield "     no guest goes down"
     else:
-        for name in targets:
-            where = f"if it is {name}, " if len(targets) > 1 else ""
-            guests = ", ".join(map(_guest, _down(document, test, name)))
+        for target in test.targets:
+            where = f"if it is {target.name}, " if len(targets) > 1 else ""
+            guests = ", ".join(map(_guest, document.guests_down(test, target)))
             yield f"     {where}may go down: {guests or 'no guest'}"
-    if test.get("second_node"):
+    if test.second_node:
         yield "     so may the guests of any second node"
-    if test.get("in_a_row", 1) > 1:
-        yield f"     it injects up to {test['in_a_row']} faults in a row, which may hit any node"
-    if test["site_reset"]:
+    if (test.in_a_row or 1) > 1:
+        yield f"     it injects up to {test.in_a_row} faults in a row, which may hit any node"
+    if test.site_reset:
         yield "     may reset more than its victim (site_reset)"
-    if test.get("may"):
-        yield f"     where that is consented to, also: {', '.join(test['may'])}"
-    if test.get("combined"):
+    if test.may:
+        yield f"     where that is consented to, also: {', '.join(test.may)}"
+    if test.combined:
         yield "     a second fault comes while the first is not over (combined)"
-    wanted = ", ".join(test["families"]) or "whatever it breaks"
+    wanted = ", ".join(test.families) or "whatever it breaks"
     for reason in refused or ():
         yield f"     consent for {wanted}: REFUSED: {reason}"
     if not refused:
         yield f"     consent for {wanted}: {'needed' if refused is None else 'granted'}"
 
 
-def _guest(guest: Row) -> str:
-    name = f"{guest['id']} {guest['name']}".strip()
-    if guest["ha"] and guest["listed"] and guest["permitted"]:
+def _guest(guest: HitGuest) -> str:
+    name = f"{guest.id} {guest.name}".strip()
+    if guest.ha and guest.listed and guest.permitted:
         return name
-    outside = [word for word, key in (("not in HA", "ha"), ("not in the inventory", "listed")) if not guest[key]]
-    leave = "permitted" if guest["permitted"] else "NOT PERMITTED"
+    outside = [word for word, is_in in (("not in HA", guest.ha), ("not in the inventory", guest.listed)) if not is_in]
+    leave = "permitted" if guest.permitted else "NOT PERMITTED"
     return f"{name} ({', '.join([*(['bystander'] if outside else []), *outside, leave])})"
 
 
 # --- the end
 
 
-def _total(destructive: Sequence[Row], seconds: float) -> str:
-    silent = sum(not test["expected_seconds"] for test in destructive)
+def _total(destructive: Sequence[PlanEntry], seconds: float) -> str:
+    silent = sum(not test.expected_seconds for test in destructive)
     more = f", and {silent} without an estimate" if silent else ""
     return f"{as_range(seconds)} in all{more}"
 
 
 def _conclusion(
-    document: Row,
+    document: RunPlan,
     refusals: Refusals,
     decisions: Decisions,
     approval: str | None,
     running: int,
     trouble: Sequence[RunObstacle],
 ) -> str:
-    count = sum(test["destructive"] for test in document["tests"])
+    count = len(document.destructive_tests)
     if not count:
         return "NOTHING would be broken"
     barred = {name for name, decision in decisions.items() if decision.refused}
@@ -537,9 +514,9 @@ def _conclusion(
         return f"NOT ALL CLEAR: of {_count(count)}, {known}; the others are granted; nothing was touched"
     if any(reason.rejects for reason in trouble):
         return "NOT ALL CLEAR: the tests are granted, but a readiness check will reject the run; nothing was touched"
-    why = ", because the site is simulated" if document["simulated"] and not document["window"] else ""
+    why = ", because the site is simulated" if document.simulated and not document.window else ""
     skipping = len(_outcomes(decisions).get(_UNPROVEN, ()))
-    more = skipping + len(document.get("unprovable") or ())
+    more = skipping + len(document.unprovable)
     rest = f"; {more} more will not be proven" if more else ""
     apart = count - running - skipping
     rest += f"; {apart} more {'does' if apart == 1 else 'do'} not apply" if apart else ""

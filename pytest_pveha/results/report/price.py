@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import textwrap
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from math import ceil
-from typing import Any, Final
+from typing import Final
 
 from pytest_pveha.results.report.one_screen import COLUMNS, Cut, with_short_lists
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.durations import length
-from pytest_pveha.terms.price import DAMAGE, LIVE, STOPS, WITHOUT_QUORUM
+from pytest_pveha.terms.price import DAMAGE, LIVE, WITHOUT_QUORUM
 from pytest_pveha.terms.production import MODES, empties_nodes
-
-Row = Mapping[str, Any]
+from pytest_pveha.terms.run_plan import Cost, EmptiedNode, GuestPrice, PlanEntry, Price, RunPlan, Stalls
 
 HEADING: Final = "What happens to production at worst, if the cluster works as it should:"
 
@@ -39,7 +38,7 @@ _JOINED: Final = "\N{NO-BREAK SPACE}"
 
 
 def production_lines(
-    document: Row, tests: Sequence[Row], risks: Sequence[str], cut: Cut, width: int = COLUMNS
+    document: RunPlan, tests: Sequence[PlanEntry], risks: Sequence[str], cut: Cut, width: int = COLUMNS
 ) -> Iterator[str]:
     """Yield all that the plan knows about harm to production.
 
@@ -50,18 +49,18 @@ def production_lines(
     yield HEADING
     if not tests:
         yield "None of the tests can run now, so there are no figures for the guests."
-    elif price := document.get("price"):  # plans of earlier versions lack it
-        if price["guests"] or document["connected"]:  # only the site can tell that no guest runs
+    elif price := document.price:  # plans of earlier versions lack it
+        if price.guests or document.connected:  # only the site can tell that no guest runs
             yield from price_lines(price, cut, width)
-        if not document["connected"]:
+        if not document.connected:
             yield _UNLISTED
-        for test in price.get("without_limit", ()):
-            yield _no_limit(test, document.get("production", "all"))
+        for test in price.without_limit:
+            yield _no_limit(test, document.production)
     yield from _shutdowns(document, cut)
     yield from _restarts(document)
     yield from _side_effects(tests)
     yield from _crowded(document)
-    yield from _later_runs(document.get("later_turns", ()))
+    yield from _later_runs(document.later_turns)
     yield from map(with_short_lists, risks) if cut >= Cut.LISTS else risks
 
 
@@ -76,35 +75,35 @@ def _no_limit(test: str, production: str) -> str:
 # --- the price
 
 
-def price_lines(price: Row, cut: Cut = Cut.NOTHING, width: int = COLUMNS) -> Iterator[str]:
+def price_lines(price: Price, cut: Cut = Cut.NOTHING, width: int = COLUMNS) -> Iterator[str]:
     """Yield what the run costs each guest at most."""
-    guests, total = price["guests"], price["total"]
+    guests, total = price.guests, price.total
     yield _summary(guests)
     if any(map(_is_touched, guests)):
         yield from _table(guests, cut, width)
-    if any(total[key] < sum(guest[key] for guest in guests) for key in STOPS):
+    if any(in_all < summed for in_all, summed in zip(total.counts, sum(guests, Cost()).counts, strict=True)):
         yield f"{_cells_of([total])}in all; not each gets its worst"
-    if total["crashes"]:
+    if total.crashes:
         yield f"{DAMAGE} {_ESTIMATED}"
-    if total["migrations"]:
+    if total.migrations:
         yield f"A live migration may pause a VM for up to {LIVE:g} s, which isn't counted above."
-    if stalls := price.get("stalls"):
+    if stalls := price.stalls:
         yield _stalls(stalls, cut)
 
 
-def _goes_down(guest: Row) -> bool:
-    return bool(guest["crashes"] or guest["restarts"] or guest["downtime"])
+def _goes_down(guest: GuestPrice) -> bool:
+    return bool(guest.crashes or guest.restarts or guest.downtime)
 
 
-def _is_touched(guest: Row) -> bool:
-    return _goes_down(guest) or bool(guest["migrations"])
+def _is_touched(guest: GuestPrice) -> bool:
+    return _goes_down(guest) or bool(guest.migrations)
 
 
-def _summary(guests: Sequence[Row]) -> str:
+def _summary(guests: Sequence[GuestPrice]) -> str:
     if not guests:
         return "No production guest is running."
     running = counted(len(guests), "running guest")
-    crashing = sum(bool(guest["crashes"]) for guest in guests)
+    crashing = sum(bool(guest.crashes) for guest in guests)
     down = sum(map(_goes_down, guests))
     if crashing:
         return f"Of {running}, {down} may go down, and {crashing} may CRASH."
@@ -115,14 +114,14 @@ def _summary(guests: Sequence[Row]) -> str:
     return f"Of {running}, none goes down or moves."
 
 
-def _table(guests: Sequence[Row], cut: Cut, width: int) -> Iterator[str]:
+def _table(guests: Sequence[GuestPrice], cut: Cut, width: int) -> Iterator[str]:
     """Yield the worst guests first. Those with like figures share a row, which has the highest of each."""
-    alike: dict[tuple[int, ...], list[Row]] = {}
+    alike: dict[tuple[int, ...], list[GuestPrice]] = {}
     for guest in guests:
-        figures = [guest[key] for key in STOPS]
+        figures = list(guest.counts)
         if cut >= Cut.ADVICE:
             figures = [min(figure, 1) for figure in figures]
-        is_down_without_ha = _goes_down(guest) and not guest["ha"]
+        is_down_without_ha = _goes_down(guest) and not guest.ha
         alike.setdefault((*figures, _goes_down(guest), is_down_without_ha), []).append(guest)
     yield f"{_cells('crashes', 'restarts', 'migrations', 'downtime')}guests"
     for (*_, without_ha), group in sorted(alike.items(), reverse=True):
@@ -141,19 +140,19 @@ def _table(guests: Sequence[Row], cut: Cut, width: int) -> Iterator[str]:
         yield from (row.replace(_JOINED, " ") for row in rows)
 
 
-def _named(guests: Sequence[Row], cut: Cut) -> str:
-    ids = ", ".join(guest["id"] for guest in guests)
+def _named(guests: Sequence[GuestPrice], cut: Cut) -> str:
+    ids = ", ".join(guest.id for guest in guests)
     keep_running = not _goes_down(guests[0])
     if keep_running and cut >= Cut.LISTS:
         return with_short_lists(ids)
     if cut >= (Cut.SOME_NAMES if keep_running else Cut.NAMES):
         return ids
-    return ", ".join(f"{guest['id']} {guest['name']}".strip().replace(" ", _JOINED) for guest in guests)
+    return ", ".join(f"{guest.id} {guest.name}".strip().replace(" ", _JOINED) for guest in guests)
 
 
-def _cells_of(guests: Sequence[Row]) -> str:
-    seconds = max(guest["downtime"] for guest in guests)
-    return _cells(*(max(guest[key] for guest in guests) for key in STOPS), _minutes(seconds))
+def _cells_of(costs: Sequence[Cost]) -> str:
+    worst = Cost.worst(costs, 1)
+    return _cells(*worst.counts, _minutes(worst.downtime))
 
 
 def _minutes(seconds: float) -> str:
@@ -164,86 +163,89 @@ def _cells(*values: object) -> str:
     return "{:>7}  {:>8}  {:>10}  {:>11}  ".format(*values)
 
 
-def _stalls(stalls: Row, cut: Cut) -> str:
-    how = f"up to {counted(stalls['faults'], 'time')}, for up to {stalls['seconds']} s each"
+def _stalls(stalls: Stalls, cut: Cut) -> str:
+    how = f"up to {counted(stalls.faults, 'time')}, for up to {stalls.seconds} s each"
     text = f"Disk writes of EVERY guest on Ceph stall {how}, and for seconds when OSDs return."
     if cut is Cut.NOTHING:
-        return f"{text} That assumes Ceph's default timeouts, and concerns {', '.join(stalls['guests'])}."
+        return f"{text} That assumes Ceph's default timeouts, and concerns {', '.join(stalls.guests)}."
     return text
 
 
 # --- what the price doesn't say
 
 
-def _shutdowns(document: Row, cut: Cut) -> Iterator[str]:
+def _shutdowns(document: RunPlan, cut: Cut) -> Iterator[str]:
     """Yield the guests that stay off while their node is tested."""
-    off = {sid: one for one in document.get("emptied", ()) for sid in sorted(_shut_down(one))}
+    off: dict[str, EmptiedNode] = {}
+    for emptied in document.emptied:
+        off |= dict.fromkeys(emptied.shutdowns, emptied)
     if off and cut >= Cut.SOME_NAMES:
         yield f"SHUT DOWN while their node is tested: {', '.join(sorted(off))}"
         return
     for sid, emptied in off.items():
-        yield f"for the tests of {emptied['node']}, {sid} is SHUT DOWN: {emptied['stops'][sid]}"
+        yield f"for the tests of {emptied.node}, {sid} is SHUT DOWN: {emptied.stops[sid]}"
 
 
-def _shut_down(emptied: Row) -> set[str]:
-    return {*emptied["stops"]} - {*emptied["moves"]}
-
-
-def _restarts(document: Row) -> Iterator[str]:
+def _restarts(document: RunPlan) -> Iterator[str]:
     restarted: set[str] = set()
-    for emptied in document.get("emptied", ()):
-        restarted.update(emptied.get("restarts", ()))
+    for emptied in document.emptied:
+        restarted.update(emptied.restarts)
     if restarted:
         yield f"RESTARTED once on another node, so that their boot is timed: {', '.join(sorted(restarted))}"
 
 
-def _crowded(document: Row) -> Iterator[str]:
-    if crowded := sorted({sid for one in document.get("emptied", ()) for sid in one.get("crowded", ())}):
+def _crowded(document: RunPlan) -> Iterator[str]:
+    if crowded := sorted(set[str]().union(*(emptied.crowded for emptied in document.emptied))):
         yield f"For a while, these share a node with another member of their service: {', '.join(crowded)}"
 
 
-def _side_effects(tests: Sequence[Row]) -> Iterator[str]:
+def _side_effects(tests: Sequence[PlanEntry]) -> Iterator[str]:
     kinds = set[str]()
     for test in tests:
-        kinds.update(test.get("may", ()))
-        kinds.update(kind for kind in test["breaks"] if kind != "storage-cut" or not test.get("emptied"))
-    if any(test["site_reset"] for test in tests):
+        kinds.update(test.may)
+        kinds.update(kind for kind in test.breaks if kind != "storage-cut" or not test.emptied)
+    if any(test.site_reset for test in tests):
         yield _SITE_RESET
     yield from dict.fromkeys(effect for kind, effect in SIDE_EFFECTS.items() if kind in kinds)
-    if any(test["families"] != ["restore"] for test in tests):
+    if any(not test.only_restores for test in tests):
         yield _SECOND_FAILURE
 
 
-def _later_runs(turns: Sequence[Row]) -> Iterator[str]:
+def _later_runs(turns: Sequence[EmptiedNode]) -> Iterator[str]:
     """Yield what the proposed consent lets later runs do, when other nodes have their turns."""
     if not turns:
         return
-    sentences = [f"Later runs with this consent move the guests of {', '.join(one['node'] for one in turns)} too."]
-    if restarted := sorted(sid for one in turns for sid in one["stops"] if sid in one["moves"]):
-        sentences.append(f"They restart {', '.join(restarted)}.")
-    if off := sorted(sid for one in turns for sid in _shut_down(one)):
-        longest = max(seconds for one in turns for seconds in one["downtime"].values())
-        sentences.append(f"They SHUT DOWN {', '.join(off)}, for up to {_minutes(longest)}.")
+    restarted, off, downtimes = list[str](), list[str](), list[int]()
+    for turn in turns:
+        restarted += turn.stops.keys() & turn.moves.keys()
+        off += turn.shutdowns
+        downtimes += (turn.downtime or {}).values()
+    sentences = [f"Later runs with this consent move the guests of {', '.join(turn.node for turn in turns)} too."]
+    if restarted:
+        sentences.append(f"They restart {', '.join(sorted(restarted))}.")
+    if off:
+        sentences.append(f"They SHUT DOWN {', '.join(sorted(off))}, for up to {_minutes(max(downtimes, default=0))}.")
     yield " ".join(sentences)
 
 
 # --- details
 
 
-def staging_lines(document: Row) -> Iterator[str]:
+def staging_lines(document: RunPlan) -> Iterator[str]:
     """Yield the plan's test guests and trials, and where the guests of each emptied node go."""
-    guests = ", ".join("{id} ({node}, {storage})".format(**guest) for guest in document["test_guests"])
-    yield f"production {document['production']}: {MODES[document['production']]}"
+    guests = ", ".join(f"{guest.id} ({guest.node}, {guest.storage})" for guest in document.test_guests)
+    yield f"production {document.production}: {MODES[document.production]}"
     yield f"test guests, created first and removed at the end: {guests}"
-    yield from (line for trial in document.get("trials", ()) for line in trial["lines"])
-    for emptied in {one["node"]: one for one in document["emptied"]}.values():
-        node, moves, stops = emptied["node"], emptied["moves"], emptied["stops"]
+    for trial in document.trials:
+        yield from trial.lines
+    for emptied in {turn.node: turn for turn in document.emptied}.values():
+        node, moves, stops = emptied.node, emptied.moves, emptied.stops
         if live := ", ".join(f"{sid} to {to}" for sid, to in sorted(moves.items()) if sid not in stops):
             yield f"for the tests of {node}, these migrate live: {live}"
-        containers = {sid: to for sid, to in moves.items() if sid in stops and sid not in emptied.get("restarts", ())}
+        containers = {sid: to for sid, to in moves.items() if sid in stops and sid not in emptied.restarts}
         if restarted := ", ".join(f"{sid} on {to}" for sid, to in sorted(containers.items())):
             yield f"for the tests of {node}, these containers restart: {restarted}"
-        if timed := ", ".join(f"{sid} on {moves[sid]}" for sid in emptied.get("restarts", ())):
+        if timed := ", ".join(f"{sid} on {moves[sid]}" for sid in emptied.restarts):
             yield f"for the tests of {node}, these VMs restart while HA ignores them, and come back live: {timed}"
-        if kept := ", ".join(emptied.get("kept", ())):
+        if kept := ", ".join(emptied.kept):
             yield f"for the tests of {node}, HA ignores these stopped guests, which can't leave it: {kept}"

@@ -8,12 +8,13 @@ from dataclasses import dataclass, field
 from typing import Literal
 
 from pytest_pveha.results.history import plain
-from pytest_pveha.run.plan import Document, PlanScene, usual_time
+from pytest_pveha.run.plan import PlanScene, usual_time
 from pytest_pveha.run.planning.pace import VM_RESTART, Pace
-from pytest_pveha.run.planning.planned_tests import event_of, has_work, injecting_tests, targets_by_test
+from pytest_pveha.run.planning.planned_tests import event_of, has_work, injecting_tests
 from pytest_pveha.run.selection.suite_test import Pin, SuiteTest
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.estimates import as_range
+from pytest_pveha.terms.run_plan import RunPlan
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +77,7 @@ def estimate(
     known: Mapping[str, float],
     pace: Pace,
     scene: PlanScene,
-    document: Document | None = None,
+    document: RunPlan | None = None,
 ) -> Estimate:
     """Estimate the tests' time from earlier runs on this site, or else from their marks and the site's pace.
 
@@ -86,7 +87,7 @@ def estimate(
         document: their plan, which names their nodes. Without it, each test hits the slowest node.
     """
     destructive = [test for test in tests if has_work(test, scene)]
-    targets = targets_by_test(document) if document else {}
+    targets = document.targets_by_test if document else {}
     seconds = {}
     nominal_seconds = []
     for test in injecting_tests(destructive, scene):

@@ -14,9 +14,7 @@ from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.standby import Takeover
 from pytest_pveha.passes import in_parallel
 from pytest_pveha.readiness.responding import PROCESS_ONLY
-from pytest_pveha.results.report.plan import Gap
 from pytest_pveha.run.assignment import Plan, Staging
-from pytest_pveha.run.plan import Document
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.selection.covering import EVENT
 from pytest_pveha.run.selection.suite_test import SuiteTest
@@ -31,6 +29,7 @@ from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.production import never_crashes
+from pytest_pveha.terms.run_plan import Gap, RunPlan
 
 NOT_LOST = define(
     "no-test-for-node",
@@ -77,7 +76,7 @@ def foreseen_gaps(
     asked: Plan,
     tests: Sequence[SuiteTest],
     decisions: Mapping[str, Decision],
-    document: Document,
+    document: RunPlan,
 ) -> dict[str, Finding]:
     """Return the id of each such requirement with its reason. Raises SiteError."""
     obstacles = {}
@@ -180,17 +179,17 @@ def _vms(
 
 
 def _after_crashes(
-    observer: Observer, document: Document, obstacles: Mapping[str, Finding], unrestored: Mapping[str, Finding]
+    observer: Observer, document: RunPlan, obstacles: Mapping[str, Finding], unrestored: Mapping[str, Finding]
 ) -> Iterator[tuple[str, Finding]]:
     """Yield what stays untimed although production crashes: a recovery counts only if we see the guest respond."""
     unseen = {guest.sid for guest in observer.site.guests if guest.shows_only_its_process}
     crashed: set[str] = set()
-    for test in document["tests"]:
-        classic = named_like(test["id"])
-        if classic is None or "recovery_time" not in classic.measures or test["id"] in obstacles:
+    for test in document.tests:
+        classic = named_like(test.id)
+        if classic is None or "recovery_time" not in classic.measures or test.id in obstacles:
             continue
-        for target in test["targets"]:
-            lost = {guest["id"] for guest in target["guests"]}
+        for target in test.targets:
+            lost = {guest.id for guest in document.guests_down(test, target)}
             crashed |= lost
             if lost & unseen:
                 yield classic.id, PROCESS_ONLY(min(lost & unseen))

@@ -17,10 +17,9 @@ from pytest_pveha.results.history import History
 from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.backup_jobs import due, moment
 from pytest_pveha.run.first_loss import GO_ON, will_ask
-from pytest_pveha.run.plan import Document
 from pytest_pveha.run.planning import watchdogs
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
-from pytest_pveha.run.planning.planned_tests import event_of, has_work, targets_by_test
+from pytest_pveha.run.planning.planned_tests import event_of, has_work
 from pytest_pveha.run.planning.proposed_consent import ProposedConsent, families_asked
 from pytest_pveha.run.selection import acceptance
 from pytest_pveha.run.selection.suite_test import SuiteTest
@@ -41,24 +40,25 @@ from pytest_pveha.terms.left_out import (
 )
 from pytest_pveha.terms.production import never_crashes
 from pytest_pveha.terms.purposes import NIGHT, UPDATE
+from pytest_pveha.terms.run_plan import RunPlan
 
 DAY = 86400.0
 
 
-def fencing_mails(document: Document, injecting: Iterable[SuiteTest]) -> Iterator[str]:
+def fencing_mails(document: RunPlan, injecting: Iterable[SuiteTest]) -> Iterator[str]:
     """Yield a line about the e-mails that Proxmox VE will send during these tests.
 
     HA sends one when it begins to fence a node with services, and one when that has succeeded (pve-ha-manager,
     HA/NodeStatus.pm, fence_node). By the default shutdown policy it also fences a node that was powered off cleanly.
     """
-    targets = targets_by_test(document)
+    targets = document.targets_by_test
     fences = 0
     for test in injecting:
         if not test.footprint.loses_a_node and Effect.POWER_OFF not in test.footprint.on_nodes:
             continue
         fenced_nodes = 0
         for node in targets[test.id]:
-            if any(guest["ha"] for guest in document["down"][node]):
+            if any(guest.ha for guest in document.down[node]):
                 fenced_nodes += 1
         if is_single(test.role):  # the targets are only candidates
             fenced_nodes = min(fenced_nodes, max(1, test.footprint.losses))
@@ -147,7 +147,7 @@ def next_backup(inventory: InventoryFile, observer: Observer) -> Iterator[str]:
 
 
 def also_granted(
-    inventory: InventoryFile, asked: Plan, document: Document, decisions: Mapping[str, Decision], *, hands_over: bool
+    inventory: InventoryFile, asked: Plan, document: RunPlan, decisions: Mapping[str, Decision], *, hands_over: bool
 ) -> Iterator[str]:
     """Yield a warning for each way in which the proposed consent allows more harm than this plan shows.
 
@@ -177,7 +177,7 @@ def _is_narrowed(asked: Plan) -> bool:
 
 
 def also_approved(
-    document: Document, tests: Sequence[SuiteTest], decisions: Mapping[str, Decision], history: History
+    document: RunPlan, tests: Sequence[SuiteTest], decisions: Mapping[str, Decision], history: History
 ) -> Iterator[str]:
     """Yield what a second signature allows beyond the plan's figures. It covers any selection of the plan's tests."""
     refused = [test for test in tests if decisions.get(test.id, Decision()).refused]
@@ -193,21 +193,21 @@ def also_approved(
         yield "The approval also covers a run without the watchdog's test, in which HA guests can run twice."
 
 
-def _roles_reach_further(document: Document, tests: Sequence[SuiteTest]) -> bool:
+def _roles_reach_further(document: RunPlan, tests: Sequence[SuiteTest]) -> bool:
     """Return whether tests choose their node by role, and the cluster has nodes beyond their present targets."""
     with_role = {test.id for test in tests if test.role and test.footprint.hits_a_node}
     if not with_role:
         return False
-    other_nodes = set(document["nodes"])
-    for test_id, targets in targets_by_test(document).items():
+    other_nodes = set(document.nodes)
+    for test_id, targets in document.targets_by_test.items():
         if test_id in with_role:
             other_nodes -= set(targets)
     return bool(other_nodes)
 
 
-def avoided_nodes(facts: DecisionFacts, document: Document, tests: Sequence[SuiteTest]) -> Iterator[str]:
+def avoided_nodes(facts: DecisionFacts, document: RunPlan, tests: Sequence[SuiteTest]) -> Iterator[str]:
     """Yield reason and remedy for each unsafe node that tests avoid in favour of a safe node."""
-    targets = targets_by_test(document)
+    targets = document.targets_by_test
     free_to_choose = []
     for test in tests:
         if is_single(test.role) and not test.pin.node and has_work(test, facts.scene):

@@ -10,12 +10,13 @@ from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.handles.cluster.cluster import MAX_WORKERS
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.coverage import plain_role
-from pytest_pveha.run.plan import Document, PlannedTest, PlanScene, proves
+from pytest_pveha.run.plan import PlannedTest, PlanScene, proves
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.run.selection.targets import switches
 from pytest_pveha.scenario.roles import NO_TURNS, Fits, Turns, any_node
 from pytest_pveha.scenario.target_needs import ha_guests, no_ha_guests
+from pytest_pveha.terms.run_plan import RunPlan
 
 
 def to_prove(tests: Iterable[SuiteTest], inventory: InventoryFile) -> list[dict[str, Any]]:
@@ -89,17 +90,9 @@ def running_tests(tests: Iterable[SuiteTest], decisions: Mapping[str, Decision])
     return [test for test in tests if decisions.get(test.id, Decision()).runs]
 
 
-def targets_by_test(document: Document) -> dict[str, tuple[str, ...]]:
-    """Return the names of each test's targets in the plan, by test id."""
-    targets = {}
-    for row in document["tests"]:
-        targets[row["id"]] = tuple(target["name"] for target in row["targets"])
-    return targets
-
-
-def decide_all(facts: DecisionFacts, document: Document, tests: Sequence[SuiteTest]) -> dict[str, Decision]:
+def decide_all(facts: DecisionFacts, document: RunPlan, tests: Sequence[SuiteTest]) -> dict[str, Decision]:
     """Decide about each destructive test that has something to do on the site as it is now."""
-    targets = targets_by_test(document)
+    targets = document.targets_by_test
     candidates = []
     for test in tests:
         if has_work(test, facts.scene):

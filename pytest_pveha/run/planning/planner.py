@@ -8,6 +8,7 @@ from dataclasses import replace
 from datetime import datetime
 from itertools import islice
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -21,7 +22,7 @@ from pytest_pveha.run.approval import Approved, approved, needed
 from pytest_pveha.run.assignment import Plan, Staging
 from pytest_pveha.run.folder import signing_key
 from pytest_pveha.run.forecast.track_record import measured
-from pytest_pveha.run.plan import Document, PlanScene, declared_scene, plan
+from pytest_pveha.run.plan import PlanScene, declared_scene, plan
 from pytest_pveha.run.planning.answer import PreflightAnswer
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.planning.documents import ask_papers
@@ -41,6 +42,7 @@ from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.terms.estimates import longest
 from pytest_pveha.terms.production import empties_nodes
 from pytest_pveha.terms.pytest_ids import without_target
+from pytest_pveha.terms.run_plan import AnnouncedTrial, ComingGuest, EmptiedNode, LeftOutTest, Price, RunPlan
 from pytest_pveha.terms.shutdown_policies import POLICIES
 from pytest_pveha.terms.updates import USUAL_COMMAND
 
@@ -59,41 +61,57 @@ class Planner:
 
     def document(
         self, asked: Plan, tests: Sequence[SuiteTest], scene: PlanScene, known: DecisionFacts | None = None
-    ) -> Document:
+    ) -> RunPlan:
         """Return the plan of these tests for a site in that state.
 
         Args:
             known: says which nodes suit the tests. By default only the inventory and the scene do.
         """
         facts = known or DecisionFacts(self._inventory, asked.history, scene)
-        return plan(
-            self._inventory,
-            scene,
-            asked.scope,
-            subjects_of(tests, facts),
-            not_selected=asked.not_selected,
-            not_applicable=asked.not_applicable,
-            waived=asked.waived,
-            unprovable=asked.unprovable,
-            not_granted=asked.not_granted,
-            **_staging_keys(self._inventory, asked.staging),
+        planned = replace(
+            plan(self._inventory, scene, asked.scope, subjects_of(tests, facts)),
+            not_selected=_left_out(asked.not_selected),
+            not_applicable=_left_out(asked.not_applicable),
+            waived=_left_out(asked.waived),
+            unprovable=_left_out(asked.unprovable),
+            not_granted=_left_out(asked.not_granted),
         )
+        return _with_staging(planned, self._inventory, asked.staging)
 
     def priced(
         self,
-        document: Document,
+        document: RunPlan,
         tests: Sequence[SuiteTest],
         known: DecisionFacts,
         pace: Pace,
         decisions: Mapping[str, Decision],
         staging: Staging,
-    ) -> Document:
-        """Return the plan with its price: the crashes, moves and downtime that the running tests cost each guest.
+    ) -> RunPlan:
+        """Return the plan with its price.
 
         A plan that empties nodes gets no price without a connection, because only the site knows the moves.
         """
         if empties_nodes(self._inventory.production) and not known.scene.connected:
             return document
+        priced = replace(document, price=self.price(tests, known, pace, decisions, staging))
+        if not self._proposes_consent or not staging.later_turns:
+            return priced
+        # The proposed consent must also cover the nodes that later runs will empty.
+        injecting = injecting_tests(running_tests(tests, decisions), known.scene)
+        evacuations = _evacuation_times(staging, injecting, known.history.seconds, pace)
+        seconds = max((seconds for _, seconds in evacuations), default=0.0)
+        rates = rates_of(known.scene, pace, known.history)
+        return replace(priced, later_turns=tuple(_later_turn(turn, seconds, rates) for turn in staging.later_turns))
+
+    def price(
+        self,
+        tests: Sequence[SuiteTest],
+        known: DecisionFacts,
+        pace: Pace,
+        decisions: Mapping[str, Decision],
+        staging: Staging,
+    ) -> Price:
+        """Return the crashes, moves and downtime that the running tests cost each guest."""
         injecting = injecting_tests(running_tests(tests, decisions), known.scene)
         tests_with_subjects = []
         for test in injecting:
@@ -102,20 +120,15 @@ class Planner:
 
         production = tuple(guest for guest in known.scene.guests if guest.id not in self._inventory.own_ids)
         scene = replace(known.scene, guests=production)
-        proposes_consent = only_plans(self._config) and self._config.getoption("--pveha-plan-consent")
-        hits = Strikes(self._inventory, scene, proposes_consent).of(tests_with_subjects)
-        rates = rates_of(scene, pace, known.history)
+        hits = Strikes(self._inventory, scene, self._proposes_consent).of(tests_with_subjects)
         evacuations = _evacuation_times(staging, injecting, known.history.seconds, pace)
-        priced = {**document, "price": price(hits, rates, evacuations)}
-        if without_limit := sorted({without_target(test.id) for test in injecting if test.has_no_limit}):
-            priced["price"]["without_limit"] = without_limit
-        if proposes_consent and staging.later_turns:
-            # The proposed consent must also cover the nodes that later runs will empty.
-            longest_evacuation = max((seconds for _, seconds in evacuations), default=0.0)
-            priced["later_turns"] = [
-                _later_evacuation_row(turn, longest_evacuation, rates) for turn in staging.later_turns
-            ]
-        return priced
+        without_limit = sorted({without_target(test.id) for test in injecting if test.has_no_limit})
+        priced = price(hits, rates_of(scene, pace, known.history), evacuations)
+        return replace(priced, without_limit=tuple(without_limit))
+
+    @property
+    def _proposes_consent(self) -> bool:
+        return only_plans(self._config) and bool(self._config.getoption("--pveha-plan-consent"))
 
     def approval(self, asked: Plan, tests: Sequence[SuiteTest]) -> Approved | None:
         """Return the second person's signature for these tests; None if they need no signature.
@@ -128,7 +141,7 @@ class Planner:
         document = self.document(asked, tests, declared_scene(self._inventory))
         return self._approval(document, LiveClock().utc())
 
-    def approval_problem(self, document: Document) -> str | None:
+    def approval_problem(self, document: RunPlan) -> str | None:
         """Return what is wrong with the second signature; empty if it is valid, None if none is needed.
 
         People sign before the window opens, so the signature counts as it will then.
@@ -142,12 +155,12 @@ class Planner:
             return str(error)
         return ""
 
-    def _approval(self, document: Document, now: datetime) -> Approved:
+    def _approval(self, document: RunPlan, now: datetime) -> Approved:
         """Verify and return the second person's signature for the plan's tests at that time. Raises UnsafeTarget."""
         with tempfile.TemporaryDirectory(prefix="pveha-") as place:
             return approved(
                 self._inventory,
-                document["tests"],
+                document.tests,
                 now=now,
                 sealing_key=lambda: self._signing_key(Path(place)),
             )
@@ -169,34 +182,36 @@ class Planner:
         return signing_key(self._config, self._inventory, place)
 
 
-def _staging_keys(inventory: InventoryFile, staging: Staging) -> Document:
-    """Return the plan's keys about test guests and production; none without test guests."""
+def _left_out(rows: Iterable[Mapping[str, Any]]) -> tuple[LeftOutTest, ...]:
+    return tuple(LeftOutTest(**row) for row in rows)
+
+
+def _with_staging(planned: RunPlan, inventory: InventoryFile, staging: Staging) -> RunPlan:
+    """Return the plan with its test guests, trials and moves."""
     if not staging.guests:
-        return {}
-    keys: Document = {"production": inventory.production, "test_guests": [], "emptied": [], "trials": []}
-    for guest in staging.guests:
-        keys["test_guests"].append({"id": guest.sid, "node": guest.node, "storage": guest.storage})
-    for evacuation in staging.emptied:
-        keys["emptied"].append(_evacuation_row(evacuation))
-    for trial in staging.trials:
-        keys["trials"].append({"id": trial.step(), "consent": trial.consent, "lines": trial.announcement})
-    if staging.update:
-        keys["update"] = list(staging.update)
-    return keys
+        return planned
+    return replace(
+        planned,
+        production=inventory.production,
+        test_guests=tuple(ComingGuest(guest.sid, guest.node, guest.storage) for guest in staging.guests),
+        emptied=tuple(map(_emptied_node, staging.emptied)),
+        trials=tuple(
+            AnnouncedTrial(trial.step(), trial.consent, tuple(trial.announcement)) for trial in staging.trials
+        ),
+        update=staging.update,
+    )
 
 
-def _evacuation_row(evacuation: Evacuation) -> Document:
-    """Return the evacuation as the plan's JSON stores it. The optional lists appear only if they have entries."""
-    row: Document = {"node": evacuation.node, "moves": dict(evacuation.moves), "stops": evacuation.stops}
-    if evacuation.kept:
-        row["kept"] = list(evacuation.kept)
-    if evacuation.for_memory:
-        row["for_memory"] = list(evacuation.for_memory)
-    if evacuation.restarts:
-        row["restarts"] = list(evacuation.restarts)
-    if evacuation.crowded:
-        row["crowded"] = list(evacuation.crowded)
-    return row
+def _emptied_node(evacuation: Evacuation) -> EmptiedNode:
+    return EmptiedNode(
+        evacuation.node,
+        dict(evacuation.moves),
+        evacuation.stops,
+        kept=evacuation.kept,
+        crowded=evacuation.crowded,
+        for_memory=evacuation.for_memory,
+        restarts=evacuation.restarts,
+    )
 
 
 def rates_of(scene: PlanScene, pace: Pace, history: History) -> Rates:
@@ -208,13 +223,13 @@ def rates_of(scene: PlanScene, pace: Pace, history: History) -> Rates:
     return Rates(scene, policies, pace.boots, guest_boots)
 
 
-def _later_evacuation_row(evacuation: Evacuation, seconds: float, rates: Rates) -> Document:
+def _later_turn(evacuation: Evacuation, seconds: float, rates: Rates) -> EmptiedNode:
     """Return the row for a later run's evacuation of that length, with the downtime of each guest that stops."""
-    downtime = {}
+    downtime, stops = {}, evacuation.stops
     for guest in rates.scene.guests:
-        if guest.id in evacuation.stops:
+        if guest.id in stops:
             downtime[guest.id] = rates.of_evacuation(guest, evacuation, seconds).downtime
-    return {**_evacuation_row(evacuation), "downtime": downtime}
+    return replace(_emptied_node(evacuation), downtime=downtime)
 
 
 def _evacuation_times(

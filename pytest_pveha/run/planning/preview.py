@@ -20,7 +20,7 @@ from pytest_pveha.run.approval import needed
 from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.evacuations import MOVES_NOT_GRANTED
 from pytest_pveha.run.found_guests import unmatched
-from pytest_pveha.run.plan import Document, canonical, digest, refusals
+from pytest_pveha.run.plan import canonical, digest, refusals
 from pytest_pveha.run.planning import watchdogs
 from pytest_pveha.run.planning.consent_block import as_yaml
 from pytest_pveha.run.planning.decision import GUESTS_NOT_GRANTED, Decision, DecisionFacts
@@ -61,6 +61,7 @@ from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.found_guests import left_ha
 from pytest_pveha.terms.permissions import MAY_RESTART
 from pytest_pveha.terms.purposes import UPDATE
+from pytest_pveha.terms.run_plan import Price, RunPlan
 from pytest_pveha.terms.updates import USUAL_COMMAND
 from pytest_pveha.whole_files import rewrite
 
@@ -101,11 +102,11 @@ class Preview:
         history = self._asked.history
         risks = self._risks()
         approval_risks = also_approved(findings.document, self._tests, findings.decisions, history)
-        document = {**findings.document, "risks": [*risks, *approval_risks]}
+        document = replace(findings.document, risks=(*risks, *approval_risks))
         only_due = False
         if findings.gaps is not None:
             record = foresee_record(findings.gaps)
-            document["stays_unproven"] = [gap._asdict() for gap in record.gaps]
+            document = replace(document, stays_unproven=tuple(record.gaps))
             only_due = record.is_begun
         checksum = self._save(document)
 
@@ -161,9 +162,9 @@ class Preview:
             tests = watchdogs.counted_on(tests, self._inventory)
         return [*watchdogs.untried(self._findings.document, tests, self._asked.history), *self._findings.risks]
 
-    def _save(self, document: Document) -> str:
+    def _save(self, document: RunPlan) -> str:
         """Write the plan to the file of ``--pveha-plan-json``, if one is given. Return the plan's checksum."""
-        raw = canonical(document)
+        raw = canonical(document.to_json())
         if given := self._config.getoption("--pveha-plan-json"):
             path = self._config.invocation_params.dir / Path(given).expanduser()
             try:
@@ -174,7 +175,7 @@ class Preview:
 
     # --- consent and approval --------------------------------------------------------------------------------------
 
-    def _check_consent(self, document: Document) -> _ConsentCheck:
+    def _check_consent(self, document: RunPlan) -> _ConsentCheck:
         """Return how far the inventory's present consent and second signature cover the plan.
 
         If the user asks for a proposal, the present consent must also allow each planned shutdown of a guest.
@@ -186,7 +187,7 @@ class Preview:
             lacks_consent = lacks_stops(self._inventory, document)
         return _ConsentCheck(now, refused, lacks_consent, self._planner.approval_problem(document))
 
-    def _consent_refusals(self, document: Document, now: datetime) -> dict[str, list[str]]:
+    def _consent_refusals(self, document: RunPlan, now: datetime) -> dict[str, list[str]]:
         """Return the present consent's objections to each destructive test."""
         skipped = set()
         for test in self._tests:
@@ -210,7 +211,7 @@ class Preview:
         findings = self._findings
         facts = DecisionFacts(self._inventory, self._asked.history, findings.scene)
         document = self._planner.priced(findings.document, self._tests, facts, findings.pace, {}, self._asked.staging)
-        return price_refusal(self._inventory, document.get("price", {}))
+        return price_refusal(self._inventory, document.price or Price())
 
     def _propose_consent(self) -> ProposedConsent | None:
         """Return the proposed consent. Its window fits all tests, because a refusal may be resolved before the run."""
@@ -241,7 +242,7 @@ class Preview:
                     return True
         return False
 
-    def _hand_over(self, steps: NextSteps, document: Document, offers: Sequence[Offer]) -> bool:
+    def _hand_over(self, steps: NextSteps, document: RunPlan, offers: Sequence[Offer]) -> bool:
         """Pass a complete proposal to the ``pveha`` command that started pytest. Return whether that waits for one."""
         path = os.environ.get(CONSENT_FILE)
         if not path or self._proposal is None or self._plan_understates_proposal():
@@ -254,9 +255,9 @@ class Preview:
         Path(path).write_text(handover.dumps(), encoding="utf-8")
         return True
 
-    def _useful_offers(self, document: Document) -> list[Offer]:
+    def _useful_offers(self, document: RunPlan) -> list[Offer]:
         """Return the offers, without the restarts of VMs that the record doesn't lack."""
-        gaps = {gap["id"] for gap in document.get("stays_unproven", ())}
+        gaps = {gap.id for gap in document.stays_unproven or ()}
         useful = []
         for offer in self._findings.offers:
             if offer.option != MAY_RESTART or offer.saves_time or gaps.intersection(offer.guests):
@@ -266,7 +267,7 @@ class Preview:
     # --- the page --------------------------------------------------------------------------------------------------
 
     def _page(
-        self, document: Document, checksum: str, risks: Sequence[str], consent_check: _ConsentCheck, steps: NextSteps
+        self, document: RunPlan, checksum: str, risks: Sequence[str], consent_check: _ConsentCheck, steps: NextSteps
     ) -> PlanPage:
         """Assemble the page that ``pveha plan`` prints. A proposed consent adds the risks that it would allow."""
         findings = self._findings
@@ -298,14 +299,14 @@ class Preview:
             next_step=self._next_step(consent_check, steps),
         )
 
-    def _estimate(self, document: Document) -> Estimate:
+    def _estimate(self, document: RunPlan) -> Estimate:
         findings = self._findings
         return estimate(self._running, self._asked.history.seconds, findings.pace, findings.scene, document)
 
-    def _short_window(self, document: Document, proposed: ProposedConsent | None) -> str | None:
+    def _short_window(self, document: RunPlan, proposed: ProposedConsent | None) -> str | None:
         return short_window(self._config, self._inventory, longest(self._estimate(document).seconds), proposed)
 
-    def _notices(self, document: Document, consent_check: _ConsentCheck) -> Iterator[str]:
+    def _notices(self, document: RunPlan, consent_check: _ConsentCheck) -> Iterator[str]:
         """Yield the plan's practical notes, such as fencing e-mails, or a question during the run."""
         yield from fencing_mails(document, self._injecting)
         yield from self._findings.notices

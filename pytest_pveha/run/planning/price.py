@@ -14,10 +14,11 @@ from operator import or_
 from pytest_pveha.faults.fault import Effect
 from pytest_pveha.observe.failover.evacuation import Evacuation
 from pytest_pveha.observe.site_facts.boots import USUAL
-from pytest_pveha.run.plan import Document, PlacedGuest, PlanScene
+from pytest_pveha.run.plan import PlacedGuest, PlanScene
 from pytest_pveha.run.planning.strikes import Strike
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.run_plan import Cost, GuestPrice, Price, Stalls
 from pytest_pveha.terms.shutdown_policies import Handling, handlings
 
 GUEST_BOOT = 30.0
@@ -32,34 +33,6 @@ FAILOVER = ha_timers.MASTER_FENCED[0] + ha_timers.STARTED[1]
 STALL = 45
 """Seconds for which writes wait at most when OSDs vanish, with Ceph's defaults: 20 of osd_heartbeat_grace, 6 between
 heartbeats, 15 for an election of the mons, and peering. Ceph 18.2.7 took 11 to 29 s (tests/real_runs/ceph)."""
-
-
-@dataclass(frozen=True, slots=True)
-class Cost:
-    """What happens to one guest, or to several together."""
-
-    crashes: int = 0
-    restarts: int = 0
-    migrations: int = 0
-    downtime: int = 0
-    """Seconds."""
-
-    def __add__(self, other: Cost) -> Cost:
-        return Cost(*(mine + its for mine, its in zip(self._figures, other._figures, strict=True)))
-
-    def __or__(self, other: Cost) -> Cost:
-        """Return the worst case if either of the two happens, but not both."""
-        return Cost(*map(max, self._figures, other._figures))
-
-    @property
-    def _figures(self) -> tuple[int, int, int, int]:
-        return self.crashes, self.restarts, self.migrations, self.downtime
-
-    @staticmethod
-    def worst(costs: Collection[Cost], count: int) -> Cost:
-        """Return the bound for any ``count`` of these together."""
-        columns = zip(*(cost._figures for cost in costs), strict=True)
-        return Cost(*(sum(sorted(column, reverse=True)[:count]) for column in columns))
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,7 +126,7 @@ class Rates:
         return guest.ha and guest.id not in self.scene.stay_down
 
 
-def price(strikes: Iterable[Strike], rates: Rates, emptied: Iterable[tuple[Evacuation, float]] = ()) -> Document:
+def price(strikes: Iterable[Strike], rates: Rates, emptied: Iterable[tuple[Evacuation, float]] = ()) -> Price:
     """Return the plan's ``price``: each guest's bound, and that of all together, which may be less than their sum.
 
     Args:
@@ -174,14 +147,9 @@ def price(strikes: Iterable[Strike], rates: Rates, emptied: Iterable[tuple[Evacu
         cost = rates.of_evacuation(guest, evacuation, seconds)
         each[guest.id] += cost
         total += cost
-    document: Document = {
-        "guests": [{"id": guest.id, "name": guest.name, "ha": guest.ha, **asdict(each[guest.id])} for guest in guests],
-        "total": asdict(total),
-    }
-    on_ceph = [guest.id for guest in guests if guest.id in rates.scene.on_ceph]
-    if stalls and on_ceph:
-        document["stalls"] = {"faults": stalls, "seconds": STALL, "guests": on_ceph}
-    return document
+    rows = tuple(GuestPrice(id=guest.id, name=guest.name, ha=guest.ha, **asdict(each[guest.id])) for guest in guests)
+    on_ceph = tuple(guest.id for guest in guests if guest.id in rates.scene.on_ceph)
+    return Price(rows, total, Stalls(stalls, STALL, on_ceph) if stalls and on_ceph else None)
 
 
 def _with_their_nodes(strike: Strike, rates: Rates) -> tuple[dict[str, Cost], Cost]:

@@ -17,11 +17,12 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.people import FAULT_KINDS, Consent
 from pytest_pveha.inventory.values import is_selector
 from pytest_pveha.inventory.window import Window
-from pytest_pveha.run.plan import Document, PlanScene
+from pytest_pveha.run.plan import PlanScene
 from pytest_pveha.run.stop_requests import WINDOW_END
 from pytest_pveha.terms.estimates import longest
 from pytest_pveha.terms.production import TEST_GUESTS, Mode, empties_nodes, never_crashes
 from pytest_pveha.terms.purposes import ACCEPTANCE, NIGHT
+from pytest_pveha.terms.run_plan import EmptiedNode, RunPlan
 
 STEP = timedelta(minutes=30)
 YEAR = timedelta(days=366)
@@ -98,29 +99,29 @@ class _Stops(NamedTuple):
 
 
 def proposed_consent(
-    inventory: InventoryFile, plan: Document, scene: PlanScene, request: ConsentRequest
+    inventory: InventoryFile, plan: RunPlan, scene: PlanScene, request: ConsentRequest
 ) -> ProposedConsent | None:
     """Return the consent for that plan; None if all its targets are under ``never_touch``."""
     model, never = inventory.model, inventory.never_touch
     hit = _hit(inventory, plan, request)
     if hit and hit <= never:
         return None
-    tests = _destructive(plan)
+    tests = plan.destructive_tests
     stops = _stops(inventory, plan, scene, request)
     begin, end = _window(inventory, request.seconds, request.now)
     return ProposedConsent(
-        cluster=plan["cluster"],
-        node_digest=plan["node_digest"],
+        cluster=plan.cluster,
+        node_digest=plan.node_digest,
         purpose=request.purpose,
-        scope=plan["scope"] if request.purpose == NIGHT else None,
+        scope=plan.scope if request.purpose == NIGHT else None,
         own_tests=tuple(sorted(request.own_tests)) if request.purpose == ACCEPTANCE else (),
         not_before=begin,
         not_after=begin + YEAR if request.standing else end,
         window=request.standing,
         faults=_faults(inventory, plan, request),
         targets=_targets(inventory, hit, request),
-        site_reset=any(test["site_reset"] for test in tests),
-        combined=any(test["combined"] for test in tests),
+        site_reset=any(test.site_reset for test in tests),
+        combined=any(test.combined for test in tests),
         production=inventory.production if model.test_guests else None,
         clean_stops=stops.clean_stops,
         stops_for_memory=stops.stops_for_memory,
@@ -139,50 +140,46 @@ def goes_on_unasked(inventory: InventoryFile, purpose: str) -> bool:
     return purpose == ACCEPTANCE and never_crashes(inventory.production)
 
 
-def families_asked(plan: Document, *, hands_over: bool) -> set[str]:
+def families_asked(plan: RunPlan, *, hands_over: bool) -> set[str]:
     """Return the kinds of fault that the consent asks for the plan's tests."""
     optional: list[type[Fault]] = [CephLoad, ClosedNetwork]
     if hands_over:
         optional.append(ServiceStopped)
     families: set[str] = set()
-    for test in _destructive(plan):
-        families.update(test["families"])
-        families.update(fault.family for fault in optional if fault.kind in test.get("may", ()))
+    for test in plan.destructive_tests:
+        families.update(test.families)
+        families.update(fault.family for fault in optional if fault.kind in test.may)
     return families
 
 
-def lacks_stops(inventory: InventoryFile, plan: Document) -> bool:
+def lacks_stops(inventory: InventoryFile, plan: RunPlan) -> bool:
     """Return whether the plan stops guests that the present consent doesn't let it stop."""
     consent = inventory.model.consent
     if consent is None:
         return False
-    needed = _needed_stops(plan.get("emptied", ()))
+    needed = _needed_stops(plan.emptied)
     return any(set(sids).difference(granted) for sids, granted in zip(needed, _Stops.of(consent), strict=True))
 
 
-def _destructive(plan: Document) -> list[Document]:
-    return [test for test in plan["tests"] if test["destructive"]]
+def _evacuations(plan: RunPlan) -> list[EmptiedNode]:
+    return [*plan.emptied, *plan.later_turns]
 
 
-def _evacuations(plan: Document) -> list[Document]:
-    return [*plan.get("emptied", ()), *plan.get("later_turns", ())]
-
-
-def _hit(inventory: InventoryFile, plan: Document, request: ConsentRequest) -> set[str]:
+def _hit(inventory: InventoryFile, plan: RunPlan, request: ConsentRequest) -> set[str]:
     """Return the nodes, guests and storages that runs with this consent may hit."""
     if request.only:
         return {request.only}
-    model, tests = inventory.model, _destructive(plan)
-    hit = {emptied["node"] for emptied in _evacuations(plan)}
+    model, tests = inventory.model, plan.destructive_tests
+    hit = {emptied.node for emptied in _evacuations(plan)}
     for test in tests:
-        hit.update(target["name"] for target in test["targets"])
-    has_open_roles = any(test["role"] and test["role"] not in hit for test in tests)
+        hit.update(test.target_names)
+    has_open_roles = any(test.role and test.role not in hit for test in tests)
     if request.standing or has_open_roles:  # nodes get their roles anew
         hit.update(model.nodes)
     in_turn = {guest.id for guest in model.ha_guests}
     if hit & in_turn:  # the next run takes other guests
         hit |= in_turn
-    return (hit - inventory.own_ids) | {guest["node"] for guest in plan.get("test_guests", ())}
+    return (hit - inventory.own_ids) | {guest.node for guest in plan.test_guests}
 
 
 def _covers_new_guests(inventory: InventoryFile, request: ConsentRequest) -> bool:
@@ -197,26 +194,26 @@ def _targets(inventory: InventoryFile, hit: set[str], request: ConsentRequest) -
     return tuple(sorted(hit - inventory.never_touch))
 
 
-def _faults(inventory: InventoryFile, plan: Document, request: ConsentRequest) -> tuple[str, ...]:
+def _faults(inventory: InventoryFile, plan: RunPlan, request: ConsentRequest) -> tuple[str, ...]:
     families = families_asked(plan, hands_over=request.hands_over or request.standing is not None)
     if inventory.model.test_guests:
         families.add(TEST_GUESTS)
-    families.update(trial["consent"] for trial in plan.get("trials", ()))
+    families.update(trial.consent for trial in plan.trials)
     return tuple(family for family in FAULT_KINDS if family in families)
 
 
 def _bystanders(
-    inventory: InventoryFile, plan: Document, scene: PlanScene, hit: set[str], request: ConsentRequest
+    inventory: InventoryFile, plan: RunPlan, scene: PlanScene, hit: set[str], request: ConsentRequest
 ) -> tuple[str, ...] | None:
     if _covers_new_guests(inventory, request):
         return ALL
-    if not plan["connected"]:
+    if not plan.connected:
         return None
     affected = hit & {guest.id for guest in inventory.model.ha_guests}
     if hit & inventory.model.nodes.keys():
         affected.update(guest.id for guest in scene.guests)
     for emptied in _evacuations(plan):
-        affected.update(emptied.get("kept", ()))
+        affected.update(emptied.kept)
     return tuple(sorted(affected - inventory.implied - inventory.never_touch))
 
 
@@ -235,17 +232,17 @@ def _after_first_loss(inventory: InventoryFile, request: ConsentRequest) -> Lite
     return "continue" if request.standing or goes_on_unasked(inventory, request.purpose) else None
 
 
-def _needed_stops(evacuations: Iterable[Document]) -> _Stops:
+def _needed_stops(evacuations: Iterable[EmptiedNode]) -> _Stops:
     stops, for_memory, restarts = list[str](), list[str](), list[str]()
     for emptied in evacuations:
-        stops += emptied["stops"]
-        for_memory += emptied.get("for_memory", ())
-        restarts += emptied.get("restarts", ())
+        stops += emptied.stops
+        for_memory += emptied.for_memory
+        restarts += emptied.restarts
     clean = tuple(sid for sid in stops if sid not in for_memory and sid not in restarts)
     return _Stops(clean, tuple(for_memory), tuple(restarts))
 
 
-def _stops(inventory: InventoryFile, plan: Document, scene: PlanScene, request: ConsentRequest) -> _Stops:
+def _stops(inventory: InventoryFile, plan: RunPlan, scene: PlanScene, request: ConsentRequest) -> _Stops:
     """Return the present entries about stops, and those that the plan's evacuations need besides.
 
     A standing consent has names in place of ids, because Proxmox VE gives a retired guest's number to the next one.
@@ -269,16 +266,16 @@ def _unique_names(scene: PlanScene) -> dict[str, str]:
     return {sid: name for sid, name in names.items() if uses[name] == 1 and is_selector(name)}
 
 
-def _max_downtime(inventory: InventoryFile, plan: Document, request: ConsentRequest) -> int | None:
+def _max_downtime(inventory: InventoryFile, plan: RunPlan, request: ConsentRequest) -> int | None:
     """Return the present limit if it suffices; otherwise twice the price in steps of 10 min, because boots vary."""
     consent = inventory.model.consent
     present = consent.max_downtime if consent else None
     if present is None and not request.standing:
         return None
-    downtimes = [row["downtime"] for row in plan.get("price", {}).get("guests", ())]
-    for later in plan.get("later_turns", ()):
-        downtimes += later["downtime"].values()
-    needed: int = max([1, *downtimes])
+    downtimes = list(plan.price.downtimes.values()) if plan.price else []
+    for later in plan.later_turns:
+        downtimes += (later.downtime or {}).values()
+    needed = max([1, *downtimes])
     if present is not None and present >= needed:
         return ceil(present)
     return 600 * ceil(2 * needed / 600)

@@ -16,7 +16,7 @@ from pytest_pveha.readiness.checks import blocking_checks
 from pytest_pveha.readiness.silent import each_node_asked
 from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.gate import Gate
-from pytest_pveha.run.plan import Document, PlanScene, declared_scene, live_scene
+from pytest_pveha.run.plan import PlanScene, declared_scene, live_scene
 from pytest_pveha.run.planning.answer import PreflightAnswer
 from pytest_pveha.run.planning.coming_guests import armed_watchdogs, scene_with
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
@@ -49,6 +49,7 @@ from pytest_pveha.run.selection.suite_test import NODE_OPTION, SuiteTest
 from pytest_pveha.staging.moves.liveness import unseen
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.production import never_crashes
+from pytest_pveha.terms.run_plan import RunPlan
 
 UNSTAGED = "Only the site tells where test guests run and what spares production, so this plan shows neither."
 RUN_LIST = "one file stays on the cluster: pveha-runs, beside the lease, lists the last runs and verdicts"
@@ -59,7 +60,8 @@ class PlanFindings:
     """The plan's document, and everything else that a survey has found out."""
 
     scene: PlanScene
-    document: Document = field(default_factory=dict)
+    document: RunPlan
+    """It has no tests until they are decided."""
     decisions: Mapping[str, Decision] = field(default_factory=dict)
     troubles: list[PreflightAnswer] = field(default_factory=list)
     """Answers about other runs, our rights and missing papers that aren't yes."""
@@ -115,8 +117,9 @@ class PlanSurvey:
     def from_site(self) -> PlanFindings:
         """Plan with the live site's answers. Raises SiteError, and UnsafeTarget if the site is another cluster."""
         with visited(self._inventory) as site:
-            findings = PlanFindings(scene_with(live_scene(site), self._staging.guests))
-            self._refuse_other_cluster(findings.scene)
+            scene = scene_with(live_scene(site), self._staging.guests)
+            self._refuse_other_cluster(scene)
+            findings = PlanFindings(scene, self._planner.document(self._asked, (), scene))
             missing_papers = self._planner.missing_papers(self._tests, site.clock)
             if any_destructive(self._tests):
                 observer = unrecorded_observer(site)

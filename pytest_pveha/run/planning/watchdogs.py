@@ -6,9 +6,9 @@ from collections.abc import Iterator, Sequence
 
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.results.history import History
-from pytest_pveha.run.plan import Document
 from pytest_pveha.run.selection.granted import granted
 from pytest_pveha.run.selection.suite_test import SuiteTest
+from pytest_pveha.terms.run_plan import RunPlan
 
 
 def to_come_first(selected: Sequence[SuiteTest], others: Sequence[SuiteTest]) -> list[SuiteTest]:
@@ -23,13 +23,13 @@ def counted_on(tests: Sequence[SuiteTest], inventory: InventoryFile) -> list[Sui
     return [test for test in tests if not test.footprint.tries_watchdog or granted(test, inventory)]
 
 
-def untried(document: Document, tests: Sequence[SuiteTest], history: History) -> Iterator[str]:
+def untried(document: RunPlan, tests: Sequence[SuiteTest], history: History) -> Iterator[str]:
     """Yield a sentence if one of these tests, which will run in this order, waits for an untried watchdog."""
-    targets = {row["id"]: {target["name"] for target in row["targets"]} for row in document["tests"]}
+    targets = {test.id: set(test.target_names) for test in document.tests}
     hosts = {
         node
-        for node, guests in document["down"].items()
-        if document["unplaced"] or any(guest["ha"] and not guest.get("test_guest") for guest in guests)
+        for node, guests in document.down.items()
+        if document.unplaced or any(guest.ha and not guest.test_guest for guest in guests)
     }
     trying = [test for test in tests if test.footprint.tries_watchdog]
     possible = hosts & set().union(*(targets[test.id] for test in trying))

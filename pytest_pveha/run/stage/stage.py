@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Set
+from collections.abc import Callable, Iterator, Set
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
-from typing import Any
 
 from pytest_pveha.clock import SECOND, heed_interrupt
 from pytest_pveha.errors import EvidenceError, PreflightRefused, PvehaError, StopAsked, Unrecorded
@@ -42,6 +41,7 @@ from pytest_pveha.staging.moves.undo import recover, require_undone, restore_pro
 from pytest_pveha.staging.trials.received_frames import lost_by_move
 from pytest_pveha.terms.finding import carrying, in_words
 from pytest_pveha.terms.refusals import ALREADY_DOWN, DOWNTIME_SPENT, NOT_EMPTIED, PRODUCTION_THERE, RUN_ENDED, refusal
+from pytest_pveha.terms.run_plan import Price
 
 BETWEEN_MOVES = 300.0
 """Seconds between two checks of a moved guest while further guests move."""
@@ -414,15 +414,12 @@ class Stage:
 
     # --- the announced downtime ------------------------------------------------------------------------------------
 
-    def limit_downtime(self, price: Mapping[str, Any]) -> None:
+    def limit_downtime(self, price: Price) -> None:
         """Limit the downtime of each guest that will be shut down to the figure in the plan's price."""
         shutdowns: set[str] = set()
         for evacuation in self._staging.emptied:
             shutdowns.update(evacuation.shutdowns)
-        limits = {}
-        for guest in price.get("guests", ()):
-            if guest["id"] in shutdowns:
-                limits[guest["id"]] = guest["downtime"]
+        limits = {guest.id: guest.downtime for guest in price.guests if guest.id in shutdowns}
         self.downtime = DowntimeLimit(self._site.clock, limits)
 
     def _planned_downtime(self, node: str) -> float:

@@ -32,6 +32,8 @@ from pytest_pveha.terms.found_guests import (
     guest_changes,
     left_ha,
 )
+from pytest_pveha.terms.run_plan import EmptiedNode
+from tests.support.plan_kit import downtime
 from tests.support.provision_kit import Played
 
 GUESTS = [
@@ -157,8 +159,10 @@ def test_changes_are_told_and_only_leaving_ha_warns_or_relaxes() -> None:
 def test_a_pasted_standing_consent_grants_its_plan_and_no_heir_of_a_number() -> None:
     site, window = on_site(inventory(consent=CONSENT)), Window.parse("sat 22:00-04:00 Europe/Berlin")
     scene = PlanScene("lab", ("pve1",), (PlacedGuest("ct:103", "wiki", "pve1", ha=True),), connected=True)
-    price = {"guests": [{"id": "ct:103", "downtime": 400}]}
-    document = plan(site, scene, "covering", [], emptied=[{"node": "pve1", "stops": {"ct:103": ""}}], price=price)
+    price = downtime(["ct:103"], 400)
+    document = replace(
+        plan(site, scene, "covering", []), emptied=(EmptiedNode("pve1", {}, {"ct:103": ""}),), price=price
+    )
     now = datetime(2026, 2, 1, tzinfo=UTC)
 
     block = as_yaml(proposed_consent(site, document, scene, ConsentRequest("quick", 900, now, standing=window)))
@@ -169,7 +173,7 @@ def test_a_pasted_standing_consent_grants_its_plan_and_no_heir_of_a_number() -> 
     assert (lacks_stops(site, document), lacks_stops(pasted, document)) == (True, False)
     assert (pasted.model.consent.window, pasted.model.consent.after_first_loss) == (window, "continue")
     assert price_refusal(pasted, price) is None
-    assert "ct:103" in price_refusal(pasted, {"guests": [{"id": "ct:103", "downtime": 1201}]})
+    assert "ct:103" in price_refusal(pasted, downtime(["ct:103"], 1201))
     assert lacks_stops(pasted.with_found({"ct:103": FoundGuest(UNDER_HA, "heir")}), document)
 
 

@@ -19,7 +19,9 @@ from pytest_pveha.run.selection.covering import EVENT, WATCHDOG
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.footprint import footprint_of
 from pytest_pveha.scenario.roles import Fit
+from pytest_pveha.terms.run_plan import EmptiedNode
 from tests.support.moves_kit import Moving, guest, proven_in_order
+from tests.support.plan_kit import entry, run_plan
 
 NODES = ("pve1", "pve2", "pve3")
 SCENE = PlanScene("orcl", NODES, (), connected=True)
@@ -163,14 +165,8 @@ def test_a_test_that_resets_all_nodes_hits_production(tmp_path: Path) -> None:
 
 
 def printed(site: Moving) -> str:
-    test = {"destructive": True, "role": "", "families": ["power"], "site_reset": False, "combined": False}
-    document = {
-        "cluster": "orcl",
-        "node_digest": f"sha256:{'0' * 64}",
-        "connected": True,
-        "tests": [test | {"targets": [{"name": "pve1"}]}],
-        "emptied": [{"node": "pve1", "stops": {"ct:110": ""}, "kept": ["vm:111"]}],
-    }
+    emptied = EmptiedNode("pve1", {}, {"ct:110": ""}, kept=("vm:111",))
+    document = run_plan(tests=(entry("test", ["pve1"]),), emptied=(emptied,))
     now = datetime(2026, 6, 1, tzinfo=UTC)
     block = as_yaml(proposed_consent(site.inventory(), document, SCENE, ConsentRequest("quick", 600, now)))
     return "\n".join(block)

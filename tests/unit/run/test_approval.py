@@ -20,6 +20,7 @@ from pytest_pveha.record.evidence import sshsig
 from pytest_pveha.run.approval import NAMESPACE, approve, approved, needed
 from pytest_pveha.run.plan import PlannedTest, PlanScene, canonical, plan
 from pytest_pveha.scenario.destructive_marker import Declared
+from pytest_pveha.terms.run_plan import PlanEntry
 from tests.support.inventory_texts import CONSENT, REAL
 from tests.unit.run.selection.stand_ins import planned
 
@@ -52,7 +53,10 @@ class Desk:
 
     def draw(self) -> dict[str, Any]:
         """The plan as it would be made now."""
-        return plan(self.site, self.scene(), "all", self.subjects)
+        return plan(self.site, self.scene(), "all", self.subjects).to_json()
+
+    def tests(self) -> tuple[PlanEntry, ...]:
+        return plan(self.site, self.scene(), "all", self.subjects).tests
 
     def write(self, document: dict[str, Any] | None = None) -> Path:
         path = self.folder / "plan.json"
@@ -67,7 +71,7 @@ class Desk:
         """The refusal, without the folder's name; None = approved by the boss."""
         try:
             found = approved(
-                self.site, self.draw()["tests"], now=now, sealing_key=lambda: None if key is None else self.folder / key
+                self.site, self.tests(), now=now, sealing_key=lambda: None if key is None else self.folder / key
             )
         except UnsafeTarget as error:
             return str(error).replace(f"{self.folder}/", "").removeprefix("site.yml: consent.approval: ")
@@ -115,7 +119,7 @@ def test_a_signature_by_stock_tools_holds(desk: Desk) -> None:
 
 def test_it_goes_into_the_run_folder(desk: Desk, tmp_path: Path) -> None:
     """Plan and signature are copied as they were checked, and named for the environment."""
-    found = approved(desk.site, desk.draw()["tests"], now=NOON, sealing_key=lambda: None)
+    found = approved(desk.site, desk.tests(), now=NOON, sealing_key=lambda: None)
     (folder := tmp_path / "run").mkdir()
     found.store(folder)
     assert (folder / "approved-plan.json").read_bytes() == (desk.folder / "plan.json").read_bytes()

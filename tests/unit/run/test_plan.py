@@ -17,7 +17,6 @@ from pytest_pveha.inventory import InventoryFile, load, node_digest
 from pytest_pveha.inventory.rooms import third_room
 from pytest_pveha.results.report.plan import PlanPage
 from pytest_pveha.run.plan import (
-    Document,
     PlacedGuest,
     PlanScene,
     canonical,
@@ -29,6 +28,7 @@ from pytest_pveha.run.plan import (
 )
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.roles import Fit, Fits, NodeChooser, cast, cast_side, leaders, possible
+from pytest_pveha.terms.run_plan import HitGuest, RunPlan
 from tests.support.inventory_texts import CONSENT, REAL, SIMULATED
 from tests.unit.run.selection.stand_ins import planned
 
@@ -52,14 +52,14 @@ def scene(*guests: PlacedGuest, master: str = "pve1", busy: str = "pve2") -> Pla
     return PlanScene("prod1", ("pve1", "pve2"), guests, connected=True, master=master, busy={busy: 1})
 
 
-def hit(document: Document, number: int = 0) -> list[str]:
+def hit(document: RunPlan, number: int = 0) -> list[str]:
     """What the test of that number may hit."""
-    return [target["name"] for target in document["tests"][number]["targets"]]
+    return list(document.tests[number].target_names)
 
 
-def guests(document: Document, number: int = 0) -> dict[str, dict[str, Any]]:
+def guests(document: RunPlan, number: int = 0) -> dict[str, HitGuest]:
     """The guests that go down with the first target of that test."""
-    return {guest["id"]: guest for guest in document["tests"][number]["targets"][0]["guests"]}
+    return {guest.id: guest for guest in document.tests[number].targets[0].guests}
 
 
 def test_roles_are_bound_as_a_run_would_bind_them(tmp_path: Path) -> None:
@@ -170,10 +170,10 @@ def test_without_a_connection_roles_are_unbound(tmp_path: Path) -> None:
     """Guests are on their preferred nodes then, and those without one are listed."""
     site = site_of(tmp_path, SIMULATED)
     document = plan(site, declared_scene(site), "all", [MASTER])
-    assert document["connected"] is False
+    assert document.connected is False
     assert hit(document) == ["pve1", "pve2"]
     assert list(guests(document)) == ["vm:101"]
-    assert document["unplaced"] == ["ct:102"]
+    assert document.unplaced == ("ct:102",)
 
 
 def test_parameters_name_their_target(tmp_path: Path) -> None:
@@ -209,7 +209,7 @@ def test_every_guest_on_the_victim_is_listed(tmp_path: Path) -> None:
         PlacedGuest("vm:900", "away", "pve2", ha=True),
     )
     found = guests(plan(site, live, "all", [MASTER]))
-    assert {sid: (row["ha"], row["listed"], row["permitted"]) for sid, row in found.items()} == {
+    assert {sid: (row.ha, row.listed, row.permitted) for sid, row in found.items()} == {
         "vm:101": (True, True, True),
         "vm:800": (False, False, True),
         "vm:801": (True, False, False),
@@ -221,7 +221,7 @@ def test_never_touch_outranks_bystanders(tmp_path: Path, bystanders: str) -> Non
     """A guest never to be touched does not go down with its node, whatever else is permitted."""
     text = REAL + FULL + f'  bystanders: {bystanders}\n  never_touch: {{guests: ["vm:801"]}}\n'
     document = plan(site_of(tmp_path, text), scene(PlacedGuest("vm:801", "", "pve1", ha=False)), "all", [MASTER])
-    assert guests(document)["vm:801"]["permitted"] is False
+    assert guests(document)["vm:801"].permitted is False
     (refused,) = refusals(document, site_of(tmp_path, text), NOON)[MASTER.id]
     assert refused == (
         "vm:801 on pve1 would go down, and may not: neither `guests:` nor `consent.bystanders` names it, "
@@ -257,19 +257,19 @@ def test_a_refusal_is_the_consents_own(tmp_path: Path) -> None:
 def test_the_document_says_what_it_is_for(tmp_path: Path) -> None:
     """Site, nodes, inventory, window and time are in it, and nothing that changes with the clock."""
     site = site_of(tmp_path, REAL + FULL)
-    document = plan(site, scene(), "all", [MASTER, OTHER, LOOKS], not_selected=[])
+    document = plan(site, scene(), "all", [MASTER, OTHER, LOOKS]).to_json()
     assert document["node_digest"] == node_digest(["pve1", "pve2"])
     assert document["inventory_sha256"] == site.sha256
     assert document["window"] == {"not_before": "2026-03-01T20:00:00+00:00", "not_after": "2026-03-02T04:00:00+00:00"}
     assert document["expected_seconds"] == 2040.0
     assert [test["destructive"] for test in document["tests"]] == [True, True, False]
-    assert canonical(document) == canonical(plan(site, scene(), "all", [MASTER, OTHER, LOOKS], not_selected=[]))
+    assert canonical(document) == canonical(plan(site, scene(), "all", [MASTER, OTHER, LOOKS]).to_json())
 
 
 def test_a_plan_is_read_as_it_was_written(tmp_path: Path) -> None:
     """The canonical bytes give the document; the digest is what sha256sum says of them."""
     document = plan(site_of(tmp_path, REAL), scene(), "all", [MASTER])
-    assert parse(canonical(document), "p") == document
+    assert parse(canonical(document.to_json()), "p") == document
     assert digest(b"") == "sha256:e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
 
 
@@ -283,11 +283,18 @@ def test_what_is_no_plan_is_refused(raw: bytes) -> None:
         parse(raw, "p")
 
 
+def test_a_plan_with_a_wrong_value_is_refused(tmp_path: Path) -> None:
+    stored = plan(site_of(tmp_path, REAL), scene(), "all", [MASTER]).to_json()
+    stored["tests"][0]["breaks"] = 7
+    with pytest.raises(UsageError, match=r"its key tests\.0\.breaks is missing or wrong"):
+        parse(canonical(stored), "p")
+
+
 def test_another_spelling_is_refused(tmp_path: Path) -> None:
     """The same data in other bytes is another file than the one that was written."""
     document = plan(site_of(tmp_path, REAL), scene(), "all", [MASTER])
     with pytest.raises(UsageError, match="it was changed after it was written"):
-        parse(json.dumps(document).encode(), "p")
+        parse(json.dumps(document.to_json()).encode(), "p")
 
 
 @given(st.binary(max_size=200))

@@ -10,8 +10,10 @@ from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.results.report.one_screen import ROWS, with_short_lists
 from pytest_pveha.results.report.plan import PlanPage
 from pytest_pveha.results.report.price import HEADING, SIDE_EFFECTS
+from pytest_pveha.run.plan import canonical, parse
 from pytest_pveha.run.planning.answer import PreflightAnswer
 from pytest_pveha.terms.price import DAMAGE, STOPS
+from pytest_pveha.terms.run_plan import RunPlan
 
 IDS = [f"vm:{101 + number}" for number in range(40)]
 RESTARTED, SHUT_DOWN, MIGRATED = IDS[:8], IDS[8:11], IDS[11:]
@@ -23,7 +25,7 @@ def guest(sid: str, crashes: int = 0, restarts: int = 0, migrations: int = 0, do
     return {"id": sid, "name": f"production-server-{sid[3:]}", "ha": sid not in SHUT_DOWN, **figures}
 
 
-def document(guests: list[dict[str, Any]], kinds: list[str]) -> dict[str, Any]:
+def document(guests: list[dict[str, Any]], kinds: list[str]) -> RunPlan:
     """Return a plan with one test for each kind of fault, for which pve1 is emptied."""
     tests = [
         {
@@ -34,7 +36,8 @@ def document(guests: list[dict[str, Any]], kinds: list[str]) -> dict[str, Any]:
         for kind in kinds
     ]  # fmt: skip
     off = {one["id"]: "it has a device of pve1" for one in guests if one["id"] in SHUT_DOWN}
-    return {
+    stored = {
+        "schema": 1, "inventory": "site.yml", "inventory_sha256": "", "node_digest": "",
         "site": "office", "simulated": False, "cluster": "prod", "nodes": ["pve1", "pve2", "pve3"], "connected": True,
         "window": None, "unplaced": [], "scope": "covering", "tests": tests,
         "emptied": [{"node": "pve1", "moves": {}, "stops": off}],
@@ -44,6 +47,7 @@ def document(guests: list[dict[str, Any]], kinds: list[str]) -> dict[str, Any]:
             "stalls": {"faults": 3, "seconds": 45, "guests": [one["id"] for one in guests]},
         },
     }  # fmt: skip
+    return parse(canonical(stored), "plan.json")
 
 
 SPARED = [

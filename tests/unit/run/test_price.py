@@ -17,7 +17,8 @@ from pytest_pveha.run.selection.suite_test import Pin
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.roles import Fit, any_node
 from pytest_pveha.scenario.target_needs import harmless_cut, no_ha_guests, other_nodes
-from pytest_pveha.terms.price import DAMAGE, STOPS
+from pytest_pveha.terms.price import DAMAGE
+from pytest_pveha.terms.run_plan import Stalls
 from pytest_pveha.terms.shutdown_policies import POLICIES
 from tests.support.inventory_texts import CONSENT, REAL
 from tests.unit.run.selection.stand_ins import planned, stand_in
@@ -60,7 +61,7 @@ def priced(tmp_path: Path) -> Any:
 
 def counts(priced: Any) -> list[tuple[int, ...]]:
     """Crashes, restarts and migrations of the HA VM, the HA container, the VM without HA, and all together."""
-    return [tuple(row[key] for key in STOPS) for row in (*priced["guests"], priced["total"])]
+    return [cost.counts for cost in (*priced.guests, priced.total)]
 
 
 @pytest.mark.parametrize(
@@ -137,8 +138,8 @@ def test_a_guest_whose_node_is_unknown_may_be_on_any(priced: Any) -> None:
 
 def test_a_guest_without_ha_also_waits_for_the_boot_of_its_node(priced: Any) -> None:
     """HA needs 185 s. The VM booted in 100 s before, others count 30 s, and the container restarts on its way home."""
-    guests = priced(breaking("power-cut", role="other-1"))["guests"]
-    assert [guest["downtime"] for guest in guests] == [185 + 100, 185 + 30 + 10 + 30, 185 + 420 + 30]
+    guests = priced(breaking("power-cut", role="other-1")).guests
+    assert [guest.downtime for guest in guests] == [185 + 100, 185 + 30 + 10 + 30, 185 + 420 + 30]
 
 
 def test_the_table_names_80_guests(priced: Any) -> None:
@@ -161,12 +162,12 @@ def test_each_loss_of_osds_stalls_every_guest_on_ceph(priced: Any, emptied: bool
     for test, _ in tests:
         test.pin = Pin(emptied=emptied)
     cost = priced(*tests, scene=ON_CEPH)
-    assert cost["stalls"] == {"faults": 5, "seconds": 45, "guests": ["vm:101", "vm:103"]}
+    assert cost.stalls == Stalls(5, 45, ("vm:101", "vm:103"))
     assert (counts(cost) == [NONE] * 4) is emptied
     assert "45 s" in " ".join(price_lines(cost))
-    assert "stalls" not in priced(*tests)
+    assert priced(*tests).stalls is None
 
 
 def test_a_guest_that_is_cut_off_from_ceph_is_down_for_the_whole_test(priced: Any) -> None:
     cost = priced(breaking("ceph-network-cut", node="pve1", expected=180), scene=ON_CEPH)
-    assert [guest["downtime"] for guest in cost["guests"]] == [180, 0, 0]
+    assert [guest.downtime for guest in cost.guests] == [180, 0, 0]

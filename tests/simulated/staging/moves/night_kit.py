@@ -19,6 +19,7 @@ from pytest_pveha.staging.moves.changes import left_in
 from pytest_pveha.staging.moves.guarded_moves import GuardedMoves
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.moves.undo import remove_test_guests, restore_production
+from tests.support import plan_kit
 from tests.support.provision_kit import RUN, Played
 from tests.support.servers_kit import shell
 
@@ -66,7 +67,7 @@ class Night:
         staging = Staging(own, emptied=(planned,))
         self.stage = Stage(inventory, staging, self.changes, journal, lambda: self.stop, lambda: None)
         self.stage._measured = lambda *_: nullcontext()
-        self.stage.limit_downtime({"guests": [{"id": sid, "downtime": downtime} for sid in planned.guests]})
+        self.stage.limit_downtime(plan_kit.downtime(planned.guests, downtime))
         self.stage.create_guests()
 
     def _write(self, kind, data):

@@ -22,7 +22,9 @@ from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.roles import NodeChooser, cast
 from pytest_pveha.scenario.target_needs import harmless_cut
 from pytest_pveha.terms.finding import Code
+from pytest_pveha.terms.run_plan import HitGuest, RunPlan
 from tests.support.moves_kit import Moving
+from tests.support.plan_kit import entry, run_plan
 from tests.unit.run.selection.stand_ins import stand_in
 from tests.unit.run.selection.test_hazards import found
 from tests.unit.run.selection.test_order import breaking, watchdog_test
@@ -34,21 +36,18 @@ TRIED_ON_PVE1 = History(agenda=Agenda(tried_watchdogs=frozenset({"pve1"})))
 UNSEEN = Code("reset-not-seen", "we can't tell whether the node was reset", "Repeat the test", "unknown")()
 
 
-def plan_of(*tests: tuple[Any, list[str]]) -> dict[str, Any]:
+def plan_of(*tests: tuple[Any, list[str]]) -> RunPlan:
     """The plan of these tests and their targets. pve3 has no HA guest."""
-    return {
-        "tests": [{"id": test.id, "targets": [{"name": node} for node in nodes]} for test, nodes in tests],
-        "down": {"pve1": [{"ha": True}], "pve2": [{"ha": True}], "pve3": [{"ha": False}]},
-        "nodes": [*EITHER, "pve3"],
-        "unplaced": [],
-    }
+    entries = [entry(test.id, nodes) for test, nodes in tests]
+    down = {node: (HitGuest("vm:101", "", node in EITHER, listed=True, permitted=True),) for node in (*EITHER, "pve3")}
+    return run_plan(tests=tuple(entries), down=down)
 
 
 def named(*tests: tuple[Any, list[str]], history: History | None = None) -> list[str]:
     """The nodes that their plan calls untried."""
     document = plan_of(*tests)
     said = " ".join(untried(document, [test for test, _ in tests], history or History()))
-    return [node for node in document["down"] if node in said]
+    return [node for node in document.down if node in said]
 
 
 def test_a_plan_names_the_nodes_that_no_test_of_the_watchdog_has_hit() -> None:
