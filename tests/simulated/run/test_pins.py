@@ -253,6 +253,6 @@ def test_an_own_test_that_only_moves_guests_is_told_what_it_needs(file: str, kin
 
 @pytest.mark.parametrize(("kind", "hits"), [("link-loss", False), ("power-cut", True), ("guest-killed", True)])
 def test_a_fault_that_spares_guests_may_be_aimed_at_a_production_guests_node(kind: str, hits: bool) -> None:
-    declared = SimpleNamespace(breaks=(kind,), may=(), families=(), site_reset=False, combined=False)
+    declared = SimpleNamespace(breaks=(kind,), may=(), families=(), site_reset=False, combined=False, in_a_row=None)
     test = SimpleNamespace(id="test_a.py::test_it", role="", footprint=footprint_of(declared, {"guest": "vm:101"}))
     assert hits_production(test, SimpleNamespace(own_ids=frozenset())) is hits
