@@ -329,6 +329,7 @@ def _doubt_about(site: Evidence, node: str, run: SourceRun) -> str:
 
 _SPEED_UP: Final = "Shorten its boot, or agree on a longer RTO in `objectives.tiers`."
 _BACK_UP: Final = "Only a backup with its present hardware can time its boot. Apply pending changes, and back it up."
+_OR_RESTART: Final = "Or allow the restart that `pveha plan --preset acceptance --consent` offers if it is safe."
 _NO_PROMISE: Final = "If that is intended, list it under `guests` in the inventory with `ha: false`."
 
 
@@ -574,13 +575,14 @@ class _Guest:
             return guest.missing(why, self._timing, _BACK_UP)
         if self._timing is not None:
             return guest.missing(why, self._timing)
-        if GuestId.of(self.sid).is_vm and (ruled_out := self._without_restore):
-            return replace(ruled_out, why=f"Only a restore can time its boot without stopping it. {ruled_out.why}")
+        if GuestId.of(self.sid).is_vm and not self._restarts and (ruled_out := self._without_restore):
+            why = f"Only a restore can time its boot without stopping it. {ruled_out.why}"
+            return replace(ruled_out, why=why, remedy=words.joined(ruled_out.remedy, _OR_RESTART))
         if self._has_had_its_turn:
             why = "It was restarted, but we couldn't see when it was ready."
             remedy = "Give it a probe that reaches it, under `guests` in the inventory."
             return guest.unprovable(why, remedy, retry=ProvingRun(node=self.present.node))
-        why = f"Only a test of {home} restarts this container, and times its boot."
+        why = f"Only a test of {home} restarts this {'VM' if self._restarts else 'container'}, and times its boot."
         return guest.unprovable(why, "Move it to a node that can be tested.")
 
     @cached_property
@@ -589,7 +591,7 @@ class _Guest:
         if self._can_be_restored:
             return ProvingRun(restore=self.sid)
         migrates_live = GuestId.of(self.sid).is_vm and never_crashes(self.site.inventory.model.production)
-        if migrates_live or self._has_had_its_turn:
+        if (migrates_live and not self._restarts) or self._has_had_its_turn:
             return None
         home = self.present.node
         return self.nodes.way_to_test(home) if home in self.nodes.requirements else QUICK
@@ -600,16 +602,25 @@ class _Guest:
         for run in reversed(self.site.fresh_runs):
             is_tested = run.loss_of(run.node_of(self.sid)) is Outcome.ACCEPTED
             if is_tested and self.sid in run.forecasts and not self.site.was_different(self.sid, run):
-                return self.sid not in run.entry.times.boots and not self._may_have_a_new_probe(run)
+                return self.sid not in run.entry.times.boots and not self._may_be_timed_now(run)
         return False
 
-    def _may_have_a_new_probe(self, run: SourceRun) -> bool:
-        is_probed = any(entry.id == self.sid and entry.probes for entry in self.site.inventory.listed)
-        return is_probed and run.entry.inventory != self.site.inventory.sha256
+    def _may_be_timed_now(self, run: SourceRun) -> bool:
+        """Return whether it may have got a probe since that run, or the permission to restart."""
+        inventory = self.site.inventory
+        if self.sid in inventory.asked_for.restart:
+            return True
+        is_probed = any(entry.id == self.sid and entry.probes for entry in inventory.listed)
+        return (is_probed or self._restarts) and run.entry.inventory != inventory.sha256
+
+    @cached_property
+    def _restarts(self) -> bool:
+        """Whether the consent has this VM restart when its node is tested, in place of a restore."""
+        return GuestId.of(self.sid).is_vm and self.sid in self.site.inventory.may_restart
 
     @property
     def _can_be_restored(self) -> bool:
-        return GuestId.of(self.sid).is_vm and self._without_restore is None
+        return GuestId.of(self.sid).is_vm and not self._restarts and self._without_restore is None
 
     @cached_property
     def _without_restore(self) -> Requirement | None:

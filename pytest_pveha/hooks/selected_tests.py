@@ -198,6 +198,9 @@ class SelectedTests:
         """Return the guests of a restore test. Waived ones stay where several are taken, so that runs list them."""
         inventory = self._inventory
         assert inventory is not None
+        restarting = inventory.may_restart if acceptance.is_chosen(self._config) and not typed.strip() else frozenset()
+        if restarting and any(guest.id not in restarting and may(guest.id) for guest in guests):
+            guests = [guest for guest in guests if guest.id not in restarting]  # their restarts time their boots
         queue = in_turn(guests, test, history.agenda)
         waived = {guest.id for guest in guests if waiver_of(inventory, f"{test}[{guest.id}]")}
         if self._config.getoption("--pveha-preset") == QUICK and not typed.strip():
@@ -222,7 +225,8 @@ class SelectedTests:
         needed = []
         for guest in guests:
             # a container's copy tells nothing about its boot, so containers still take turns
-            if GuestId.of(guest.id).is_vm or guest.id in usual or is_due(guest.id, test, history.agenda):
+            times_boot = GuestId.of(guest.id).is_vm and guest.id not in restarting
+            if times_boot or guest.id in usual or is_due(guest.id, test, history.agenda):
                 needed.append(guest.id)
         return list(filter(may, needed)) or usual
 

@@ -55,6 +55,12 @@ BOOT_UNSEEN = define(
     "Give it a probe that reaches it, under `guests` in the inventory",
     "unknown",
 )
+NOT_RESTARTED = define(
+    "not-restarted",
+    "it may restart so that its boot is timed, but it won't, because {why}",
+    "Remove that cause. Or remove the VM from consent.restart_once, so that a restore times its boot",
+    "unknown",
+)
 NOT_TRIED = define(
     "no-trial-for-guest",
     "no trial covers its network {network}",
@@ -97,6 +103,7 @@ def foreseen_gaps(
     else:
         gaps.update(_after_crashes(observer, document, obstacles, untimed_vms))
     gaps.update(_containers(observer, asked.staging))
+    gaps.update(_not_restarted(observer, asked.staging))
     return gaps
 
 
@@ -161,11 +168,11 @@ def _untried(inventory: InventoryFile, staging: Staging) -> Iterator[tuple[str, 
 def _vms(
     observer: Observer, known: DecisionFacts, tests: Sequence[SuiteTest], obstacles: Mapping[str, Finding]
 ) -> Iterator[tuple[str, Finding]]:
-    """Yield the VMs whose boot no restore of this run will time."""
+    """Yield the VMs whose boot no restore of this run will time, and that have no permission to restart."""
     restores = {test.footprint.guest: test for test in tests if test.footprint.risk is Risk.RESTORE}
-    cluster = ClusterState(observer.site)
+    cluster, restarting = ClusterState(observer.site), known.inventory.may_restart
     for guest in known.inventory.model.ha_guests:
-        if not GuestId.of(guest.id).is_vm:
+        if not GuestId.of(guest.id).is_vm or guest.id in restarting:
             continue
         restore = restores.get(guest.id)
         if restore is None:
@@ -198,6 +205,18 @@ def _after_crashes(
             yield sid, replace(PROCESS_ONLY(sid), headline="only its process is observed, so its boot can't be timed")
         elif sid not in crashed:
             yield sid, why
+
+
+def _not_restarted(observer: Observer, staging: Staging) -> Iterator[tuple[str, Finding]]:
+    """Yield the VMs that may restart, but that will migrate live."""
+    routes = {}
+    for evacuation in staging.emptied:
+        routes |= {sid: (evacuation.node, evacuation.moves[sid]) for sid in evacuation.restarts}
+        for sid, why in evacuation.not_restarted.items():
+            yield sid, NOT_RESTARTED(sid, why=why)
+    for sid, probes in in_parallel(sorted(routes), lambda sid: learn(observer, sid, *routes[sid])).items():
+        if not probes.ways:
+            yield sid, NOT_RESTARTED(sid, why="no probe, address or agent of it responds")
 
 
 def _containers(observer: Observer, staging: Staging) -> Iterator[tuple[str, Finding]]:
