@@ -37,6 +37,7 @@ from pytest_pveha.observe.site_facts.backups import Listed, backups_with, find_o
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.free_numbers import places, vacant
 from pytest_pveha.observe.site_facts.standby import Takeover
+from pytest_pveha.passes import once_per_pass
 from pytest_pveha.record.kinds import BackupLine, Note
 from pytest_pveha.terms.finding import Finding, carrying
 from pytest_pveha.terms.guest_id import GuestId
@@ -595,11 +596,15 @@ def _contents(observer: Observer, backups: Backups, backup: Backup, copy: str, n
 
 def _recovery_node(site: Site, backup: Backup, storage: str) -> str | None:
     """Return a node on which HA would recover the guest, if one sees the backup and has room for the copy."""
-    state, sid, source = ClusterState(site), backup.sid, backup.volume.partition(":")[0]
+    # a plan asks this for each guest, so one reading and one failover for each node must serve them all
+    state = once_per_pass((site.cluster, ClusterState), lambda: ClusterState(site))
+    sid, source = backup.sid, backup.volume.partition(":")[0]
     if sid not in state.running or sid not in state.guests:
         return None
-    free = free_memory(site.memory())
-    for node in state.failover(LostParts(frozenset({state.running[sid]})))[sid].nodes:
+    loss = LostParts(frozenset({state.running[sid]}))
+    outcomes = once_per_pass((state, loss), lambda: state.failover(loss))
+    free = free_memory(once_per_pass((site.cluster, free_memory), site.memory))
+    for node in outcomes[sid].nodes:
         if node not in site.nodes.names or free.get(node, 0) < state.guests[sid].memory:
             continue
         with suppress(SiteError):  # the node lacks one of the storages

@@ -7,6 +7,7 @@ import json
 import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
@@ -26,7 +27,7 @@ from pytest_pveha.terms.permissions import Permissions
 from pytest_pveha.terms.production import Mode, never_crashes
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class InventoryFile:
     """A site as its inventory describes it."""
 
@@ -124,7 +125,7 @@ class InventoryFile:
         """Return whether the site is simulated."""
         return self.model.simulator is not None
 
-    @property
+    @cached_property
     def permitted(self) -> frozenset[str] | None:
         """Return the guests that may go down with their node: guests under test, and those in the consent. None means
         all.

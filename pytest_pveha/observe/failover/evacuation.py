@@ -132,7 +132,7 @@ def evacuation(
 
     fit = partial(_fit, facts, services, _preferred(state, node, choices, alike, allowed.restarts))
     moves, no_room = fit(choices, room)
-    for_memory = []
+    for_memory: list[str] = []
     if no_room:
         dispensable = _dispensable(facts, choices, allowed.for_memory, immovable)
         for group in _enough(state, dispensable, choices, room, fit):

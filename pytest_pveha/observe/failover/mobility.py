@@ -174,10 +174,9 @@ def idle_volumes(facts: MobilityFacts, sid: str) -> Iterator[MoveObstacle]:
 
 
 def _rules(state: FailoverState, sid: str, node: str) -> Iterator[MoveObstacle]:
-    rules = state.ha.rules
-    if why := rules.untold().get(sid):
+    if why := state.ha.untold.get(sid):
         yield MoveObstacle(why)
-    if node not in rules.candidates().get(sid, {node}):
+    if node not in state.ha.candidates.get(sid, {node}):
         yield MoveObstacle(f"a strict HA rule keeps it off {node}", "add another node to the rule")
     if rival := state.ha.closed_to(sid).get(node):
         yield MoveObstacle(f"HA keeps it apart from {rival} on {node}", "disable that rule during the tests")

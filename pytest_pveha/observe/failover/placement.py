@@ -61,6 +61,16 @@ class HaState:
         """Service → the services that it is kept apart from."""
         return ha_homes.apart(self.rules)
 
+    @cached_property
+    def untold(self) -> dict[str, str]:
+        """Service → why we can't tell where the rules place it."""
+        return self.rules.untold()
+
+    @cached_property
+    def candidates(self) -> dict[str, frozenset[str]]:
+        """Service with a strict rule → the only nodes that it may run on."""
+        return self.rules.candidates()
+
     def closed_to(self, sid: str) -> dict[str, str]:
         """Return the nodes to which HA refuses to migrate the service, each with its rival there.
 

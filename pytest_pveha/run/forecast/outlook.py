@@ -58,7 +58,7 @@ def _hosts(state: ClusterState, sid: str, home: str) -> list[str]:
     """Return the nodes that the guest's HA rules and replication allow. Trials try no others."""
     if state.jobs is None:
         return []
-    allowed = set(state.ha.rules.candidates().get(sid, state.site.nodes.names))
+    allowed = set(state.ha.candidates.get(sid, state.site.nodes.names))
     if jobs := state.jobs.get(GuestId.of(sid).vmid):
         allowed &= {job.target for job in jobs}
     return sorted({home, *allowed})

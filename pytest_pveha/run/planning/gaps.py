@@ -209,7 +209,7 @@ def _after_crashes(
 
 def _not_restarted(observer: Observer, staging: Staging) -> Iterator[tuple[str, Finding]]:
     """Yield the VMs that may restart, but that will migrate live."""
-    routes = {}
+    routes: dict[str, tuple[str, str]] = {}
     for evacuation in staging.emptied:
         routes |= {sid: (evacuation.node, evacuation.moves[sid]) for sid in evacuation.restarts}
         for sid, why in evacuation.not_restarted.items():

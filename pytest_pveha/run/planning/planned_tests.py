@@ -52,6 +52,8 @@ def suits_scene(test: SuiteTest, scene: PlanScene) -> bool:
     """Return whether the site has the Ceph redundancy and the placement of HA guests that the test needs."""
     if test.footprint.losses > 1 and not scene.spares_two:
         return False
+    if not ({ha_guests, no_ha_guests}.intersection(test.needs) or "max_workers" in test.fixtures):
+        return True  # a plan has a restore for each guest, and must not count all guests for each
     ha_guests_on = Counter(guest.node for guest in scene.guests if guest.ha)
     if no_ha_guests in test.needs:
         if ha_guests_on[None]:  # a guest whose node is unknown could be anywhere
@@ -61,9 +63,7 @@ def suits_scene(test: SuiteTest, scene: PlanScene) -> bool:
     if "max_workers" in test.fixtures:  # one node must have more guests than the others can start at once
         parallel_starts = MAX_WORKERS * (len(scene.nodes) - 1)
         return max(ha_guests_on.values(), default=0) > parallel_starts
-    if ha_guests in test.needs:
-        return bool(ha_guests_on)
-    return True
+    return bool(ha_guests_on)
 
 
 def has_work(test: SuiteTest, scene: PlanScene) -> bool:

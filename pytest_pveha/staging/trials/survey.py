@@ -109,7 +109,7 @@ class TrialSurvey:
     def storages(self, node: str, content: str = "images") -> list[Defined]:
         """Return the node's active storages that take new volumes of that content, shared ones first."""
         active = self.active(node)
-        defined = self.site.storages.defined().values()
+        defined = self.defined.values()
         usable = [one for one in defined if one.name in active and one.allocates and content in one.content]
         return sorted(usable, key=lambda one: (not one.shared, one.name))
 
