@@ -14,9 +14,7 @@ from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.standby import Takeover
 from pytest_pveha.passes import in_parallel
 from pytest_pveha.readiness.responding import PROCESS_ONLY
-from pytest_pveha.results.report.plan import Gap
 from pytest_pveha.run.assignment import Plan, Staging
-from pytest_pveha.run.plan import Document
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.selection.covering import EVENT
 from pytest_pveha.run.selection.suite_test import SuiteTest
@@ -31,6 +29,7 @@ from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.production import never_crashes
+from pytest_pveha.terms.run_plan import Gap, RunPlan
 
 NOT_LOST = define(
     "no-test-for-node",
@@ -56,6 +55,12 @@ BOOT_UNSEEN = define(
     "Give it a probe that reaches it, under `guests` in the inventory",
     "unknown",
 )
+NOT_RESTARTED = define(
+    "not-restarted",
+    "it may restart so that its boot is timed, but it won't, because {why}",
+    "Remove that cause. Or remove the VM from consent.restart_once, so that a restore times its boot",
+    "unknown",
+)
 NOT_TRIED = define(
     "no-trial-for-guest",
     "no trial covers its network {network}",
@@ -77,7 +82,7 @@ def foreseen_gaps(
     asked: Plan,
     tests: Sequence[SuiteTest],
     decisions: Mapping[str, Decision],
-    document: Document,
+    document: RunPlan,
 ) -> dict[str, Finding]:
     """Return the id of each such requirement with its reason. Raises SiteError."""
     obstacles = {}
@@ -98,6 +103,7 @@ def foreseen_gaps(
     else:
         gaps.update(_after_crashes(observer, document, obstacles, untimed_vms))
     gaps.update(_containers(observer, asked.staging))
+    gaps.update(_not_restarted(observer, asked.staging))
     return gaps
 
 
@@ -162,11 +168,11 @@ def _untried(inventory: InventoryFile, staging: Staging) -> Iterator[tuple[str, 
 def _vms(
     observer: Observer, known: DecisionFacts, tests: Sequence[SuiteTest], obstacles: Mapping[str, Finding]
 ) -> Iterator[tuple[str, Finding]]:
-    """Yield the VMs whose boot no restore of this run will time."""
+    """Yield the VMs whose boot no restore of this run will time, and that have no permission to restart."""
     restores = {test.footprint.guest: test for test in tests if test.footprint.risk is Risk.RESTORE}
-    cluster = ClusterState(observer.site)
+    cluster, restarting = ClusterState(observer.site), known.inventory.may_restart
     for guest in known.inventory.model.ha_guests:
-        if not GuestId.of(guest.id).is_vm:
+        if not GuestId.of(guest.id).is_vm or guest.id in restarting:
             continue
         restore = restores.get(guest.id)
         if restore is None:
@@ -180,17 +186,17 @@ def _vms(
 
 
 def _after_crashes(
-    observer: Observer, document: Document, obstacles: Mapping[str, Finding], unrestored: Mapping[str, Finding]
+    observer: Observer, document: RunPlan, obstacles: Mapping[str, Finding], unrestored: Mapping[str, Finding]
 ) -> Iterator[tuple[str, Finding]]:
     """Yield what stays untimed although production crashes: a recovery counts only if we see the guest respond."""
     unseen = {guest.sid for guest in observer.site.guests if guest.shows_only_its_process}
     crashed: set[str] = set()
-    for test in document["tests"]:
-        classic = named_like(test["id"])
-        if classic is None or "recovery_time" not in classic.measures or test["id"] in obstacles:
+    for test in document.tests:
+        classic = named_like(test.id)
+        if classic is None or "recovery_time" not in classic.measures or test.id in obstacles:
             continue
-        for target in test["targets"]:
-            lost = {guest["id"] for guest in target["guests"]}
+        for target in test.targets:
+            lost = {guest.id for guest in document.guests_down(test, target)}
             crashed |= lost
             if lost & unseen:
                 yield classic.id, PROCESS_ONLY(min(lost & unseen))
@@ -199,6 +205,18 @@ def _after_crashes(
             yield sid, replace(PROCESS_ONLY(sid), headline="only its process is observed, so its boot can't be timed")
         elif sid not in crashed:
             yield sid, why
+
+
+def _not_restarted(observer: Observer, staging: Staging) -> Iterator[tuple[str, Finding]]:
+    """Yield the VMs that may restart, but that will migrate live."""
+    routes: dict[str, tuple[str, str]] = {}
+    for evacuation in staging.emptied:
+        routes |= {sid: (evacuation.node, evacuation.moves[sid]) for sid in evacuation.restarts}
+        for sid, why in evacuation.not_restarted.items():
+            yield sid, NOT_RESTARTED(sid, why=why)
+    for sid, probes in in_parallel(sorted(routes), lambda sid: learn(observer, sid, *routes[sid])).items():
+        if not probes.ways:
+            yield sid, NOT_RESTARTED(sid, why="no probe, address or agent of it responds")
 
 
 def _containers(observer: Observer, staging: Staging) -> Iterator[tuple[str, Finding]]:
