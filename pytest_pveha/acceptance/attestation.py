@@ -30,8 +30,8 @@ def closing(status: Status) -> Iterator[str]:
     """Yield the last sentences of a complete acceptance."""
     if excepted := [requirement.label for requirement in status.having(State.EXCEPTED)]:
         yield f"I accept {listed(excepted, len(excepted))} without proof."
-    yield f"This holds until {status.until}."
-    yield "It ends earlier if a node is updated, added or removed, or if a tested setting changes."
+    yield f"This acceptance is valid until {status.until}."
+    yield "The acceptance ends earlier if a node is updated, added or removed, or if a tested setting changes."
 
 
 def _shown(status: Status) -> Iterator[str]:
@@ -54,7 +54,7 @@ def _shown(status: Status) -> Iterator[str]:
     elif guests:
         yield "No HA guest is proven to return within the RTO."
     if limited := [guest.label for guest in proven if guest.why]:
-        yield f"It holds for {listed(limited, 8)} only until the guest agent responds, or a ping."
+        yield f"For {listed(limited, 8)}, the time counts only to the first ping or agent response."
 
 
 def _share(requirements: Sequence[Requirement], noun: str) -> str:
@@ -72,7 +72,7 @@ def _versions(status: Status) -> str:
     named = [f"{part} {software[part]}" for part in (PROXMOX, "kernel") if part in software]
     versions = f"It runs {' and '.join(named)}." if named else "Its versions are unknown."
     if site.present.unchecked and site.present.checks and not status.is_complete:  # the cause may be newer than any run
-        return f"Not all of it was checked today. {versions}"
+        return f"Not all of the cluster was checked today. {versions}"
     if site.present.unchecked and site.runs:
-        return f"This describes it as it was on {site.runs[-1].began.astimezone().date()}. {versions}"
+        return f"I describe the cluster as its last run found it. {versions}"
     return versions

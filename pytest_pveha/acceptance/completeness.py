@@ -14,13 +14,17 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Completeness
 
 
+def criteria(status: Status) -> tuple[AcceptanceCriterion, ...]:
+    return tuple(
+        AcceptanceCriterion(needed.kind, needed.id, needed.name, needed.state, needed.explanation)
+        for needed in status.requirements
+    )
+
+
 def completeness(status: Status, commands: NextCommands) -> Completeness:
-    criteria = []
-    for needed in status.requirements:
-        criteria.append(AcceptanceCriterion(needed.kind, needed.id, needed.name, needed.state, needed.explanation))
     attest = attestation if status.evidence.inventory.model.standby is None else standby.attestation
     until = status.until.isoformat() if status.until else None
-    return Completeness(tuple(criteria), tuple(steps(status, commands)), attest(status), until)
+    return Completeness(criteria(status), tuple(steps(status, commands)), attest(status), until)
 
 
 def after_run(folder: Path, inventory: InventoryFile) -> Completeness:

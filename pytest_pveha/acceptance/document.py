@@ -9,7 +9,7 @@ from enum import Enum
 from typing import Any, Final
 
 from pytest_pveha.acceptance import standby
-from pytest_pveha.acceptance.page_one import limit, page_one, word, word_of_classic
+from pytest_pveha.acceptance.page_one import limit, page_one, word
 from pytest_pveha.acceptance.rows import ClassicRow, Incident, OfRun, ProofRow, Record, ResultRow, RunRow
 from pytest_pveha.acceptance.stored import same_id
 from pytest_pveha.results.history.software import PACKAGE, PROXMOX
@@ -19,7 +19,6 @@ from pytest_pveha.results.report.summary import Summary
 from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms.come_back import QUESTION
 from pytest_pveha.terms.completeness import Completeness, Kind, NextStep, State
-from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.lists import abridged
 from pytest_pveha.terms.pytest_ids import without_target
 from pytest_pveha.terms.verdicts import is_test
@@ -29,14 +28,15 @@ RESULT: Final = "Result"
 SIMULATED: Final = "SIMULATED: this record is about a simulated site, and proves nothing about a real cluster."
 BEFORE_YOU_SIGN: Final = "Before you sign"
 STILL_NEEDED: Final = "What has no proof"
+WITHOUT_HA: Final = "Guests without HA"
 NODE_TIMES: Final = "Each node's times"
 NOT_SELECTED: Final = "Not selected"
 
 _SOFTWARE: Final = (PROXMOX, "kernel", *(PACKAGE + name for name in ("pve-ha-manager", "corosync", "ceph-osd")))
 _OF_NODES: Final = {"power-cut": "Power cut", "network-loss": "Network loss", "reboot": "Clean reboot"}
 _MOST_NAMED: Final = 4
-_IN_A_ROW: Final = 8
-"""The most guests that share a row, which must fit on a page."""
+_IN_A_ROW: Final = 12
+"""The most guests without HA that share a row, which must fit on a page."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,6 +49,8 @@ class RecordTable:
     rows: Sequence[Sequence[str]]
     background: bool = False
     """Whether it is shortened before the others."""
+    whole: bool = False
+    """Whether the PDF has all its rows and words, however many pages that takes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,8 +68,14 @@ class AcceptanceDocument:
 def document(record: Record, *, grouped: bool) -> AcceptanceDocument:
     """Return the record in words. With ``grouped``, the targets of a test share a row where they fared alike."""
     record = _printable(record)
-    every = (*_exceptions(record, grouped), _without_proof(record.completeness), *_tested(record, grouped))
-    names = {**come_back.names(record.forecasts), **record.guests}
+    every = (
+        *_guests(record),
+        *_exceptions(record, grouped),
+        _without_proof(record.completeness),
+        *_tested(record, grouped),
+    )
+    names = {guest.id: guest.name for guest in record.completeness.of(Kind.GUEST) if guest.name != guest.id}
+    names |= {**come_back.names(record.forecasts), **record.guests}
     tables = []
     for table in (*every, *_untested(record, grouped), _about(record)):
         named = [[words.named(cell, names) for cell in row] for row in table.rows]
@@ -180,7 +188,6 @@ def _tested(record: Record, grouped: bool) -> Iterator[RecordTable]:
     columns = {"Test": 19, RESULT: 25, "Objective": 13, "Worst figure": 24, "Date and run": 19}
     yield RecordTable("The six classic tests", columns, [_classic(record, row) for row in record.classic], True)
     yield _node_times(record)
-    yield RecordTable(QUESTION, come_back.COLUMNS, _forecasts(record), True)
     yield RecordTable(standby.TITLE, standby.COLUMNS, list(standby.rows(record)))
     passed = [row for row in record.results if row.verdict is Outcome.ACCEPTED]
     for title, kind in (("Tests", "Test"), ("Steps around the tests", "Step")):
@@ -225,7 +232,7 @@ def _classic(record: Record, row: ClassicRow) -> list[str]:
         measured = _lines(f"down for {row.felt.figure}", f"back {claim.figure} after its node")
     if row.test_guests or (claim and claim.of_test_guest):
         measured = _lines(measured, "with test guests")
-    result = _lines(word_of_classic(record, row), words.short(row.note or row.checked))
+    result = _lines(results.word_of_classic(row, record.completeness), words.short(row.note or row.checked))
     return [row.name, result, objective, measured, _when(row)]
 
 
@@ -253,24 +260,18 @@ def _worst_time(worst_first: Sequence[ProofRow]) -> str:
     return _lines((whole_reboot or proof.claim).figure, *remarks)
 
 
-def _forecasts(record: Record) -> list[come_back.ComeBackRow]:
-    """Return the rows of "Would it come back?". Guests with the same answer share one, and so do all that are fine."""
-    fine = come_back.ComeBackRow("", results.PROVEN, "", "all that they need", _slowest(record))
-    alike: dict[come_back.ComeBackRow, list[str]] = {}
-    for row in come_back.rows(record.forecasts, come_back.words_of(record.completeness.requirements)):
-        alike.setdefault(fine if row.is_fine else row._replace(guest=""), []).append(row.guest)
-    rows = []
-    for row, guests in alike.items():
-        for first in range(0, len(guests), _IN_A_ROW):
-            rows.append(row._replace(guest=", ".join(guests[first : first + _IN_A_ROW])))
-    return rows
-
-
-def _slowest(record: Record) -> str:
-    """Return the expected recovery of the guests that are proven."""
-    proven = {requirement.id for requirement in record.completeness.requirements if requirement.state == State.PROVEN}
-    latest = [forecast.latest for forecast in record.forecasts if forecast.sid in proven and forecast.latest]
-    return _lines("within their RTO", f"None takes more than {length(max(latest))}." if latest else "")
+def _guests(record: Record) -> Iterator[RecordTable]:
+    """Yield a row for each HA guest, and the names of the others. A standby has a table of its own."""
+    if record.standby:
+        return
+    under_ha = [forecast for forecast in record.forecasts if forecast.ha]
+    rows = come_back.rows(under_ha, record.completeness.requirements, record.rtos)
+    yield RecordTable(QUESTION, come_back.COLUMNS, rows, background=True, whole=True)
+    others = [forecast.sid for forecast in record.forecasts if not forecast.ha]
+    cells = []
+    for first in range(0, len(others), _IN_A_ROW):
+        cells.append([", ".join(others[first : first + _IN_A_ROW]), "They stay down with their node."])
+    yield RecordTable(WITHOUT_HA, {"Guests": 73, "After a failure": 27}, cells, background=True, whole=True)
 
 
 def _incident(row: Incident) -> list[str]:

@@ -46,6 +46,16 @@ class WrittenRecord:
         return self.folder / PDF
 
 
+def record_name(at: datetime) -> str:
+    """Return the name of a record's folder."""
+    return f"{at:%Y%m%dT%H%M%SZ}"
+
+
+def link_from_run(name: str) -> str:
+    """Return the path from a run's folder to the page of the record with that name."""
+    return f"../{RECORDS}/{name}/{PAGE}"
+
+
 def write_record(
     reports: Path,
     inventory: InventoryFile,
@@ -54,8 +64,12 @@ def write_record(
     signing_key: Path | None = None,
     accepted: Collection[str] = (),
     tell: Tell = lambda done, of: None,
+    name: str | None = None,
 ) -> WrittenRecord:
     """Write and seal the record of the runs in ``reports/SITE``, and link the page of all sites to it.
+
+    Args:
+        name: of its folder, if a run's report already links to it.
 
     Raises:
         EvidenceError: the site has no intact run.
@@ -70,7 +84,7 @@ def write_record(
         now = LiveClock().utc()
         status = read_status(reports, inventory, present, now, accepted=accepted, every_run=True, tell=tell)
         record = replace(combine(reports, status, signing_key), key=key, signer=signer)
-        with _written(site, record) as folder:
+        with _written(site, record, name or record_name(now)) as folder:
             lines = files.seal_folder(folder)
             if key and not (folder / SIGNATURE).is_file():  # page one says that it is signed
                 raise UsageError(f"no record was written. {lines[0]}")
@@ -81,11 +95,10 @@ def write_record(
 
 
 @contextmanager
-def _written(site: Path, record: Record) -> Iterator[Path]:
+def _written(site: Path, record: Record, stamp: str) -> Iterator[Path]:
     """Yield the new folder with its files, to be sealed. An error removes it, so that nobody prints half a record."""
     files = _files(site, record)
     (site / RECORDS).mkdir(mode=0o700, exist_ok=True)
-    stamp = f"{datetime.fromisoformat(record.at):%Y%m%dT%H%M%SZ}"
     taken = len(list((site / RECORDS).glob(f"{stamp}*")))
     folder = site / RECORDS / (f"{stamp}-{taken + 1}" if taken else stamp)
     folder.mkdir(mode=0o700)

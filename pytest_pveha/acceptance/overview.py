@@ -2,26 +2,33 @@
 
 from __future__ import annotations
 
+import json
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, time, timedelta
 from pathlib import Path
 from typing import Final
 
+from pytest_pveha.acceptance.answer import owners_answer
+from pytest_pveha.acceptance.completeness import criteria
 from pytest_pveha.acceptance.model import Status
+from pytest_pveha.acceptance.requirements import evaluate
 from pytest_pveha.acceptance.sources import SourceRun
 from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PvehaError
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.record.evidence.manifest import RECORD, RECORDS
 from pytest_pveha.results.overview.index import INDEX, write_index
-from pytest_pveha.results.overview.site import DeclaredSite, DueFaults, RunSummary, SiteStatus
+from pytest_pveha.results.overview.site import AcceptanceState, DeclaredSite, DueFaults, RunSummary, SiteStatus
 from pytest_pveha.results.report import results, words
 from pytest_pveha.results.report.compared import since
 from pytest_pveha.results.report.files import environment_of
 from pytest_pveha.results.report.key_figures import figures
 from pytest_pveha.results.report.stored_run import StoredRun
-from pytest_pveha.results.report.summary import summarise
+from pytest_pveha.results.report.summary import still_open, summarise
 from pytest_pveha.run.selection.waivers import in_force
+from pytest_pveha.terms.completeness import Completeness, State
 
 MOST_RUNS: Final = 6
 """How many destructive runs the trend has."""
@@ -29,7 +36,21 @@ MOST_RUNS: Final = 6
 
 def standing(reports: Path, inventory: InventoryFile, now: datetime) -> SiteStatus:
     """Return the row of a site as it was seen last."""
-    return site_row(read_status(reports, inventory, None, now))
+    status = read_status(reports, inventory, None, now)
+    row = site_row(status)
+    if status.unprovable and row.acceptance:
+        row = replace(row, acceptance=_acceptance(_as_signed(status, reports / inventory.name)))
+    return row
+
+
+def _as_signed(status: Status, site: Path) -> Status:
+    """Return the status with what the signer of the newest record accepted without proof."""
+    with suppress(OSError, ValueError, LookupError, TypeError):  # there may be no record
+        newest = max((site / RECORDS).glob(f"*/{RECORD}"))
+        signed = Completeness.from_json(json.loads(newest.read_bytes())["completeness"])
+        excepted = {need.id for need in signed.requirements if need.state is State.EXCEPTED}
+        return evaluate(status.evidence, [gap.id for gap in status.unprovable if gap.id in excepted])
+    return status
 
 
 def list_site(reports: Path, inventory: InventoryFile, status: Status | None = None) -> list[str]:
@@ -59,6 +80,15 @@ def site_row(status: Status) -> SiteStatus:
         uncounted=len(site.gaps),
         extended=sum(run.entry.appended > 0 for run in runs),
         unprovable=tuple(words.clean(f"{gap.name}: {gap.explanation}") for gap in status.unprovable),
+        acceptance=_acceptance(status),
+    )
+
+
+def _acceptance(status: Status) -> AcceptanceState:
+    told = owners_answer(status)
+    left = still_open(Completeness(criteria(status), (), ""))
+    return AcceptanceState(
+        status.verdict, status.is_complete, words.clean(told.lead if told else ""), words.clean(left)
     )
 
 

@@ -1,4 +1,4 @@
-"""Page one of the record: the same three answers as a run's, for all runs of the site."""
+"""Page one of the record: the same answers as a run's, for all runs of the site."""
 
 from __future__ import annotations
 
@@ -34,9 +34,9 @@ def page_one(record: Record) -> summary.Summary:
         verdict=_verdict(record),
         sentence=_sentence(record, found),
         scope=tuple(_scope(record, len(needed), names)),
-        results=(*(_classic(record, row) for row in needed), *answers),
+        results=tuple(_classic(record, row) for row in needed),
         left_out=words.joined(*record.undescribed.values(), summary.left_out(absent)),
-        timeline=summary.timeline(record.classic),
+        timeline=summary.timeline(record.classic, names, record.answer),
         causes=tuple(found),
         steps=(_sign(record),) if progress.is_complete else progress.steps,
         notes=tuple(words.named(note, names.guests, with_ids=False) for note in _notes(record, names)),
@@ -47,6 +47,9 @@ def page_one(record: Record) -> summary.Summary:
             "Seal": f"signed by {record.signer}" if record.key else "NOT SIGNED: only checksums",
         },
         is_interim=is_accepted and not progress.is_complete,
+        answer=record.answer,
+        acceptance=summary.still_open(progress),
+        questions=tuple(answers),
     )
 
 
@@ -56,13 +59,6 @@ def _as_test(row: ResultRow) -> JudgedTest:
 
 def word(row: ResultRow) -> str:
     return results.word_of(row.verdict, row.stale or row.caveat)
-
-
-def word_of_classic(record: Record, row: ClassicRow) -> str:
-    for test in record.completeness.of(Kind.TEST):
-        if test.id == row.id and test.state is State.EXCEPTED:
-            return results.EXCEPTED
-    return results.word_of_classic(row)
 
 
 def limit(value: float | None, unit: str) -> str:
@@ -75,7 +71,7 @@ def limit(value: float | None, unit: str) -> str:
 
 
 def _classic(record: Record, row: ClassicRow) -> results.ResultRow:
-    result = replace(results.of_classic(row), word=word_of_classic(record, row))
+    result = results.of_classic(row, record.completeness)
     proofs = [proof for proof in record.proofs if (proof.kind, proof.requirement) == (Kind.TEST, row.id)]
     if len(proofs) < 2 or proofs[0].claim != row.claim or not result.measured:
         return result
@@ -141,11 +137,11 @@ def _sentence(record: Record, found: Sequence[VerdictReason]) -> str:
     if failed := [open_.name for open_ in progress.open if open_.state is State.FAILED]:
         return f"As the site is now, {listed(failed)} would not come back as promised."
     if record.standby:
-        return words.joined(standby.headline(record), _how_complete(progress))
+        return words.joined(standby.headline(record), summary.how_complete(progress))
     if record.outcome is Outcome.ACCEPTED:
         nodes = [node.name for node in progress.of(Kind.NODE) if node.state is State.PROVEN]
-        passed = summary.classics_passed(record.classic, nodes, test_guests=record.test_guests)
-        return words.joined(passed, *record.undescribed.values(), _how_complete(progress))
+        passed = summary.classics_passed(record.classic, progress, nodes, test_guests=record.test_guests)
+        return words.joined(passed, *record.undescribed.values(), summary.how_complete(progress))
     tests = progress.of(Kind.TEST)
     if missing := sum(test.state is State.MISSING for test in tests):
         return f"Nothing failed, but {missing} of {words.count(len(tests), 'classic test')} must still be proven."
@@ -157,14 +153,6 @@ def _sign(record: Record) -> NextStep:
     if record.unchecked:
         return NextStep(f"To sign for the present state, write a new record once all can be checked. {repeat}", ())
     return NextStep(f"Sign this record. {repeat}", ())
-
-
-def _how_complete(progress: Completeness) -> str:
-    if not progress.is_complete:
-        return "The acceptance is not complete yet."
-    if excepted := [requirement.name for requirement in progress.open]:
-        return f"The acceptance is complete, and the signer accepts {listed(excepted)} without proof."
-    return "The acceptance is complete."
 
 
 def _notes(record: Record, names: GuestNames) -> Iterator[str]:

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from pytest_pveha import __version__
 from pytest_pveha.acceptance import rows, standby
+from pytest_pveha.acceptance.answer import owners_answer
 from pytest_pveha.acceptance.changes import SiteState, differences
 from pytest_pveha.acceptance.completeness import completeness
 from pytest_pveha.acceptance.concessions import lowered, relaxed
@@ -75,6 +76,8 @@ def combine(reports: Path, status: Status, signing_key: Path | None = None) -> R
         revalidate_every=site.interval.total_seconds(),
         verdict=status.verdict,
         completeness=completeness(status, commands),
+        answer=owners_answer(status),
+        rtos={} if model.standby else site.rtos,
         test_guests=any(result.on_test_guests for result in site.fresh),
         classic=[] if model.standby else [_classic(status, result) for result in site.classics],
         undescribed=site.undescribed,
@@ -167,6 +170,8 @@ def _classic(status: Status, result: ClassicResult) -> rows.ClassicRow:
         if test.proofs and (worst := test.proofs[0]).result and worst.figure:
             source = worst.result
             taken = replace(taken, tests=(source.stored, *taken.tests), claim=worst.figure.stored)
+            if taken.worst is not taken.claim:  # a related test took longer
+                source = next((other for other in result.sources if taken.worst in other.stored["claims"]), source)
         if shown is Outcome.ACCEPTED and test.state is not State.PROVEN:
             shown, note = Outcome.IN_PART, test.why
     row = vars(replace(ClassicTest.of(taken), verdict=result.outcome, shown=shown, note=note))

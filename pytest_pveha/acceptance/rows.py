@@ -9,6 +9,7 @@ from typing import Any, Final, TypedDict
 from pytest_pveha.acceptance.sources import SourceRun
 from pytest_pveha.acceptance.stored import Json
 from pytest_pveha.record.evidence import timestamp
+from pytest_pveha.results.report.answer import Answer
 from pytest_pveha.results.report.values import Claim, ClassicTest, Forecast, Outcome
 from pytest_pveha.terms.completeness import Completeness, Kind
 from pytest_pveha.terms.finding import Finding
@@ -231,6 +232,9 @@ class Record:
     revalidate_every: float
     verdict: str
     completeness: Completeness
+    answer: Answer | None
+    rtos: Mapping[str, float]
+    """Each HA guest's RTO in the present inventory."""
     test_guests: bool
     classic: Sequence[ClassicRow]
     undescribed: Mapping[str, str]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 import pytest
@@ -11,17 +11,22 @@ from pytest_pveha.acceptance.folder import WrittenRecord, write_record
 from pytest_pveha.acceptance.model import QUICK, Status
 from pytest_pveha.acceptance.requirements import evaluate
 from pytest_pveha.errors import PvehaError
-from pytest_pveha.hooks.conclusion import UNRECORDED
+from pytest_pveha.hooks.conclusion import UNRECORDED, evidence
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.judge.verdict import exit_code
-from pytest_pveha.results.report import terminal
+from pytest_pveha.results.report import last_screen
+from pytest_pveha.results.report.last_screen import Need, Part
 from pytest_pveha.results.report.plan import gap_lines
+from pytest_pveha.results.report.stored_run import StoredRun
+from pytest_pveha.results.report.terminal import Styled
 from pytest_pveha.run.folder import given_key, reports
 from pytest_pveha.run.planning.gaps import NOT_TRIED, RecordOutlook
 from pytest_pveha.run.present import look
+from pytest_pveha.run.run import Run
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.pasting import shell_word
 from pytest_pveha.terms.run_plan import Gap
 
 REJECTS = "Until that is corrected, the record will reject the site."
@@ -60,12 +65,13 @@ class FinalRecord:
     """Why it couldn't be written."""
 
     @classmethod
-    def write(cls, config: pytest.Config, inventory: InventoryFile, progress: Progress) -> FinalRecord:
+    def write(cls, config: pytest.Config, inventory: InventoryFile, progress: Progress, name: str) -> FinalRecord:
         """Do what ``pveha acceptance`` does. The guests are read again, because the run has taken hours."""
         try:
             with progress.busy("reading the site, and writing the acceptance record"):
                 current = load(inventory.path)
-                return cls(write_record(reports(config), current, look(current), signing_key=given_key(config)))
+                key = given_key(config)
+                return cls(write_record(reports(config), current, look(current), signing_key=key, name=name))
         except PvehaError as error:
             return cls(None, str(error))
 
@@ -73,29 +79,44 @@ class FinalRecord:
     def exit_code(self) -> int:
         return UNRECORDED if self.written is None else exit_code(self.written.status.verdict)
 
-    @property
-    def is_complete(self) -> bool:
-        return self.written is not None and self.written.status.is_complete
-
-    @property
-    def asks_for_a_run(self) -> bool:
-        return self.written is not None and _needs_a_run(self.written.status)
-
-    def tell(self, progress: Progress) -> None:
-        """Print what is left, the record's verdict, and last the path of its PDF."""
+    def tell_trouble(self, progress: Progress) -> None:
         progress.section("acceptance record")
-        if self.written is None:
-            progress.prose(f"The run is sealed, but it has no record: {self.trouble}", "red")
-            progress.prose("Correct that, and run `pveha acceptance`.", "bold")
-            return
-        left = [needed for needed in self.written.status.requirements if not needed.is_settled]
-        for line in gap_lines("left", [Gap(needed.id, needed.label, needed.why, needed.remedy) for needed in left]):
-            progress.prose(line)
-        for line in self.written.lines:
-            progress.prose(line)
-        for text, style, is_command in terminal.ending(self.written.page.summary):
-            if is_command:
-                progress.line(text, bold=True)
-            else:
-                progress.prose(text, style)
-        progress.line(f"print:  {progress.path(self.written.pdf)}", bold=True)
+        progress.prose(f"The run is sealed, but it has no record: {self.trouble}", "red")
+        progress.prose("Correct that, and run `pveha acceptance`.", "bold")
+
+
+def conclude_with_record(
+    progress: Progress, run: Run, stored: StoredRun, sealed: Sequence[str], record: WrittenRecord
+) -> None:
+    """Print one screen for run and record. It ends with the owner's answer, the record's verdict and its PDF."""
+    parts = last_screen.of_acceptance(
+        stored,
+        record.page.summary,
+        left=_left(record.status),
+        evidence=_evidence(progress, run, sealed, record),
+        asks_for_a_run=_needs_a_run(record.status),
+    )
+    parts.append(Part(Need.ALWAYS, [Styled(f"print:  {progress.path(record.pdf)}", "bold", is_command=True)]))
+    progress.section("acceptance record")
+    progress.show((last_screen.whole(parts) if progress.verbose else last_screen.fitted(parts)).shown)
+
+
+def _left(status: Status) -> list[Part]:
+    """Return what the record lacks. Requirements with the same reason share a part with their remedy."""
+    by_reason: dict[str, list[Gap]] = {}
+    for needed in status.requirements:
+        if not needed.is_settled:
+            by_reason.setdefault(needed.why, []).append(Gap(needed.id, needed.label, needed.why, needed.remedy))
+    return [Part(Need.RESULTS, [*map(Styled, gap_lines("left", gaps))]) for gaps in by_reason.values()]
+
+
+def _evidence(progress: Progress, run: Run, sealed: Sequence[str], record: WrittenRecord) -> list[Part]:
+    """Return the path of the run's report, and how the record was sealed. A missing seal or signature has priority."""
+    folder = shell_word(progress.path(record.folder))
+    lines = [line.replace(shell_word(record.folder), folder) for line in record.lines]
+    troubles = dict.fromkeys(line for line in (*sealed, *lines) if line.startswith("NOT "))
+    return [
+        *evidence(progress, run, (), Need.HARM),
+        *last_screen.each(Need.TO_ACT, troubles, "yellow"),
+        *last_screen.each(Need.CONTEXT, [line for line in lines if line not in troubles]),
+    ]

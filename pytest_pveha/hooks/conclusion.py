@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import shlex
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any
@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from pytest_pveha.acceptance.completeness import after_run
+from pytest_pveha.acceptance.folder import link_from_run
 from pytest_pveha.errors import PvehaError, printable
 from pytest_pveha.faults import update_command
 from pytest_pveha.hooks.progress import Progress
@@ -20,7 +21,8 @@ from pytest_pveha.judge.verdict import Verdict
 from pytest_pveha.record.journal import of_kind, read
 from pytest_pveha.record.kinds import FaultInject, NodeUpdate, RunClose
 from pytest_pveha.record.open_runs import open_changes, open_faults
-from pytest_pveha.results.report import terminal, words
+from pytest_pveha.results.report import last_screen, terminal, words
+from pytest_pveha.results.report.last_screen import Need, Part
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import Summary, summarise
 from pytest_pveha.results.report.terminal import Styled, by_hand
@@ -54,13 +56,13 @@ SUMMARY = pytest.StashKey[Summary]()
 
 
 def outlook(
-    progress: Progress, run: Run, verdict: Verdict, arguments: Sequence[str], *, record_follows: bool = False
+    progress: Progress, run: Run, verdict: Verdict, arguments: Sequence[str], record: str | None
 ) -> dict[str, Any]:
     """Return for environment.json how complete the site's acceptance is with this run, and what to do next.
 
     Args:
         arguments: pytest's.
-        record_follows: the session writes the acceptance record, which has the further steps.
+        record: the name of the acceptance record that the session writes next. That has the further steps.
     """
     completeness = None
     if run.asked.destructive and not run.declared.updating:
@@ -69,69 +71,71 @@ def outlook(
     steps = _how_to_continue(run, verdict, arguments, progress.path(run.folder))
     if _is_updating(run, verdict):  # its command isn't stored, because it may hold a secret
         steps.append(NextStep("Continue the update: repeat its command with --continue.", ()))
-    elif words.word(verdict.verdict) == "accepted" and run.asked.destructive and not record_follows:
+    elif words.word(verdict.verdict) == "accepted" and run.asked.destructive and record is None:
         steps += [*(completeness.steps[:1] if completeness else ()), _how_to_sign(run, arguments)]
-    return {"completeness": completeness and completeness.to_json(), "next": [asdict(step) for step in steps]}
+    return {
+        "completeness": completeness and completeness.to_json(),
+        "next": [asdict(step) for step in steps],
+        "record": record and link_from_run(record),
+    }
 
 
 def conclude(
-    progress: Progress,
-    run: Run,
-    verdict: Verdict,
-    estimate: Estimate,
-    sealed: list[str],
-    environment: Mapping[str, Any],
-    *,
-    with_verdict: bool = True,
-    next_command_follows: bool = False,
+    progress: Progress, run: Run, verdict: Verdict, estimate: Estimate, sealed: Sequence[str], stored: StoredRun
 ) -> None:
-    """Print what is proven and what is not; with ``-v``, each test too. The last line is the verdict.
+    """Print the warnings and gaps, and then a summary that fits a screen. The last line is the verdict.
 
     Args:
         sealed: how the evidence was sealed.
-        environment: environment.json.
-        with_verdict: false if a complete record follows. Only the run is partial then, which would mislead.
-        next_command_follows: the acceptance record will say what to type next.
     """
+    summary = summarise(stored)
+    parts = [*_results(stored, summary), *evidence(progress, run, sealed, Need.ALWAYS)]
+    parts.append(Part(Need.ALWAYS, list(_about_the_site(run, verdict))))
+    is_told = _is_updating(run, verdict) or (progress.quiet and verdict.exit_code == 0)
+    if not is_told:
+        parts += last_screen.steps(summary.steps)
+    parts += [*last_screen.answer(summary), Part(Need.ALWAYS, [terminal.verdict_line(summary)])]
+    screen = last_screen.whole(parts) if progress.verbose else last_screen.fitted(parts)
+    tell_notes(progress, stored, estimate, screen.left_out)
     progress.section("proven and not proven")
-    summary = _tell_results(progress, verdict, environment)
-    if progress.verbose and estimate.seconds and verdict.spent is not None:
-        progress.prose(f"estimated {as_range(estimate.seconds)}, took {length(verdict.spent.whole)}")
+    progress.show(screen.shown)
+
+
+def tell_notes(progress: Progress, stored: StoredRun, estimate: Estimate, more: Sequence[Styled] = ()) -> None:
+    """Print what comes before the summary; with ``-v``, each test too."""
+    lines: list[Styled] = []
+    if progress.verbose:
+        lines += map(Styled, detail_lines(stored.verdict))
+        if estimate.seconds and stored.verdict.time is not None:
+            lines.append(Styled(f"estimated {as_range(estimate.seconds)}, took {length(stored.verdict.time.seconds)}"))
+    lines += [*terminal.notes(stored, brief=not progress.verbose), *more]
+    if lines:
+        progress.section("notes")
+        progress.show(lines)
+
+
+def _results(stored: StoredRun, summary: Summary) -> list[Part]:
+    heading = Part(Need.ALWAYS, [Styled(terminal.heading(stored))])
+    return [heading, *last_screen.measured(summary), *last_screen.causes(summary)]
+
+
+def evidence(progress: Progress, run: Run, sealed: Sequence[str], need: Need) -> list[Part]:
+    """Return the path of the run's report, and how its folder was sealed."""
     folder = progress.path(run.folder)
-    progress.line("")
-    progress.line(f"report:  {folder / 'report.html'}")
-    for line in sealed:
-        progress.prose(line.replace(shell_word(run.folder), shell_word(folder)))
+    parts = last_screen.each(need, [f"report:  {folder / 'report.html'}"])
+    return parts + last_screen.each(need, [line.replace(shell_word(run.folder), shell_word(folder)) for line in sealed])
+
+
+def _about_the_site(run: Run, verdict: Verdict) -> Iterator[Styled]:
+    """Yield how the run left the site if that isn't plain, and how to finish an update."""
     if verdict.verdict == "dirty":
         for line in by_hand(read(run.folder / "journal.jsonl"), str(run.declared.path)):
-            progress.line(line, red=True, bold=True)
+            yield Styled(line, "red", is_command=True)
     elif _exit_reason(run) != "finished":
-        afterwards = site_afterwards(run, verdict)
-        progress.prose(afterwards.text, afterwards.style, "bold")
-    for line in _how_to_finish_update(run, verdict) if run.declared.updating else ():
-        progress.line(line, bold=True)
-    *steps, last = terminal.ending(summary)
-    is_told = next_command_follows or _is_updating(run, verdict) or (progress.quiet and verdict.exit_code == 0)
-    for text, style, is_command in () if is_told else steps:
-        if is_command:
-            progress.line(text, bold=True)
-        else:
-            progress.prose(text, style)
-    if with_verdict:
-        progress.prose(last.text, last.style, "bold")
-
-
-def _tell_results(progress: Progress, verdict: Verdict, environment: Mapping[str, Any]) -> Summary:
-    stored = StoredRun.read(verdict.to_json(), environment)
-    summary = summarise(stored)
-    details = map(Styled, detail_lines(stored.verdict) if progress.verbose else ())
-    for line in (
-        *details,
-        *terminal.before(stored, brief=not progress.verbose),
-        *terminal.page_one(summary),
-    ):
-        progress.prose(line.text, line.style)
-    return summary
+        yield site_afterwards(run, verdict)
+    if run.declared.updating:
+        for line in _how_to_finish_update(run, verdict):
+            yield Styled(line, "bold", is_command=True)
 
 
 def _exit_reason(run: Run) -> str:
@@ -243,7 +247,8 @@ def conclude_incomplete(progress: Progress, run: Run, verdict: Verdict | None, w
     progress.section("no verdict" if verdict is None else "proven and not proven")
     if verdict is not None:
         names = {guest.id: guest.name for guest in run.declared.model.guests if guest.name}
-        progress.prose(terminal.ending(_tell_results(progress, verdict, {"guests": names}))[-1].text)
+        for line in terminal.summary_lines(StoredRun.read(verdict.to_json(), {"guests": names, "next": []})):
+            progress.prose(line)
     lines = [f"THE RECORD IS INCOMPLETE: {why}"]
     if dirty:
         lines += by_hand(read(run.folder / "journal.jsonl", tolerant_tail=True), str(run.declared.path))

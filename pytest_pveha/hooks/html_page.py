@@ -30,7 +30,9 @@ class HtmlPage:
 
     @pytest.hookimpl(optionalhook=True, tryfirst=True)  # the user's own hook has the last word
     def pytest_html_report_title(self, report: Any) -> None:
-        report.title = f"{'SIMULATED: ' * self._inventory.simulated}tests of {self._inventory.name}"
+        report.title = f"tests of {self._inventory.name}"
+        if self._inventory.simulated:
+            report.title = f"SIMULATED: {report.title}"
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_html_results_summary(self, prefix: list[str]) -> None:
@@ -45,6 +47,9 @@ class HtmlPage:
             path = quote(os.fsencode(os.path.relpath(run.folder / "report.html", page.parent)))
             link = f'<a href="{path}">the run\'s report</a> (from the run folder: {link})'
         if (summary := self._config.stash.get(SUMMARY, None)) is not None:
+            if summary.answer is not None and summary.answer.lead not in summary.sentence:
+                lead, limits = escape(summary.answer.lead), escape(summary.answer.limits)
+                prefix.append(f"<p><strong>{lead}</strong> {limits}</p>")
             lines = (escape(words.joined(f"{fact.label}: {fact.value}.", fact.note)) for fact in summary.scope)
             prefix.append(f"<p><strong>{escape(summary.headline)}</strong><br>{'<br>'.join(lines)}</p>")
         prefix.append(

@@ -39,9 +39,16 @@ def _writers(config: pytest.Config) -> list[Any]:
 
 
 def add_summary(config: pytest.Config, summary: Summary) -> None:
-    """Give JUnit's test suite the first line of page one as a property."""
+    """Give JUnit's test suite the beginning of page one as properties."""
+    values = {
+        "pveha.summary": summary.headline,
+        "pveha.answer": summary.answer.lead if summary.answer else "",
+        "pveha.acceptance": summary.acceptance,
+    }
     for writer in _writers(config):
-        writer.add_global_property("pveha.summary", summary.headline)
+        for name, value in values.items():
+            if value:
+                writer.add_global_property(name, value)
 
 
 def add_entries(config: pytest.Config, verdict: Verdict) -> None:

@@ -135,6 +135,7 @@ class Outcomes:
             f"{test.title}{f' [{part}]' if part else ''}",
             only_looks=test.only_looks,
             test=test.id,
+            event=test.event,
         )
         try:
             run.begin(test.id, test.title, takes)

@@ -10,7 +10,7 @@ import contextlib
 import os
 import shutil
 import sys
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -25,7 +25,7 @@ from pytest_pveha.record.kinds import AboutFault, FaultClose, FaultInject, Fault
 from pytest_pveha.results.report import results
 from pytest_pveha.results.report.junit import PROPERTY
 from pytest_pveha.results.report.stored_verdict import JudgedTest
-from pytest_pveha.results.report.terminal import colour
+from pytest_pveha.results.report.terminal import Styled, colour
 from pytest_pveha.results.report.words import short
 from pytest_pveha.results.report.wrapping import wrapped
 from pytest_pveha.run.current import OPEN_RUN
@@ -80,6 +80,8 @@ class Progress:
         self._ended = False
         self._ahead = 0.0
         """Seconds that the tests after the present one will take."""
+        self._begun: set[str] = set()
+        """The events whose time is no longer ahead."""
         self._start, self._expected = 0.0, 0.0
         self._opened: tuple[float, float] | None = None
         """When the first test began, in the site's time and in ours."""
@@ -126,8 +128,22 @@ class Progress:
             self._uncounted.remove(self._present)
             self._number += 1
 
-    def begin(self, now: float, expected: float, title: str, *, only_looks: bool = False, test: str = "") -> None:
-        """Show the title of a test that is expected to take so many seconds; 0: not known. ``test`` is its id."""
+    def begin(
+        self,
+        now: float,
+        expected: float,
+        title: str,
+        *,
+        only_looks: bool = False,
+        test: str = "",
+        event: str | None = None,
+    ) -> None:
+        """Show the title of a test that is expected to take so many seconds; 0: not known.
+
+        Args:
+            test: its id.
+            event: what takes that time, if several tests judge it. It is taken from the time left only once.
+        """
         self._only_looks, self._held_title = only_looks, ""
         if not only_looks:
             self._sum_up_checks()
@@ -136,7 +152,10 @@ class Progress:
         self._present, self._title, self._shown_verdict = test, title, ""
         self._opened = self._opened or (now, self._real())
         self._start, self._expected, self._waiting_for, self._broken = now, expected, "", ""
-        self._ahead = max(0.0, self._ahead - expected)
+        if event not in self._begun:
+            self._ahead = max(0.0, self._ahead - expected)
+        if event is not None:
+            self._begun.add(event)
         self._printed_at = now if self.verbose else self._real()
         heading = f"{self._place(now)}: {title}"
         if self.verbose:
@@ -327,6 +346,14 @@ class Progress:
                 reporter.write_line(row, **markup)
 
         self._write(write)
+
+    def show(self, lines: Iterable[Styled]) -> None:
+        """Print the lines. A command stays on one line, because people paste it."""
+        for text, style, is_command in lines:
+            if is_command:
+                self.line(text, **{style or "bold": True, "bold": True})
+            else:
+                self.prose(text, style)
 
     def open_prompt(self, question: str) -> None:
         """Print the question, and leave the cursor behind it. It is repeated after each line that comes meanwhile."""

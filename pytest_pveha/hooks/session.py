@@ -12,12 +12,13 @@ from typing import Any, NoReturn
 
 import pytest
 
+from pytest_pveha.acceptance.folder import record_name
 from pytest_pveha.acceptance.overview import list_site
 from pytest_pveha.acceptance.repetition import DueRun, due_run, due_steps
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import Interrupted, PvehaError, SiteError, Unrecorded
 from pytest_pveha.hooks import conclusion
-from pytest_pveha.hooks.acceptance_record import FinalRecord, foresee_record
+from pytest_pveha.hooks.acceptance_record import FinalRecord, conclude_with_record, foresee_record
 from pytest_pveha.hooks.closed_output import NO_ROOM, ends_with_ssh
 from pytest_pveha.hooks.conclusion import FAILED
 from pytest_pveha.hooks.interruptions import Interruptions
@@ -63,6 +64,15 @@ KEPT = (pytest.ExitCode.INTERRUPTED, pytest.ExitCode.INTERNAL_ERROR, pytest.Exit
 """pytest's exit codes that a verdict does not replace, unless the site is dirty."""
 
 
+def _why_stopped(session: pytest.Session) -> str | None:
+    """Return why pytest left the remaining tests out; None if it names no reason."""
+    most = session.config.getoption("maxfail")
+    if most and session.testsfailed >= most:
+        return "pytest's option -x or --maxfail ended it after a failure"
+    why = session.shouldfail or session.shouldstop
+    return why if isinstance(why, str) else None
+
+
 class RunSession:
     """Opens the run, and closes it."""
 
@@ -94,6 +104,7 @@ class RunSession:
         self._tests_began = False
         self._verdict: Verdict | None = None
         self._environment: dict[str, Any] = {}
+        self._record_name: str | None = None
         self._run_folder: RunFolder | None = None
         if inventory is not None and not config.option.collectonly:
             self._run_folder = RunFolder(config, inventory)
@@ -387,26 +398,7 @@ class RunSession:
             yield from self._write_other_reports(session, run, run_folder)
             sealed = run_folder.seal(run)
             sealed += list_site(run_folder.root, run.declared)
-            record = None
-            if self._ends_with_record(verdict):
-                record = FinalRecord.write(self._config, run.declared, self._progress)
-                if session.exitstatus in (0, conclusion.REGRESSION, conclusion.WARNED):
-                    session.exitstatus = record.exit_code or session.exitstatus
-            summary = [*self._tell_renewals(), *summary_lines(StoredRun.read(verdict.to_json(), self._environment))]
-            self._notify(run.declared, verdict.verdict, session.exitstatus, summary, run.folder)
-            is_complete = record is not None and record.is_complete and verdict.exit_code == 0
-            conclusion.conclude(
-                self._progress,
-                run,
-                verdict,
-                self._outcomes.estimate,
-                sealed,
-                self._environment,
-                with_verdict=not is_complete,
-                next_command_follows=record is not None and record.asks_for_a_run,
-            )
-            if record is not None:
-                record.tell(self._progress)
+            self._conclude(session, run, verdict, sealed)
         except Unrecorded as error:
             session.exitstatus = conclusion.conclude_incomplete(self._progress, run, self._verdict, str(error))
             word = "dirty" if session.exitstatus == conclusion.DIRTY else "not proven"
@@ -415,6 +407,25 @@ class RunSession:
         finally:
             self._interruptions.release()
         return None
+
+    def _conclude(self, session: pytest.Session, run: Run, verdict: Verdict, sealed: list[str]) -> None:
+        """Write the record if one follows, pass the verdict on, and print the summary."""
+        progress, estimate, record = self._progress, self._outcomes.estimate, None
+        if self._record_name is not None:
+            record = FinalRecord.write(self._config, run.declared, progress, self._record_name)
+            if session.exitstatus in (0, conclusion.REGRESSION, conclusion.WARNED):
+                session.exitstatus = record.exit_code or session.exitstatus
+        stored = StoredRun.read(verdict.to_json(), self._environment)
+        summary = [*self._tell_renewals(), *summary_lines(stored)]
+        self._notify(run.declared, verdict.verdict, session.exitstatus, summary, run.folder)
+        if record is not None and record.written is not None:
+            if progress.verbose:
+                conclusion.tell_notes(progress, stored, estimate)
+            conclude_with_record(progress, run, stored, sealed, record.written)
+            return
+        conclusion.conclude(progress, run, verdict, estimate, sealed, stored)
+        if record is not None:
+            record.tell_trouble(progress)
 
     def _ends_with_record(self, verdict: Verdict) -> bool:
         """Return whether the record follows the run. It must not hide the commands that heal a dirty site."""
@@ -449,14 +460,15 @@ class RunSession:
         """End the journal, write the verdict and our reports, and set the exit code."""
         not_run = [test.id for test in suite_tests(session.items) if test.id not in self._outcomes.begun]
         reason = "stopped" if not_run and self._exit_reason == "finished" else self._exit_reason
+        why = (run.over or _why_stopped(session)) if reason == "stopped" else None
         self._progress.end()
-        verdict = self._verdict = run.close(reason, not_run)
+        verdict = self._verdict = run.close(reason, not_run, why)
         self._renewals += unknown_certificates(run.site)
         self._progress.clear()
         typed = [str(word) for word in self._config.invocation_params.args]
-        outlook = partial(
-            conclusion.outlook, self._progress, run, verdict, typed, record_follows=self._ends_with_record(verdict)
-        )
+        if self._ends_with_record(verdict):  # the report is sealed first, and links to it
+            self._record_name = record_name(LiveClock().utc())
+        outlook = partial(conclusion.outlook, self._progress, run, verdict, typed, self._record_name)
         add_entries(self._config, verdict)
         self._environment = run_folder.write(run, verdict, LiveClock().now().iso(), outlook)
         summary = self._config.stash[conclusion.SUMMARY] = summarise(

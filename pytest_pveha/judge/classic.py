@@ -14,6 +14,7 @@ from pytest_pveha.judge.caveats import IN_PART, NO_MIGRATION, NO_REBUILD, PARTLY
 from pytest_pveha.judge.claims import BOOT_UNSEEN
 from pytest_pveha.judge.requirements import NOT_APPLICABLE, NOT_PROVEN, WARNING, is_named
 from pytest_pveha.terms import figures, verdicts
+from pytest_pveha.terms.pytest_ids import without_target
 
 NOT_TESTED: Final = "not tested"
 RESTORE: Final = "backup/test_restore.py::test_restored_beside_itself"
@@ -130,13 +131,23 @@ class ClassicOutcome:
     tests: tuple[Mapping[str, Any], ...] = ()
     """The tests that count, the worst first."""
     claim: Mapping[str, Any] | None = None
-    """The main figure's worst claim; ``terms.figures`` puts its value and objective into words."""
+    """The claim of its own tests that came nearest to its objective, or missed it by most."""
     note: str = ""
     """Why it isn't accepted, or else its caveat."""
 
     @property
+    def worst(self) -> Mapping[str, Any] | None:
+        """The figure that people read: the worst of that measure in all tests of the row, also in related ones."""
+        if self.claim is None:
+            return None
+        claims = [self.claim]
+        for test in self.tests:
+            claims += [claim for claim in test["claims"] if claim["measure"] == self.claim["measure"]]
+        return max((claim for claim in claims if claim["verdict"] != NOT_PROVEN), key=_badness)
+
+    @property
     def felt(self) -> Mapping[str, Any] | None:
-        return longest_downtime(self.tests, self.claim)
+        return _longest_downtime(self.tests, self.claim)
 
     @property
     def unseen_guest(self) -> str:
@@ -158,7 +169,15 @@ class ClassicOutcome:
         return IN_PART if self.note else self.verdict
 
 
-def longest_downtime(tests: Iterable[Mapping[str, Any]], main: Mapping[str, Any] | None) -> Mapping[str, Any] | None:
+def _badness(claim: Mapping[str, Any]) -> tuple[int, float]:
+    """Return a sort key: a miss by its distance from the objective, and a figure that met it by its length."""
+    rank, past_objective = figures.strain(claim)
+    if claim["verdict"] != "accepted" or claim["high"] is None:
+        return rank, past_objective
+    return rank, claim["high"]
+
+
+def _longest_downtime(tests: Iterable[Mapping[str, Any]], main: Mapping[str, Any] | None) -> Mapping[str, Any] | None:
     """Return the longest downtime of a guest in the claims of the main figure's measure; see ``figures.felt``."""
     measure = main and main["measure"]
     claims = [claim for test in tests for claim in test["claims"] if claim["measure"] == measure]
@@ -172,12 +191,17 @@ def results(tests: Iterable[Mapping[str, Any]]) -> tuple[ClassicOutcome, ...]:
 
 
 def of_run(verdict: Mapping[str, Any]) -> tuple[ClassicOutcome, ...]:
-    """Return the six results of one verdict.json. Its coverage map, if it has one, tells which faults it injected."""
+    """Return the six results of one verdict.json, from the tests that a record would count.
+
+    A test that didn't run on one node is no result, and takes nothing from its pass on another. The coverage map, if
+    there is one, tells which faults the run injected.
+    """
     cells, tests = (verdict.get("coverage") or {}).get("cells"), verdict["tests"]
     if cells:
         faults = {cell["fault"] for cell in cells if cell["here"]}
         tests = [test for test in tests if test["verdict"] != "accepted" or not lacks_its_fault(test["id"], faults)]
-    return results(tests)
+    judged = {without_target(test["id"]) for test in tests if _was_judged(test)}
+    return results(test for test in tests if test["verdict"] != NOT_PROVEN or without_target(test["id"]) not in judged)
 
 
 def _result(classic: Classic, tests: Sequence[Mapping[str, Any]]) -> ClassicOutcome:

@@ -37,6 +37,16 @@ MEASURED_SINCE: Final = 5
 
 
 @dataclass(frozen=True, slots=True)
+class Core:
+    """The part of a statement that the classic tests show. Reports state it if a run wasn't asked for the rest."""
+
+    tests: tuple[str, ...]
+    """Any of these shows it."""
+    question: str = ""
+    """A narrower statement, if the whole one would say more than these tests show."""
+
+
+@dataclass(frozen=True, slots=True)
 class Requirement:
     """A statement about the site, and the tests that prove it."""
 
@@ -70,6 +80,7 @@ class Requirement:
     """Whether a test that the site's design rules out is only a warning. Otherwise the statement isn't proven."""
     optional: bool = False
     """Whether only sites to which one of its tests applies are asked."""
+    core: Core | None = None
 
 
 _FENCING = tuple(
@@ -77,6 +88,12 @@ _FENCING = tuple(
 )
 _GUESTS_OWN, _ANY_PHASE = (BOOT, NONE), (FENCING, START, BOOT, NONE)
 _MAINS, _POWER_LOSS = "nodes/test_physical_power_cut.py", "nodes/test_power_loss.py"
+_ONE_NODE = (f"{_POWER_LOSS}::test_power_loss_of_one_node",)
+_PARTITIONS = (
+    "quorum/test_partition.py::test_minority_stops_before_majority_starts",
+    "quorum/test_partition.py::test_node_without_device_and_peer_stops",
+    "quorum/test_partition.py::test_even_split_has_one_winner",
+)
 _IDLE = "nodes/test_idle_node.py"
 _GUEST = "guests/test_each_guest.py::test_"
 _EACH_GUEST = tuple(
@@ -104,6 +121,7 @@ REQUIREMENTS: Final = (
         each="nodes",
         of_each=_FENCING,
         allows_limits=False,
+        core=Core(_FENCING[:1], "Each node reaches every other node's BMC"),
         not_about=_GUESTS_OWN,
     ),
     Requirement(
@@ -122,17 +140,20 @@ REQUIREMENTS: Final = (
         ),
         not_about=_GUESTS_OWN,
         needs_recovery=True,
+        core=Core(_ONE_NODE),
     ),
     Requirement(
         "clean-failure",
         "Guests survive reboots, maintenance and rolling updates",
         ("nodes/test_clean_reboot.py", "nodes/test_maintenance.py", "upgrade/test_rolling.py"),
+        core=Core(("nodes/test_clean_reboot.py::test_clean_reboot",), "Guests survive a clean reboot of their node"),
     ),
     Requirement(
         "hard-failure",
         "The cluster survives the sudden loss of a node",
         ("nodes/test_power_loss.py", "nodes/test_kernel_crash.py", "nodes/test_hang.py", _IDLE),
         added=(_IDLE,),
+        core=Core(_ONE_NODE),
     ),
     Requirement(
         "second-failure",
@@ -150,6 +171,7 @@ REQUIREMENTS: Final = (
             "stretched/test_switch_loss.py::test_switch_pulled",
             f"{_GUEST}without_its_network",
         ),
+        core=Core(_PARTITIONS, "The cluster survives when a node is cut off from the others"),
     ),
     Requirement(
         "slow-network",
@@ -162,8 +184,17 @@ REQUIREMENTS: Final = (
         "Ceph survives the failure of an OSD, and performs while it rebuilds",
         ("storage/test_osd_failure.py",),
         measured_by=("load_slowdown", "rebuild_slowdown"),
+        core=Core(("storage/test_osd_failure.py::test_killed_osd_comes_back",), "Ceph survives the failure of an OSD"),
     ),
-    Requirement("restore", "Backups restore completely and in time", ("backup/test_restore.py",)),
+    Requirement(
+        "restore",
+        "Backups restore completely and in time",
+        ("backup/test_restore.py",),
+        core=Core(
+            ("backup/test_restore.py::test_restored_beside_itself",),
+            "The tested backups restore completely and in time",
+        ),
+    ),
     Requirement(
         "standby",
         "The standby can take over the first site's guests",
@@ -176,6 +207,7 @@ REQUIREMENTS: Final = (
         "Guests fail over and back as their rules say",
         ("nodes/test_power_loss.py", "nodes/test_failback.py"),
         not_about=_ANY_PHASE,
+        core=Core(("nodes/test_failback.py::test_failback",)),
         needs_recovery=True,
     ),
     Requirement(
@@ -186,6 +218,7 @@ REQUIREMENTS: Final = (
             "quorum/test_pair_cut.py",
             "quorum/test_quorum_loss.py",
         ),
+        core=Core(_PARTITIONS, "After a partition, only the side with the majority keeps running"),
         not_about=_GUESTS_OWN,
     ),
     Requirement("quorum-device", "The quorum device works", ("quorum/test_qdevice_loss.py",)),
@@ -203,6 +236,7 @@ REQUIREMENTS: Final = (
         "Guests survive a storage outage, the loss of a path or controller, or a failover to a replica",
         ("storage/test_shared_storage.py", "storage/test_replication_failover.py", "storage/test_replica_by_hand.py"),
         added=("storage/test_replica_by_hand.py",),
+        core=Core(("storage/test_replication_failover.py",), "Guests survive a failover to their replicas"),
         not_about=(FENCING, *_GUESTS_OWN),
     ),
     Requirement(
@@ -214,6 +248,7 @@ REQUIREMENTS: Final = (
             "storage/test_maintenance_plus_loss.py",
         ),
         measured_by=("write_stall",),
+        core=Core(("storage/test_ceph_host_loss.py",), "Ceph survives the loss of a host"),
         not_about=(FENCING, *_GUESTS_OWN),
     ),
     Requirement(

@@ -500,6 +500,8 @@ def _why_not_run(facts: RunFacts, gate: TestVerdict | None, levels: Levels) -> F
     if facts.close is None:
         return NOT_RUN(why="the run was cut off")
     exit_reason = facts.close.exit_reason
+    if exit_reason == "stopped" and facts.close.why:
+        return NOT_RUN("", facts.close.why, why="the run ended early")
     if exit_reason in ("interrupted", "stopped"):
         return NOT_RUN(why=f"the run was {exit_reason}")
     return NOT_RUN(why=f"the run ended before it ({exit_reason or 'the reason is unknown'})")

@@ -637,8 +637,11 @@ class Run:
         """Whether `pveha heal` has something to do for this run: heal, or complete its record."""
         return self.folder.resolve() in self._access.open_runs.list()
 
-    def close(self, exit_reason: str, not_run: list[str]) -> Verdict:
+    def close(self, exit_reason: str, not_run: list[str], why: str | None = None) -> Verdict:
         """Compare the site with how it was found, complete the journal, and leave the site.
+
+        Args:
+            why: the reason for which tests didn't run, unless ``stop`` has given one.
 
         Raises:
             Unrecorded: the journal ends early. The site was left all the same.
@@ -647,7 +650,7 @@ class Run:
             self._restore_and_compare(exit_reason)
         self._stop_listening()
         try:
-            return self._close_journal(exit_reason, not_run)
+            return self._close_journal(exit_reason, not_run, why)
         finally:  # also if nothing more can be written
             # An unhealed simulated site keeps running for `pveha heal`.
             self._leave(stop_simulator=not self._access.open_runs.list())
@@ -729,11 +732,11 @@ class Run:
                 self._heal_to_found()
         return leftovers
 
-    def _close_journal(self, exit_reason: str, not_run: list[str]) -> Verdict:
+    def _close_journal(self, exit_reason: str, not_run: list[str], why: str | None) -> Verdict:
         """Write the journal's last line, judge the run, and enter the verdict in the cluster's list of runs."""
         stop_reason = ""
         if exit_reason in ("finished", "stopped"):
-            stop_reason = self._stop_reason or self._access.simulator_failure() or ""
+            stop_reason = self._stop_reason or self._access.simulator_failure() or why or ""
         if stop_reason:
             exit_reason = "stopped"
         last_line = RunClose(exit_reason, not_run, self.observer.waited, self.observer.watched, stop_reason)

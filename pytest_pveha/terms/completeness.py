@@ -48,6 +48,11 @@ class AcceptanceCriterion:
     def is_settled(self) -> bool:
         return self.state in (State.PROVEN, State.EXCEPTED)
 
+    @property
+    def label(self) -> str:
+        """Its name as part of a sentence."""
+        return self.name if self.kind in (Kind.NODE, Kind.GUEST) else f"“{self.name}”"
+
 
 @dataclass(frozen=True, slots=True)
 class NextStep:
@@ -80,6 +85,10 @@ class Completeness:
 
     def of(self, kind: Kind) -> list[AcceptanceCriterion]:
         return [criterion for criterion in self.requirements if criterion.kind == kind]
+
+    def classic(self, key: str) -> AcceptanceCriterion | None:
+        """Return the classic test with that id; None if it doesn't apply."""
+        return next((test for test in self.of(Kind.TEST) if test.id == key), None)
 
     def count(self, kind: Kind) -> tuple[int, int]:
         """Return how many requirements of that kind are proven, and how many there are."""

@@ -90,6 +90,12 @@ NOT_SELECTED: Final = frozenset(
 )
 """The codes of tests whose absence makes a run partial."""
 
+UNASKED: Final = frozenset(
+    code.name
+    for code in (DESELECTED, NOT_DRAWN, OUTSIDE_SCOPE, OUTSIDE_PRESET, OTHER_NODE, NOT_CONTINUED, NOT_DUE, ONLY_LOOKS)
+)
+"""The codes of tests that nobody asked this run for. Reports call them further tests, and never unproven."""
+
 
 def row(test: str, title: str, why: Finding) -> dict[str, Any]:
     """Return a test that is left out, as plans and journals list it."""

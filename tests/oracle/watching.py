@@ -9,7 +9,19 @@ from pathlib import Path
 
 from ruamel.yaml import YAML
 
-from tests.oracle import accepted, announced, claims, figures, one_story, sealed, settings, standby, whole, writes
+from tests.oracle import (
+    accepted,
+    announced,
+    claims,
+    figures,
+    one_story,
+    pages,
+    sealed,
+    settings,
+    standby,
+    whole,
+    writes,
+)
 from tests.oracle.records import Command, Run, journals_of, lines_of
 from tests.oracle.truth import Truth, is_ours
 from tests.oracle.violation import Broken, Violation
@@ -74,7 +86,9 @@ class Watch:
             found = violations(command) if command else []
         except Unreadable as missing:
             found = [Violation("no-record", str(missing))]
-        found += sealed.check(self._sealed, sealed.folders(self._folder))
+        now_sealed = sealed.folders(self._folder)
+        found += sealed.check(self._sealed, now_sealed)
+        found += pages.check(sorted(now_sealed.keys() - self._sealed.keys()), words, output, healthy=healthy)
         if _has_crashed(exit_code, output):
             found.append(Violation("crashed", f"The command ended with an internal error, and exit code {exit_code}."))
         if healthy and exit_code != 0:

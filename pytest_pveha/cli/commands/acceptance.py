@@ -22,7 +22,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         "acceptance",
         help="combine a site's runs into one record to sign",
         description="Verifies the site's sealed runs, and combines the newest result of each test into one sealed "
-        "record: a PDF of at most four pages, a page and JSON. Says what a complete acceptance still needs, and prints "
+        "record: a PDF with one page to sign, a page and JSON. Says what a complete acceptance still needs, and prints "
         "the commands that add it. Asks the readiness checks, and reads versions and settings; page one says if "
         "it couldn't. Exit code 0: accepted, even if not yet complete; 1: rejected; "
         "6: a result is missing, stale or unclear; 7: a test left the site changed.",

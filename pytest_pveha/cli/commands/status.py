@@ -19,10 +19,10 @@ UNUSABLE = 4
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = commands.add_parser(
         "status",
-        help="show all sites: last verdict, coverage, next test, trend",
-        description="Shows each site's last test, coverage, next due date and trend, from its run folders. Connects to "
-        "nothing. Without SITE, it shows all sites in the folder of reports as their last runs left them. "
-        "Exit code 0, whatever the verdicts are; 4: an inventory can't be used.",
+        help="show all sites: acceptance, last test, next test, trend",
+        description="Shows each site's acceptance, last test, next due date and trend, from its run folders. "
+        "Connects to nothing. Without SITE, it shows all sites in the folder of reports as their last runs left "
+        "them. Exit code 0, whatever the verdicts are; 4: an inventory can't be used.",
     )
     add_sites(parser, optional=True)
     parser.add_argument("--html", action="store_true", help="also write index.html into the folder of reports")
@@ -44,8 +44,8 @@ def run(options: argparse.Namespace) -> int:
     for line in table(shown, now):
         say(line)
     for site in shown:
-        if site.regression:
-            say(f"{site.declared.site}: {site.regression}")
+        for line in _remarks(site):
+            say(f"{site.declared.site}: {line}")
     if options.html:
         try:
             say(f"page: {write_index(options.reports, standings, now).absolute()}")
@@ -54,23 +54,33 @@ def run(options: argparse.Namespace) -> int:
     return 0 if whole else UNUSABLE
 
 
+def _remarks(site: SiteStatus) -> list[str]:
+    """Return the owner's answer, what is left open, and what became worse."""
+    remarks = [site.regression]
+    if site.acceptance:
+        remarks = [site.acceptance.answer, site.acceptance.still_open, site.regression]
+    return [remark for remark in remarks if remark]
+
+
 def table(standings: list[SiteStatus], now: datetime) -> list[str]:
     """Return the table's lines. The last runs are signs, as in the reports: ✓ accepted, ✗ rejected."""
+    if not standings:
+        return []
+    rows = [("SITE", "ACCEPTANCE", "LAST TEST", "DUE", "TREND"), *(_row(site, now) for site in standings)]
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
+
+
+def _row(site: SiteStatus, now: datetime) -> tuple[str, ...]:
     from pytest_pveha.results.overview.index import changes, when_due
     from pytest_pveha.results.report.badges import of_run
 
-    rows = [("SITE", "LAST TEST", "COVERAGE", "DUE", "TREND")] if standings else []
-    for site in standings:
-        last = site.tested[-1] if site.tested else None
-        signs = "".join(of_run(run.verdict).sign for run in site.tested)
-        rows.append(
-            (
-                site.declared.site,
-                "none" if last is None else f"{last.at[:10]} {last.verdict}",
-                f"{site.proven} of {site.provable}" if site.provable else "none",
-                when_due(site, now),
-                "  ".join([signs, *changes(site)[:1]]),
-            )
-        )
-    widths = [max(len(row[column]) for row in rows) for column in range(4)] if rows else []
-    return ["  ".join([*map(str.ljust, row[:4], widths), row[4]]).rstrip() for row in rows]
+    acceptance, last_test = "unknown", "none"
+    if site.acceptance:
+        acceptance = site.acceptance.badge.text.lower()
+    if site.declared.simulated:
+        acceptance += " (simulated)"
+    if site.tested:
+        last_test = f"{site.tested[-1].at[:10]} {of_run(site.tested[-1].verdict).text.lower()}"
+    signs = "".join(of_run(run.verdict).sign for run in site.tested)
+    return site.declared.site, acceptance, last_test, when_due(site, now), "  ".join([signs, *changes(site)[:1]])

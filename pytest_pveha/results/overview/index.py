@@ -10,16 +10,16 @@ import contextlib
 import fcntl
 import json
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 from urllib.parse import quote
 
 from pytest_pveha.record.evidence.manifest import RECORDS
 from pytest_pveha.results.overview.site import RunSummary, SiteStatus
 from pytest_pveha.results.report import words
-from pytest_pveha.results.report.badges import WORST_FIRST, Badge, of_run
+from pytest_pveha.results.report.badges import WORST_FIRST, Badge, of_run, worst
 from pytest_pveha.results.report.html import STYLE, style, templates
 from pytest_pveha.terms import durations
 from pytest_pveha.whole_files import write_whole
@@ -52,35 +52,48 @@ def known_sites(reports: Path) -> list[SiteStatus]:
     return list(_rows(reports))
 
 
+class _Run(NamedTuple):
+    badge: Badge
+    sentence: str
+    scope: Mapping[str, str]
+    day: str
+    href: str
+
+
 def page(standings: Sequence[SiteStatus], now: datetime, reports: Path | None = None) -> str:
     """Return the page. Sites that need attention come first. With ``reports``, it links to their newest records."""
-    rows = sorted((_row(site, now, reports) for site in standings), key=lambda row: row["order"])
+    rows = [_row(site, now, reports) for site in sorted(standings, key=lambda site: _urgency(site, now))]
     due = sum(site.overdue(now) for site in standings)
-    title = f"{len(rows)} site{'' if len(rows) == 1 else 's'}, {due or 'none'} overdue"
+    title = f"{words.count(len(rows), 'site')}, {due or 'none'} overdue"
     if worse := sum(bool(standing.regression) for standing in standings):
         title += f", {worse} worse than before"
     written = words.moment(now.isoformat())
     return templates().get_template("index.html.j2").render(sites=rows, title=title, written=written)
 
 
+def _urgency(standing: SiteStatus, now: datetime) -> tuple[int, bool, bool, str]:
+    """Return a sort key that puts the worst result first, then a regression, and then what is overdue."""
+    badges = [of_run(standing.tested[-1].verdict if standing.tested else "not proven")]
+    if standing.acceptance:
+        badges.append(standing.acceptance.badge)
+    rank = WORST_FIRST.index(worst(badges).css)
+    return rank, not standing.regression, not standing.overdue(now), standing.declared.site
+
+
 def _row(standing: SiteStatus, now: datetime, reports: Path | None) -> dict[str, Any]:
-    declared, site = standing.declared, words.clean(standing.declared.site)
-    tested = [_run(declared.site, run) for run in standing.tested]
-    last = tested[-1]["badge"].css if tested else "not-proven"
-    overdue = standing.overdue(now)
+    declared, overdue = standing.declared, standing.overdue(now)
     records = sorted((reports / declared.site / RECORDS).glob("*/acceptance.pdf")) if reports else []
     return {
-        "name": site,
+        "name": words.clean(declared.site),
         "simulated": declared.simulated,
+        "acceptance": standing.acceptance,
         "latest": None if standing.latest is None else _run(declared.site, standing.latest),
-        "tested": tested,
-        "coverage": f"{standing.proven} of {standing.provable} pairs of fault and target" if standing.provable else "",
+        "tested": [_run(declared.site, run) for run in standing.tested],
         "record": quote("/".join(records[-1].parts[-4:])) if records else "",
         "due": Badge(when_due(standing, now), "!" if overdue else "·", "inconclusive" if overdue else "other"),
         "why": [f"{_some(test.faults)}: {test.why}" for test in standing.due if test.moment <= now],
         "figures": changes(standing),
         "regression": words.clean(standing.regression),
-        "order": (WORST_FIRST.index(last), not standing.regression, not overdue, site),
     }
 
 
@@ -106,14 +119,8 @@ def _some(faults: Sequence[str]) -> str:
     return ", ".join(faults) if len(faults) <= _MOST_NAMED else f"{len(faults)} requirements"
 
 
-def _run(site: str, run: RunSummary) -> dict[str, Any]:
-    return {
-        "badge": of_run(run.verdict),
-        "sentence": run.sentence,
-        "scope": run.scope,
-        "day": run.at[:10],
-        "href": quote(f"{site}/{run.folder}/report.html"),
-    }
+def _run(site: str, run: RunSummary) -> _Run:
+    return _Run(of_run(run.verdict), run.sentence, run.scope, run.at[:10], quote(f"{site}/{run.folder}/report.html"))
 
 
 def _rows(reports: Path) -> Iterator[SiteStatus]:

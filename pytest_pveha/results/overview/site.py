@@ -9,6 +9,8 @@ from typing import Any
 
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.people import QUARTER
+from pytest_pveha.results.report import words
+from pytest_pveha.results.report.badges import Badge, of_run
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +64,21 @@ class RunSummary:
 
 
 @dataclass(frozen=True, slots=True)
+class AcceptanceState:
+    """What page one of the site's record would say."""
+
+    verdict: str
+    is_complete: bool
+    answer: str
+    still_open: str
+
+    @property
+    def badge(self) -> Badge:
+        is_accepted = words.word(self.verdict) == "accepted"
+        return of_run(self.verdict, is_interim=is_accepted and not self.is_complete)
+
+
+@dataclass(frozen=True, slots=True)
 class SiteStatus:
     """A site's status."""
 
@@ -82,6 +99,8 @@ class SiteStatus:
     """Number of runs that count only as far as they were sealed, because a heal has extended their journal."""
     unprovable: tuple[str, ...] = ()
     """What the acceptance lacks although no run is due, each with its reason and remedy."""
+    acceptance: AcceptanceState | None = None
+    """None without a run, and in a row that an earlier version wrote."""
 
     @property
     def regression(self) -> str:
@@ -115,4 +134,5 @@ class SiteStatus:
             unprovable=tuple(data.get("unprovable", ())),
             **{name: data[name] for name in ("proof", "proven", "provable", "uncounted")},
             extended=data.get("extended", 0),
+            acceptance=AcceptanceState(**data["acceptance"]) if data.get("acceptance") else None,
         )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from pytest_pveha.judge.shown_on_nodes import FAILED, PASSED, UNSEEN
@@ -12,8 +12,9 @@ from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.values import Forecast, InTime, Outcome
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind
 from pytest_pveha.terms.durations import length, limit, span
+from pytest_pveha.terms.lists import listed
 
-COLUMNS: Final = {"Guest": 17, "Result": 24, "Restarts on": 11, "Proven there": 20, "Expected recovery": 28}
+COLUMNS: Final = {"Guest": 15, "Result": 20, "RTO": 7, "Expected time": 19, "Recovery node": 10, "What was seen": 29}
 """Heading → percent of the width."""
 
 _WORST_FIRST: Final = (
@@ -24,6 +25,7 @@ _WORST_FIRST: Final = (
     Outcome.NOT_APPLICABLE,
     Outcome.ACCEPTED,
 )
+_RESULTS: Final = (results.FAILED, results.UNCLEAR, results.OPEN, results.EXCEPTED, results.NO_RESULT, results.PROVEN)
 _LATE: Final = {InTime.NO: "Its RTO would be missed.", InTime.MAYBE: "Its RTO may be missed."}
 _BOOTS: Final = {
     Timed.RESTART: "It booted in {time} (run {run}).",
@@ -43,9 +45,10 @@ class ComeBackRow(NamedTuple):
 
     guest: str
     result: str
-    nodes: str
-    shown: str
-    expected: str
+    rto: str = ""
+    expected: str = ""
+    nodes: str = ""
+    seen: str = ""
 
     @property
     def is_fine(self) -> bool:
@@ -53,20 +56,34 @@ class ComeBackRow(NamedTuple):
         return self.result == results.PROVEN
 
 
-def rows(forecasts: Iterable[Forecast], known: Mapping[str, str] | None = None) -> list[ComeBackRow]:
-    """Return a row for each guest, the worst first. ``known`` words replace its own."""
-    guests = sorted(forecasts, key=lambda guest: _WORST_FIRST.index(guest.outcome))
-    return [_row(guest, (known or {}).get(guest.sid) or word(guest)) for guest in guests]
+def rows(
+    forecasts: Sequence[Forecast], needs: Iterable[AcceptanceCriterion], limits: Mapping[str, float]
+) -> list[ComeBackRow]:
+    """Return a row for each guest, the worst first.
+
+    Args:
+        needs: what the acceptance needs. A guest's state there replaces its forecast's own result.
+        limits: each guest's RTO.
+    """
+    guests = {need.id: need for need in needs if need.kind is Kind.GUEST}
+    found = []
+    for guest in sorted(forecasts, key=lambda guest: _WORST_FIRST.index(guest.outcome)):
+        need = guests.pop(guest.sid, None)
+        found.append(_row(guest, results.word(need.state) if need else word(guest)))
+    for need in guests.values():
+        found.append(ComeBackRow(need.id, f"{results.word(need.state)}\n{need.why}".rstrip(), seen="nothing"))
+    found = [row._replace(rto=limit(limits[row.guest])) if row.guest in limits else row for row in found]
+    return sorted(found, key=lambda row: _RESULTS.index(row.result.partition("\n")[0]))
+
+
+def rtos(forecasts: Iterable[Forecast]) -> dict[str, float]:
+    """Return the RTOs that a run knew."""
+    return {guest.sid: guest.rto for guest in forecasts if guest.rto is not None}
 
 
 def names(guests: Iterable[Forecast]) -> dict[str, str]:
     """Return the guests' names on the cluster. The inventory may not list them."""
     return {guest.sid: guest.name for guest in guests if guest.name != guest.sid}
-
-
-def words_of(needs: Iterable[AcceptanceCriterion]) -> dict[str, str]:
-    """Return the word for each guest among these requirements, which page one counts."""
-    return {need.id: results.word(need.state) for need in needs if need.kind is Kind.GUEST}
 
 
 def section(run: StoredRun, known: Mapping[str, str], needs: Iterable[AcceptanceCriterion]) -> dict[str, Any] | None:
@@ -75,7 +92,7 @@ def section(run: StoredRun, known: Mapping[str, str], needs: Iterable[Acceptance
         return None
     every_name = {**names(run.forecasts), **known}
     failovers = [_told(_FAILOVERS.get(lost, ""), timed) for lost, timed in run.verdict.come_back.failovers.items()]
-    guests = rows(run.forecasts, words_of(needs))
+    guests = rows(run.forecasts, needs, rtos(run.forecasts))
     return {
         "failovers": " ".join(failovers) or "No run has measured a failover, so HA's timers stand in for it.",
         "columns": COLUMNS,
@@ -91,15 +108,16 @@ def word(guest: Forecast) -> str:
 
 def _row(guest: Forecast, said: str) -> ComeBackRow:
     if not guest.ha:
-        return ComeBackRow(
-            guest.sid, f"{results.NO_RESULT}\nIt isn't under HA, so it stays down with its node.", "none", "", ""
-        )
+        why = "It isn't under HA, so it stays down with its node."
+        return ComeBackRow(guest.sid, f"{results.NO_RESULT}\n{why}", nodes="none")
     by_earlier_runs = said == results.PROVEN != word(guest)
     result = "\n".join([said, *(["Earlier runs have proven the rest."] if by_earlier_runs else _reasons(guest))])
     nodes = " or ".join(guest.nodes) or "none"
     if not guest.expected:
-        return ComeBackRow(guest.sid, result, nodes, "", "")
-    return ComeBackRow(guest.sid, result, nodes, "\n".join(_shown(guest)), "\n".join(_expected(guest)))
+        return ComeBackRow(guest.sid, result, expected="stays down", nodes=nodes)
+    expected = span(*guest.expected) if guest.boot else f"{span(*guest.expected)}, plus its boot"
+    seen = "\n".join([*_shown(guest), *_boot(guest.boot)])
+    return ComeBackRow(guest.sid, result, expected=expected, nodes=nodes, seen=seen)
 
 
 def _reasons(guest: Forecast) -> Iterator[str]:
@@ -129,25 +147,23 @@ def _reasons(guest: Forecast) -> Iterator[str]:
 
 
 def _shown(guest: Forecast) -> Iterator[str]:
-    booted_there = guest.boot and {*guest.nodes} <= {*guest.boot.nodes}
-    shown = {**guest.shown, "its own boot": PASSED if booted_there else UNSEEN}
+    """Yield what was seen to work on the guest's recovery nodes, and what wasn't."""
+    shown = dict(guest.shown)
+    if guest.boot and {*guest.nodes} <= {*guest.boot.nodes}:
+        shown["its own boot"] = PASSED
 
     def having(outcome: str) -> str:
-        return ", ".join(need for need in shown if shown[need] == outcome)
+        return listed([need for need in shown if shown[need] == outcome])
 
-    yield having(PASSED) or "nothing"
+    yield f"Worked there: {having(PASSED)}." if having(PASSED) else "Nothing was seen to work there."
     if having(FAILED):
         yield f"Failed: {having(FAILED)}."
     if having(UNSEEN):
-        yield f"Not proven yet: {having(UNSEEN)}."
+        yield f"Not tried there: {having(UNSEEN)}."
 
 
-def _expected(guest: Forecast) -> Iterator[str]:
-    assert guest.expected is not None
-    boot, time = guest.boot, span(*guest.expected)
-    yield time if boot else f"{time}, plus its boot"
-    if guest.rto is not None:
-        yield f"Its RTO is {limit(guest.rto)}."
+def _boot(boot: Timed | None) -> Iterator[str]:
+    """Yield how its boot was timed."""
     if boot and boot.ended and boot.by == Timed.COPY:
         yield _told(_BOOTED_COPY, boot)
     elif boot:

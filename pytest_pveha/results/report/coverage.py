@@ -20,6 +20,7 @@ class CoverageRow:
     """Nodes and guests with an accepted proof, each with its age."""
     never: tuple[str, ...]
     """Nodes and guests without one, each with this run's verdict if there is one."""
+    was_tried: bool
 
     @property
     def name(self) -> str:
@@ -43,6 +44,7 @@ def rows(coverage: CoverageMap) -> list[CoverageRow]:
             role,
             tuple(f"{cell.subject} {age(cell)}" for cell in cells if cell.proven is not None),
             tuple(f"{cell.subject}{_here(cell)}" for cell in cells if cell.proven is None),
+            was_tried=any(cell.proven or cell.here for cell in cells),
         )
         for (fault, role), cells in groups.items()
     ]

@@ -1,4 +1,4 @@
-"""The bars of page one, and the trends of key figures, as inline SVG.
+"""The bars and the picture of page one, and the trends of key figures, as inline SVG.
 
 Their colours come from the page's style sheet; the attributes count where that is blocked.
 """
@@ -8,7 +8,8 @@ from __future__ import annotations
 from markupsafe import Markup
 
 from pytest_pveha.results.report.key_figures import KeyFigure
-from pytest_pveha.results.report.power_cut import TimelineBar
+from pytest_pveha.results.report.picture import FONT_SIZE, PAINTS, WIDTH, Rule
+from pytest_pveha.results.report.power_cut import LossTimeline
 from pytest_pveha.results.report.values import Claim
 from pytest_pveha.terms.figures import quantity
 
@@ -24,24 +25,40 @@ def bar(claim: Claim | None) -> Markup:
         return Markup("")
     end = claim.high if claim.value is None else claim.value
     reach = max(claim.objective, claim.low * 1.25 if end is None else end) * 1.02
-    return _bar(0.0, 1.0 if end is None else end / reach, claim.verdict, claim.objective / reach)
+    return _bar(1.0 if end is None else end / reach, claim.verdict, claim.objective / reach)
 
 
-def stage(stage: TimelineBar, rto: float | None) -> Markup:
-    """Return a bar of the power cut's timeline."""
-    return _bar(stage.begin, stage.end, stage.look, rto)
+def failover(timeline: LossTimeline) -> Markup:
+    """Return the picture of the measured failover."""
+    drawn = timeline.picture
+    parts = [_rule(rule) for rule in drawn.rules]
+    for box in drawn.boxes:
+        shape = Markup('<rect class="first-{}" fill="{}" stroke="{}" x="{}" y="{}" width="{:.1f}" height="{}"/>')
+        parts.append(shape.format(box.look, *PAINTS[box.look], box.x, box.y, box.width, box.height))
+    parts += [_rule(rule) for rule in drawn.limits]
+    for label in drawn.labels:
+        shape = Markup('<text class="first-{}" text-anchor="{}" x="{:.1f}" y="{:.1f}">{}</text>')
+        parts.append(shape.format(label.look, label.anchor, label.x, label.y, label.text))
+    return Markup(
+        '<svg class="first-failover" viewBox="0 0 {:g} {:g}" font-size="{:g}" role="img" '
+        'aria-labelledby="failover-title" aria-describedby="failover-desc">'
+        '<title id="failover-title">{}</title><desc id="failover-desc">{}</desc>{}</svg>'
+    ).format(WIDTH, drawn.height, FONT_SIZE, timeline.title, timeline.description, Markup("").join(parts))
 
 
-def _bar(begin: float, end: float, css: str, limit: float | None) -> Markup:
+def _rule(rule: Rule) -> Markup:
+    shape = Markup('<line class="first-{0}" stroke="{1}" x1="{2}" x2="{2}" y1="{3}" y2="{4}"/>')
+    return shape.format(rule.look, PAINTS[rule.look].outline, rule.x, rule.top, rule.bottom)
+
+
+def _bar(end: float, css: str, limit: float) -> Markup:
     """The numbers are shares of the width."""
-    length = max(end - begin, 0.006) if end else 0.0
-    parts = Markup(
+    return Markup(
+        '<svg class="first-chart" height="12" aria-hidden="true">'
         '<rect class="first-track" fill="#ddd" width="100%" height="100%"/>'
-        '<rect class="first-bar {}" fill="#888" x="{:.1%}" width="{:.1%}" height="100%"/>'
-    ).format(css.replace(" ", "-"), begin, length)
-    if limit is not None:
-        parts += Markup('<rect class="first-limit" fill="#222" x="{:.1%}" width="2" height="100%"/>').format(limit)
-    return Markup('<svg class="first-chart" height="12" aria-hidden="true">{}</svg>').format(parts)
+        '<rect class="first-bar {}" fill="#888" width="{:.1%}" height="100%"/>'
+        '<rect class="first-objective" fill="#222" x="{:.1%}" width="2" height="100%"/></svg>'
+    ).format(css.replace(" ", "-"), max(end, 0.006) if end else 0.0, limit)
 
 
 def trend(headline: KeyFigure) -> Markup | None:

@@ -14,7 +14,24 @@ from pytest_pveha.terms.verdicts import RUN
 
 def gaps(verdict: StoredVerdict) -> list[str]:
     """Return each gap with the way to close it, the most important first."""
-    return [words.joined(words.as_sentence(gap), words.as_sentence(remedy)) for gap, remedy in _gaps(verdict)]
+    lines = [words.joined(words.as_sentence(gap), words.as_sentence(remedy)) for gap, remedy in _gaps(verdict)]
+    if further := further_tests(verdict):
+        lines.append(further)
+    return lines
+
+
+def further_tests(verdict: StoredVerdict) -> str:
+    """Return one line about the tests that nobody asked this run for; empty if there are none."""
+    unasked = [item for item in verdict.not_proven if item.code in left_out.UNASKED]
+    if not unasked or verdict.is_steered:  # an update selects its tests itself
+        return ""
+    reason, _ = Counter(item.reason for item in unasked).most_common(1)[0]
+    first = next(item for item in unasked if item.reason == reason)
+    tests = "1 further test wasn't" if len(unasked) == 1 else f"{len(unasked)} further tests weren't"
+    line = f"{tests} part of this run: {reason.removeprefix('not selected: ')}."
+    if first.code == left_out.OUTSIDE_PRESET.name:  # under the preset's consent, its remedy gives the same run
+        return line
+    return words.joined(line, words.as_sentence(first.remedy))
 
 
 def _gaps(verdict: StoredVerdict) -> Iterator[tuple[str, str]]:
@@ -22,7 +39,7 @@ def _gaps(verdict: StoredVerdict) -> Iterator[tuple[str, str]]:
     unselected: Counter[tuple[str, str]] = Counter()
     ungranted, unmeasured = set(), []
     for item in verdict.not_proven:
-        if item.id in told:
+        if item.id in told or item.code in left_out.UNASKED:
             continue
         if item.id == NO_TURN:
             yield f"A node was passed over: {item.reason}", item.remedy

@@ -40,17 +40,18 @@ from pytest_pveha.results.report import (
 )
 from pytest_pveha.results.report.badges import WARNING, answer, badge, of_test
 from pytest_pveha.results.report.findings import findings
-from pytest_pveha.results.report.first_screen import bar, stage, trend
+from pytest_pveha.results.report.first_screen import bar, failover, trend
 from pytest_pveha.results.report.gaps import gaps
 from pytest_pveha.results.report.glossary import GLOSSARY
 from pytest_pveha.results.report.key_figures import key_figures
 from pytest_pveha.results.report.single_test import details, has_details
-from pytest_pveha.results.report.statements import Statement, statements
+from pytest_pveha.results.report.statements import Statement, further, statements
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.stored_verdict import CoverageMap, JudgedTest, SiteAtEnd, StoredVerdict
-from pytest_pveha.results.report.summary import COVERS, NEXT, NOTHING_NEXT, summarise
+from pytest_pveha.results.report.summary import COVERS, NEXT, NOTHING_NEXT, OPTIONAL, summarise
 from pytest_pveha.results.report.watched_update import steps, updated_nodes
 from pytest_pveha.terms import durations
+from pytest_pveha.terms.left_out import UNASKED
 from pytest_pveha.terms.lists import abridged
 from pytest_pveha.terms.verdicts import GATE, RUN, is_test
 
@@ -95,8 +96,8 @@ def templates() -> Environment:
         lstrip_blocks=True,
         keep_trailing_newline=True,
     )
-    environment.globals |= {"badge_of": badge, "bar_of": bar, "stage_of": stage}
-    environment.globals |= {"COVERS": COVERS, "NEXT": NEXT, "NOTHING_NEXT": NOTHING_NEXT}
+    environment.globals |= {"badge_of": badge, "bar_of": bar, "failover_of": failover}
+    environment.globals |= {"COVERS": COVERS, "NEXT": NEXT, "NOTHING_NEXT": NOTHING_NEXT, "OPTIONAL": OPTIONAL}
     return environment
 
 
@@ -156,6 +157,7 @@ class _Page:
         rows = [test for test in ran if is_test(test.id) and not _is_passed_check(test)]
         detailed = self._detailed(ran)
         anchors = {test.id: f"test-{number}" for number, test in enumerate(detailed, start=1)}
+        asked = statements(self._verdict)
         found, opened = [], []
         for finding in findings(self._run):
             places = [anchors[test] for test in finding.tests if test in anchors]
@@ -171,7 +173,8 @@ class _Page:
             "opened": opened[:_MOST_OPEN],
             "without_details": len(ran) - len(detailed),
             "untested": self._untested(tests, ran),
-            "statements": [self._statement(row, anchors) for row in statements(self._verdict)],
+            "statements": [self._statement(row, anchors) for row in asked if row.tested or row.word != results.OPEN],
+            "further": further(asked),
         }
 
     def _ran(self, test: JudgedTest) -> bool:
@@ -196,7 +199,7 @@ class _Page:
             if test.id not in shown:
                 by_reason.setdefault(_Untested(test.verdict, test.reason, "test"), []).append(test.heading)
         for item in self._verdict.not_proven:
-            if item.id not in known:
+            if item.id not in known and item.code not in UNASKED:
                 kind = "test" if "::" in item.id else "result"
                 by_reason.setdefault(_Untested("not proven", item.reason, kind), []).append(words.measure(item.id))
         rows = []
@@ -271,14 +274,15 @@ def _versions(of_nodes: Mapping[str, str]) -> str:
 
 
 def _coverage(coverage_map: CoverageMap) -> dict[str, Any] | None:
-    """Return the coverage map; None if it is empty."""
-    if not coverage_map.cells:
-        return None
+    """Return the faults that some run has tried; None if there are none. The others belong to further tests."""
     rows = []
     for row in coverage.rows(coverage_map):
-        proven, never = abridged(row.proven, _MOST_NAMES), abridged(row.never, _MOST_NAMES)
-        rows.append({"fault": row.fault.replace("-", " "), "role": row.role, "proven": proven, "never": never})
-    return {"told": coverage.told(coverage_map), "rows": rows, "uncounted": coverage_map.uncounted}
+        if row.was_tried:
+            proven, never = abridged(row.proven, _MOST_NAMES), abridged(row.never, _MOST_NAMES)
+            rows.append({"fault": row.fault.replace("-", " "), "role": row.role, "proven": proven, "never": never})
+    if not rows and not coverage_map.uncounted:
+        return None
+    return {"rows": rows, "uncounted": coverage_map.uncounted}
 
 
 def _gate(verdict: StoredVerdict) -> dict[str, Any]:

@@ -15,7 +15,12 @@ def page(summary: Summary, more: Sequence[str] = ()) -> str:
 
 
 def _lines(summary: Summary, more: Sequence[str]) -> Iterator[str]:
-    yield from (f"# {summary.title}: {_text(summary.subject)}", "", _text(summary.sentence))
+    yield f"# {summary.title}: {_text(summary.subject)}"
+    if answer := summary.answer:
+        yield from ("", words.joined(f"**{_text(answer.lead)}**", _text(answer.basis), _text(answer.limits)))
+    yield from ("", _text(summary.explanation))
+    if summary.record:
+        yield from ("", f"[Open the acceptance record.]({summary.record})")
     if summary.simulated:
         yield from ("", "**The site was simulated. This proves nothing about a real cluster.**")
     yield from _list(COVERS, [words.joined(f"{fact.label}: {fact.value}.", fact.note) for fact in summary.scope])

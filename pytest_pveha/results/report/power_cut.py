@@ -1,74 +1,115 @@
-"""The timeline of the power cut on page one: detection, fence, start, first response, and the RTO."""
+"""The measured failover on page one: when the node was missed and fenced, and when its guests were back."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
-from pytest_pveha.results.report.values import ClassicTest, Outcome
+from pytest_pveha.results.report import picture
+from pytest_pveha.results.report.answer import Answer
+from pytest_pveha.results.report.causes import GuestNames
+from pytest_pveha.results.report.picture import Bar, Lane, Mark, Picture
+from pytest_pveha.results.report.values import Claim, ClassicTest, Outcome, Phase
 from pytest_pveha.terms import durations
 
+_MOST_GUESTS: Final = 4
+_MISSED, _FENCED, _PLACED, _RUNNING = "membership lost", "acknowledged", "start", "running"
 _STAGES: Final = {
-    "membership lost": "The cluster notices the loss",
-    "acknowledged": "The node is fenced",
-    "start": "HA picks other nodes",
-    "running": "Guests start on other nodes",
+    _MISSED: "The cluster notices the loss",
+    _FENCED: "The node is fenced",
+    _PLACED: "HA picks other nodes",
+    _RUNNING: "Guests start on other nodes",
 }
-"""The phase with which a stage ends → its name."""
+_MARKS: Final = {_FENCED: "fenced", _PLACED: "new node chosen", _RUNNING: "restarted"}
+_SEEN_RESPONDING: Final = 10.0
+"""A recovery ends with so many seconds of good responses. Only an accepted test shows that they went on."""
 
 
-@dataclass(frozen=True, slots=True)
-class TimelineBar:
-    """A bar of the timeline. ``begin`` and ``end`` are shares of its width."""
-
+class Stage(NamedTuple):
     name: str
     time: str
-    """When it ended, counted from the fault."""
-    begin: float
-    end: float
-    look: str = "stage"
-    """Or ``allowed``, or the verdict of the recovery time."""
+    """When it was reached, counted from the fault."""
 
 
 @dataclass(frozen=True, slots=True)
 class LossTimeline:
-    """What happened after a node was lost."""
+    """What happened after a node was lost, as a picture and in words."""
 
     title: str
-    stages: tuple[TimelineBar, ...]
-    rto: float | None
-    """Its place, as a share of the width."""
+    stages: tuple[Stage, ...]
+    picture: Picture
+    note: str
+    """What the picture leaves out."""
+
+    @property
+    def description(self) -> str:
+        return " ".join(f"{stage.name}: {stage.time}." for stage in self.stages)
 
 
-def timeline(row: ClassicTest) -> LossTimeline | None:
+def timeline(row: ClassicTest, names: GuestNames, answer: Answer | None) -> LossTimeline | None:
     """Return the timeline of the classic test's row; None if the cluster wasn't seen to miss a node."""
-    phases = {phase.name: phase.start for phase in row.phases}
-    if "membership lost" not in phases or row.verdict is Outcome.STALE:
+    phases = {phase.name: phase for phase in row.phases if phase.name in _STAGES}
+    if _MISSED not in phases or row.verdict is Outcome.STALE:
         return None
-    claim = row.claim if row.claim and row.claim.low is not None else None
-    responded = None if claim is None else claim.value or claim.high or claim.low
-    ends: dict[str, float] = {}
-    if "running" in phases:
-        phases.pop("start", None)
-    for phase, name in _STAGES.items():
-        at = phases.get(phase)
-        # phases are those of the last guest, and the claim may be about a faster one with a tighter RTO
-        if at is not None and (responded is None or at <= responded):
-            ends[name] = max(at, *ends.values(), 0.0)
-    rto = claim.objective if claim else None
-    width = max(*ends.values(), responded or 0.0, rto or 0.0, 1.0) * 1.02
-    stages, begin = [], 0.0
-    for name, at in ends.items():
-        stages.append(TimelineBar(name, durations.length(at), begin, at / width))
-        begin = at / width
-    response = "A test guest responds again" if claim and claim.of_test_guest else "Guests respond again"
-    if claim is None or responded is None:
-        stages.append(TimelineBar(response, "not seen", 0.0, 0.0))
-    elif claim.high is None:
-        stages.append(TimelineBar(response, f"not within {durations.length(responded)}", begin, 1.0, claim.outcome))
-    else:
-        stages.append(TimelineBar(response, claim.figure, begin, responded / width, claim.outcome))
-    if rto:
-        stages.append(TimelineBar("Time allowed (RTO)", durations.limit(rto), 0.0, rto / width, "allowed"))
-    title = "After a node was isolated" if row.isolated else "After a node lost power"
-    return LossTimeline(title, tuple(stages), rto / width if rto else None)
+    if _RUNNING in phases:
+        phases.pop(_PLACED, None)
+    slowest_first = sorted(row.recoveries, key=lambda claim: (claim.verdict != "rejected", -claim.at_worst))
+    shown = slowest_first[:_MOST_GUESTS]
+    stages = [Stage(name, _when(phases[phase])) for phase, name in _STAGES.items() if phase in phases]
+    stages += _response(shown[0] if shown else None)
+
+    marks = [Mark(0.0, "node isolated" if row.isolated else "power cut")]
+    for phase, label in _MARKS.items():
+        if phase in phases:
+            marks.append(Mark(phases[phase].start, f"{label}: {_when(phases[phase])}"))
+    lanes = [_lane_of_guest(claim, names, is_accepted=row.verdict is Outcome.ACCEPTED) for claim in shown]
+    if _FENCED in phases:
+        waiting = Bar(0.0, phases[_FENCED].start, "step", ("HA waits until the node is surely off", "HA waits"))
+        lanes.insert(0, Lane("Cluster", (waiting,)))
+    if answer is not None and answer.within is not None:
+        within = durations.length(answer.within)
+        promised = Bar(0.0, answer.within, "calculated", (f"calculated: back within {within}", within))
+        lanes.append(Lane("Your slowest guest", (promised,), answer.rto))
+
+    more = len(slowest_first) - len(shown)
+    return LossTimeline(
+        title="Measured after a node was isolated" if row.isolated else "Measured after a node lost power",
+        stages=tuple(stages),
+        picture=picture.draw(lanes, marks),
+        note=f"These are the worst {len(shown)} of the node's {len(slowest_first)} guests." if more else "",
+    )
+
+
+def _when(phase: Phase) -> str:
+    if durations.is_wide(phase.low, phase.high):
+        return durations.between(max(phase.low, 0.0), phase.high)
+    return durations.length(max(phase.start, 0.0))
+
+
+def _response(claim: Claim | None) -> list[Stage]:
+    if claim is None:
+        return [Stage("Guests respond again", "not seen")]
+    name = "A test guest responds again" if claim.test_guest else "Guests respond again"
+    time = claim.figure if claim.high is not None else f"not within {durations.length(claim.low or 0.0)}"
+    if not claim.objective:
+        return [Stage(name, time)]
+    return [Stage(name, time), Stage("Time allowed (RTO)", durations.limit(claim.objective))]
+
+
+def _lane_of_guest(claim: Claim, names: GuestNames, *, is_accepted: bool) -> Lane:
+    name = names.guests.get(claim.subject, claim.subject)
+    if claim.test_guest or claim.subject in names.test_guests:
+        name = "A test guest"
+    earliest, latest = claim.low or 0.0, claim.high
+    if latest is None:
+        watched = durations.length(earliest)
+        return Lane(
+            name, (Bar(0.0, earliest, "down", (f"down, and not back after {watched}", "down")),), claim.objective
+        )
+    until = None if is_accepted else latest + _SEEN_RESPONDING
+    bars = (
+        Bar(0.0, earliest, "down", (f"down, and back after {claim.figure}", f"down: {claim.figure}", claim.figure)),
+        Bar(earliest, latest, "unsure"),
+        Bar(latest, until, "up", ("responds",)),
+    )
+    return Lane(name, bars, claim.objective)

@@ -17,7 +17,7 @@ from pytest_pveha.results.report import words
 from pytest_pveha.results.report.stored_verdict import JudgedTest
 from pytest_pveha.results.report.values import Claim, ClassicTest, Outcome, worst_claims
 from pytest_pveha.terms import figures
-from pytest_pveha.terms.completeness import State
+from pytest_pveha.terms.completeness import Completeness, State
 from pytest_pveha.terms.pytest_ids import target_of, without_target
 from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, GATE, is_test
 
@@ -57,6 +57,9 @@ _STEPS: Final = {
 _ROLES: Final = {"crm-master": "CRM master", r"others?-1\b": "", r"others?-\d+": "another node", r"^all(-\d+)?$": ""}
 _MAIN_MEASURES: Final = frozenset[str]().union(*(test.measures for test in classic.CLASSICS))
 
+_LONGEST_WHY: Final = 240
+
+BY_EARLIER_RUN: Final = "An earlier run has proven it."
 ONLY_A_WARNING: Final = "It didn't meet its objective, which is only a warning here."
 UNSURE: Final = "We can't tell whether it met its objective, which is only a warning here."
 
@@ -156,20 +159,32 @@ def _longest_downtime(claims: Iterable[Claim]) -> Claim | None:
     return max(filter(None, downtimes), key=lambda downtime: downtime.low or 0.0, default=None)
 
 
-def word_of_classic(row: ClassicTest) -> str:
-    """Return the word for a classic test. A production guest that may be late has a result of its own."""
+def word_of_classic(row: ClassicTest, progress: Completeness | None) -> str:
+    """Return the word for a classic test: the state that the site's acceptance gives it, where that is known.
+
+    So a run and its record say the same. Only a failed or unclear result of the row's own tests is never improved.
+    """
     is_only_late = (row.verdict, row.shown, row.note) == (Outcome.ACCEPTED, Outcome.IN_PART, caveats.MAYBE_LATE)
-    return PROVEN if is_only_late else word(row.shown)
+    own = PROVEN if is_only_late else word(row.shown)  # a production guest that may be late has a result of its own
+    needed = progress.classic(row.id) if progress else None
+    if needed is None or own in (FAILED, UNCLEAR):
+        return own
+    return word(needed.state)
 
 
-def of_classic(row: ClassicTest) -> ResultRow:
+def of_classic(row: ClassicTest, progress: Completeness | None) -> ResultRow:
     """Return the result of a classic test. Why it failed is told elsewhere, among the causes."""
-    said, claim = word_of_classic(row), row.claim
+    said, claim = word_of_classic(row, progress), row.claim
     note = row.note if row.verdict in (Outcome.ACCEPTED, Outcome.STALE, Outcome.WAIVED) else ""
     if row.verdict is Outcome.WAIVED:
         note = f"It is waived: {words.sentence(note)}"
     if row.shown is Outcome.WARNING:
         note = words.joined(_warning([claim]) if claim else ONLY_A_WARNING, note)
+    needed = progress.classic(row.id) if progress else None
+    if needed and said not in (word_of_classic(row, None), EXCEPTED):
+        note = words.short(needed.why, _LONGEST_WHY)
+        if said == PROVEN and row.verdict is not Outcome.ACCEPTED:
+            note = BY_EARLIER_RUN
     if claim and claim.outcome is Outcome.ACCEPTED and row.verdict is not Outcome.ACCEPTED:
         claim = None  # a figure that was met must not adorn a failure
     return _result(row.name, said, claim, row.felt, note)

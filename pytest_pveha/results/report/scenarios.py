@@ -184,7 +184,8 @@ def _run(
 
 def _shown_claim(test: JudgedTest) -> Claim | None:
     """Return the test's main figure, as page one has it. A test without one shows what failed, or nearly did."""
-    return results.main_claim(test) or margins.tightest(test.claims)
+    figures = [claim for claim in test.claims if claim.op != "none"]  # "1, none" tells nobody anything
+    return results.main_claim(test) or margins.tightest(figures)
 
 
 def _note(test: JudgedTest) -> str:

@@ -15,6 +15,7 @@ from pytest_pveha.terms.lists import listed
 
 NODES: Final = "Nodes tested"
 
+_PRODUCTION: Final = "Production"
 _STATES: Final = {results.PROVEN: State.PROVEN, results.FAILED: State.FAILED}
 _SEVERAL: Final = "A classic test may consist of several."
 _FORECAST: Final = "This is a forecast from each guest's own boot."
@@ -27,6 +28,10 @@ class Fact(NamedTuple):
     label: str
     value: str
     note: str = ""
+
+    @property
+    def is_about_production(self) -> bool:
+        return self.label == _PRODUCTION
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,7 +118,7 @@ def production(harm: Harm, names: Mapping[str, str]) -> list[Fact]:
     if stalled := stalls.in_short(harm.stalls):
         parts.append(stalled)
     note = words.named(words.joined(*_about_production(harm)), names, with_ids=False)
-    return [Fact("Production", ", ".join(parts), note)]
+    return [Fact(_PRODUCTION, ", ".join(parts), note)]
 
 
 def _about_production(harm: Harm) -> Iterator[str]:

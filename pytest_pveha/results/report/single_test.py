@@ -21,7 +21,21 @@ from pytest_pveha.terms import durations
 _ANSWERING: Final = "application"
 """The phase at whose begin everything that was watched answers again."""
 _LABELS: Final = {"start": "HA starts the guest", "running": "guest's boot", _ANSWERING: "guests respond"}
-"""Names for the phases whose stored names don't say what takes the time."""
+"""Names for the moments whose stored names say too little."""
+_DURING: Final = {
+    "fault": "fault takes hold",
+    "membership lost": "HA notices the loss",
+    "node unknown": "HA waits for the node",
+    "fence": "HA fences the node",
+    "acknowledged": "HA recovers guests",
+    "recovery": "HA picks new nodes",
+    "start": "HA starts the guests",
+    "running": "guests boot",
+    "agent": "applications start",
+    _ANSWERING: "after the recovery",
+    "node back": "node rejoins",
+}
+"""What happens from each moment until the next. A bar is named by that, and not by the moment at which it begins."""
 _REPORTED: Final = badges.Badge("no objective", "·", "other")
 _MOST_DRAWN: Final = 16
 """How many bars or lanes a chart has."""
@@ -149,10 +163,10 @@ class _Test:
         ends = [*(phase.start for phase in phases[1:]), None]
         names = [phase.name for phase in phases]
         answering = names.index(_ANSWERING) if _ANSWERING in names else len(names)
-        rows = [
-            svg.PhaseBar(index + 1, _label(phase), phase.start, end, calm=index >= answering)
-            for index, (phase, end) in enumerate(zip(phases, ends, strict=True))
-        ]
+        rows = []
+        for index, (phase, end) in enumerate(zip(phases, ends, strict=True)):
+            label = _label(phase) if end is None else _DURING.get(phase.name, phase.name)
+            rows.append(svg.PhaseBar(index + 1, label, phase.start, end, calm=index >= answering))
         described = "; ".join(f"{_label(phase)} at {durations.duration(phase.start)}" for phase in phases)
         title = f"Phases of recovery: {self._test.title}"
         return svg.steps(f"{self._anchor}-phases", title, f"{described} after the fault.", rows)

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import Final
 
-from pytest_pveha.judge.caveats import NO_CONTENT, NO_MIGRATION, STOPPED
-from pytest_pveha.judge.requirements import NOT_APPLICABLE, NOT_PROVEN, WARNING
+from pytest_pveha.judge.caveats import NO_CONTENT, NO_MIGRATION, NO_POWER_CUT, STOPPED
+from pytest_pveha.judge.requirements import NOT_APPLICABLE, NOT_PROVEN, REQUIREMENTS, WARNING, Core, is_named
 from pytest_pveha.results.report import results, words
 from pytest_pveha.results.report.stored_verdict import JudgedStatement, JudgedTest, StoredVerdict
-from pytest_pveha.terms.left_out import RULED_OUT
+from pytest_pveha.terms.finding import some
+from pytest_pveha.terms.left_out import RULED_OUT, UNASKED
 from pytest_pveha.terms.lists import listed
+from pytest_pveha.terms.pytest_ids import without_target
 from pytest_pveha.terms.verdicts import ALERTS, END, GATE
 
 _MOST_NAMES: Final = 3
@@ -42,23 +44,73 @@ def statement(row: JudgedStatement, known: Mapping[str, JudgedTest]) -> Statemen
     """Return a row of ``requirements``; ``known`` has the run's tests by their ids."""
     text, reason = row.question, row.reason
     tests = tuple(known[test.id] for test in row.tests if test.id in known)
-    verdicts = {test.verdict for test in row.tests}
-    if row.verdict == WARNING and verdicts == {NOT_APPLICABLE}:
+    if row.verdict == WARNING and {test.verdict for test in row.tests} == {NOT_APPLICABLE}:
         return Statement(text, results.OPEN, reason, "The site's design rules out its tests.", tests)
     if row.verdict != NOT_PROVEN:
         is_only_advice = row.verdict == WARNING and not any(map(_warns_of_no_proof, tests))
         word = results.PROVEN if is_only_advice else results.word(row.verdict)
         return Statement(text, word, reason, "", tests, tested=row.verdict != NOT_APPLICABLE)
-    accepted = [test for test in tests if test.verdict == "accepted"]
-    passed = [test.id for test in accepted if test.caveat not in (STOPPED, NO_MIGRATION)]
-    names = list(dict.fromkeys("readiness checks" if name in (GATE, END) else words.scenario(name) for name in passed))
-    told = [f"Passed: {listed(names, _MOST_NAMES)}."] if names else []
+    if UNASKED.isdisjoint(row.left_out):
+        return _partly_tested(row, tests)
+    return _as_far_as_asked(row, tests)
+
+
+def _as_far_as_asked(row: JudgedStatement, tests: tuple[JudgedTest, ...]) -> Statement:
+    """Return a statement for which the run was asked for only some tests. It claims no more than those show."""
+    asked = [test for test in tests if test.verdict != NOT_APPLICABLE]
+    unproven = _unproven(asked)
+    core = _core_among(row.id, asked)
+    text = core.question if core and core.question else row.question
+    if unproven:
+        reason = some([f"{words.scenario(test.id)}: {results.caveat(test) or test.reason}" for test in unproven])
+        return replace(_partly_tested(row, tests), text=text, reason=reason, tested=True)
+    if core is None:
+        return Statement(text, results.OPEN, row.reason, "", tests, tested=False)
+    return Statement(text, results.PROVEN, f"{_passed(asked)} Further tests would show more.", "", tuple(asked))
+
+
+def _unproven(tests: Sequence[JudgedTest]) -> list[JudgedTest]:
+    """Return the tests that keep their statement open.
+
+    As for the record, it is enough that a test has shown all of its promise on one node. An isolated node is lost too.
+    """
+    shown = set()
+    for test in tests:
+        if test.is_accepted and results.caveat(test) in ("", NO_POWER_CUT):
+            shown.add(without_target(test.id))
+    return [test for test in tests if not test.is_accepted or without_target(test.id) not in shown]
+
+
+def _core_among(key: str, tests: Sequence[JudgedTest]) -> Core | None:
+    """Return the core of that statement, if one of these tests shows it."""
+    core = next((requirement.core for requirement in REQUIREMENTS if requirement.id == key), None)
+    for path in core.tests if core else ():
+        if any(is_named(path, test.id) for test in tests):
+            return core
+    return None
+
+
+def _partly_tested(row: JudgedStatement, tests: tuple[JudgedTest, ...]) -> Statement:
+    verdicts = {test.verdict for test in row.tests}
+    told = [_passed([test for test in tests if test.is_accepted and test.caveat not in (STOPPED, NO_MIGRATION)])]
     if any(test.caveat == NO_CONTENT for test in tests):
         told.append(NO_CONTENT)
     if "rejected" in verdicts:
         told.append("Its own checks passed in a test where a guest was late.")
-    tested = bool(told) or not verdicts.isdisjoint((NOT_PROVEN, "waived"))
-    return Statement(text, results.OPEN, reason, " ".join(told), tests, tested)
+    note = words.joined(*told)
+    tested = bool(note) or not verdicts.isdisjoint((NOT_PROVEN, "waived"))
+    return Statement(row.question, results.OPEN, row.reason, note, tests, tested)
+
+
+def _passed(tests: Sequence[JudgedTest]) -> str:
+    names = ["readiness checks" if test.id in (GATE, END) else words.scenario(test.id) for test in tests]
+    return f"Passed: {listed(list(dict.fromkeys(names)), _MOST_NAMES)}." if names else ""
+
+
+def further(rows: Sequence[Statement]) -> str:
+    """Return one sentence with the statements that apply to the site, and that this run didn't test."""
+    texts = [row.text for row in rows if not row.tested and row.word == results.OPEN]
+    return f"Further tests, which weren't part of this run, would show: {'; '.join(texts)}." if texts else ""
 
 
 def _warns_of_no_proof(test: JudgedTest) -> bool:

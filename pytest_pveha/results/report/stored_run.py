@@ -11,7 +11,7 @@ from pytest_pveha.record.shape import Shape, model
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.stored_verdict import StoredVerdict
 from pytest_pveha.results.report.values import ClassicTest, Forecast, forecasts_of
-from pytest_pveha.terms.completeness import Completeness
+from pytest_pveha.terms.completeness import Completeness, NextStep
 
 Json = Mapping[str, Any]
 
@@ -89,9 +89,15 @@ class Environment(Shape):
     completeness: Json | None = None
     next: Sequence[StoredStep] | None = None
     """None in the runs of earlier versions."""
+    record: str = ""
+    """The page of the acceptance record that follows the run, as a path from the run's folder."""
     rendered_again: str = ""
     controls: str = ""
     """``pveha report`` adds these two: when it rendered the run, and which law or standard to show."""
+
+    @property
+    def steps(self) -> tuple[NextStep, ...]:
+        return tuple(NextStep(step.text, tuple(step.commands)) for step in self.next or ())
 
 
 @dataclass(frozen=True, slots=True)

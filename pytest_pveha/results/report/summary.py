@@ -1,4 +1,4 @@
-"""Page one of a run or of an acceptance record: Did it pass? What does that cover? What do I do next?
+"""Page one of a run or of a record: How long are my guests down? Did it pass? What does that cover? What do I do next?
 
 The terminal, report.html, summary.md, the record, JUnit, pytest.html and the index only render this value. It has no
 codes, roles or ids.
@@ -13,26 +13,31 @@ from typing import Final
 from pytest_pveha.judge import endings
 from pytest_pveha.judge.verdict import NOT_RUN
 from pytest_pveha.results.report import badges, come_back, power_cut, results, scope, watched_update, words
+from pytest_pveha.results.report.answer import Answer, KnownSite, answer
 from pytest_pveha.results.report.causes import GuestNames, VerdictReason, causes
 from pytest_pveha.results.report.compared import since
 from pytest_pveha.results.report.key_figures import key_figures
+from pytest_pveha.results.report.results import ResultRow
 from pytest_pveha.results.report.stored_run import Environment, StoredRun
 from pytest_pveha.results.report.stored_verdict import JudgedTest, StoredVerdict, Unproven
 from pytest_pveha.results.report.values import ClassicTest, Outcome
 from pytest_pveha.results.report.warnings import main_warnings, warnings
 from pytest_pveha.terms import durations
-from pytest_pveha.terms.completeness import NextStep
+from pytest_pveha.terms.completeness import Completeness, NextStep, State
 from pytest_pveha.terms.lists import listed
 from pytest_pveha.terms.pasting import shell_word
 from pytest_pveha.terms.production import never_crashes
+from pytest_pveha.terms.pytest_ids import without_target
 from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, GATE, RUN, is_test
 
 COVERS: Final = "What does that cover?"
 NEXT: Final = "What do I do next?"
 NOTHING_NEXT: Final = "This run leaves nothing to do."
+OPTIONAL: Final = "Further questions, which the acceptance doesn't need"
 MOST_CAUSES: Final = 3
 """How many causes page one has."""
 
+_MOST_OPEN: Final = 6
 _UNFINISHED: Final = (NOT_RUN.name, endings.INTERRUPTED.name)
 _NUMBERS: Final = ("none", "one", "two", "three", "four", "five", "six")
 _LEADS: Final = {
@@ -56,7 +61,7 @@ _NOTHING_BROKEN: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Summary:
-    """The three answers. All texts are printable."""
+    """The answers. All texts are printable."""
 
     subject: str
     """What the page is about: ``High availability test of lab``."""
@@ -66,7 +71,7 @@ class Summary:
     sentence: str
     """What passed, or the main cause."""
     scope: tuple[scope.Fact, ...]
-    results: tuple[results.ResultRow, ...]
+    results: tuple[ResultRow, ...]
     """The classic tests, or the figures of a watched update."""
     left_out: str
     """Names the classic tests that aren't among them."""
@@ -79,12 +84,26 @@ class Summary:
     facts: Mapping[str, str]
     """When, who, and for which ticket."""
     is_interim: bool = False
-    """Whether it is an accepted record that still lacks proofs."""
+    """Whether it is accepted, and its record still lacks proofs."""
+    answer: Answer | None = None
+    acceptance: str = ""
+    """How far the site's acceptance has come and what is left open, as far as the sentence doesn't say it."""
+    record: str = ""
+    """A run's link to its record."""
+    questions: tuple[ResultRow, ...] = ()
+    """A record's answers that inform the signer, and decide nothing."""
 
     @property
     def title(self) -> str:
-        said = badges.of_run(self.verdict).text
-        return f"{said} so far" if self.is_interim else said
+        return badges.of_run(self.verdict, is_interim=self.is_interim).text
+
+    @property
+    def explanation(self) -> str:
+        """What follows the title on a page that begins with the answer, without repeating that."""
+        sentence = self.sentence
+        if self.answer is not None:
+            sentence = sentence.removesuffix(self.answer.lead).rstrip()
+        return words.joined(sentence, self.acceptance)
 
     @property
     def word(self) -> str:
@@ -123,31 +142,79 @@ def summarise(run: StoredRun) -> Summary:
     found = _causes(verdict, names)
     kind = "Watched update" if verdict.is_watched else "High availability test"
     covered = scope.facts(tests, len(ran), scope.requirements(run), run.forecasts)
+    told, progress = _answer(run, names), run.completeness
+    lacks_proofs = progress is not None and not progress.is_complete
     return Summary(
         subject=f"{kind} of {verdict.site or 'an unknown site'}",
         simulated=verdict.simulated,
         verdict=verdict.verdict,
-        sentence=_accepted(verdict, rows, tests) if verdict.is_accepted else _not_accepted(verdict, found),
+        sentence=_accepted(run, rows, tests) if verdict.is_accepted else _not_accepted(verdict, found),
         scope=(*covered, *scope.production(scope.Harm.of(verdict), guests)),
-        results=tuple(_watched(run) if verdict.is_watched else map(results.of_classic, ran)),
+        results=tuple(_watched(run) if verdict.is_watched else [results.of_classic(row, progress) for row in ran]),
         left_out=left_out(rows) if ran else "",
-        timeline=timeline(rows),
+        timeline=timeline(rows, names, told),
         causes=tuple(found),
         steps=_steps(run.environment, signable=verdict.is_accepted and bool(ran)),
         notes=tuple(_notes(run, names)),
         facts=_facts(verdict, run.environment),
+        is_interim=verdict.is_accepted and lacks_proofs and bool(run.environment.record),
+        answer=told,
+        acceptance=words.joined(how_complete(progress), still_open(progress)) if progress else "",
+        record=run.environment.record,
+    )
+
+
+def _answer(run: StoredRun, names: GuestNames) -> Answer | None:
+    """An update answers another question, and a dirty site must be repaired first."""
+    verdict = run.verdict
+    if verdict.is_watched or verdict.is_steered or verdict.verdict == "dirty":
+        return None
+    if run.completeness is None and not any(test.phases for test in verdict.tests):  # it has broken nothing
+        return None
+    return answer(
+        KnownSite(
+            needs=scope.requirements(run),
+            forecasts=run.forecasts,
+            rtos=come_back.rtos(run.forecasts),
+            failovers=verdict.come_back.failovers if verdict.come_back else {},
+            failed_tests=[test for test in verdict.tests if test.verdict == "rejected"],
+            names=names,
+            on_test_guests=never_crashes(verdict.production.mode),
+        )
     )
 
 
 # --- shared with the acceptance record
 
 
-def classics_passed(rows: Sequence[ClassicTest], nodes: Sequence[str], *, test_guests: bool) -> str:
+def how_complete(progress: Completeness) -> str:
+    if any(need.state is State.FAILED for need in progress.requirements):
+        return "The acceptance has failed."
+    if not progress.is_complete:
+        return "The acceptance is not complete yet."
+    if excepted := [need.name for need in progress.open]:
+        return f"The acceptance is complete, and the signer accepts {listed(excepted)} without proof."
+    return "The acceptance is complete."
+
+
+def still_open(progress: Completeness) -> str:
+    """Return the sentences that name what has failed, and what else a complete acceptance still needs."""
+    failed = [need.label for need in progress.open if need.state is State.FAILED]
+    lacking = [need.label for need in progress.open if need.state in (State.MISSING, State.UNPROVABLE)]
+    return words.joined(
+        f"Failed: {listed(failed, _MOST_OPEN)}." if failed else "",
+        f"Still open: {listed(lacking, _MOST_OPEN)}." if lacking else "",
+    )
+
+
+def classics_passed(
+    rows: Sequence[ClassicTest], progress: Completeness | None, nodes: Sequence[str], *, test_guests: bool
+) -> str:
     """Return how many of the classic tests are proven, given that none has failed."""
     applying = [row for row in rows if not row.verdict.is_left_out]
     if not applying:
         return "Nothing failed, but none of the classic tests ran."
-    proven = sum(results.word_of_classic(row) == results.PROVEN for row in applying)
+    proven = sum(results.word_of_classic(row, progress) == results.PROVEN for row in applying)
     kind = "applicable classic test" if any(row.verdict is Outcome.NOT_APPLICABLE for row in rows) else "classic test"
     which = f"the {_NUMBERS[len(applying)]} {kind}s" if applying[1:] else f"the only {kind}"
     if any(row.verdict is Outcome.WAIVED for row in rows):
@@ -168,6 +235,9 @@ def _which(first: str, verdict: str, entries: Sequence[JudgedTest]) -> str:
     if not is_test(first):
         return f"the step “{results.name(first)}”"
     which = results.name(first) if words.is_readiness_check(first) else f"the test “{results.name(first)}”"
+    passed = {without_target(test.id) for test in entries if test.is_accepted}
+    if verdict == "not proven" and without_target(first) in passed:  # its row says that it is proven
+        which = f"a repetition of {which}"
     more = tests.count(verdict) - 1
     return f"{which} and {words.count(more, 'other test')}" if more > 0 else which
 
@@ -179,8 +249,8 @@ def left_out(rows: Sequence[ClassicTest]) -> str:
     return " ".join(f"{text}: {'; '.join(names)}." for text, names in named.items() if names)
 
 
-def timeline(rows: Sequence[ClassicTest]) -> power_cut.LossTimeline | None:
-    return next((power_cut.timeline(row) for row in rows if row.id == "power-cut"), None)
+def timeline(rows: Sequence[ClassicTest], names: GuestNames, told: Answer | None) -> power_cut.LossTimeline | None:
+    return next((power_cut.timeline(row, names, told) for row in rows if row.id == "power-cut"), None)
 
 
 # --- did it pass?
@@ -197,7 +267,8 @@ def _passed(which: str, proven: int, of: int, nodes: Sequence[str], *, test_gues
     return f"Nothing failed, and {share} of {which} {'is' if proven == 1 else 'are'} proven{where}{method}."
 
 
-def _accepted(verdict: StoredVerdict, rows: Sequence[ClassicTest], tests: Sequence[str]) -> str:
+def _accepted(run: StoredRun, rows: Sequence[ClassicTest], tests: Sequence[str]) -> str:
+    verdict = run.verdict
     if verdict.update:
         return words.sentence(watched_update.accepted(verdict.update))
     if verdict.updated_nodes:
@@ -205,9 +276,11 @@ def _accepted(verdict: StoredVerdict, rows: Sequence[ClassicTest], tests: Sequen
     if not tests:
         return "Only the run's own checks and steps ran, because no selected test applies to the site."
     spared = _measured_test_guests(verdict)
-    if {row.verdict for row in rows if not row.verdict.is_left_out} == {Outcome.ACCEPTED}:
+    applying = [row for row in rows if not row.verdict.is_left_out]
+    failed_earlier = results.FAILED in [results.word_of_classic(row, run.completeness) for row in applying]
+    if {row.verdict for row in applying} == {Outcome.ACCEPTED} and not failed_earlier:
         nodes = [node for node, result in verdict.nodes.items() if result == "accepted"]
-        return classics_passed(rows, nodes, test_guests=spared)
+        return classics_passed(rows, run.completeness, nodes, test_guests=spared)
     which = "the only test" if len(tests) == 1 else f"the {len(tests)} tests"
     if tests == [results.PROVEN, results.PROVEN]:
         which = "both tests"
@@ -243,7 +316,10 @@ def _how_far(tests: Sequence[JudgedTest]) -> str:
     ended = [test for test in tests if test.verdict != "not proven"]
     if not ended:
         return ""
-    return f"{len(ended)} of {words.count(len(tests), 'test')} had ended by then."
+    how_far = f"{len(ended)} of {words.count(len(tests), 'test')} had ended by then"
+    if refused := [test for test in tests if test.verdict == "not proven" and not _is_unfinished(test)]:
+        return f"{how_far}, and {len(refused)} more couldn't run."
+    return f"{how_far}."
 
 
 def _is_unfinished(test: JudgedTest) -> bool:
@@ -294,7 +370,9 @@ def _steps(environment: Environment, *, signable: bool) -> tuple[NextStep, ...]:
     if environment.next is None and signable:
         command = f"pveha acceptance {shell_word(environment.inventory or 'INVENTORY')}"
         return (NextStep("See what the site's acceptance still needs:", (command,)),)
-    return tuple(NextStep(step.text, tuple(step.commands)) for step in environment.next or ())
+    if environment.record and not environment.next:
+        return (NextStep("Read the acceptance record. It says whether you can sign it, or what is left to do.", ()),)
+    return environment.steps
 
 
 def _watched(run: StoredRun) -> Iterator[results.ResultRow]:

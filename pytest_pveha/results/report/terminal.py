@@ -20,9 +20,10 @@ from pytest_pveha.results.report.compared import since
 from pytest_pveha.results.report.gaps import gaps
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.stored_verdict import StoredVerdict
-from pytest_pveha.results.report.summary import Summary, summarise
+from pytest_pveha.results.report.summary import OPTIONAL, Summary, summarise
 from pytest_pveha.results.report.warnings import main_warnings, warnings
 from pytest_pveha.terms import durations
+from pytest_pveha.terms.completeness import NextStep
 from pytest_pveha.terms.finding import some
 from pytest_pveha.terms.pasting import shell_word
 from pytest_pveha.terms.pytest_ids import target_of
@@ -52,17 +53,17 @@ def colour(verdict: str) -> str:
 def summary_lines(run: StoredRun) -> list[str]:
     """Return the whole end of a run as plain text. The last line is the verdict."""
     summary = summarise(run)
-    lines = [*before(run, brief=False), *page_one(summary), *ending(summary)]
+    lines = [Styled(heading(run)), *notes(run, brief=False), *page_one(summary), *ending(summary)]
     return [line.text for line in lines]
 
 
-def before(run: StoredRun, *, brief: bool) -> list[Styled]:
-    """Return what comes before page one, since the last lines are read first: the run, its warnings and its gaps.
+def notes(run: StoredRun, *, brief: bool) -> list[Styled]:
+    """Return what comes before page one, since the last lines are read first: the run's warnings and its gaps.
 
     Args:
         brief: tell only the main warnings, and no remedies for them.
     """
-    lines = [*map(Styled, _heading(run)), *_warnings(run, brief=brief)]
+    lines = [*map(Styled, _update(run)), *_warnings(run, brief=brief)]
     if missing := gaps(run.verdict):
         lines.append(Styled("not covered by this run:"))
         lines += [Styled(f"  {gap}") for gap in missing[:_GAPS]]
@@ -74,19 +75,37 @@ def before(run: StoredRun, *, brief: bool) -> list[Styled]:
 
 def page_one(summary: Summary) -> list[Styled]:
     """Return what was measured, what that covers, and the causes with their remedies."""
-    lines = [Styled("")] if summary.results else []
-    width = max([_COLUMN, *(len(result.word) for result in summary.results)])
-    for one in summary.results:
-        lines.append(
-            Styled(f"{one.word:<{width}}  {one.name}{': ' if one.figure else ''}{one.figure}", colour(one.word))
-        )
-        lines += [Styled(f"{'':<{width}}  {one.note}")] if one.note else []
-    lines += [Styled("")] if summary.scope else []
+    lines = [*_results(summary.results)]
+    if summary.questions:
+        lines += [Styled(""), Styled(f"{OPTIONAL}:"), *_results(summary.questions)[1:]]
+    if summary.scope:
+        lines.append(Styled(""))
     for fact in summary.scope:
         lines.append(Styled(f"{fact.label:<23}  {fact.value}", "bold"))
-        lines += [Styled(f"{'':<23}  {fact.note}")] if fact.note else []
+        if fact.note:
+            lines.append(Styled(f"{'':<23}  {fact.note}"))
     if summary.causes:
-        lines += [Styled(""), Styled("what went wrong, and what to do:", colour(summary.verdict))]
+        lines += [Styled(""), *causes(summary)]
+    return _on_one_line(lines)
+
+
+def _results(rows: Sequence[results.ResultRow]) -> list[Styled]:
+    """Return an empty line, and the rows with their notes."""
+    lines = [Styled("")] if rows else []
+    width = max([_COLUMN, *(len(row.word) for row in rows)])
+    for row in rows:
+        text = f"{row.name}: {row.figure}" if row.figure else row.name
+        lines.append(Styled(f"{row.word:<{width}}  {text}", colour(row.word)))
+        if row.note:
+            lines.append(Styled(f"{'':<{width}}  {row.note}"))
+    return lines
+
+
+def causes(summary: Summary) -> list[Styled]:
+    """Return a heading, and a line for each cause with its remedy; nothing if nothing went wrong."""
+    if not summary.causes:
+        return []
+    lines = [Styled("what went wrong, and what to do:", colour(summary.verdict))]
     for cause in summary.causes[:_CAUSES]:
         lines.append(Styled(f"  {_label(cause)}{words.joined(cause.sentence, cause.details, cause.remedy)}"))
     if more := summary.causes[_CAUSES:]:
@@ -102,32 +121,50 @@ def _label(cause: VerdictReason) -> str:
 
 
 def ending(summary: Summary) -> list[Styled]:
-    """Return what to do next, and last the verdict as it is stored, which scripts read."""
+    """Return what to do next, the owner's answer, and last the verdict."""
     lines = []
-    for number, step in enumerate(summary.steps):
-        lines.append(Styled(f"{'then:' if number else 'next:':<9}{step.text}", "bold"))
-        lines += [Styled(f"  {command}", "bold", is_command=True) for command in step.commands]
+    for number, next_step in enumerate(summary.steps):
+        lines += step(next_step, is_first=not number)
+    if summary.answer is not None and summary.answer.lead not in summary.sentence:
+        lines.append(Styled(summary.answer.lead, "bold"))
+        if more := words.joined(summary.answer.basis, summary.answer.limits):
+            lines.append(Styled(more))
+    return [*_on_one_line(lines), verdict_line(summary)]
+
+
+def step(next_step: NextStep, *, is_first: bool) -> list[Styled]:
+    lines = [Styled(f"{'next:' if is_first else 'then:':<9}{next_step.text}", "bold")]
+    lines += [Styled(f"  {command}", "bold", is_command=True) for command in next_step.commands]
+    return _on_one_line(lines)
+
+
+def verdict_line(summary: Summary) -> Styled:
+    """Return the verdict as it is stored, which scripts read, and its sentence."""
     shouted = summary.verdict.upper()
     if summary.simulated and "SIMULATED" not in shouted:
         shouted += " (SIMULATED)"
-    return _on_one_line([*lines, Styled(f"verdict: {shouted}. {summary.sentence}", colour(summary.verdict))])
+    return Styled(_one_line(f"verdict: {shouted}. {summary.sentence}"), colour(summary.verdict))
 
 
 def _on_one_line(lines: Iterable[Styled]) -> list[Styled]:
     return [line._replace(text=_one_line(line.text)) for line in lines]
 
 
-def _heading(run: StoredRun) -> Iterator[str]:
-    """Yield which run this is, and what happened to the nodes in an update."""
+def heading(run: StoredRun) -> str:
+    """Return which run this is."""
     verdict = run.verdict
     about = [f"run {verdict.run}", words.moment(verdict.started)]
     if verdict.seconds is not None:
         about.append(durations.length(verdict.seconds))
     if run.environment.ticket:
         about.append(f"change ticket {run.environment.ticket}")
-    yield f"{verdict.site or 'unknown site'}{_simulated(verdict)}: {', '.join(about)}"
+    return _one_line(f"{verdict.site or 'unknown site'}{_simulated(verdict)}: {', '.join(about)}")
+
+
+def _update(run: StoredRun) -> Iterator[str]:
+    """Yield what happened to the guests and nodes in an update."""
     yield from _moves(run)
-    for row in watched_update.updated_nodes(verdict):
+    for row in watched_update.updated_nodes(run.verdict):
         versions = f" ({some(row.versions, 8)})" if row.versions else ""
         yield f"{row.node}: {row.result}{versions}"
         if row.proof:

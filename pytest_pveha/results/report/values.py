@@ -258,19 +258,25 @@ class ClassicTest:
     """The whole downtime, if the claim counts only from the node's return."""
     phases: Sequence[Phase] = ()
     isolated: bool = False
+    recoveries: Sequence[Claim] = ()
+    """Each guest's measured recovery in the test whose phases these are."""
 
     @staticmethod
     def of(result: ClassicOutcome) -> ClassicTest:
-        measured = [test for test in result.tests if any(claim is result.claim for claim in test["claims"])]
-        timed = next((test for test in (*measured, *result.tests) if test.get("phases")), {})
+        worst = result.worst
+        measured = [test for test in result.tests if any(claim is worst for claim in test["claims"])]
+        with_phases = [test for test in (*measured, *result.tests) if test.get("phases")]
+        timed = min(with_phases, key=lambda test: test["verdict"] != result.verdict, default={})  # a failure first
+        claims = Claim.each(timed.get("claims", ()))
         return ClassicTest(
             id=result.classic.id,
             name=result.classic.name,
             verdict=Outcome.of(result.verdict),
             shown=Outcome.of(result.shown),
             note=result.note,
-            claim=Claim.from_json(result.claim) if result.claim else None,
+            claim=Claim.from_json(worst) if worst else None,
             felt=Claim.from_json(result.felt) if result.felt else None,
             phases=Phase.each(timed.get("phases", ())),
             isolated="isolation" in timed.get("means", ()),
+            recoveries=[claim for claim in claims if claim.measure == "recovery_time" and claim.low is not None],
         )

@@ -6,10 +6,11 @@ from collections.abc import Iterator
 from typing import Final
 
 from pytest_pveha.results.report import badges, coverage, means, results, words
-from pytest_pveha.results.report.statements import statements
+from pytest_pveha.results.report.statements import further, statements
 from pytest_pveha.results.report.stored_verdict import JudgedTest, StoredVerdict, TimeSpent
 from pytest_pveha.results.report.values import Claim, worst_claims
 from pytest_pveha.terms import durations
+from pytest_pveha.terms.left_out import UNASKED
 from pytest_pveha.terms.pytest_ids import target_of
 from pytest_pveha.terms.verdicts import GATE, RUN
 
@@ -92,7 +93,7 @@ def _claim(claim: Claim) -> str:
 
 def _not_proven(verdict: StoredVerdict) -> Iterator[str]:
     told = {test.id for test in verdict.tests if test.id != GATE}
-    left = [item for item in verdict.not_proven if item.id not in told]
+    left = [item for item in verdict.not_proven if item.id not in told and item.code not in UNASKED]
     if left:
         yield "not proven:"
     for item in left:
@@ -113,9 +114,10 @@ def _statements(verdict: StoredVerdict) -> Iterator[str]:
             yield _row(row.word, f"{row.text}. {row.note} Still open: {row.reason}")
         else:
             yield _row(row.word, f"{row.text}: {row.reason}")
-    for word in (results.OPEN, results.NO_RESULT):
-        if texts := [row.text for row in rows if row.word == word and not row.tested]:
-            yield _row(word, "; ".join(texts))
+    if texts := [row.text for row in rows if row.word == results.NO_RESULT]:
+        yield _row(results.NO_RESULT, "; ".join(texts))
+    if sentence := further(rows):
+        yield f"  {sentence}"
 
 
 def _coverage(verdict: StoredVerdict) -> Iterator[str]:

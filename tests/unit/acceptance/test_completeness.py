@@ -141,11 +141,13 @@ def test_the_signer_attests_scope_method_versions_and_end(lab: Lab) -> None:
         "all 3 nodes",
         "both HA guests",
         "test guests",
-        "for web only",
+        "For web, the time",
     )
     assert [part for part in (*parts, "until 2026-03-31") if part not in sentence] == []
     assert max(len(part.split()) for part in sentence.split(". ")) <= 20
-    assert "as it was on 2026-01-03" in finish(lab, unchecked=["No route."]).attestation
+    unchecked = finish(lab, unchecked=["No route."]).attestation
+    assert "as its last run found it" in unchecked
+    assert (sentence.count("2026-"), unchecked.count("2026-")) == (1, 1)
     assert [bool(due(lab, node, days=50).reasons) for node in ("pve1", "pve3")] == [True, False]
 
 

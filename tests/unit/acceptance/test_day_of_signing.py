@@ -61,7 +61,7 @@ def test_todays_failure_is_not_dated_to_the_last_run(lab: Lab) -> None:
     turns(lab)
     record = lab.combined(**look(DISARMED, unchecked=["pve3 is off."]))
     assert record.verdict == "rejected"
-    assert "2026-01-03" not in record.completeness.attestation
+    assert "last run" not in record.completeness.attestation
 
 
 @pytest.mark.parametrize("unchecked", [[], ["pve3 is in maintenance."]])
@@ -82,10 +82,10 @@ def test_a_forecast_ends_when_its_guest_joins_or_leaves_ha(
     assert ("vm:103" in [row["guest"] for row in record["come_back"]["guests"]]) == is_listed
 
 
-def test_the_proven_guests_have_their_longest_recovery(lab: Lab) -> None:
+def test_each_guest_has_its_own_expected_time(lab: Lab) -> None:
     turns(lab, **answers(web={"expected": [140, 250]}))
     (table,) = (table for table in document(lab.combined(), grouped=True).tables if table.title == QUESTION)
-    assert "4 min 10 s" in table.rows[0][-1]
+    assert "2 min 20 s to 4 min 10 s" in [row[3] for row in table.rows]
 
 
 @pytest.mark.parametrize(

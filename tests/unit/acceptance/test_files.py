@@ -60,7 +60,7 @@ def test_page_one_has_what_is_signed(folder: Path) -> None:
         "Accepted",
         "at most 10 min",
         "2 min 27 s",
-        "The node is fenced",
+        "fenced: 2 min",
         "from 2 min to 10 min",
         "Signature",
     ]

@@ -177,6 +177,18 @@ def test_the_time_left_is_told_once_the_pace_is_known() -> None:
     assert screen.lines[-1] == "test 2 of 2, less than 1 min left: second"
 
 
+def test_refused_tests_of_one_event_take_its_time_from_the_rest_only_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    screen = Screen(isatty=False)
+    shown = progress(screen)
+    shown.expect(["a", "b", "c", "restore"], 3000)
+    monkeypatch.setattr(shown, "_real", lambda: 0.0)
+    for test in ("a", "b", "c"):
+        shown.begin(0, 1200, "refused", test=test, event="power_loss[other-1]")
+    monkeypatch.setattr(shown, "_real", lambda: 60.0)
+    shown.begin(60, 600, "restore", test="restore")
+    assert screen.lines[-1] == "test 4 of 4, 30 min left: restore"
+
+
 def test_a_judged_test_counts_by_its_verdict() -> None:
     """pytest prints neither letter nor section for it; a bug keeps its traceback."""
     shown = progress(Screen(isatty=False))

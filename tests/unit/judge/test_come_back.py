@@ -116,7 +116,7 @@ def test_page_one_says_that_nothing_is_under_ha() -> None:
 def test_the_row_has_the_sum_with_the_masters_wait() -> None:
     whole = verdict(journal(booted(20, 25), *SHOWN))
     validate(whole, verdict_schema())
-    (row,) = come_back.rows(forecasts_of(whole))
+    (row,) = come_back.rows(forecasts_of(whole), [], {})
     assert (row.nodes, row.expected.splitlines()[0]) == ("pve2", "2 min 26 s to 3 min 50 s")
 
 

@@ -403,6 +403,14 @@ def test_selected_tests_that_never_opened_are_not_proven() -> None:
     assert {"b", "c"} <= {name for name, _ in verdict.not_proven}
 
 
+def test_a_run_that_ended_early_says_why() -> None:
+    opened = run_open(selected=[{"id": TEST, "title": ""}, {"id": "b", "title": "B"}])
+    entries = changed([opened, *accepted_run()[1:]], "run.close", exit_reason="stopped", why="the operator said no")
+    reasons = dict(judged(entries).not_proven)
+    assert [name for name in ("run", "b") if "the operator said no" in reasons[name]] == ["run", "b"]
+    assert "stopped" not in " ".join(reasons.values())
+
+
 def test_a_blocking_gate_is_rejected_and_names_why_nothing_ran() -> None:
     """A gate that says no is rejected, and the tests behind it are not proven for that reason."""
     verdict = judged(

@@ -128,7 +128,7 @@ def test_what_matters_comes_first() -> None:
         "Tests on the simulated site",
         "Severity high",
         "What was not tested, and why",
-        "not selected: the run keeps to the scope one-per-role",
+        "part of this run: the run keeps to the scope one-per-role",
         "the inventory has no ceph block",
         "Objectives and measurements",
         "How to check this evidence",
@@ -250,8 +250,7 @@ def test_what_was_asked_and_what_was_never_proven_are_told() -> None:
     """Each question with its answer and tests, and each gap of the map."""
     words = page(rejected=True).words()
     assert "The cluster survives the sudden loss of a node" in words
-    assert "backup/test_restore.py was not part of this run" in words
-    assert "1 of 2 proven" in words
+    assert "weren't part of this run, would show: Backups restore completely and in time." in words
     assert "pve2 (rejected in this run)" in words
     assert "pve1 32 days ago" in words
     assert "20251101T080000Z-deadbeef" in words

@@ -98,7 +98,7 @@ def test_tests_that_nobody_asked_for_are_no_blemish() -> None:
     assert summary(verdict).headline == "Accepted. Both tests passed."
     assert "not selected" not in report_html(verdict, [], {}).partition("</header>")[0]
     assert gaps(StoredVerdict.read(verdict)) == [
-        f"1 test not selected: {left_out.OUTSIDE_SCOPE(scope='one-per-role').text}. Run with --pveha-scope all."
+        "1 further test wasn't part of this run: the run keeps to the scope one-per-role. Run with --pveha-scope all."
     ]
 
 
@@ -125,9 +125,8 @@ def test_the_scope_is_that_of_the_site_if_its_other_runs_are_known() -> None:
 def test_the_timeline_goes_from_the_power_cut_to_the_rto(*, rejected: bool, response: str) -> None:
     timeline = summary(quick_run(rejected=rejected)).timeline
     assert [stage.time for stage in timeline.stages] == ["2 s", "1 min 2 s", "2 min 11 s", response, "4 min"]
-    *stages, allowed = timeline.stages
-    assert [stage.begin for stage in stages] == [0, *(stage.end for stage in stages[:-1])]
-    assert (allowed.end, stages[-1].end > timeline.rto) == (timeline.rto, rejected)
+    down = next(box for box in timeline.picture.boxes if box.look == "down")
+    assert (down.x + down.width > timeline.picture.limits[0].x) == rejected
 
 
 @pytest.mark.parametrize("of_test_guest", [False, True])
@@ -142,7 +141,14 @@ def test_the_timeline_says_if_a_test_guest_responded(*, of_test_guest: bool) -> 
 def test_a_timeline_without_a_measured_response_does_not_invent_one() -> None:
     verdict = quick_run(rejected=True)
     failed(verdict["tests"][1], "rejected", "HA gave up")
-    assert (summary(verdict).timeline.stages[-1].time, summary(verdict).timeline.rto) == ("not seen", None)
+    timeline = summary(verdict).timeline
+    assert (timeline.stages[-1].time, [box.look for box in timeline.picture.boxes]) == ("not seen", ["step"])
+
+
+def test_the_timeline_prints_a_wide_interval_as_a_range() -> None:
+    verdict = quick_run()
+    verdict["tests"][1]["phases"][1] |= {"start": 11.5, "low": 4.2, "high": 18.8}
+    assert summary(verdict).timeline.stages[0] == ("The cluster notices the loss", "4.2 s to 18.8 s")
 
 
 @pytest.mark.parametrize("rejected", [False, True])
@@ -176,7 +182,7 @@ def test_a_missed_objective_is_proven_nowhere_even_if_it_is_only_a_warning() -> 
 
 def test_no_classic_test_has_passed_if_none_ran() -> None:
     rows = [ClassicTest("reboot", "", outcome, outcome) for outcome in (Outcome.WAIVED, Outcome.NOT_APPLICABLE)]
-    assert "passed" not in classics_passed(rows, [], test_guests=False)
+    assert "passed" not in classics_passed(rows, None, [], test_guests=False)
 
 
 def test_test_guests_are_the_method_only_if_they_were_measured() -> None:
@@ -302,7 +308,7 @@ def test_an_interrupted_run_says_so() -> None:
     verdict["not_proven"].append(samples.unproven("run", UNFINISHED(why="SIGINT")))
     assert summary(verdict).sentence.endswith("SIGINT. 1 of 2 tests had ended by then.")
     verdict["tests"].append({**verdict["tests"][1], "id": "suites/test_a.py::test_refused", "verdict": "not proven"})
-    assert summary(verdict).sentence.endswith("1 of 3 tests had ended by then.")
+    assert summary(verdict).sentence.endswith("1 of 3 tests had ended by then, and 1 more couldn't run.")
     verdict["tests"].pop()
 
 
@@ -465,7 +471,8 @@ def test_the_page_for_the_ticket() -> None:
     verdict, _, environment = samples.run(rejected=True)
     environment["guests"]["vm:105"] = "mail|<b>*x*"
     text = markdown.page(summarise(StoredRun.read(verdict, {**environment, "ticket": "CHG-7"})))
-    assert text.startswith("# Rejected: High availability test of sim-3node\n\nThe test “power loss” failed. ")
+    assert text.startswith("# Rejected: High availability test of sim-3node\n\n**mail")
+    assert "\n\nThe test “power loss” failed. " in text
     assert "- Change ticket: CHG-7\n" in text
     assert r"mail\|\<b\>\*x\*" in text
     assert "## What does that cover?\n\n- Tests: 1 proven, 1 failed.\n" in text

@@ -33,7 +33,8 @@ def test_the_summary_is_short_and_ends_with_the_verdict() -> None:
     assert summary_lines(StoredRun.read(verdict, environment)) == [
         "sim-3node (SIMULATED): run 7f3a90c2d1, 2 January 2026, 08:00:00 UTC, 41 min 12 s, change ticket CHG-7",
         "not covered by this run:",
-        f"  1 test not selected: {left_out.OUTSIDE_SCOPE(scope='one-per-role').text}. Run with --pveha-scope all.",
+        "  1 further test wasn't part of this run: the run keeps to the scope one-per-role. "
+        "Run with --pveha-scope all.",
         "repaired by the run: pve3 was switched on; vm:100 was moved (and 3 like it)",
         "",
         "Tests                    1 proven, 1 failed",
@@ -42,6 +43,9 @@ def test_the_summary_is_short_and_ends_with_the_verdict() -> None:
         "  Power loss: mail is lost. Find it.",
         "next:    Repeat it:",
         "  pveha run lab.yml",
+        "mail stayed down for more than 10 min in the test “power loss”. You allow 4 min.",
+        "mail is lost. 1 other guest missed the limit too. Until that is corrected, we can't promise how soon your "
+        "guests are back.",
         "verdict: REJECTED (SIMULATED). The test “power loss” failed. mail is lost.",
     ]
 
@@ -114,7 +118,7 @@ def test_details_list_questions_and_coverage() -> None:
     at = lines.index("what this run proves (SIMULATED):")
     assert lines[at + 1 : at + 3] == [
         "  FAILED         The cluster survives the sudden loss of a node: 2 tests accepted, none worse",
-        "  NOT PROVEN YET Backups restore completely and in time",
+        "  Further tests, which weren't part of this run, would show: Backups restore completely and in time.",
     ]
     assert lines[at + 3 : at + 6] == [
         "coverage by this run and earlier ones (SIMULATED): 1 of 2 proven",

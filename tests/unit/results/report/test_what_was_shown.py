@@ -18,9 +18,9 @@ from pytest_pveha.record.journal import Line, read
 from pytest_pveha.results.report import junit, markdown, results
 from pytest_pveha.results.report.badges import of_test
 from pytest_pveha.results.report.findings import findings
-from pytest_pveha.results.report.statements import statement, statements
+from pytest_pveha.results.report.statements import further, statement, statements
 from pytest_pveha.results.report.stored_run import StoredRun
-from pytest_pveha.results.report.stored_verdict import JudgedStatement, JudgedTest, StoredVerdict
+from pytest_pveha.results.report.stored_verdict import JudgedStatement, JudgedTest, ListedResult, StoredVerdict
 from pytest_pveha.results.report.summary import summarise
 from pytest_pveha.results.report.terminal import summary_lines
 from pytest_pveha.results.report.verbose import detail_lines
@@ -62,10 +62,23 @@ def test_a_quick_run_leads_with_the_classic_tests_and_counts_no_combinations() -
         assert "Ceph is large enough" not in text
 
 
-def test_a_partly_tested_statement_says_what_passed() -> None:
-    rows = {row.text: (row.word, row.note) for row in statements(StoredVerdict.read(stored(QUICK)))}
-    assert rows["The cluster survives the sudden loss of a node"] == (results.OPEN, "Passed: power loss of one node.")
-    assert rows["Guests survive reboots, maintenance and rolling updates"] == (results.OPEN, "Passed: clean reboot.")
+def test_a_statement_claims_what_the_run_was_asked_to_show_and_no_more() -> None:
+    rows = statements(StoredVerdict.read(stored(QUICK)))
+    results_of = {row.text: row.word for row in rows if row.tested}
+    assert results_of["The cluster survives the sudden loss of a node"] == results.PROVEN
+    assert results_of["The cluster survives when a node is cut off from the others"] == results.PROVEN
+    assert "The cluster survives the loss of a network" not in results_of
+    assert results_of["Guests survive a clean reboot of their node"] == results.OPEN, "its guests didn't migrate"
+    assert "Each node's watchdog resets it" in further(rows)
+
+
+def test_a_statement_stays_open_if_a_test_that_was_asked_for_did_not_run() -> None:
+    verdict = StoredVerdict.read(stored(QUICK))
+    (row,) = (row for row in verdict.requirements if row.id == "hard-failure")
+    refused = JudgedTest("suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-2]", verdict="not proven")
+    row = replace(row, tests=[*row.tests, ListedResult(refused.id, refused.verdict)])
+    judged = statement(row, {test.id: test for test in (*verdict.tests, refused)})
+    assert (judged.word, judged.tested, judged.note) == (results.OPEN, True, "Passed: power loss of one node.")
 
 
 def test_guests_that_did_not_move_have_one_result_in_every_place() -> None:

@@ -1,0 +1,36 @@
+"""The owner's answer by all runs of a site, for the record and the page of all sites."""
+
+from __future__ import annotations
+
+from pytest_pveha.acceptance.completeness import criteria
+from pytest_pveha.acceptance.model import Status
+from pytest_pveha.acceptance.stored import Json
+from pytest_pveha.results.report import come_back
+from pytest_pveha.results.report.answer import Answer, KnownSite, answer
+from pytest_pveha.results.report.causes import GuestNames
+from pytest_pveha.results.report.stored_verdict import ComeBack, JudgedTest
+from pytest_pveha.results.report.values import Outcome
+from pytest_pveha.terms.completeness import Kind
+
+
+def owners_answer(status: Status) -> Answer | None:
+    """Return None for a standby, which has no failover, and for a dirty site, which must be repaired first."""
+    site = status.evidence
+    if site.inventory.model.standby is not None or Outcome.of(status.verdict) is Outcome.DIRTY:
+        return None
+    under_ha = {guest.id for guest in status.of(Kind.GUEST)}
+    forecasts = [known.forecast for sid, known in site.answers.items() if known.forecast.ha == (sid in under_ha)]
+    newest: Json = next((run.verdict["come_back"] for run in reversed(site.runs) if run.forecasts), {})
+    names = {**come_back.names(forecasts), **site.inventory.model.names}
+    test_guests = set[str]().union(*(run.test_guests for run in site.runs))
+    return answer(
+        KnownSite(
+            needs=criteria(status),
+            forecasts=forecasts,
+            rtos=site.rtos,
+            failovers=ComeBack.from_json(newest).failovers,
+            failed_tests=[JudgedTest.read(result.stored) for result in site.fresh if result.outcome.is_failure],
+            names=GuestNames(names, test_guests),
+            on_test_guests=any(result.on_test_guests for result in site.fresh),
+        )
+    )

@@ -1,0 +1,220 @@
+"""The owner's question, with which page one begins: If a node fails, how long are my guests down?"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+from pytest_pveha.judge import slow_phase
+from pytest_pveha.record.kinds import Timed
+from pytest_pveha.results.report import results, words
+from pytest_pveha.results.report.causes import GuestNames, causes
+from pytest_pveha.results.report.stored_verdict import JudgedTest
+from pytest_pveha.results.report.values import Claim, Forecast, InTime
+from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
+from pytest_pveha.terms.durations import length, limit
+from pytest_pveha.terms.lists import listed
+
+_MOST_NAMED: Final = 3
+_LONGEST_DETAILS: Final = 240
+_NO_PROMISE: Final = "Until that is corrected, we can't promise how soon your guests are back."
+_SLOW_PHASES: Final = {
+    slow_phase.FENCING: "HA took too long to fence the node.",
+    slow_phase.START: "Its new node took too long to start it.",
+    slow_phase.BOOT: "It took too long to boot.",
+    slow_phase.NONE: "No phase was unusually slow, so HA's own timers need more time than you allow.",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Answer:
+    """Whole sentences. The names of the fields are its keys in acceptance.json."""
+
+    lead: str
+    basis: str = ""
+    """What was measured and what is calculated, or why a guest stayed down."""
+    limits: str = ""
+    """The guests and nodes for which the lead doesn't hold, or holds only in part."""
+    within: float | None = None
+    """The seconds that the lead promises; None if it promises nothing."""
+    rto: float | None = None
+    """The RTO of the guest that takes so long."""
+
+
+@dataclass(frozen=True, slots=True)
+class KnownSite:
+    """What a run or a record knows about a site."""
+
+    needs: Sequence[AcceptanceCriterion]
+    forecasts: Sequence[Forecast]
+    rtos: Mapping[str, float]
+    failovers: Mapping[str, Timed]
+    failed_tests: Sequence[JudgedTest]
+    names: GuestNames
+    on_test_guests: bool
+
+    def of(self, kind: Kind) -> list[AcceptanceCriterion]:
+        return [need for need in self.needs if need.kind is kind]
+
+
+class _Proven(NamedTuple):
+    """A guest whose return within its RTO is proven."""
+
+    sid: str
+    name: str
+    seconds: int
+    """Rounded up, so that "within" stays true."""
+    rto: float
+    boot: Timed
+    only_agent: bool
+
+
+class _Late(NamedTuple):
+    test: JudgedTest
+    claim: Claim
+
+
+def answer(site: KnownSite) -> Answer | None:
+    """Return the answer; None if nothing is known about guests under HA. After any failure, it promises nothing."""
+    if late := _late_guests(site.failed_tests):
+        return _stayed_down(late, site.names)
+    if not site.forecasts and not site.of(Kind.GUEST):
+        return None
+    if site.failed_tests or any(need.state is State.FAILED for need in site.needs):
+        return _failure(site)
+    if not site.of(Kind.GUEST):
+        return Answer("If a node fails, its guests stay down, because none is under HA.")
+    proven = _proven_guests(site)
+    if not proven:
+        lead = "We can't say yet how soon your guests are back if a node fails."
+        return Answer(lead, _measured_so_far(site), words.joined(*_without_ha(site)))
+    slowest = max(proven, key=lambda guest: (guest.seconds, -guest.rto))
+    lead = f"If a node fails, {_who(site, proven)} back within {length(slowest.seconds)}. {_allowed(slowest, proven)}"
+    return Answer(lead, _basis(site, proven), words.joined(*_limits(site, proven)), slowest.seconds, slowest.rto)
+
+
+# --- the guests are back in time
+
+
+def _proven_guests(site: KnownSite) -> list[_Proven]:
+    forecasts = {forecast.sid: forecast for forecast in site.forecasts}
+    proven = []
+    for guest in site.of(Kind.GUEST):
+        forecast, rto = forecasts.get(guest.id), site.rtos.get(guest.id)
+        if guest.state is not State.PROVEN or forecast is None or rto is None:
+            continue
+        if forecast.boot is None or forecast.latest is None or forecast.latest > rto:
+            continue
+        only_agent = forecast.in_time is InTime.ONLY_AGENT
+        proven.append(_Proven(guest.id, guest.name, math.ceil(forecast.latest), rto, forecast.boot, only_agent))
+    return proven
+
+
+def _who(site: KnownSite, proven: Sequence[_Proven]) -> str:
+    """Return the subject with its verb. It is "your guests" only if no guest is left out."""
+    under_ha = len(site.of(Kind.GUEST))
+    if len(proven) == 1:
+        return f"{proven[0].name} is"
+    if len(proven) < under_ha:
+        return f"{len(proven)} of your {under_ha} HA guests are"
+    if any(not forecast.ha for forecast in site.forecasts):
+        return f"your {under_ha} HA guests are"
+    return "your guests are"
+
+
+def _allowed(slowest: _Proven, proven: Sequence[_Proven]) -> str:
+    if all(guest.rto == slowest.rto for guest in proven):
+        return f"You allow {limit(slowest.rto)}."
+    return f"You allow {limit(slowest.rto)} for the slowest. The others meet their own limits."
+
+
+def _basis(site: KnownSite, proven: Sequence[_Proven]) -> str:
+    longest = length(math.ceil(max(guest.boot.high for guest in proven)))
+    boot = "each guest's boot"
+    if any(guest.boot.by != Timed.RESTART for guest in proven):
+        boot = "the boot of each guest or of its restored copy"
+    return (
+        f"We measured {_failover(site)} and {boot} (up to {longest}). "
+        "The total is calculated from these, with HA's longest waits."
+    )
+
+
+def _failover(site: KnownSite) -> str:
+    failover = "the failover of test guests" if site.on_test_guests else "the failover"
+    if not site.failovers:
+        return failover
+    return f"{failover} (up to {length(math.ceil(max(timed.high for timed in site.failovers.values())))})"
+
+
+def _measured_so_far(site: KnownSite) -> str:
+    if not site.failovers:
+        return ""
+    return f"We measured {_failover(site)}. Each guest's own boot comes on top, and no guest's return is proven yet."
+
+
+def _limits(site: KnownSite, proven: Sequence[_Proven]) -> Iterator[str]:
+    covered = {guest.sid for guest in proven}
+    if others := [guest.name for guest in site.of(Kind.GUEST) if guest.id not in covered]:
+        yield f"That isn't proven for {listed(others, _MOST_NAMED)}."
+    yield from _without_ha(site)
+    if untested := [node.name for node in site.of(Kind.NODE) if node.state is not State.PROVEN]:
+        yield f"The loss of {listed(untested, _MOST_NAMED)} isn't proven by a test."
+    if by_agent := [guest.name for guest in proven if guest.only_agent]:
+        yield f"For {listed(by_agent, _MOST_NAMED)}, “back” means only a first ping or agent response."
+    yield "An application may need longer to start."
+
+
+def _without_ha(site: KnownSite) -> Iterator[str]:
+    names = [site.names.guests.get(guest.sid, guest.name) for guest in site.forecasts if not guest.ha]
+    if len(names) == 1:
+        yield f"{names[0]} isn't under HA, and stays down with its node."
+    elif names:
+        yield f"{len(names)} guests aren't under HA, and stay down with their node: {listed(names, _MOST_NAMED)}."
+
+
+# --- something has failed
+
+
+def _late_guests(tests: Sequence[JudgedTest]) -> list[_Late]:
+    """Return the recoveries that missed their RTO: production before test guests, and the longest first."""
+    late = []
+    for test in tests:
+        late += [_Late(test, claim) for claim in test.claims_of("recovery_time") if claim.verdict == "rejected"]
+    return sorted(late, key=lambda recovery: (recovery.claim.test_guest, -recovery.claim.at_worst))
+
+
+def _stayed_down(late: Sequence[_Late], names: GuestNames) -> Answer:
+    test, claim = late[0]
+    lead = names.sentence(f"{claim.subject} stayed down for {claim.figure} in the test “{results.name(test.id)}”")
+    if claim.objective is not None:
+        lead += f" You allow {limit(claim.objective)}."
+    others = {recovery.claim.subject for recovery in late} - {claim.subject}
+    also = f"{words.count(len(others), 'other guest')} missed the limit too." if others else ""
+    return Answer(lead, _why_late(test, names), words.joined(also, _NO_PROMISE))
+
+
+def _why_late(test: JudgedTest, names: GuestNames) -> str:
+    cause = test.cause
+    if cause is None:
+        return ""
+    if phase := cause.fields.get(slow_phase.FIELD):
+        return _SLOW_PHASES.get(phase, "")
+    if cause.code == "recovery_time":
+        return "The test didn't see why."
+    return words.joined(names.sentence(cause.headline), names.sentence(words.short(cause.details, _LONGEST_DETAILS)))
+
+
+def _failure(site: KnownSite) -> Answer:
+    """Return the answer if no recovery was measured to be late."""
+    if guests := [guest for guest in site.of(Kind.GUEST) if guest.state is State.FAILED]:
+        lead = (
+            f"If a node fails, {listed([guest.name for guest in guests], _MOST_NAMED)} would not come back as promised."
+        )
+        why = guests[0].why if len(guests) == 1 else f"{guests[0].name}: {guests[0].why}"
+        return Answer(lead, words.short(why, 2 * _LONGEST_DETAILS) if guests[0].why else "")
+    if found := causes(site.failed_tests, site.names):
+        return Answer(found[0].sentence, limits=_NO_PROMISE)
+    failed = next(need for need in site.needs if need.state is State.FAILED)
+    return Answer(f"{failed.label} has failed.", words.short(failed.why, 2 * _LONGEST_DETAILS), _NO_PROMISE)

@@ -1,0 +1,148 @@
+"""The end of a run in 25 lines of 80 columns. What its reader needs least makes room."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from enum import IntEnum
+from math import ceil
+from typing import Final, NamedTuple
+
+from pytest_pveha.results.report import results, terminal, words
+from pytest_pveha.results.report.one_screen import COLUMNS
+from pytest_pveha.results.report.stored_run import StoredRun
+from pytest_pveha.results.report.summary import Summary, summarise
+from pytest_pveha.results.report.terminal import Styled
+from pytest_pveha.results.report.warnings import warnings
+from pytest_pveha.results.report.wrapping import wrapped
+from pytest_pveha.terms.completeness import NextStep
+
+ROWS: Final = 24
+"""The section's heading is the 25th."""
+_LONGEST: Final = 230
+
+
+class Need(IntEnum):
+    """How much the reader needs a part. Those that are needed more get their room first."""
+
+    ALWAYS = 0
+    TO_ACT = 1
+    RESULTS = 2
+    HARM = 3
+    CONTEXT = 4
+
+
+class Part(NamedTuple):
+    """Lines that are shown together, or not at all."""
+
+    need: Need
+    lines: Sequence[Styled]
+
+
+class Screen(NamedTuple):
+    shown: list[Styled]
+    left_out: list[Styled]
+
+
+def fitted(parts: Sequence[Part]) -> Screen:
+    """Return the lines that fit, and the others, both in their order."""
+    room, kept = ROWS, set()
+    for number in sorted(range(len(parts)), key=lambda number: parts[number].need):
+        height = rows(parts[number].lines)
+        if height <= room or parts[number].need is Need.ALWAYS:
+            kept.add(number)
+            room -= height
+    screen = Screen([], [])
+    for number, part in enumerate(parts):
+        (screen.shown if number in kept else screen.left_out).extend(part.lines)
+    return screen
+
+
+def whole(parts: Iterable[Part]) -> Screen:
+    screen = Screen([], [])
+    for part in parts:
+        screen.shown.extend(part.lines)
+    return screen
+
+
+def rows(lines: Iterable[Styled]) -> int:
+    """Return the rows that the lines take. The terminal itself breaks commands and long paths."""
+    count = 0
+    for line in lines:
+        broken = [line.text] if line.is_command else wrapped(line.text, COLUMNS)
+        count += sum(max(1, ceil(len(row) / COLUMNS)) for row in broken)
+    return count
+
+
+def each(need: Need, texts: Iterable[str], style: str = "") -> list[Part]:
+    """Return a part for each text that isn't empty."""
+    return [Part(need, [Styled(text, style)]) for text in texts if text]
+
+
+def measured(summary: Summary) -> Iterator[Part]:
+    """Yield a row for each classic test, what that covers, and what it has cost production."""
+    width = max((len(row.word) for row in summary.results), default=0)
+    lines = [Styled(_result(row, width), terminal.colour(row.word)) for row in summary.results]
+    yield Part(Need.RESULTS, lines)
+    unproven = [row for row in summary.results if row.note and row.word != results.PROVEN]
+    yield from each(Need.CONTEXT, [f"{row.name}: {row.note}" for row in unproven])
+    for fact in summary.scope:
+        need = Need.HARM if fact.is_about_production else Need.CONTEXT
+        yield Part(need, [Styled(words.joined(f"{fact.label}: {fact.value}.", fact.note))])
+
+
+def _result(row: results.ResultRow, width: int) -> str:
+    """A proven figure has met its objective, so that is left out if it would take another row."""
+    start = f"{row.word:<{width}}  {row.name}"
+    if not row.measured:
+        return start
+    if row.word == results.PROVEN and len(f"{start}: {row.figure}") > COLUMNS:
+        return f"{start}: {row.measured}"
+    return f"{start}: {row.figure}"
+
+
+def causes(summary: Summary) -> Iterator[Part]:
+    """Yield what went wrong, each cause with its remedy."""
+    lines = terminal.causes(summary)
+    if lines:
+        yield Part(Need.TO_ACT, lines[:2])
+    for line in lines[2:]:
+        yield Part(Need.HARM, [line])
+
+
+def steps(next_steps: Sequence[NextStep]) -> Iterator[Part]:
+    """Yield what to do next. The first step is always shown, and its command prints the others again."""
+    for number, step in enumerate(next_steps):
+        yield Part(Need.TO_ACT if number else Need.ALWAYS, terminal.step(step, is_first=not number))
+
+
+def answer(summary: Summary) -> Iterator[Part]:
+    """Yield the owner's answer, unless the verdict's sentence says the same."""
+    if summary.answer is None or summary.answer.lead in summary.sentence:
+        return
+    yield Part(Need.ALWAYS, [Styled(summary.answer.lead, "bold")])
+    yield from each(Need.RESULTS, [summary.answer.basis])
+    yield from each(Need.TO_ACT, [summary.answer.limits])
+
+
+def of_acceptance(
+    run: StoredRun, record: Summary, *, left: Sequence[Part], evidence: Sequence[Part], asks_for_a_run: bool
+) -> list[Part]:
+    """Return the end of a run that has written its record. Results and verdict are the record's.
+
+    Args:
+        left: what the record lacks.
+        evidence: where the report is, and how it was sealed.
+        asks_for_a_run: the record's steps have a run, which replaces the steps of this one.
+    """
+    own = summarise(run)
+    parts = [Part(Need.HARM, [Styled(terminal.heading(run))]), *measured(record)]
+    if not run.verdict.is_accepted and own.sentence != record.sentence:
+        sentence = words.short(f"this run: {own.headline}", _LONGEST)
+        parts.append(Part(Need.ALWAYS, [Styled(sentence, terminal.colour(own.verdict))]))
+    parts += [*causes(own), *left]
+    parts += each(Need.HARM, terminal.remarks(run))
+    if warned := warnings(run.verdict, {}):
+        parts += each(Need.HARM, [f"The report has {words.count(len(warned), 'warning')}."], "yellow")
+    parts += evidence
+    next_steps = record.steps if asks_for_a_run else (*run.environment.steps, *record.steps)
+    return [*parts, *steps(next_steps), *answer(record), Part(Need.ALWAYS, [terminal.verdict_line(record)])]

@@ -1,0 +1,163 @@
+"""A run, its record, the terminal, the index and ``status`` give the same answer. The oracle notices if they don't."""
+
+from __future__ import annotations
+
+import io
+import json
+import shutil
+from dataclasses import replace
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+from pypdf import PdfReader
+
+from pytest_pveha.acceptance.completeness import after_run
+from pytest_pveha.acceptance.document import document
+from pytest_pveha.acceptance.folder import link_from_run, write_record
+from pytest_pveha.acceptance.overview import standing
+from pytest_pveha.acceptance.pdf import pdf
+from pytest_pveha.cli.commands.status import table
+from pytest_pveha.clock import LiveClock
+from pytest_pveha.results.report import files, last_screen
+from pytest_pveha.results.report.stored_run import StoredRun
+from pytest_pveha.results.report.summary import summarise
+from pytest_pveha.run.present import PresentSite
+from pytest_pveha.terms import left_out
+from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, NextStep, State
+from tests.oracle import pages
+from tests.unit.acceptance.conftest import NODES, NOW, Lab
+from tests.unit.acceptance.test_completeness import answers, turn, turns
+
+DENIAL = "not proven yet</span> The cluster survives the sudden"
+SECTION = "=== acceptance record ==="
+
+
+class Ending(NamedTuple):
+    run: Path
+    record: Path
+    terminal: str
+
+    def broken(self) -> set[str]:
+        return {found.promise for found in pages.check([self.run, self.record], [], self.terminal, healthy=True)}
+
+
+@pytest.fixture(autouse=True)
+def today(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(LiveClock, "utc", lambda clock: NOW)
+
+
+def acceptance(lab: Lab) -> None:
+    """Lose each node in a run that leaves a further test out, as the preset does."""
+    further = left_out.row("suites/nodes/test_hang.py::test_hang", "", left_out.OUTSIDE_PRESET(preset="acceptance"))
+    for node in NODES:
+        turn(lab, node, not_selected=[further])
+
+
+def last_run(lab: Lab, **more: object) -> tuple[Path, dict, dict]:
+    """Return the newest run's folder, verdict and environment."""
+    run = max(lab.reports.glob("lab/2*"))
+    environment = {"completeness": after_run(run, lab.inventory()).to_json(), "next": [], **more}
+    return run, json.loads((run / "verdict.json").read_bytes()), environment
+
+
+def ending(lab: Lab) -> Ending:
+    """Write the record, and the pages of the newest run into a copy of its sealed folder."""
+    run, verdict, environment = last_run(lab, record=link_from_run("last"))
+    written = write_record(lab.reports, lab.inventory(), PresentSite(), name="last")
+    copy = shutil.copytree(run, run.with_name("copy"))
+    (copy / "environment.json").write_text(json.dumps(environment))
+    for name, content in files.reports(verdict, [], environment).items():
+        (copy / name).write_bytes(content)
+    stored = StoredRun.read(verdict, environment)
+    parts = last_screen.of_acceptance(stored, written.page.summary, left=[], evidence=[], asks_for_a_run=True)
+    return Ending(copy, written.folder, "\n".join([SECTION, *(line.text for line in last_screen.fitted(parts).shown)]))
+
+
+@pytest.mark.parametrize(
+    ("play", "title"),
+    [
+        pytest.param(acceptance, "accepted", id="complete"),
+        pytest.param(lambda lab: lab.run(**answers()), "accepted so far", id="unfinished"),
+        pytest.param(lambda lab: lab.promise("2 min").run(), "rejected", id="rejected"),
+    ],
+)
+def test_all_pages_agree(lab: Lab, play, title: str) -> None:
+    play(lab)
+    _, row = table([standing(lab.reports, lab.inventory(), NOW)], NOW)
+    assert f"  {title} (simulated)  " in row
+    ended = ending(lab)
+    assert ended.broken() == set()
+    assert (ended.run / "summary.md").read_text().lower().startswith(f"# {title}: ")
+
+
+def test_the_oracle_notices_each_page_that_differs(lab: Lab) -> None:
+    acceptance(lab)
+    ended = ending(lab)
+    untruths = [
+        (ended.run / "summary.md", "| proven |", "| not proven yet |", "pages-differ"),
+        (ended.run / "summary.md", "You allow 5 min", "You allow 6 min", "pages-differ"),
+        (ended.run / "report.html", "acceptance/last/", "acceptance/other/", "pages-differ"),
+        (ended.run / "report.html", "proven</span> The cluster survives the sudden", DENIAL, "pages-differ"),
+        (lab.reports / "index.html", "</span> Accepted</span> <div>", "</span> Rejected</span> <div>", "pages-differ"),
+        (ended.record / "acceptance.json", '"expected": [', '"expected": [0, 999, ', "untrue-answer"),
+    ]
+    for path, true, untrue, promise in untruths:
+        original = path.read_text()
+        path.write_text(original.replace(true, untrue))
+        assert ended.broken() == {promise}, untrue
+        path.write_text(original)
+    assert ended._replace(terminal=ended.terminal.replace("ACCEPTED", "REJECTED")).broken() == {"pages-differ"}
+    assert ended._replace(terminal=ended.terminal + "\nmore" * 25).broken() == {"long-summary"}
+
+
+def test_a_classic_test_that_an_earlier_run_proved_is_proven_in_a_run_that_could_not_repeat_it(lab: Lab) -> None:
+    lab.run()
+    lab.run(test=None)
+    _, verdict, environment = last_run(lab)
+    alone, with_the_site = (summarise(StoredRun.read(verdict, known)).results[0] for known in ({}, environment))
+    assert (alone.word, with_the_site.word) == ("not proven yet", "proven")
+    assert "earlier run" in with_the_site.note
+
+
+def test_status_knows_what_the_signer_accepted_without_proof(lab: Lab) -> None:
+    turns(lab, **answers(web={"in_time": "maybe", "result": "warning", "expected": [140, 310]}))
+    assert not standing(lab.reports, lab.inventory(), NOW).acceptance.is_complete
+    write_record(lab.reports, lab.inventory(), PresentSite(), accepted=["web"])
+    assert standing(lab.reports, lab.inventory(), NOW).acceptance.is_complete
+
+
+def test_the_last_screen_keeps_the_first_step_the_answer_and_the_verdict(lab: Lab) -> None:
+    lab.promise("2 min").run()
+    _, verdict, environment = last_run(lab)
+    steps = tuple(NextStep("Correct this, " * 12, (f"pveha run {number}",)) for number in range(9))
+    record = replace(document(lab.combined(), grouped=True).summary, steps=steps)
+    left = last_screen.each(last_screen.Need.HARM, ["left: a guest, and why " * 9] * 40)
+    stored = StoredRun.read(verdict, environment)
+    shown = last_screen.fitted(last_screen.of_acceptance(stored, record, left=left, evidence=[], asks_for_a_run=True))[
+        0
+    ]
+    texts = [line.text for line in shown]
+    assert last_screen.rows(shown) <= last_screen.ROWS
+    assert texts.index("  pveha run 0") < texts.index(record.answer.lead) < len(texts) - 1
+    assert texts[-1].startswith("verdict: REJECTED")
+
+
+def test_the_pdf_has_a_row_for_each_of_many_guests_and_only_embedded_fonts(lab: Lab) -> None:
+    turns(lab)
+    record = lab.combined()
+    guests = [replace(record.forecasts[0], sid=f"vm:{200 + n}", name=f"guest-{n}-x") for n in range(120)]
+    needs = tuple(AcceptanceCriterion(Kind.GUEST, guest.sid, guest.name, State.PROVEN) for guest in guests)
+    many = replace(
+        record,
+        come_back=replace(record.come_back, guests=guests),
+        completeness=replace(record.completeness, requirements=(*record.completeness.of(Kind.NODE), *needs)),
+        rtos={guest.sid: 420 for guest in guests},
+    )
+    _, *others = every = PdfReader(io.BytesIO(pdf(document(many, grouped=True), ""))).pages
+    text = " ".join(page.extract_text() for page in others)
+    assert "guest-0-x" in others[0].extract_text()
+    assert ([guest.name for guest in guests if guest.name not in text], text.count("7 min")) == ([], len(guests))
+    for page in every:
+        for font in page["/Resources"]["/Font"].values():
+            assert "/FontFile2" in font.get_object()["/FontDescriptor"]

@@ -1,0 +1,79 @@
+"""Page one begins with how long the guests are down. That is true for each guest that it covers."""
+
+from dataclasses import replace
+
+import pytest
+
+from pytest_pveha.record.kinds import Timed
+from pytest_pveha.results.report.answer import KnownSite, answer
+from pytest_pveha.results.report.causes import GuestNames
+from pytest_pveha.results.report.stored_verdict import JudgedTest
+from pytest_pveha.results.report.values import Claim, Forecast
+from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
+from tests.support import report_samples as samples
+
+POWER_CUT = "suites/nodes/test_power_loss.py::test_power_loss_of_one_node[other-1]"
+
+
+def forecast(name, latest=217.2, **changes):
+    boot = Timed(0, 13, "r1", Timed.RESTART, ended=True).to_json()
+    row = {"guest": name, "name": name, "ha": True, "result": "accepted", "in_time": "yes", "nodes": ["pve2"]}
+    row |= {"why": "", "doubt": "", "shown": {}, "boot": boot, "expected": [120, latest], "rto": 300}
+    return Forecast.from_json(row | changes)
+
+
+def site(*forecasts, states=None, rtos=None, failed=()):
+    states = {guest.sid: State.PROVEN for guest in forecasts if guest.ha} | (states or {})
+    needs = []
+    for name, state in states.items():
+        needs.append(AcceptanceCriterion(Kind.NODE if name.startswith("pve") else Kind.GUEST, name, name, state))
+    limits = {guest.sid: 300 for guest in forecasts} | (rtos or {})
+    names = GuestNames({"vm:101": "db"}, ["vm:9100"])
+    return KnownSite(needs, forecasts, limits, {"other": Timed(130, 138)}, failed, names, on_test_guests=True)
+
+
+def test_the_time_is_that_of_the_slowest_guest_and_rounded_up():
+    told = answer(site(forecast("web", 150), forecast("db")))
+    assert told.lead == "If a node fails, your guests are back within 3 min 38 s. You allow 5 min."
+    assert (told.within, told.rto) == (218, 300)
+    assert all(part in told.basis for part in ("test guests", "2 min 18 s", "13 s", "calculated"))
+
+
+@pytest.mark.parametrize("state", [State.MISSING, State.UNPROVABLE, State.EXCEPTED])
+def test_a_guest_without_a_proof_is_named_and_not_covered(state):
+    told = answer(site(forecast("web"), forecast("db"), forecast("mail", 280), states={"mail": state}))
+    assert ("2 of your 3 HA guests" in told.lead, told.within, "mail" in told.limits) == (True, 218, True)
+
+
+def test_guests_without_ha_are_not_among_your_guests():
+    told = answer(site(forecast("web"), forecast("db"), forecast("wiki", ha=False)))
+    assert "your 2 HA guests are back" in told.lead
+    assert "wiki isn't under HA" in told.limits
+
+
+def test_each_guest_is_held_to_its_present_rto():
+    told = answer(site(forecast("web", 150), forecast("db"), forecast("mail", 280), rtos={"web": 180, "mail": 240}))
+    assert (told.within, told.rto) == (218, 300)
+    assert "for the slowest" in told.lead
+    assert "isn't proven for mail" in told.limits
+
+
+def test_the_limits_name_untested_nodes_and_guests_of_which_only_the_agent_was_seen():
+    told = answer(site(forecast("web", in_time="agent"), forecast("db"), states={"pve3": State.MISSING}))
+    assert "loss of pve3" in told.limits
+    assert "For web, " in told.limits
+
+
+@pytest.mark.parametrize("states", [{"web": State.MISSING}, {"web": State.FAILED}, {"pve1": State.FAILED}])
+def test_nothing_is_promised_without_a_proof_or_after_a_failure(states):
+    told = answer(site(forecast("web"), states=states))
+    assert (told.within, "within" in told.lead) == (None, False)
+
+
+def test_a_rejection_begins_with_the_production_guest_that_stayed_down_and_why():
+    late = Claim.from_json(samples.claim("vm:101", 900, 899, 901, "rejected"))
+    claims = [replace(late, subject="vm:9100", test_guest=True, high=None), late]
+    test = JudgedTest(POWER_CUT, verdict="rejected", claims=claims, findings=[samples.found("HA did not fence pve1")])
+    told = answer(site(forecast("web"), failed=[test]))
+    assert told.lead == "db stayed down for 15 min in the test “Power cut”. You allow 4 min."
+    assert (told.basis, told.within) == ("HA did not fence pve1.", None)
