@@ -18,7 +18,7 @@ from pytest_pveha.judge.phases import first_start, reassigned
 from pytest_pveha.judge.records import RunFacts, TestFacts, strings
 from pytest_pveha.record.kinds import NEVER, RecoveryTimes, Timed
 from pytest_pveha.terms.boot_settings import changed_settings
-from pytest_pveha.terms.expectations import BOOTED, COPY_BOOTS, COPY_RUNS, copy_state
+from pytest_pveha.terms.expectations import BOOTED, COPY_BOOTS, COPY_RUNS, copy_state, system_state
 from pytest_pveha.terms.guest_id import GuestId
 
 NETWORK_WAIT: Final = 120.0
@@ -120,7 +120,7 @@ def _failovers(test: TestFacts) -> Iterator[tuple[str, Timed]]:
 
 
 def _boots(test: TestFacts, serving: Collection[str]) -> Iterator[tuple[str, Timed]]:
-    """Yield the time from each cold start of a guest until it responded.
+    """Yield the time from each cold start of a guest until it responded, or until its system told that it had started.
 
     Args:
         serving: the guests with a probe of a port or an application. A move watches them by that probe.
@@ -132,6 +132,9 @@ def _boots(test: TestFacts, serving: Collection[str]) -> Iterator[tuple[str, Tim
             if _is_cold_start(test, sid, stay) and (responded := _first_response(test, sid, stay)):
                 levels = {OBSERVES.get(asked_by(test, name), "process") for name in _boot_probes(test, sid)}
                 ended = levels != {"process"} if levels else sid in serving
+                states = [state for state in test.told(system_state(sid)) if stay.begin[0] <= state.low < stay.end[0]]
+                if states and not ended:  # also if it was still booting when we gave up
+                    responded, ended = (responded[0], max(responded[1], states[-1].high)), states[-1].new == BOOTED
                 yield sid, replace(_between(stay.begin, responded), by=Timed.RESTART, nodes=[node], ended=ended)
 
 

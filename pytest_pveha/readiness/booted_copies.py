@@ -1,4 +1,4 @@
-"""Waits until the system in a restored copy has started, which is later than its agent's first response."""
+"""Waits until the system in a restored copy or a restarted VM has started, which is later than its agent responds."""
 
 from __future__ import annotations
 
@@ -21,6 +21,9 @@ from pytest_pveha.terms.finding import Finding, define
 
 SYSTEMD_APPEARS: Final = 60.0
 """Seconds after which a copy in which systemd still doesn't respond has another init system."""
+
+RESTART_PATIENCE: Final = 600.0
+"""Seconds for which we wait for the end of a restarted VM's boot."""
 
 _STARTED: Final = (*BOOTED, "listening")
 _RESCUE: Final = "maintenance"
@@ -68,21 +71,25 @@ class Boot:
 
 
 class _BootWatch:
-    """Follows the system in a copy that already responds."""
+    """Follows the system in a guest that already responds."""
 
-    def __init__(self, observer: Observer, copy: RestoredCopy) -> None:
+    def __init__(self, observer: Observer, sid: str, node: str) -> None:
         self._observer = observer
-        self._copy = copy
         self._systemd_is_due = observer.site.clock.deadline(SYSTEMD_APPEARS)
-        self.inside = observer.site.inside(copy.sid, copy.node)
+        self.inside = observer.site.inside(sid, node)
         self.state = ""
-        """The last one that the copy told."""
+        """The last one that the guest told."""
         self.is_forbidden = False
 
-    def wait(self) -> str:
+    def wait(self, who: str, patience: float) -> str:
         """Wait until the boot has ended, or until we give up. Return what was seen last."""
-        title = f"the copy of {self._copy.of.sid} has booted"
-        return soon(self._observer, title, self._ask, self._copy.patience, every=1.0).saw
+        return soon(self._observer, f"{who} has booted", self._ask, patience, every=1.0).saw
+
+    def record(self, name: str, began: int) -> None:
+        """Write into the journal whether the boot has ended since then (mono ns), if the guest has told us."""
+        if self.state in (*_STARTED, *_UNFINISHED):
+            value = expectations.BOOTED if self.state in _STARTED else expectations.BOOTING
+            Seen(name, None, value, began, self._observer.site.clock.now().mono, "api").write_to(self._observer.write)
 
     def _ask(self, observer: Observer) -> Answer:
         try:
@@ -102,15 +109,12 @@ def boot_ends(copy: RestoredCopy) -> Check:
     sid = copy.of.sid
 
     def ask(observer: Observer) -> Answer:
-        clock, name = observer.site.clock, expectations.copy_state(sid)
-        watch, began = _BootWatch(observer, copy), clock.now().mono
-        saw = watch.wait()
-        now = clock.now().mono
+        watch, began = _BootWatch(observer, copy.sid, copy.node), observer.site.clock.now().mono
+        saw = watch.wait(f"the copy of {sid}", copy.patience)
+        watch.record(expectations.copy_state(sid), began)
         if watch.state in _STARTED:
-            Seen(name, None, expectations.BOOTED, began, now, "api").write_to(observer.write)
             return yes(f"the copy of {sid} has booted: {saw}")
         if watch.state in _UNFINISHED:
-            Seen(name, None, expectations.BOOTING, began, now, "api").write_to(observer.write)
             return wrong(UNFINISHED(sid, saw))
         if watch.is_forbidden and not (copy.file or copy.command):  # the checks of those report it themselves
             return wrong(NO_PROGRAMS(sid))
@@ -119,10 +123,17 @@ def boot_ends(copy: RestoredCopy) -> Check:
     return Check.of(UNFINISHED, "Copy booted", "The copy finishes its boot", ask)
 
 
+def await_restart(observer: Observer, sid: str, node: str) -> None:
+    """Wait until a VM that we have restarted has booted, and record that. Returns at once if we may not ask it."""
+    watch, began = _BootWatch(observer, sid, node), observer.site.clock.now().mono
+    watch.wait(sid, RESTART_PATIENCE)
+    watch.record(expectations.system_state(sid), began)
+
+
 def await_boot(observer: Observer, copy: RestoredCopy) -> Boot:
     """Wait until the copy of another site's guest has booted, and read its failed units. It has no original here."""
-    sid, watch = copy.of.sid, _BootWatch(observer, copy)
-    saw = watch.wait()
+    sid, watch = copy.of.sid, _BootWatch(observer, copy.sid, copy.node)
+    saw = watch.wait(f"the copy of {sid}", copy.patience)
     if watch.is_forbidden:
         return Boot(finding=NO_PROGRAMS(sid))
     if watch.state == _RESCUE:

@@ -19,7 +19,7 @@ COPY_BOOTS: Final = "copy-not-booting"
 
 BOOTING: Final = "booting"
 BOOTED: Final = "booted"
-"""The values of ``copy_state``."""
+"""The values of ``copy_state`` and ``system_state``."""
 
 NO_PROGRAMS: Final = define(
     "agent-runs-no-programs",
@@ -41,6 +41,11 @@ NOT_MET: Final = define(
 def copy_state(sid: str) -> str:
     """Return the name under which the journal has the state of the system in that guest's restored copy."""
     return f"copy/{sid}"
+
+
+def system_state(sid: str) -> str:
+    """Return the same for the system in the guest itself, after we have restarted it."""
+    return f"system/{sid}"
 
 
 def not_met(code: Code, condition: str, within: float | None, saw: str, /, **fields: object) -> Finding:

@@ -109,6 +109,8 @@ class PlanPage:
     """What else people must know."""
     remarks: Sequence[str] = ()
     """What a full screen can do without."""
+    exceeded_limits: Sequence[Finding] = ()
+    """The warnings that the plan's own estimate exceeds a limit of the inventory."""
     offers: Sequence[str] = ()
     """What further permissions would achieve and cost. No screen is too full for that."""
     proposes: bool = False
@@ -175,11 +177,13 @@ class PlanPage:
             yield f"next: {self.next_step}"
 
     def _gaps(self, cut: Cut) -> Iterator[str]:
-        """Yield what an acceptance will lack. No screen is too full for that."""
+        """Yield what an acceptance will lack, or may miss. No screen is too full for that."""
+        if self.exceeded_limits:
+            yield from _findings("may be REJECTED", self.exceeded_limits, cut, remedies=True)
         rows = self.document.stays_unproven
         if rows:
             yield from gap_lines("will stay unproven", rows, details=cut is Cut.NOTHING)
-        elif rows is not None:
+        elif rows is not None and not self.exceeded_limits:
             yield "Nothing that we can foresee keeps the record from being complete."
 
     def _faults(self, cut: Cut) -> Iterator[str]:

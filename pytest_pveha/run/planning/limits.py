@@ -13,7 +13,7 @@ from pytest_pveha.terms.finding import Finding, define
 SLOW_RESTORE = define(
     "restore-may-miss-limit",
     "restoring {subject} may take {seconds:duration} at 1 Gbit/s, and {key} is {limit:duration}",
-    "If your storage isn't faster, the run will be rejected. Raise or remove {key}",
+    "Unless your storage is faster, raise or remove {key}",
     "warning",
 )
 

@@ -99,6 +99,8 @@ class Offers:
                     obstacle = f"No restore of this run can time the boot of {self._named([sid])}."
                 down = _minutes(self.rates.of_timed_restart(self._guests[sid]).downtime)
                 question = f"Restart it once, cleanly, when it leaves {node}? It is down for about {down}."
+                if self.observer.site.guests[sid].shows_only_its_process:
+                    obstacle += " Without an agent or a probe, a restart times it only until its address responds."
                 yield Offer(node, MAY_RESTART, self._names([sid]), obstacle, question, saves_time=sid in slow)
 
     def _restartable(self, planned: Evacuation, wanted: Collection[str]) -> list[str]:

@@ -273,7 +273,6 @@ class Preview:
         findings = self._findings
         guests_before = self._asked.history.guests(when_tested=True)
         expected = self._estimate(document)
-        slow = exceeded_limits(self._inventory, self._running, findings.pace)
         all_risks = list(risks)
         if self._proposes_consent:
             hands_over = findings.hands_over or self._standing_window is not None
@@ -290,7 +289,8 @@ class Preview:
             seconds=expected.each,
             trouble=findings.troubles,
             decisions=findings.decisions,
-            warnings=[*slow, *findings.warnings, *left_ha(guests_before, self._inventory.found)],
+            exceeded_limits=list(exceeded_limits(self._inventory, self._running, findings.pace)),
+            warnings=[*findings.warnings, *left_ha(guests_before, self._inventory.found)],
             risks=all_risks,
             short_window=self._short_window(document, proposed),
             notices=list(self._notices(document, consent_check)),

@@ -16,6 +16,7 @@ from pytest_pveha.observe.observer import View
 from pytest_pveha.observe.state.addresses import Addresses
 from pytest_pveha.observe.state.snapshot import take_with_retries
 from pytest_pveha.passes import one_pass
+from pytest_pveha.readiness.booted_copies import await_restart
 from pytest_pveha.record.journal import of_kind
 from pytest_pveha.record.kinds import ChangeLine, FaultInject, Note, TestOpen, Trial
 from pytest_pveha.record.open_runs import open_faults
@@ -299,7 +300,8 @@ class Stage:
         hold_settings(self._changes, leaving)  # so that HA doesn't move the guests back
         if leaving.guests:
             with self._measured("evacuation", f"The production guests leave {node}, and work on other nodes.", leaving):
-                depart(self._moves, leaving, self._check_before_move, self._targets_with_tested_route(node))
+                await_boot, tried = partial(await_restart, self._observer), self._targets_with_tested_route(node)
+                depart(self._moves, leaving, self._check_before_move, await_boot, tried)
 
         for stopped in self._changes.of(Stopped):
             self.downtime.stopped(stopped.sid, stopped.since)

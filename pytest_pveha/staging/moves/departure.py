@@ -15,7 +15,7 @@ from pytest_pveha.staging.moves.held_settings import hold, to_hold
 from pytest_pveha.staging.moves.mover import Goal, Mover
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.moves.planned_moves import PlannedMove
-from pytest_pveha.staging.moves.vm_restart import restart
+from pytest_pveha.staging.moves.vm_restart import AwaitBoot, restart
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.refusals import NOT_EMPTIED, RUN_ENDED, refusal
 from pytest_pveha.terms.startup import start_order
@@ -35,7 +35,11 @@ def hold_settings(changes: OpenChanges, evacuation: Evacuation) -> None:
 
 
 def depart(
-    guarded_moves: GuardedMoves, evacuation: Evacuation, may_go: Callable[[], None], just_tried: Collection[str] = ()
+    guarded_moves: GuardedMoves,
+    evacuation: Evacuation,
+    may_go: Callable[[], None],
+    await_boot: AwaitBoot,
+    just_tried: Collection[str] = (),
 ) -> None:
     """Move the node's guests away, and shut down those that can't move. ``may_go`` raises if the run is to end.
 
@@ -63,7 +67,7 @@ def depart(
     restarts = [move for move in moves if move.sid in evacuation.restarts and move.liveness.ways]
     require(guarded_moves.move_all([move for move in moves if move not in restarts], leaving=True, may_go=may_go))
     for move in sorted(restarts, key=_turn):
-        require(restart(guarded_moves, move, may_go))
+        require(restart(guarded_moves, move, may_go, await_boot))
     staying = sorted(still_there(dict.fromkeys(evacuation.shutdowns, node)), key=_turn, reverse=True)
     for _, guests in groupby(staying, key=_turn):
         may_go()

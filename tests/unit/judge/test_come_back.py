@@ -18,7 +18,7 @@ from pytest_pveha.results.report import come_back
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
 from pytest_pveha.results.report.values import InTime, Outcome, forecasts_of
-from pytest_pveha.terms.expectations import BOOTED, BOOTING, COPY_BOOTS, COPY_RUNS, copy_state
+from pytest_pveha.terms.expectations import BOOTED, BOOTING, COPY_BOOTS, COPY_RUNS, copy_state, system_state
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, changed, claim, fault, ns, seen, task
 
 DB = "vm:200"
@@ -163,6 +163,17 @@ def test_a_copy_is_timed_until_its_system_has_started(sid: str, state: str, ende
 @pytest.mark.parametrize(("probe", "ended"), [("tcp", True), ("http", True), ("agent", False), ("icmp", False)])
 def test_only_a_service_shows_the_end_of_a_restart(probe: str, ended: bool) -> None:
     assert measured(gather(chained(changed(accepted_run(), "watch", what=probe)))).boots["vm:101"].ended is ended
+
+
+@pytest.mark.parametrize(("state", "ended"), [(BOOTED, True), (BOOTING, False)])
+def test_a_restarted_vm_is_timed_until_its_system_has_started(state: str, ended: bool) -> None:
+    entries = changed(accepted_run(), "watch", what="agent")
+    until_agent = measured(gather(chained(entries))).boots["vm:101"]
+    first, *rest = entries
+    boot = measured(gather(chained([first, seen(system_state("vm:101"), None, state, 300, 500), *rest]))).boots[
+        "vm:101"
+    ]
+    assert (boot.low, boot.high > until_agent.high + 200, boot.ended) == (until_agent.low, True, ended)
 
 
 def test_a_restore_completes_a_restart_that_showed_only_the_agent() -> None:

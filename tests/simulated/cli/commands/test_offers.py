@@ -43,5 +43,7 @@ def test_a_full_pair_without_backups_gets_its_record_from_the_printed_command() 
 
         site.write_inventory(inventory | {"consent": consent})
         announced = {gap["id"] for gap in json.loads((site.folder / "plan.json").read_text())["stays_unproven"]}
-        assert gaps_of(site, ordered_run(site)) == announced <= {"restore"}
+        assert gaps_of(site, ordered_run(site)) == announced == set()
+        answers = json.loads((site.latest / "verdict.json").read_text())["come_back"]["guests"]
+        assert [(row["boot"]["by"], row["boot"]["ended"]) for row in answers if row["ha"]] == [("restart", True)] * 2
         assert (moves(site.truth), crashes(site.truth)) == ({101: 2, 102: 2, 111: 1, 112: 1}, [])
