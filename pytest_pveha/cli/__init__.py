@@ -12,7 +12,7 @@ import os
 import signal
 import sys
 from collections.abc import Sequence
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from pathlib import Path
 from types import FrameType
 
@@ -51,6 +51,7 @@ from pytest_pveha.cli.commands import (
     watch,
 )
 from pytest_pveha.cli.output import complain
+from pytest_pveha.cli.sites import inventories_of
 from pytest_pveha.errors import HealFailed, InventoryError, PvehaError, SiteBusy, SiteDirty, UsageError
 
 USAGE = 4
@@ -71,6 +72,8 @@ _GROUPS = {
 """The commands by task, in the order of ``pveha --help-all``."""
 _FIRST = ("demo", "assess", "init", "check", "plan", "run", "acceptance", "update", "explain", "heal")
 """The commands of ``pveha --help``, in the order in which a newcomer needs them."""
+_TELL_CRASHES_THEMSELVES = ("heal", "run", "plan")
+"""The last two become pytest, whose plugin says it."""
 _HELP_ALL = "--help-all"
 _TRANSCRIPT = "--transcript"
 _TRANSCRIPT_HELP = "append every request and reply to that file; it reveals names, addresses, configuration and logs"
@@ -149,10 +152,29 @@ def _transcript_first(words: list[str]) -> list[str]:
     return words
 
 
+def _tell_crashes(options: argparse.Namespace) -> None:
+    """Say first if a site that the command names needs ``pveha heal``. That changes no exit code."""
+    paths = inventories_of(options)
+    if not paths or options.command_name in _TELL_CRASHES_THEMSELVES:
+        return
+    from pytest_pveha.record.unsealed import has_any_entry
+
+    if not has_any_entry(os.environ):  # the usual case needs no inventory
+        return
+    from pytest_pveha.inventory import load
+    from pytest_pveha.run.crash_notice import crash_notice
+
+    for path in paths:
+        with suppress(PvehaError):  # the command reports what is wrong with its inventory
+            if notice := crash_notice(load(path)):
+                complain(notice)
+
+
 def _run(options: argparse.Namespace) -> int:
     """Run the command, with a transcript if the user asked for one."""
     from pytest_pveha.handles import transcript
 
+    _tell_crashes(options)
     title = f"{__version__}: pveha {options.command_name}"
     with transcript.writing(options.transcript, title) if options.transcript else nullcontext():
         try:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -48,6 +49,18 @@ def load_sites(paths: Sequence[Path]) -> tuple[list[InventoryFile], bool]:
             )
         sites[site.name] = site
     return list(sites.values()), whole
+
+
+def inventories_of(options: argparse.Namespace) -> list[Path]:
+    """Return the inventories that any command's arguments name. Only plain files count: a pipe can be read once."""
+    named = [*getattr(options, "sites", ()), getattr(options, "inventory", None)]
+    named += [Path(source) for source in getattr(options, "sources", ()) if source.endswith(_ENDINGS)]
+    files = []
+    for path in named:
+        if isinstance(path, Path):
+            with suppress(UsageError, OSError):  # the command reports that
+                files += [file for file in _files([path]) if file.is_file()]
+    return files
 
 
 def _files(paths: Sequence[Path]) -> list[Path]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from pathlib import Path
 
 import pytest
@@ -24,6 +25,8 @@ from pytest_pveha.hooks.unsafe_plugins import refuse_unsafe_plugins
 from pytest_pveha.hooks.update import UpdateSession
 from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.results.history import history
+from pytest_pveha.results.report.words import clean
+from pytest_pveha.run.crash_notice import crash_notice
 from pytest_pveha.run.folder import reports
 from pytest_pveha.run.found_guests import as_last_seen, with_found_guests
 from pytest_pveha.run.planning.alerts import check_expected
@@ -86,6 +89,8 @@ def activate(config: pytest.Config, path: Path | None) -> None:
             )
         if not config.option.collectonly or only_plans(config):
             refuse_unsafe_plugins(config)
+            if update is None and (notice := crash_notice(inventory)):  # `pveha update` has said it
+                sys.stderr.write(f"{clean(notice)}\n")
         try:
             with early_step("reading the cluster's guests"):
                 inventory = _with_guests(config, inventory)

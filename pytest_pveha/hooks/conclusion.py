@@ -24,6 +24,7 @@ from pytest_pveha.results.report import terminal, words
 from pytest_pveha.results.report.summary import Summary, summarise
 from pytest_pveha.results.report.terminal import Styled, by_hand
 from pytest_pveha.run.planning.estimate import Estimate
+from pytest_pveha.run.result_files import ResultFiles
 from pytest_pveha.run.run import Run
 from pytest_pveha.run.selection import rest
 from pytest_pveha.staging.moves import rebalancing
@@ -33,7 +34,7 @@ from pytest_pveha.terms.estimates import as_range
 from pytest_pveha.terms.expectations import REBOOT_ENDS
 from pytest_pveha.terms.finding import some
 from pytest_pveha.terms.pasting import shell_word
-from pytest_pveha.terms.updates import FINISHED, TO_REPAIR, has_another_kernel
+from pytest_pveha.terms.updates import FINISHED, TO_REPAIR, WATCH, has_another_kernel
 
 FAILED = 1
 """Exit code: a test that has no verdict failed, or the consent does not cover a plan."""
@@ -188,6 +189,20 @@ def _how_to_continue(run: Run, verdict: Verdict, arguments: Sequence[str], folde
     return [NextStep(text, (rest.command(arguments, folder),))]
 
 
+def register_unsealed(progress: Progress, run: Run, files: ResultFiles, arguments: Sequence[str]) -> None:
+    """Let ``pveha heal`` seal a destructive run that crashes. ``pveha update`` continues from its own journal."""
+    if not run.asked.destructive or run.declared.updating or run.asked.scope == WATCH:
+        return
+    steps = []
+    if run.asked.draw is None:
+        command = rest.command(arguments, progress.path(run.folder))
+        steps.append(NextStep("Continue with the tests that are left:", (command,)))
+    try:
+        files.register(run, steps, [_how_to_sign(run, arguments)])
+    except (OSError, PvehaError) as error:
+        progress.prose(f"warning: a crash would lose the tests that this run has finished: {error}", "yellow")
+
+
 def _how_to_finish_update(run: Run, verdict: Verdict) -> list[str]:
     rows = [row for row in verdict.updated_nodes if row.node not in run.declared.never_touch]
     codes = {finding.code for test in verdict.tests for finding in test.findings}
@@ -230,11 +245,14 @@ def how_to_boot_old_kernel(row: NodeUpdate, *, stayed_down: bool) -> list[str]:
     ]
 
 
-def conclude_incomplete(progress: Progress, run: Run, verdict: Verdict | None, why: str) -> int:
+def conclude_incomplete(
+    progress: Progress, run: Run, verdict: Verdict | None, why: str, *, heal_seals: bool = False
+) -> int:
     """Print what is missing in the record, how the site was left, and how to complete the record; return the exit code.
 
     Args:
         verdict: None if the run could not be judged.
+        heal_seals: ``pveha heal`` can judge and seal it.
     """
     dirty = run.dirty or (verdict is not None and verdict.verdict == "dirty")
     progress.line("")  # pytest may not have printed its own summary
@@ -247,11 +265,12 @@ def conclude_incomplete(progress: Progress, run: Run, verdict: Verdict | None, w
         lines += by_hand(read(run.folder / "journal.jsonl", tolerant_tail=True), str(run.declared.path))
     else:
         lines.append("The site is as it was found: whatever was broken has been healed. Make room there, then type:")
-        if run.registered:
+        if run.registered or heal_seals:
             lines.append(f"  pveha heal --inventory {shell_word(run.declared.path)}   (completes the record)")
-    lines.append(
-        f"  pveha judge {shell_word(run.folder)}   (writes the verdict and the report, where they are missing)"
-    )
+    if not heal_seals:
+        lines.append(
+            f"  pveha judge {shell_word(run.folder)}   (writes the verdict and the report, where they are missing)"
+        )
     for line in lines:
         progress.line(line, red=True, bold=True)
     return DIRTY if dirty else UNRECORDED

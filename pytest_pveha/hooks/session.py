@@ -36,6 +36,7 @@ from pytest_pveha.results.report.summary import summarise
 from pytest_pveha.results.report.terminal import summary_lines
 from pytest_pveha.results.report.words import clean
 from pytest_pveha.run.assignment import Plan
+from pytest_pveha.run.crash_notice import type_heal, unhealed_notice
 from pytest_pveha.run.current import OPEN_RUN
 from pytest_pveha.run.folder import RunFolder, signing_key
 from pytest_pveha.run.notify import notify_verdict
@@ -121,6 +122,8 @@ class RunSession:
         """Plan the run, or open it on the site, if any suite test is selected."""
         option, tests = session.config.option, suite_tests(session.items)
         not_collected = session.testsfailed and not option.continue_on_collection_errors
+        if self._inventory and not option.collectonly and (tests or self._unfound):
+            self._refuse_after_crash(self._inventory)
         if self._inventory and (why := self._hindrance(session, tests)):
             if not only_plans(session.config):
                 self._notify(self._inventory, "not proven", 6, [f"{self._inventory.name}: not proven: {clean(why)}"])
@@ -157,6 +160,13 @@ class RunSession:
                 self._open(asked, tests, self._inventory, self._run_folder)
         self._tests_began = True
         return (yield)
+
+    def _refuse_after_crash(self, inventory: InventoryFile) -> None:
+        """Refuse before the site's state gives a misleading reason. ``pveha update --continue`` takes its run over."""
+        if not inventory.updating and (notice := unhealed_notice(inventory)):
+            summary = [f"not proven: {clean(notice)}"]
+            self._notify(inventory, "not proven", pytest.ExitCode.USAGE_ERROR, summary)
+            raise pytest.UsageError(f"nothing was started, because the site must be healed. {type_heal(inventory)}")
 
     def _hindrance(self, session: pytest.Session, tests: list[SuiteTest]) -> str:
         """Return why these tests can neither be planned nor run; empty if they can."""
@@ -314,6 +324,8 @@ class RunSession:
                 pytest.exit(
                     f"not proven: {run.folder}: the approval cannot be kept: {error.strerror}", conclusion.UNRECORDED
                 )
+        typed = [str(word) for word in self._config.invocation_params.args]
+        conclusion.register_unsealed(self._progress, run, run_folder, typed)
         if missing := planner.missing_papers(tests, run.clock):
             self._progress.prose("The sealed report will lack the following:", "yellow")
             for answer in missing:
@@ -413,7 +425,9 @@ class RunSession:
             if record is not None:
                 record.tell(self._progress)
         except Unrecorded as error:
-            session.exitstatus = conclusion.conclude_incomplete(self._progress, run, self._verdict, str(error))
+            session.exitstatus = conclusion.conclude_incomplete(
+                self._progress, run, self._verdict, str(error), heal_seals=run_folder.is_registered
+            )
             word = "dirty" if session.exitstatus == conclusion.DIRTY else "not proven"
             summary = [f"{run.declared.name}: {word}, and the record is incomplete: {clean(str(error))}"]
             self._notify(run.declared, word, session.exitstatus, summary, run.folder)

@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Final
 
 from pytest_pveha.judge import old_plans
+from pytest_pveha.judge.crash import lines_that_count
 from pytest_pveha.judge.records import AlertFacts, FaultRecord, RunFacts, TestFacts
 from pytest_pveha.record import kinds
 from pytest_pveha.record.journal import Line, of_kind
@@ -60,7 +61,7 @@ _RUN_LINES = (
 
 def gather(lines: Sequence[Line]) -> RunFacts:
     """Return the journal's lines as records. Never raises, whatever the lines contain."""
-    facts = RunFacts()
+    facts, lines = RunFacts(), lines_that_count(lines)
     if lines:
         facts.first = lines[0]
         facts.last = lines[-1]
@@ -127,7 +128,7 @@ def _with_event(test: TestFacts, event: TestFacts | None) -> TestFacts:
         return test  # a skipped test judges nothing
     if event is None:
         return replace(test, spoilt=[*test.spoilt, f"record of {test.event} is missing"])
-    closes = []
+    closes = [close for close in event.closes if close.error]  # its failure counts even if the test was cut off
     if event.closes and test.closes:  # the test is finished only if the event is, too
         closes = [*event.closes, *test.closes]
     return replace(

@@ -10,6 +10,7 @@ from dataclasses import replace
 from typing import Final
 
 from pytest_pveha.judge import guest_history, production
+from pytest_pveha.judge.crash import CRASHED
 from pytest_pveha.judge.guest_outages import live_migrations, stays_of
 from pytest_pveha.judge.intervals import Span, ValuePeriod, spells_of, touches
 from pytest_pveha.judge.measured import seconds_down, seconds_up
@@ -64,8 +65,11 @@ def updated(old: RecoveryTimes, new: RecoveryTimes) -> RecoveryTimes:
 
 
 def undamaged(facts: RunFacts) -> list[TestFacts]:
-    """Return the tests whose lines are intact. Those that judge one event count once."""
-    return list({test.event or test.id: test for test in facts.tests.values() if not test.spoilt}.values())
+    """Return the tests whose lines are intact, and that no crash has cut off. Those of one event count once."""
+    whole = [test for test in facts.tests.values() if not test.spoilt]
+    if facts.close is not None and facts.close.exit_reason == CRASHED:
+        whole = [test for test in whole if test.closes]
+    return list({test.event or test.id: test for test in whole}.values())
 
 
 def _newest_boot(old: Timed | None, new: Timed) -> Timed:

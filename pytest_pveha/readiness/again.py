@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -43,13 +43,19 @@ class RepeatedChecks:
     """The checks that a fault can affect, and that passed before the first one."""
 
     def __init__(
-        self, observer: Observer, levels: Levels, gate: Iterable[CheckResult] = (), since: str = "the first fault"
+        self,
+        observer: Observer,
+        levels: Levels,
+        gate: Iterable[CheckResult] = (),
+        since: str = "the first fault",
+        recorded: Mapping[str, Sequence[Finding]] | None = None,
     ) -> None:
         """Ask the checks. What they warn of or refuse tests for now isn't held against a test later.
 
         Args:
             gate: answers from a moment ago. These checks aren't asked again.
             since: what happens next, for the findings.
+            recorded: each check's findings before the first fault of a crashed run. Then none is asked now.
         """
         self._observer = observer
         self._since = since
@@ -62,11 +68,17 @@ class RepeatedChecks:
         looking, answers = Pass(site.clock), {result.check.ask: result.answer for result in gate}
         for check in (check for check in checks if check.again):
             question = check.ask_again or check.ask
-            with looking.open():
-                found = levels.of(_found(check, answers.get(question) or ask(question, observer)))
+            if recorded is None:
+                with looking.open():
+                    found = levels.of(_found(check, answers.get(question) or ask(question, observer)))
+            elif check.name in recorded:
+                found = levels.of(recorded[check.name])
+            else:
+                continue
             if check.blocks or all(one.level in _TOLERATED for one in found):
                 self._checks.append(check)
-                found += levels.of(_found(check, ask(check.ask_last, observer))) if check.ask_last else []
+                if check.ask_last and recorded is None:
+                    found += levels.of(_found(check, ask(check.ask_last, observer)))
                 # a failure about one guest or node refuses only its own faults, so tests begin with it too
                 tolerated = (one for one in found if one.level in _TOLERATED or one.subject)
                 self._known |= {(one.code, one.subject, one.level) for one in tolerated}

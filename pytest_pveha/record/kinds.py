@@ -298,6 +298,8 @@ class RunClose(LineData):
     """Nanoseconds spent waiting for the site; ``watched`` has those spent watching it on purpose."""
     watched: Later[int | None] = None
     why: Omitted[str] = ""
+    unchecked: Omitted[Sequence[str] | None] = None
+    """After a crash, the tests whose pass doesn't count, because a check that follows them never happened."""
 
 
 @model

@@ -1,7 +1,7 @@
 """The heals of a run that has ended. They are recorded in ``reports/SITE/heals/RUN.jsonl``, outside its sealed folder.
 
-That file continues the chain of the run's journal, so both together are one journal. A killed run is never sealed, and
-its heals go into its own journal.
+That file continues the chain of the run's journal, so both together are one journal. The heals of a killed run go
+into its own journal, until one of them closes it.
 """
 
 from __future__ import annotations

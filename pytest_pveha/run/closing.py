@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import at_the_end, configuration, software
 from pytest_pveha.observe.state.snapshot import Snapshot
-from pytest_pveha.readiness.again import NOT_AS_READY
+from pytest_pveha.readiness.again import NOT_AS_READY, RepeatedChecks
 from pytest_pveha.record.journal import Line, of_kind
 from pytest_pveha.record.kinds import AuditLine, ChangeLine, FaultPlan, Note, Readiness, RunOpen, SnapshotLine
 from pytest_pveha.results.comparison.changes import updates
@@ -45,9 +45,14 @@ def final_checks(baseline: Baseline | None, *, ended_normally: bool) -> FinalChe
     """
     if baseline is None:
         return FinalChecks()
-    overall, unreported = baseline.checks.at_the_end(patient=ended_normally)
+    return ask_again(baseline.checks, patient=ended_normally)
+
+
+def ask_again(checks: RepeatedChecks, *, patient: bool) -> FinalChecks:
+    """Ask these checks a last time. Only if they get time to pass do their findings count."""
+    overall, unreported = checks.at_the_end(patient=patient)
     failures = [overall.saw] if overall.verdict == "no" else []
-    if not ended_normally:
+    if not patient:
         return FinalChecks(failures)
     return FinalChecks(failures, Readiness(unreported.verdict, unreported.saw, unreported.found(NOT_AS_READY, "")))
 
@@ -125,13 +130,20 @@ def left_line(
     checks: FinalChecks,
 ) -> SnapshotLine:
     """Return the journal's line with the site's last state, and with all differences from the state as found."""
+    line = compared_line(left, comparison, leftovers, checks)
+    surroundings = [*(line.surroundings or ()), *(states.addresses.changes if states.addresses else ())]
+    ended_unwatched = running_guests(states.found).keys() & observer.unwatched_ends.until_now()
+    return replace(line, surroundings=surroundings, unwatched_ends=sorted(ended_unwatched) or None)
+
+
+def compared_line(
+    left: Snapshot, comparison: at_the_end.WhatDiffers, leftovers: Sequence[str], checks: FinalChecks
+) -> SnapshotLine:
+    """Return that line without what only the run's own process has watched."""
     surroundings = []
     for change in comparison.by_others:
         surroundings.append(f"by somebody else: {change}")
     surroundings += [*comparison.unused_storages, *comparison.unexplained]
-    if states.addresses:
-        surroundings += states.addresses.changes
-    ended_unwatched = running_guests(states.found).keys() & observer.unwatched_ends.until_now()
     return SnapshotLine(
         "left",
         left.to_json(),
@@ -139,7 +151,6 @@ def left_line(
         surroundings=surroundings,
         ready=checks.unreported,
         by_others=comparison.by_others,
-        unwatched_ends=sorted(ended_unwatched) or None,
     )
 
 

@@ -40,6 +40,7 @@ class RunFolder(ResultFiles):
                 f"room there, or set TMPDIR"
             ) from None
         config.add_cleanup(lambda: shutil.rmtree(self._waiting, ignore_errors=True))
+        config.add_cleanup(self.unsealed.let_go)
         self._reports = {
             name: path
             for name, option in (("pytest.html", "htmlpath"), ("junit.xml", "xmlpath"))

@@ -11,7 +11,7 @@ from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.faults.safety.heal_fault import record_fired
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.state.snapshot import Snapshot
-from pytest_pveha.record.open_runs import OpenRuns, open_faults
+from pytest_pveha.record.open_runs import OpenRuns, open_changes, open_faults
 from pytest_pveha.record.operator_questions import OperatorAnswer, Question
 from pytest_pveha.run.run_journal import RunJournal
 from pytest_pveha.staging.healing import supervisor
@@ -78,7 +78,7 @@ class HealRegister:
     def closed(self) -> None:
         """Clear the nodes and the register: everything is healed.
 
-        If the record ends with an open fault the run stays on the register, and `pveha heal` completes the record.
+        If the record ends with an open fault or change, the run stays on the register for `pveha heal` to complete it.
         """
         cleared = self._dead_men.clear(keep_changes=bool(self.changes))
         self._kept = False
@@ -86,7 +86,7 @@ class HealRegister:
             record_fired(self._journal.write, fault, fired)
         if self.changes:
             self.keep()
-        elif not (self._journal.unrecorded and open_faults(self._journal.lines)):
+        elif not (self._journal.unrecorded and (open_faults(self._journal.lines) or open_changes(self._journal.lines))):
             self._runs.remove(self._journal.folder)
 
     def dismiss(self) -> None:

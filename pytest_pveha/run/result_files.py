@@ -7,7 +7,7 @@ import json
 import os
 import platform
 import tempfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from importlib import metadata
 from pathlib import Path
 from typing import Any
@@ -21,6 +21,7 @@ from pytest_pveha.record.evidence import sshsig, timestamp
 from pytest_pveha.record.evidence.seal import NO_KEY, seal
 from pytest_pveha.record.journal import Line, read
 from pytest_pveha.record.private import private_file
+from pytest_pveha.record.unsealed import UnsealedRun, UnsealedRuns
 from pytest_pveha.results.comparison.baseline import choose
 from pytest_pveha.results.comparison.comparison import compared
 from pytest_pveha.results.comparison.trend import trend
@@ -30,6 +31,7 @@ from pytest_pveha.results.report import files
 from pytest_pveha.run.approval import Approved
 from pytest_pveha.run.plan import canonical
 from pytest_pveha.run.run import Run
+from pytest_pveha.terms.completeness import NextStep
 from pytest_pveha.terms.pasting import shell_word
 
 _PACKAGES = ("pytest", "pytest-html", "proxmoxer", "paramiko", "pyghmi", "pytest-testinfra", "requests", "cryptography")
@@ -57,6 +59,9 @@ class ResultFiles:
         self.comparison: dict[str, Any] | None = None
         """How the run compares with an earlier one, as environment.json has it."""
         self._baseline: HistoryEntry | None = None
+        self.unsealed = UnsealedRuns(inventory.key)
+        self.is_registered = False
+        """Whether ``pveha heal`` would seal the run if this process didn't."""
 
     @property
     def approval(self) -> dict[str, str] | None:
@@ -85,7 +90,19 @@ class ResultFiles:
         lines = read(folder / "journal.jsonl")
         _write(folder / "verdict.json", dump(verdict))
         self.comparison = self._compare(run, lines, verdict)
-        environment = self._environment(run, finished) | more()
+        environment = self._environment(run) | {"signer": self.signer(), "written": finished} | more()
+        self._write_reports(folder, lines, verdict, environment)
+        return environment
+
+    def write_again(self, folder: Path, lines: list[Line], verdict: Verdict, environment: dict[str, Any]) -> None:
+        """Write those files for a crashed run, in place of whatever it has begun to write. Raises Unrecorded."""
+        for draft in folder.glob(".*.new"):
+            with contextlib.suppress(OSError):  # the next write says why
+                draft.unlink()
+        _write(folder / "verdict.json", dump(verdict))
+        self._write_reports(folder, lines, verdict, environment)
+
+    def _write_reports(self, folder: Path, lines: list[Line], verdict: Verdict, environment: dict[str, Any]) -> None:
         _write_json(folder / "environment.json", environment)
         if self.plan:
             _write(folder / "plan.json", canonical(self.plan))
@@ -93,7 +110,24 @@ class ResultFiles:
             _write(folder / name, content)
         if self._inventory.simulated:
             _write(folder / "SIMULATED", b"This run was made on a simulated site; it proves nothing of a real one.\n")
-        return environment
+
+    def register(self, run: Run, rest: Sequence[NextStep], signing: Sequence[NextStep]) -> None:
+        """Keep what ``pveha heal`` needs to seal the run after a crash. Raises OSError."""
+        environment = self._environment(run)
+        unsealed = UnsealedRun(run.folder.resolve(), self.plan, environment, self._key, Path.cwd(), rest, signing)
+        self.unsealed.add(unsealed)
+        self.is_registered = True
+
+    def why_unsigned(self) -> str | None:
+        """Return why the key can't sign now; None if it can, or if nobody is to sign."""
+        try:
+            with self._signing_key() as key:
+                if key is not None:
+                    sshsig.allowed_signers(self._inventory.model.evidence.signer or sshsig.owner(key), key)
+                    sshsig.sign(b"", key)
+        except (PvehaError, OSError) as error:
+            return str(error)
+        return None
 
     @contextlib.contextmanager
     def _signing_key(self) -> Iterator[Path | None]:
@@ -121,7 +155,7 @@ class ResultFiles:
         with self._signing_key() as key:
             return None if key is None else sshsig.Signature(sshsig.public_key(key), sshsig.NAMESPACE).fingerprint
 
-    def _environment(self, run: Run, finished: str) -> dict[str, Any]:
+    def _environment(self, run: Run) -> dict[str, Any]:
         evidence, consent = self._inventory.model.evidence, self._inventory.model.consent
         return {
             "pveha": __version__,
@@ -141,11 +175,9 @@ class ResultFiles:
             "comparison": self.comparison,
             "operator": evidence.operator,
             "approver": evidence.approver,
-            "signer": self.signer(),
             timestamp.ENVIRONMENT_KEY: evidence.timestamp.url if evidence.timestamp else None,
             "findings": _findings(self._inventory),
             "approval": self.approval,
-            "written": finished,
             "command": self._typed,
         }
 
@@ -166,7 +198,13 @@ class ResultFiles:
         Raises:
             Unrecorded: the disk is full or read-only.
         """
-        folder = run.folder
+        lines = self.seal_run(run.folder)
+        if self.is_registered:
+            self.unsealed.remove(run.folder)
+        return lines
+
+    def seal_run(self, folder: Path) -> list[str]:
+        """Do the same for the run in that folder, and add it to the site's history."""
         try:
             self._gather(folder)
             lines = self.seal_folder(folder)

@@ -649,7 +649,7 @@ class Run:
             return self._close_journal(exit_reason, not_run)
         finally:  # also if nothing more can be written
             # An unhealed simulated site keeps running for `pveha heal`.
-            self._leave(stop_simulator=not self._access.open_runs.list())
+            self._leave(stop_simulator=not (self._access.open_runs.list() or self.unrecorded))
 
     def _restore_and_compare(self, exit_reason: str) -> None:
         """Undo the run's changes, and record how the site then differs from the state as found."""

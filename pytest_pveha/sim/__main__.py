@@ -24,7 +24,9 @@ def main() -> int:
     parser.add_argument("runtime", type=Path)
     parser.add_argument("--speed", type=float, default=None)
     parser.add_argument("--present", action="store_true", help="its clocks begin with the present moment")
-    parser.add_argument("--register", type=Path, help="while a file lies there, a run is to be healed on this site")
+    parser.add_argument(
+        "--register", type=Path, action="append", default=[], help="a folder with the runs to heal on this site"
+    )
     parser.add_argument("--idle", type=float, default=IDLE_LIMIT, help="seconds that it waits for somebody")
     options = parser.parse_args()
     from pytest_pveha.clock import SECOND, LiveClock
@@ -49,7 +51,7 @@ def main() -> int:
             speed=options.speed,
             began=began,
             idle_limit=options.idle,
-            needed=lambda: options.register is not None and any(options.register.glob("*.json")),
+            needed=lambda: any(map(_awaits_heal, options.register)),
         )
     except DefectError as error:
         sys.stdout.write(f"refused {error}\n")
@@ -64,6 +66,10 @@ def main() -> int:
     gc.freeze()  # what is there by now stays: looking for garbage in it takes long
     site.run()
     return 1 if site.trouble else 0
+
+
+def _awaits_heal(register: Path) -> bool:
+    return any(register.glob("*.json")) or any(register.glob("*.unsealed"))
 
 
 def _stay_here() -> None:

@@ -60,9 +60,9 @@ class LastingSite(whole_run.Place):
         (forwards,) = self.folder.glob("run/*/*/forwards")
         return forwards.parent
 
-    def call(self, function: Callable[..., T], *arguments: object) -> T:
+    def call(self, function: Callable[..., T], *arguments: object, limit: float = warm_start.LIMIT) -> T:
         """Return ``function(world, *arguments)``. Its changes stay."""
-        return self._in_sites_process(partial(_with_world, function, *arguments))
+        return self._in_sites_process(partial(_with_world, function, *arguments), limit)
 
     def call_in_fork(self, function: Callable[..., T], *arguments: object) -> T:
         """Return ``function(world, *arguments)`` for a copy of the world. The site and its record stay as they are."""
@@ -81,14 +81,14 @@ class LastingSite(whole_run.Place):
             shutil.rmtree(self.folder)
             aside.rename(self.folder)
 
-    def _in_sites_process(self, function: Callable[[], T]) -> T:
+    def _in_sites_process(self, function: Callable[[], T], limit: float = warm_start.LIMIT) -> T:
         file = self.folder / "call.pickle"
         file.write_bytes(pickle.dumps(function))
-        self._order("tests.support.in_process.call", str(file))
+        self._order("tests.support.in_process.call", str(file), limit)
         return pickle.loads(file.read_bytes())
 
-    def _order(self, module: str, word: str) -> None:
-        ended = warm_start.run(module, [word], env=self.environment, cwd=self.folder)
+    def _order(self, module: str, word: str, limit: float = warm_start.LIMIT) -> None:
+        ended = warm_start.run(module, [word], env=self.environment, cwd=self.folder, limit=limit)
         assert ended.returncode == 0, ended.output
 
 

@@ -1,4 +1,4 @@
-"""``pveha heal``: undo the faults that a killed run left."""
+"""``pveha heal``: undo the faults that a killed run left, and seal the tests that it had finished."""
 
 from __future__ import annotations
 
@@ -18,7 +18,8 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         "heal",
         help="heal what a killed run left broken",
         description="Undoes every fault that earlier runs left on this site, then waits until the site is as it was "
-        "found. It can be repeated. Exit code 0: healed, or nothing to heal; 6: the site does not respond; 7: not "
+        "found. After a crash or a full disk, it also judges and seals the finished tests, and prints the command for "
+        "the rest. It can be repeated. Exit code 0: healed, or nothing to heal; 6: the site does not respond; 7: not "
         "healed.",
     )
     site = parser.add_mutually_exclusive_group(required=True)
@@ -29,7 +30,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         action="store_true",
         help=(
             "undo every fault, and accept the remaining differences from the original site: for changes that were made "
-            "in the meantime and should stay"
+            "in the meantime and should stay. It also seals a crashed run whose signing key is lost"
         ),
     )
     parser.add_argument(
@@ -40,6 +41,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Heal the site; return the exit code."""
+    from pytest_pveha.run.after_crash import CrashedRuns
     from pytest_pveha.staging.healing.heal_all import heal_site
 
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # closing the terminal mustn't leave a half-healed site
@@ -52,6 +54,7 @@ def run(options: argparse.Namespace) -> int:
                 say(line)
         last = line
 
+    crashed = CrashedRuns("pveha heal", tell, unsigned=options.accept)
     try:
         healed = heal_site(
             options.site or options.inventory,
@@ -59,9 +62,11 @@ def run(options: argparse.Namespace) -> int:
             tell=tell,
             accept=options.accept,
             release=options.release,
+            evidence=crashed,
         )
     except EvidenceError as error:
         complain(str(error))
         return NOT_HEALED
+    healed = max(healed, len(crashed.sealed))
     say(f"healed: {healed} run{'s' if healed > 1 else ''}" if healed else "nothing to heal")
     return HEALED

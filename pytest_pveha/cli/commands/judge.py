@@ -78,6 +78,7 @@ def run(options: argparse.Namespace) -> int:
         _write(path, again)
         report(f"{path}: there was none; written")
         _write_report(folder, verdict)
+        report("the run counts only once it is sealed; after a crash or a full disk, `pveha heal` does that")
         return SAME
     if written == again:
         if not options.print_json:

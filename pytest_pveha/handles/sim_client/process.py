@@ -31,6 +31,7 @@ from pytest_pveha.inventory.simulated import served_probes, simulates_pdu, speak
 from pytest_pveha.inventory.storage import StorageFailover
 from pytest_pveha.inventory.workload import Probe
 from pytest_pveha.record.open_runs import open_runs
+from pytest_pveha.record.unsealed import UnsealedRuns
 
 ENDS = 10
 """Real seconds that a site may take to end."""
@@ -76,6 +77,7 @@ class ProcessHost:
         """Start the site, and wait until it has written ``site.json``. Raises what ``start`` does."""
         register = open_runs(inventory.key, os.environ).state_dir
         command = [sys.executable, "-m", "pytest_pveha.sim", str(runtime), "--register", str(register)]
+        command += ["--register", str(UnsealedRuns(inventory.key).state_dir)]
         if speed:
             command += ["--speed", str(speed)]
             # paced sites serve users and live clocks: their nodes show the real time unless the inventory sets another

@@ -80,7 +80,13 @@ class SealFinding:
 
 
 def write_manifest(run_dir: Path) -> Path:
-    """Write MANIFEST with every file of the run folder, sorted by path, sync it to the disk, and return its path.
+    """Write MANIFEST, sync it to the disk, and return its path. Raises as ``new_manifest`` does."""
+    write_durably(run_dir / MANIFEST, new_manifest(run_dir))
+    return run_dir / MANIFEST
+
+
+def new_manifest(run_dir: Path) -> bytes:
+    """Remove an earlier MANIFEST, and return the content of the new one: every file of the folder, sorted by path.
 
     A simulated run first gets the file ``SIMULATED``, so that the seal shows it: the format has no comments.
 
@@ -101,10 +107,7 @@ def write_manifest(run_dir: Path) -> Path:
             + "; ".join(f"{str(run_dir / finding.path)!r}: {finding.text}" for finding in refused)
             + ": remove or rename, then seal again"
         )
-    lines = [f"{digest(run_dir / path)}  {path}\n" for path in files]
-    target = run_dir / MANIFEST
-    write_durably(target, "".join(lines))
-    return target
+    return "".join(f"{digest(run_dir / path)}  {path}\n" for path in files).encode()
 
 
 def check_manifest(run_dir: Path) -> list[SealFinding]:

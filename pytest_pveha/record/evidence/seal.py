@@ -5,13 +5,16 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 
+from pytest_pveha.errors import EvidenceError
 from pytest_pveha.record.evidence import sshsig
 from pytest_pveha.record.evidence.manifest import (
     ALLOWED_SIGNERS,
+    MANIFEST,
     SIGNATURE,
     SIMULATED,
     TIMESTAMP,
     is_plain_file,
+    new_manifest,
     write_durably,
     write_manifest,
 )
@@ -41,13 +44,18 @@ def seal(run_dir: Path, key: Path | None, identity: str | None) -> SealResult:
     """
     for name in (SIGNATURE, ALLOWED_SIGNERS, TIMESTAMP):
         (run_dir / name).unlink(missing_ok=True)
-    manifest = write_manifest(run_dir)
-    simulated = is_plain_file(run_dir / SIMULATED)
     if key is None:
-        return SealResult(manifest, signed=False, identity=None, simulated=simulated)
-    identity = identity or sshsig.owner(key)
-    allowed = sshsig.allowed_signers(identity, key)
-    signature = sshsig.sign(manifest.read_bytes(), key)
+        manifest = write_manifest(run_dir)
+        return SealResult(manifest, signed=False, identity=None, simulated=is_plain_file(run_dir / SIMULATED))
+    content = new_manifest(run_dir)
+    try:
+        identity = identity or sshsig.owner(key)
+        allowed = sshsig.allowed_signers(identity, key)
+        signature = sshsig.sign(content, key)
+    except EvidenceError:
+        write_durably(run_dir / MANIFEST, content)
+        raise
     write_durably(run_dir / ALLOWED_SIGNERS, allowed)
     write_durably(run_dir / SIGNATURE, signature)
-    return SealResult(manifest, signed=True, identity=identity, simulated=simulated)
+    write_durably(run_dir / MANIFEST, content)  # last, so that a crash leaves no seal that lacks its signature
+    return SealResult(run_dir / MANIFEST, signed=True, identity=identity, simulated=is_plain_file(run_dir / SIMULATED))

@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import os
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
+from typing import Protocol
 from urllib.parse import quote
 
 from pytest_pveha.clock import Clock, LiveClock
@@ -53,6 +55,16 @@ SWEEP = 10.0
 """Seconds allowed for removing a run's files from one guest."""
 
 
+class Evidence(Protocol):
+    """Completes the evidence of crashed runs once their site is healed."""
+
+    def close(self, inventory: InventoryFile, site: Site | None) -> None:
+        """Do what needs the site. It is None if a simulated one is gone."""
+
+    def seal(self, inventory: InventoryFile) -> None:
+        """Do the rest. The heal writes nothing more into the runs' folders."""
+
+
 def heal_site(
     inventory: Path,
     *,
@@ -62,6 +74,7 @@ def heal_site(
     raw: bytes | None = None,
     accept: bool = False,
     release: bool = False,
+    evidence: Evidence | None = None,
 ) -> int:
     """Heal what earlier runs left on this site; return the number of runs that had left something.
 
@@ -89,47 +102,66 @@ def heal_site(
         if declared.simulated and only is None:
             _adopt(declared.name, runs)
         left = [path for path in runs.list() if only is None or path == only.resolve()]
-        bound, clock = declared, None
-        if declared.simulated:
-            embedded = attach(declared)
-            if embedded is None:  # the faults ended with the simulated site
+        with _connected(declared) as site:
+            if site is None:  # the faults ended with the simulated site
                 for path in left:
                     tell(f"{path}: its simulated site is gone; nothing is left to heal")
                     runs.remove(path)
-                return len(left)
-            bound, clock = embedded.inventory, embedded.clock()
-        time: Clock = clock or LiveClock()
-        site = connect(bound, time)
-        change_log = ChangeLog(site, by)
-        try:
-            for path in left if only is None else [only]:
-                if path.exists():
-                    change_log.write_to(changes_of_heals(path))
-            return _heal(
-                declared,
-                site,
-                runs,
-                left,
-                change_log,
-                by=by,
-                tell=tell,
-                elsewhere=only is None,
-                dead=only,
-                accept=accept,
-                release=release,
-            )
-        finally:
-            if change_log.lacks_file:  # we only removed a lease or files, and have no folder of their run
-                change_log.write_to(state_home(os.environ) / f"{declared.name}.{CHANGES}")
-            for warning in change_log.close():
-                tell(warning)
-            for warning in unknown_certificates(site):
-                tell(f"warning: {warning}")
-            site.close()
-            if clock is not None:
-                clock.close()
+                healed = len(left)
+            else:
+                with _logged_changes(declared, site, left if only is None else [only], by, tell) as change_log:
+                    healed = _heal(
+                        declared,
+                        site,
+                        runs,
+                        left,
+                        change_log,
+                        by=by,
+                        tell=tell,
+                        elsewhere=only is None,
+                        dead=only,
+                        accept=accept,
+                        release=release,
+                    )
+            if evidence is not None:
+                evidence.close(declared, site)
+        if evidence is not None:
+            evidence.seal(declared)
+        return healed
     finally:
         lease.give_back()
+
+
+@contextmanager
+def _connected(declared: InventoryFile) -> Iterator[Site | None]:
+    """Yield the site's handles; None if it is simulated, and no longer runs."""
+    with ExitStack() as connections:
+        clock: Clock = LiveClock()
+        if declared.simulated:
+            embedded = attach(declared)
+            if embedded is None:
+                yield None
+                return
+            declared, clock = embedded.inventory, connections.enter_context(closing(embedded.clock()))
+        yield connections.enter_context(closing(connect(declared, clock)))
+
+
+@contextmanager
+def _logged_changes(declared: InventoryFile, site: Site, runs: list[Path], by: str, tell: Tell) -> Iterator[ChangeLog]:
+    """List the heal's changes for each of these runs, and tell the warnings at the end."""
+    change_log = ChangeLog(site, by)
+    try:
+        for path in runs:
+            if path.exists():
+                change_log.write_to(changes_of_heals(path))
+        yield change_log
+    finally:
+        if change_log.lacks_file:  # we only removed a lease or files, and have no folder of their run
+            change_log.write_to(state_home(os.environ) / f"{declared.name}.{CHANGES}")
+        for warning in change_log.close():
+            tell(warning)
+        for warning in unknown_certificates(site):
+            tell(f"warning: {warning}")
 
 
 def _adopt(site: str, runs: OpenRuns) -> None:

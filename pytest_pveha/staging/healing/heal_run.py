@@ -76,7 +76,7 @@ def heal(
             lambda kind, data: record(kind, data, test),
             _once(tell),
             contact=Contact(OperatorInbox(dead_men.run), keep=dead_men.asked),
-            requested=_requested(lines),
+            requested=requested_of_ha(lines),
         )
         for _, plan in of_kind(lines, FaultPlan):
             observer.boot_seconds.update(plan.boots or {})
@@ -253,7 +253,7 @@ def _once(tell: Callable[[str], None]) -> Callable[[str, str], None]:
     return say
 
 
-def _requested(lines: list[Line]) -> set[str]:
+def requested_of_ha(lines: list[Line]) -> set[str]:
     """Return the HA services that the run, or an earlier ``pveha heal``, asked HA to start, stop or disable."""
     return {sid for _, note in of_kind(lines, Note) for sid in note.requested or ()}
 

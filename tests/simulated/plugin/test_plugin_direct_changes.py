@@ -88,9 +88,10 @@ def test_the_change_of_a_killed_run_is_healed() -> None:
         ended(inventory, here, suites=suite(here, KILLED))
         clock = LiveClock()
         deadline = clock.deadline(240)
-        while here.open_runs() and not deadline.expired():
+        while not any(here.reports.glob("*/2*/MANIFEST")) and not deadline.expired():
             clock.sleep(0.1)
         assert switched(here) == [("pve1", "off"), ("pve1", "on")]
         (journal,) = here.reports.glob("*/2*/journal.jsonl")
-        assert read(journal)[-1].data["text"] == "the site is as it was found again"
+        assert "the site is as it was found again" in [line.data.get("text") for line in read(journal)]
+        assert read(journal)[-1].data["exit_reason"] == "crashed"
         assert not here.open_runs()

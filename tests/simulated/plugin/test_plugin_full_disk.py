@@ -77,7 +77,7 @@ def pveha(bench: Bench, *words: str) -> str:
 
 @pytest.mark.slow
 def test_the_site_is_healed_first_and_the_report_written_later(bench: Bench) -> None:
-    """Nothing is begun any more, exit code 8; with room again `pveha heal` and `pveha judge` complete the folder."""
+    """Nothing is begun any more, exit code 8; with room again `pveha heal` completes the folder."""
     bench.file("conftest.py", FULL)
     bench.suite(OUTAGE + CALM.format("later"))
     result = bench.armed(ERRNO="ENOSPC")
@@ -89,11 +89,13 @@ def test_the_site_is_healed_first_and_the_report_written_later(bench: Bench) -> 
     (journal,) = result.reports.glob("bench/*/journal.jsonl")
     assert not (journal.parent / "verdict.json").exists()
     assert f"pveha heal --inventory {bench.project / 'sim.yml'}" in typed[0]
-    assert f"pveha judge {journal.parent}" in typed[1]
     (site,) = bench.sites  # as long as it is on the register
     truth = [json.loads(line) for line in (site.parent / "truth.jsonl").read_text().splitlines()]
     assert [entry["kind"] for entry in truth if entry["kind"] in ("power_off", "power_on")] == ["power_off", "power_on"]
-    assert "healed: 1 run" in pveha(bench, "heal", "sim.yml")
+    healed = pveha(bench, "heal", "sim.yml")
+    assert "--pveha-continue=" in healed
+    assert "healed: 1 run" in healed
+    pveha(bench, "verify", str(journal.parent))
     assert bench.register == []
     assert "verdict: NOT PROVEN" in pveha(bench, "judge", str(journal.parent))
     assert (journal.parent / "verdict.json").stat().st_size

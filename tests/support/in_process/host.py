@@ -14,6 +14,7 @@ from pytest_pveha.handles.sim_client import process
 from pytest_pveha.handles.sim_client.process import Embedded
 from pytest_pveha.inventory import InventoryFile, simulator_spec
 from pytest_pveha.record.healer import LOG
+from pytest_pveha.run import supervisor_process
 from pytest_pveha.sim.points import DefectError
 from pytest_pveha.sim.scheduler import answer_outsider
 from pytest_pveha.sim.site import SimulatedSite
@@ -109,7 +110,7 @@ class Supervisor:
     def heal(self) -> None:
         self.dismiss()
         with (self._run_dir / LOG).open("a") as log:
-            supervisor.heal(self._run_dir, self._inventory, self._text, lambda text: print(text, file=log))
+            supervisor_process.heal(self._run_dir, self._inventory, self._text, lambda text: print(text, file=log))
 
 
 HOST = Host()

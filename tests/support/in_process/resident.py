@@ -47,7 +47,7 @@ def serve(order: Mapping[str, Any]) -> NoReturn:
             os._exit(code)
         if caller is not None:
             caller.close()
-        _forget_tests(imported)
+        forget_tests(imported)
         caller, order = _next_order(listener)
 
 
@@ -77,7 +77,7 @@ def _fork_successor() -> socket.socket | None:
     return listener
 
 
-def _forget_tests(imported: set[str]) -> None:
+def forget_tests(imported: set[str]) -> None:
     """Let the next pytest import its tests and plugins anew."""
     for name in set(sys.modules) - imported:
         by_pytest = isinstance(getattr(sys.modules[name], "__loader__", None), AssertionRewritingHook)

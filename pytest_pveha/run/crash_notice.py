@@ -1,0 +1,59 @@
+"""What a command says first after a crash. It reads only this machine's registers, and never the site."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+from pytest_pveha.errors import EvidenceError
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.record.healer import waited_for
+from pytest_pveha.record.lease import Lease
+from pytest_pveha.record.open_runs import open_runs
+from pytest_pveha.record.unsealed import UnsealedRuns
+from pytest_pveha.terms.pasting import shell_word
+from pytest_pveha.terms.sealed import is_sealed
+
+
+def crash_notice(inventory: InventoryFile) -> str | None:
+    """Return that the site needs ``pveha heal``, or that a supervisor is at work; None unless a run has crashed."""
+    if unhealed := unhealed_notice(inventory):
+        return unhealed
+    unsealed = [run.folder for run in UnsealedRuns(inventory.key).abandoned() if not is_sealed(run.folder)]
+    if not unsealed and not _unhealed(inventory):
+        return None
+    holder = Lease(inventory.key).holder()
+    if holder is not None:
+        healing = waited_for(holder, open_runs(inventory.key, os.environ))
+        return healing and f"site {inventory.name}: {healing}"
+    if not unsealed:  # it was healed just now
+        return None
+    return (
+        f"site {inventory.name}: the run {unsealed[0]} was cut off before its seal, so its finished tests don't count "
+        f"yet. {type_heal(inventory)}"
+    )
+
+
+def unhealed_notice(inventory: InventoryFile) -> str | None:
+    """Return that a crashed run may have left a fault, unless somebody is healing it; None if no run has."""
+    unhealed = _unhealed(inventory)
+    if not unhealed or Lease(inventory.key).holder() is not None:
+        return None
+    return (
+        f"site {inventory.name}: the run {unhealed[0]} was cut off, and may have left something broken. "
+        f"{type_heal(inventory)}"
+    )
+
+
+def _unhealed(inventory: InventoryFile) -> list[Path]:
+    """Return the registered runs that haven't ended in order. One that ended dirty has said so itself."""
+    try:
+        registered = open_runs(inventory.key, os.environ).list()
+    except EvidenceError:  # the commands that depend on the register report that
+        return []
+    unsealed = UnsealedRuns(inventory.key)
+    return [folder for folder in registered if not is_sealed(folder) and not unsealed.is_alive(folder)]
+
+
+def type_heal(inventory: InventoryFile) -> str:
+    return f"First type: pveha heal --inventory {shell_word(inventory.path)}"

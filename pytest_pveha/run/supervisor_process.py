@@ -1,0 +1,90 @@
+"""The supervisor's program: wait for the run's end, and heal and seal it if it was killed.
+
+``staging/healing/supervisor.py`` starts it, and describes its socket.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import select
+import signal
+import sys
+from collections.abc import Callable
+from pathlib import Path
+
+from pytest_pveha import linux
+from pytest_pveha.errors import PvehaError
+from pytest_pveha.run.after_crash import CrashedRuns
+from pytest_pveha.staging.healing.heal_all import heal_site
+from pytest_pveha.terms.sealed import is_sealed
+
+LINGERS = 10.0
+"""Real seconds to wait for the end of a run that has closed its socket. Until it ends, it still holds the site."""
+
+
+def main() -> int:
+    signal.signal(signal.SIGTERM, lambda number, frame: None)  # not SIG_IGN, which its own children would inherit
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})
+    run_dir, inventory, run = Path(sys.argv[1]), Path(sys.argv[2]), _process(int(sys.argv[3]))
+    _spared()
+    raw = _text(inventory)
+    with contextlib.suppress(ConnectionError):  # the run was killed before it heard us
+        os.write(0, b"ready\n")
+        if sys.stdin.readline().strip() == "done":
+            return 0
+    if run is not None:  # a killed process closes its files one by one, and its lock on the site may be the last
+        select.select([run], [], [], LINGERS)
+    return heal(run_dir, inventory, raw, _say)
+
+
+def heal(run_dir: Path, inventory: Path, raw: bytes | None, tell: Callable[[str], None]) -> int:
+    """Heal what the dead run left, seal it, and return the exit code. ``raw`` is the inventory when the run began."""
+
+    def log(text: str) -> None:
+        if not is_sealed(run_dir):  # the log is in that folder
+            tell(text)
+
+    try:
+        evidence = CrashedRuns("supervisor", log, only=run_dir)
+        heal_site(inventory, by="supervisor", tell=log, only=run_dir, raw=raw, evidence=evidence)
+    except PvehaError as error:
+        log(str(error))
+        return 7
+    return 0
+
+
+def _text(inventory: Path) -> bytes | None:
+    """Return the inventory's text, since a user may edit or move the file during the run. None if unreadable."""
+    try:
+        return inventory.read_bytes()
+    except OSError:
+        return None
+
+
+def _process(run: int) -> int | None:
+    """Return a descriptor that becomes readable when the run ends (pidfd_open(2)); None if it has ended."""
+    try:
+        descriptor = linux.pidfd_open(run)
+    except ProcessLookupError:
+        return None
+    if os.getppid() == run:  # otherwise another process has that number by now
+        return descriptor
+    os.close(descriptor)
+    return None
+
+
+def _spared() -> None:
+    """Ask the out-of-memory killer to choose other processes first, if this user may (proc(5), oom_score_adj)."""
+    with contextlib.suppress(OSError):
+        Path("/proc/self/oom_score_adj").write_text("-900")
+
+
+def _say(text: str) -> None:
+    with contextlib.suppress(OSError):  # a full disk mustn't stop healing
+        sys.stdout.write(text + "\n")
+        sys.stdout.flush()
+
+
+if __name__ == "__main__":
+    sys.exit(main())

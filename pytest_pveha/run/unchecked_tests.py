@@ -1,0 +1,58 @@
+"""The tests that passed before a crash, and still don't count, because a check that follows them never happened."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from pytest_pveha.judge.stand_ins import is_own
+from pytest_pveha.record.journal import Line, of_kind
+from pytest_pveha.record.kinds import ChangeLine, FaultPlan, SnapshotLine, TestClose, TestOpen, Trial
+from pytest_pveha.record.open_runs import open_changes
+from pytest_pveha.staging.moves.changes import Moved
+from pytest_pveha.staging.trials.frames import NetworkTrial
+
+
+def unchecked_tests(lines: Sequence[Line], planned: Sequence[Mapping[str, Any]]) -> list[str]:
+    """Return their ids.
+
+    Args:
+        lines: those that the run has written itself.
+        planned: the destructive tests in its plan.json.
+    """
+    finished = {line.test for line, _ in of_kind(lines, TestClose) if line.test}
+    unchecked = _before_its_teardown(lines)
+    # A node counts as proven by any test of its loss, so all tests of an event must have judged it.
+    doubted = {test["event"] for test in planned if test["id"] not in finished}
+    if not any(test.get("emptied") for test in planned if test["id"] not in finished):
+        doubted.add(_before_its_trial(lines))  # otherwise the next run begins with that trial on all nodes
+    doubted.discard(None)
+    for test in planned:
+        if test["id"] in doubted or test["event"] in doubted:
+            unchecked.add(test["id"])
+    return sorted(unchecked & finished)
+
+
+def _before_its_teardown(lines: Sequence[Line]) -> set[str]:
+    """Return the site's own test after which the run didn't go on. The teardown of its fixtures may still fail it."""
+    for line in reversed(lines):
+        if line.kind in (TestOpen.KIND, ChangeLine.KIND, SnapshotLine.KIND):
+            break
+        if line.kind == TestClose.KIND and line.test and is_own(line.test):
+            return {line.test}
+    return set()
+
+
+def _before_its_trial(lines: Sequence[Line]) -> str | None:
+    """Return the test or event of the last fault, if the network trial had yet to follow before production's return."""
+    trials = {line.test for line, trial in of_kind(lines, Trial) if trial.what == NetworkTrial.name}
+    if not trials or all(change.type != Moved.__name__ for change in open_changes(lines)):
+        return None
+    for line in reversed(lines):
+        if line.kind == TestClose.KIND and line.test in trials:
+            break
+        if line.kind == FaultPlan.KIND:
+            about = FaultPlan.from_json(line.data).about
+            if about is None or not about.restores:
+                return line.test
+    return None
