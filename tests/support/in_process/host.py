@@ -110,7 +110,9 @@ class Supervisor:
     def heal(self) -> None:
         self.dismiss()
         with (self._run_dir / LOG).open("a") as log:
-            supervisor_process.heal(self._run_dir, self._inventory, self._text, lambda text: print(text, file=log))
+            supervisor_process.heal(
+                self._run_dir, self._inventory, self._text, lambda text: print(text, file=log, flush=True)
+            )
 
 
 HOST = Host()
