@@ -303,7 +303,7 @@ def fake_site(
         "cluster": Cluster(wire) if api else state(Cluster(wire), **_healthy(members.names, listed.sids)),
         "ceph": Ceph(wire),
         "storages": Storages(wire),
-        "replication": Replication(wire),
+        "replication": Replication(wire) if api else state(Replication(wire), jobs={}),
         "copies": RestoredGuests(wire),
     }
     if "backups" in fields:

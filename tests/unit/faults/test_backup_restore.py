@@ -81,7 +81,8 @@ def observer(copies: Copies, disks: dict[str, int] | None = None) -> Observer:
     answers = methods(copies, "settings", "restores", "free", "created", "stop_task", "unlock", "destroy")
     node = fake_node(processes=Processes({}, "a boot", NOW, NOW))
     cluster = dict(recent_tasks=lambda: copies.others)
-    return fake_observer(nodes=[node], copies=answers, backups=dict(disks=disks or {}), cluster=cluster)
+    backups, storages = dict(disks=disks or {}), dict(defined={})
+    return fake_observer(nodes=[node], copies=answers, backups=backups, storages=storages, cluster=cluster)
 
 
 @pytest.mark.parametrize(
