@@ -152,10 +152,16 @@ def _disks(site: Site) -> list[_Disk]:
 def _one_of_each_kind(
     site: Site, node: str, usable: Mapping[Defined, tuple[str, ...]], disks: Sequence[_Disk]
 ) -> list[Defined]:
-    """Return the node's most used storage of each type, and each one whose server the inventory has tested."""
+    """Return the node's most used storage of each type, and each one whose server the inventory has tested.
+
+    A shared storage that no guest uses may be switched off at any time, so it counts only if there is no other.
+    """
     of_ha, of_all = Counter(disk.storage for disk in disks if disk.ha), Counter(disk.storage for disk in disks)
     ranked = sorted(usable, key=lambda one: (-of_ha[one.name], not one.shared, -of_all[one.name], one.name))
     here = [storage for storage in ranked if node in usable[storage]]
+    if any(of_all[storage.name] for storage in here):
+        unused = [storage for storage in here if storage.shared and not of_all[storage.name]]
+        here = [storage for storage in here if storage not in unused or storage.name in site.served]
     best = {(storage.type, storage.external): storage for storage in reversed(here)}
     return [storage for storage in here if storage in best.values() or storage.name in site.served]
 

@@ -38,6 +38,15 @@ def test_each_node_gets_one_guest_for_each_kind_of_storage() -> None:
     assert [one.storage for one in lay_out(other_scope, ["pve1"])] == ["nas", "archive"]
 
 
+def test_a_shared_storage_that_no_guest_uses_gets_no_test_guest() -> None:
+    used, unused = {"name": "nas", "kind": "nfs", "server": "10.99.8.8"}, {"name": "lun", "kind": "san"}
+    played = Played(storages=[used, unused])
+    assert [guest.storage for guest in played.lay_out("pve1")] == ["nas"]
+    played.world.guests[101].config = {"scsi0": "lun:vm-101-disk-0"}
+    played.world.guests[101].content = "vm:101"
+    assert {guest.storage for guest in played.lay_out("pve1")} == {"nas", "lun"}
+
+
 def test_guest_takes_bus_and_cache_mode_of_the_ha_guests() -> None:
     played = Played()
     for vmid, key, cache in ((101, "sata", "writeback"), (102, "virtio", "unsafe"), (103, "sata", "writeback")):
