@@ -359,7 +359,7 @@ def _obstacle_of_restore(site: Evidence, sid: str) -> Finding | None:
         return None
     if obstacle.code == left_out.NOT_APPLICABLE.name and site.present.guests is not None:
         return None  # it lacked an agent or a tier with backups, and we know both as they are now
-    if obstacle.code == "needs-restore-objective" and site.inventory.model.objectives.restore_rto is not None:
+    if obstacle.code == "needs-restore-objective":  # versions before 0.6 restored nothing without a limit
         return None
     if obstacle.code == refusals.NO_BACKUP.name and any(check.has_listed_backups for check in site.present.checks):
         return next((finding for finding in site.findings(NO_BACKUP.name) if finding.subject == sid), None)

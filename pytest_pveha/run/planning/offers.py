@@ -118,7 +118,7 @@ class Offers:
     def _for_immovable(self, evacuation: Evacuation, sids: Sequence[str]) -> Offer:
         reasons = [f"{self._named([sid])} can't leave it: {evacuation.shutdowns[sid]}" for sid in sids]
         obstacle = f"{evacuation.node} can't be emptied, because {'; '.join(reasons)}."
-        question = f"Shut {'them' if len(sids) > 1 else 'it'} down for up to {self._downtime(evacuation, sids)}?"
+        question = f"Shut {'them' if len(sids) > 1 else 'it'} down for up to about {self._downtime(evacuation, sids)}?"
         return Offer(evacuation.node, MAY_SHUT_DOWN, self._names(sids), obstacle, question)
 
     def _for_memory(self, evacuation: Evacuation, sids: Sequence[str]) -> Offer:
@@ -126,7 +126,7 @@ class Offers:
             f"{evacuation.node} can't be emptied, because the other nodes lack the memory for its guests. It is enough "
             f"to do without {self._named(sids)}, which a real failure would stop too."
         )
-        question = f"Shut {'them' if len(sids) > 1 else 'it'} down for up to {self._downtime(evacuation, sids)}?"
+        question = f"Shut {'them' if len(sids) > 1 else 'it'} down for up to about {self._downtime(evacuation, sids)}?"
         return Offer(evacuation.node, MAY_SHUT_DOWN, self._names(sids), obstacle, question, has_alternatives=True)
 
     def _downtime(self, evacuation: Evacuation, sids: Iterable[str]) -> str:

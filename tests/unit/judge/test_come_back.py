@@ -189,7 +189,7 @@ def test_a_verdict_of_an_earlier_version_proves_only_the_agent() -> None:
     del stored["come_back"]["guests"][0]["boot"]["ended"]
     (forecast,) = forecasts_of(stored)
     assert (forecast.in_time, forecast.outcome) == (InTime.ONLY_AGENT, Outcome.IN_PART)
-    assert come_back.ONLY_AGENT in come_back.rows([forecast])[0].result
+    assert come_back.ONLY_AGENT in come_back.rows([forecast], [], {})[0].result
 
 
 @pytest.mark.parametrize(

@@ -10,6 +10,7 @@ from types import SimpleNamespace
 
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.inventory import load
+from pytest_pveha.observe.failover.evacuation import Allowance
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.run.assignment import Staging
 from pytest_pveha.run.evacuations import Evacuations
@@ -48,7 +49,7 @@ def local(vmid, **more):
 class Night:
     """The site with its test guest, before anything has moved."""
 
-    def __init__(self, *guests, config=None, blocks=None, downtime=3600, **spec):
+    def __init__(self, *guests, config=None, blocks=None, downtime=3600, announces=True, **spec):
         played = Played(guests=[guest(101, node="pve1", ha=True), *guests], **spec)
         self.played, self.world, self.gate, self.sim = played, played.world, played.gate, Site(played.world)
         self.world.points.tell("started")
@@ -62,7 +63,7 @@ class Night:
         own = played.lay_out(HOME)
         inventory = load(Path("unit.yml"), json.dumps(INVENTORY | (blocks or {})).encode())
         self.inventory = inventory = replace(inventory, own=tuple(one.entry("gold") for one in own))
-        planned = Evacuations(inventory, self.site, own).of(HOME)
+        planned = Evacuations(inventory, self.site, own, allowed=None if announces else Allowance()).of(HOME)
         journal = SimpleNamespace(test=None, lines=self.lines)
         staging = Staging(own, emptied=(planned,))
         self.stage = Stage(inventory, staging, self.changes, journal, lambda: self.stop, lambda: None)

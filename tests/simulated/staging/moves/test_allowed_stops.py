@@ -122,3 +122,9 @@ def test_a_vm_runs_again_if_the_runner_is_lost_during_its_restart(*, has_left: b
     night.gate.play(LOST_AFTER + 60)
     assert (night.where(110) is not None, night.resource("vm:110")) == (True, before)
     assert (night.heal(), night.where(110)) == ([], HOME)
+
+
+def test_a_run_restarts_no_vm_that_its_plan_has_not_announced() -> None:
+    night = Night(at_home(110, ha=True), blocks=RESTART, announces=False)
+    night.empty()
+    assert (night.told("guest_process_stop"), night.told("guest_migrated")) == ([], [110])
