@@ -32,6 +32,7 @@ from pytest_pveha.handles.shell_reading import (
 from pytest_pveha.handles.wire.ssh import CommandResult, Ssh
 
 if TYPE_CHECKING:
+    from testinfra.backend.base import CommandResult
     from testinfra.host import Host
 
 _PROCESS = re.compile(r"^\s*(?P<pid>[0-9]{1,10})\s+(?P<age>[0-9]{1,10})\s+(?P<args>.*)$")
@@ -276,6 +277,13 @@ class Node:
     def __repr__(self) -> str:
         return f"<node {self.name}>"
 
+    def __eq__(self, other: object) -> bool:
+        """A node also equals its name, or ``assert guest.node != "pve1"`` would always pass."""
+        return other is self or (isinstance(other, str) and other == self.name)
+
+    def __hash__(self) -> int:
+        return hash(self.name)
+
     @property
     def ssh(self) -> Ssh:
         """Return the SSH connection; SiteError if the inventory has none."""
@@ -442,6 +450,26 @@ class Node:
         from pytest_pveha.handles.wire.testinfra_host import host_over
 
         return host_over(self.ssh, self._clock, _PER_COMMAND)
+
+    def run(self, command: str, *args: str) -> CommandResult:
+        """Run a command that only reads, as testinfra does: ``node.run("uptime").stdout``."""
+        return self.host.run(command, *args)
+
+    def check_output(self, command: str, *args: str) -> str:
+        """Return the output of a command that only reads, as testinfra does. Raises ProtocolError if it fails."""
+        return str(self.host.check_output(command, *args))
+
+    def service(self, name: str) -> Any:
+        """Return testinfra's view of a service: ``node.service("corosync").is_running``."""
+        return self.host.service(name)
+
+    def file(self, path: str) -> Any:
+        """Return testinfra's view of a file: ``node.file("/etc/pve/corosync.conf").exists``."""
+        return self.host.file(path)
+
+    def package(self, name: str) -> Any:
+        """Return testinfra's view of a package: ``node.package("corosync").is_installed``."""
+        return self.host.package(name)
 
     def act(self, deadline: Deadline, *words: str, input: str | None = None) -> str:
         """Run a command that changes something, at most once, and return its output; ProtocolError if it fails."""

@@ -1,4 +1,4 @@
-"""Point a test that calls a method such as ``bmc.power_off()`` to the fault that does this."""
+"""Point a test that calls a method such as ``bmc.power_off()`` to the one that does this."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import pytest
 
 from pytest_pveha.errors import UsageError
 from pytest_pveha.faults.verbs import Faults
+from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.node import Node
 from pytest_pveha.run.current import OPEN_RUN
@@ -37,6 +38,31 @@ OF_GUESTS: Final[Guesses] = {
 }
 _ON: Final = ("on", "poweron", "powerup", "turnon", "switchon", "start", "boot")
 _STATE: Final = ("ison", "isoff", "power", "state", "status", "powerstatus", "getpower", "getpowerstate")
+
+_TESTINFRA: Final = (
+    "addr", "block_device", "exists", "find_command", "group", "interface", "iptables", "mount_point", "process",
+    "run_expect", "run_test", "socket", "sysctl", "system_info", "user",
+)  # fmt: skip
+_API_PATHS: Final = ("access", "cluster", "pools", "storage", "version")
+_READING_NODES: Final = {
+    **dict.fromkeys(("exec", "execute", "exec_command", "sh", "shell"), 'node.run("uptime")'),
+    **dict.fromkeys(("online", "is_online", "is_up"), "node.name in cluster.online_nodes()"),
+    **dict.fromkeys(("guests", "vms"), "guests.placed_on(node)"),
+    **dict.fromkeys(("status", "version", "qemu", "lxc"), "cluster.nodes(node).status.get()"),
+}
+_READING_CLUSTERS: Final = {
+    **dict.fromkeys(("quorate", "has_quorum", "quorum"), "cluster.is_quorate"),
+    **dict.fromkeys(("vms", "containers", "resources"), "cluster.guests()"),
+    **dict.fromkeys(("master", "ha", "ha_status"), "cluster.manager()"),
+    **dict.fromkeys(("name", "status"), 'cluster.get("/cluster/status")'),
+    "node": 'cluster.nodes["pve1"]',
+}
+_READING_GUESTS: Final = {
+    **dict.fromkeys(("status", "state", "running"), "guest.is_running"),
+    **dict.fromkeys(("home", "host", "location"), "guest.node"),
+    "id": "guest.sid",
+    "config": "cluster.nodes(guest.node).qemu(guest.vmid).config.get()",
+}
 
 
 class FirstGuesses:
@@ -76,6 +102,8 @@ def advice(error: AttributeError, nodes: Iterable[Node]) -> str:
         return f"{missing}. The run switches the node on again at the end of `with faults.power_cut(node):`"
     if owner == "a BMC" and name in _STATE:
         return f'{missing}. `bmc.power_state()` returns "on" or "off"'
+    if instead := _instead(error.obj, error.name or ""):
+        return f"{missing}. Write `{instead}`"
     if isinstance(error.obj, Faults):
         verbs = [verb for verb in dir(error.obj) if not verb.startswith("_") and verb != "run"]
         if closest := get_close_matches(error.name or "", verbs, n=1):
@@ -84,10 +112,27 @@ def advice(error: AttributeError, nodes: Iterable[Node]) -> str:
     return ""
 
 
+def _instead(handle: object, name: str) -> str | None:
+    """Return what to write for a name that users of testinfra or proxmoxer try on that handle."""
+    if isinstance(handle, Node):
+        if name in _TESTINFRA:
+            return f"node.host.{name}"
+        return _READING_NODES.get(name)
+    if isinstance(handle, Cluster):
+        if name in _API_PATHS:
+            return f"cluster.api.{name}"
+        return _READING_CLUSTERS.get(name)
+    if isinstance(handle, Guest):
+        return _READING_GUESTS.get(name)
+    return None
+
+
 def _owner(handle: object, nodes: list[Node]) -> tuple[str, Guesses]:
     """Return what the handle is, and the guesses for it. Each driver of a BMC or PDU has a class of its own."""
     if isinstance(handle, Node):
         return "a node", OF_NODES
+    if isinstance(handle, Cluster):
+        return "the cluster", {}
     if isinstance(handle, Faults):
         return "the fixture faults", OF_NODES
     if isinstance(handle, Guest):

@@ -9,7 +9,7 @@ from typing import TypeGuard
 
 import pytest
 
-from pytest_pveha.errors import PreflightRefused, PvehaError, SiteError
+from pytest_pveha.errors import PreflightRefused, PvehaError, SiteError, UsageError
 from pytest_pveha.hooks.interruptions import Interruptions
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.selected_tests import SelectedTests, suite_tests
@@ -144,6 +144,8 @@ class Outcomes:
                 test.footprint,
                 lambda: target_nodes(test.footprint, run.cast.of_test.get(test.id, ()), run.found_by_test),
             )
+            if test.typo:
+                raise UsageError(f"{test.typo}. Nothing was broken for this test")
             if declared is not None and not happened:
                 self._prepare(run, test, takes)
             return (yield)
@@ -333,6 +335,8 @@ class Outcomes:
         item.user_properties += properties(verdict, simulated=run.declared.simulated)
         if _is_bug(error):
             raise error
+        if self._config.option.usepdb and isinstance(error, AssertionError | PvehaError):
+            raise error  # the debugger opens where the error was raised
         if isinstance(error, pytest.skip.Exception) and verdict.verdict in ("not applicable", "not proven"):
             raise error
         if verdict.verdict != "accepted":

@@ -54,7 +54,15 @@ from pytest_pveha.run.selection.rotation import (
     within_budget,
 )
 from pytest_pveha.run.selection.suite_files import every_test, installed_id, parametrised_again
-from pytest_pveha.run.selection.suite_test import NODE_OPTION, Pin, SuiteTest, needs_of, suite_test, uses_our
+from pytest_pveha.run.selection.suite_test import (
+    NODE_OPTION,
+    Pin,
+    SuiteTest,
+    needs_of,
+    only_reads,
+    suite_test,
+    uses_our,
+)
 from pytest_pveha.run.selection.targets import ROLES, left_out, targets
 from pytest_pveha.run.selection.waivers import deleted_tests, refusal, waiver_of, without_test
 from pytest_pveha.scenario.footprint import PARAMETRISED
@@ -155,7 +163,7 @@ class SelectedTests:
         """Parametrise a test with the targets that the inventory names."""
         marker = metafunc.definition.get_closest_marker("roles")
         roles = marker.args if marker else ROLES
-        unlimited = self._every_target or metafunc.definition.get_closest_marker("readiness") is not None
+        unlimited = self._every_target or only_reads(metafunc.definition)
         # the surplus of the scope covering goes later
         every = unlimited or self._takes_every_node(metafunc)
         names = targets(self._inventory, "all" if every else self.scope, roles) if self._inventory else {}
@@ -232,7 +240,7 @@ class SelectedTests:
 
     def _own_guests(self, function: pytest.Function, inventory: InventoryFile, *, every: bool) -> list[str]:
         """Return the test guests of a destructive test. A restore harms no guest, so it takes the site's own if any."""
-        if function.get_closest_marker("readiness") or (backup in needs_of(function) and inventory.model.ha_guests):
+        if only_reads(function) or (backup in needs_of(function) and inventory.model.ha_guests):
             return []
         own = [guest for guest in inventory.own if guest.id not in inventory.only_write]
         if every or self.scope == "all" or not own:
@@ -313,8 +321,7 @@ class SelectedTests:
         tests = suite_tests(items)
         self._own_tests.update(without_target(test.id) for test in tests if acceptance.is_own(test))
         for test in tests:
-            if not test.only_looks and test.item.get_closest_marker("destructive") is None:
-                test.item.add_marker(pytest.mark.destructive())
+            _add_missing_mark(test)
         codes = {test: why.RULED_OUT if test.ruled_out else why.NOT_APPLICABLE for test in tests if test.not_applicable}
         self._leave_out(items, "not applicable", {test: code(why=test.not_applicable) for test, code in codes.items()})
         self._leave_out(items, "waived", {test: test.waived for test in suite_tests(items) if test.waived})
@@ -685,6 +692,8 @@ class SelectedTests:
 
     def own_tests_left_out(self, selected: list[SuiteTest]) -> Iterator[str]:
         """Yield a sentence for each of the site's own tests that won't run, although no option has deselected it."""
+        for name, typo in {without_target(test.id): test.typo for test in selected if test.typo}.items():
+            yield f"your test {name} will be refused: {typo}"
         missing = self._own_tests - {without_target(test.id) for test in selected}
         for rows in self._left_out.values():
             for row in rows:
@@ -701,7 +710,9 @@ class SelectedTests:
             return
         headings: tuple[_Heading, ...] = ("not applicable", "waived", "not granted")
         rows_by_reason: dict[str, list[dict[str, Any]]] = {heading: self._left_out[heading] for heading in headings}
-        lines = [f"{word}: {row['id']}: {row['reason']}" for word, rows in rows_by_reason.items() for row in rows]
+        lines = []
+        for word, rows in rows_by_reason.items():
+            lines += [f"{word}: {row['id']}: {row['reason']}" for row in rows if self._may_be_meant(row["id"])]
         if progress.width and len(lines) > _MOST_LISTED and not progress.verbose:
             lines = [f"Add -v to see why {len(lines)} tests can't run on this site."]
         if self._rest is not None and not self._rest:
@@ -711,6 +722,11 @@ class SelectedTests:
         counts = {**{word: len(rows) for word, rows in rows_by_reason.items()}, "left out": len(self._deselected)}
         if reasons := ", ".join(f"{count} {word}" for word, count in counts.items() if count):
             progress.prose(f"no test is left to run ({reasons}): nothing was broken, and nothing is proven")
+
+    def _may_be_meant(self, test_id: str) -> bool:
+        """Return whether ``-k`` may have selected the test, if it applied to the site."""
+        words = set(re.findall(r"[^\s()]+", self._config.option.keyword.lower())) - {"and", "or"}
+        return not words or "not" in words or any(word in test_id.lower() for word in words)
 
     def plan(self, session: pytest.Session, selected: list[SuiteTest]) -> Plan:
         """Return what this run is asked to do, and which tests it leaves out for which reason."""
@@ -809,3 +825,15 @@ class SelectedTests:
         if self._rest is not None and test.id not in self._rest:
             return why.NOT_CONTINUED()
         return why.DESELECTED()
+
+
+def _add_missing_mark(test: SuiteTest) -> None:
+    """Let ``-m`` select a test that has neither the mark ``readiness`` nor ``destructive``."""
+    item = test.item
+    if item.get_closest_marker("readiness") or item.get_closest_marker("destructive"):
+        return
+    if test.only_looks:
+        item.add_marker(pytest.mark.readiness())
+    # `-m destructive` has always selected the tests without a mark
+    if not test.only_looks or item.config.option.markexpr == "destructive":
+        item.add_marker(pytest.mark.destructive())

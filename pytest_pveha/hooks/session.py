@@ -121,7 +121,7 @@ class RunSession:
         """Print a plan without pytest's tree of the collected tests, and let pytest count as the run does."""
         option = self._config.option
         option.collectonly = option.collectonly and not only_plans(self._config)
-        if self._inventory is not None and not option.collectonly and suite_tests(session.items):
+        if self._inventory is not None and suite_tests(session.items):
             self._progress.count_only(session.items)
         try:
             return (yield)

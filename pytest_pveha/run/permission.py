@@ -74,8 +74,8 @@ class Permission:
         declared = self._declared
         if declared is None:
             raise UnsafeTarget(
-                f"the test only looks, by its mark readiness, so it may not inject a {fault.kind}; "
-                "take that mark away from it"
+                f"the test only reads, so it may not inject a {fault.kind}; "
+                f'give it the mark destructive(breaks="{fault.kind}"), and not the mark readiness'
             )
         self._refuse_unsaid()
         if declared.breaks and fault.kind not in (*declared.breaks, *declared.may):

@@ -11,6 +11,7 @@ from typing import Any, ClassVar
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import AuthRefused, ProtocolError
 from pytest_pveha.handles.cluster import access, preconditions
+from pytest_pveha.handles.cluster.cluster_nodes import ClusterNodes
 from pytest_pveha.handles.cluster.ha_config import Rules, rule_errors, rule_settings, settings_by_name
 from pytest_pveha.handles.cluster.ha_rules import avoids
 from pytest_pveha.handles.cluster.ha_status import FRESH, NOBODY, HaService, Lrm, Manager, parse_armed, parse_manager
@@ -86,9 +87,9 @@ class Cluster:
     """Whether the site has Proxmox."""
 
     def __init__(self, api: PveApi, nodes: Iterable[Node] = ()) -> None:
-        """``nodes`` are asked for the addresses of names in corosync.conf."""
+        """``nodes`` are the inventory's. They are asked for the addresses of names in corosync.conf."""
         self._api = api
-        self._resolvers = tuple(nodes)
+        self._node_handles = tuple(nodes)
         self._resolved: dict[str, str] = {}
         self._groups_are_gone = False
         self._last_guests: tuple[Reply, dict[str, GuestRow]] | None = None
@@ -101,6 +102,11 @@ class Cluster:
     def api(self) -> ProxmoxResource:
         """proxmoxer's interface, for reading only: ``cluster.api.nodes("pve1").status.get()``."""
         return reader(self._api)
+
+    @property
+    def nodes(self) -> ClusterNodes:
+        """The inventory's nodes. It also works as in proxmoxer: ``cluster.nodes("pve1").status.get()``."""
+        return ClusterNodes(self._node_handles, self.api)
 
     def get(self, path: str, /, **params: Any) -> Any:
         """Return the data of a GET, as ``pvesh get`` does: ``cluster.get("/cluster/resources", type="vm")``."""
@@ -202,7 +208,7 @@ class Cluster:
         """Return the host's only address, or else ``host``. The address is cached, because nodes may be down later."""
         if host in self._resolved:
             return self._resolved[host]
-        address = services.one_address(self._resolvers, host, deadline)
+        address = services.one_address(self._node_handles, host, deadline)
         if address != host:
             self._resolved[host] = address
         return address

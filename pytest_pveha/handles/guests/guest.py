@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import KW_ONLY, dataclass, field
 from types import MappingProxyType
-from typing import SupportsIndex, TypeVar, overload
+from typing import SupportsIndex, overload
 
-from pytest_pveha.errors import SiteError, Unnamed, UsageError
+from pytest_pveha.errors import SiteError, UsageError
 from pytest_pveha.handles.cluster.cluster import Cluster
+from pytest_pveha.handles.cluster.resources import GuestRow
 from pytest_pveha.handles.guests.application import Client, Host, Page
 from pytest_pveha.handles.node import Node
-from pytest_pveha.passes import in_parallel
+from pytest_pveha.handles.node_set import Nodes as Nodes
+from pytest_pveha.terms.guest_id import GuestId
 
-T = TypeVar("T")
+_LOWEST_VMID = 100
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,13 +70,35 @@ class Guest:
     @property
     def is_running(self) -> bool:
         """Return whether the guest runs now. Raises SiteError if its node doesn't respond."""
+        # the cluster's list calls the guests of a dead node "running" for minutes
+        return self._cluster.guest_status(self.sid, self._listed.node) == "running"
+
+    @property
+    def node(self) -> Node:
+        """Return the node to which the guest belongs now. It also equals that node's name."""
+        return self._cluster.nodes[self._listed.node]
+
+    @property
+    def name(self) -> str:
+        """Return the guest's name in Proxmox VE."""
+        return self._listed.name
+
+    @property
+    def vmid(self) -> int:
+        return GuestId.of(self.sid).vmid
+
+    @property
+    def _cluster(self) -> Cluster:
         if self.cluster is None:
             raise UsageError(f"{self.sid} is no guest of the inventory, so it can't be asked")
-        listed = self.cluster.guests().get(self.sid)
+        return self.cluster
+
+    @property
+    def _listed(self) -> GuestRow:
+        listed = self._cluster.guests().get(self.sid)
         if listed is None:
             raise SiteError(f"the cluster lists no {self.sid}: it is gone, or our API token may not see it")
-        # the list calls the guests of a dead node "running" for minutes
-        return self.cluster.guest_status(self.sid, listed.node) == "running"
+        return listed
 
     @property
     def asked_slowly(self) -> bool:
@@ -105,7 +129,10 @@ class Guest:
 
 
 class Guests(tuple[Guest, ...]):
-    """Guests in the order of the inventory; ``guests["vm:100"]`` is one of them."""
+    """Guests in the order of the inventory; ``guests["vm:100"]`` is one of them.
+
+    So is ``guests[100]``, unless there are so many guests that the number is a position.
+    """
 
     __slots__ = ()
 
@@ -119,6 +146,8 @@ class Guests(tuple[Guest, ...]):
     def __getitem__(self, key: slice) -> tuple[Guest, ...]: ...
 
     def __getitem__(self, key: str | SupportsIndex | slice) -> Guest | tuple[Guest, ...]:
+        if isinstance(key, int) and key >= max(len(self), _LOWEST_VMID):
+            key = next((guest.sid for guest in self if guest.vmid == key), str(key))
         if not isinstance(key, str):
             return super().__getitem__(key)
         if key not in self.sids:
@@ -167,61 +196,3 @@ class Stranded(Guests):
     def resetting(self, every: Nodes) -> Nodes:
         """Return the nodes that reset themselves without quorum, because their LRM holds a lock and so a watchdog."""
         return Nodes(node for node in every if node.name in self.guarding | {*self.homes.values()})
-
-
-class Nodes:
-    """Nodes in the order of the inventory; ``nodes - {victim}`` are the others."""
-
-    def __init__(self, members: Iterable[Node]) -> None:
-        self._members = {node.name: node for node in members}
-
-    def __iter__(self) -> Iterator[Node]:
-        return iter(self._members.values())
-
-    def __len__(self) -> int:
-        return len(self._members)
-
-    def __getitem__(self, name: str) -> Node:
-        """Return that node. Raises Unnamed if it isn't one of these: the inventory may not name all nodes."""
-        if name not in self._members:
-            raise Unnamed(name)
-        return self._members[name]
-
-    def __contains__(self, node: object) -> bool:
-        return (node.name if isinstance(node, Node) else node) in self._members
-
-    def __sub__(self, others: Iterable[Node]) -> Nodes:
-        gone = {node.name for node in others}
-        return Nodes(node for node in self if node.name not in gone)
-
-    def each(self, ask: Callable[[Node], T]) -> dict[str, T]:
-        """Return each node's answer by its name. In a pass all are asked at the same time; see ``in_parallel``."""
-        return in_parallel(self._members, lambda name: ask(self._members[name]), at_once=len(self))
-
-    def tried(self, ask: Callable[[Node], T]) -> dict[str, T | SiteError]:
-        """Return what ``each`` does, with the error in place of an answer that a node didn't give."""
-
-        def attempt(node: Node) -> T | SiteError:
-            try:
-                return ask(node)
-            except SiteError as error:
-                return error
-
-        return self.each(attempt)
-
-    def answering(self, ask: Callable[[Node], T]) -> dict[str, T]:
-        """Return what ``each`` does, without the nodes that gave no answer."""
-        return {name: answer for name, answer in self.tried(ask).items() if not isinstance(answer, SiteError)}
-
-    def named(self, names: Iterable[str]) -> Nodes:
-        """Return only the nodes with these names."""
-        wanted = frozenset(names)
-        return Nodes(node for node in self if node.name in wanted)
-
-    def only(self, *members: Node) -> Nodes:
-        """Return only those of these nodes."""
-        return Nodes(node for node in self if node in members)
-
-    @property
-    def names(self) -> tuple[str, ...]:
-        return tuple(self._members)

@@ -26,6 +26,7 @@ from pytest_pveha.run.selection.needs import (
 from pytest_pveha.run.selection.stopped_units import names_vital_unit
 from pytest_pveha.run.selection.suite_files import is_built_in
 from pytest_pveha.run.selection.targets import ROLE
+from pytest_pveha.run.selection.typos import typo_in
 from pytest_pveha.run.selection.waivers import waiver_of
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.footprint import Footprint, footprint_of
@@ -44,6 +45,9 @@ INVENTORY = pytest.StashKey[InventoryFile]()
 """On pytest's config: the inventory of this session."""
 
 NODE_OPTION = "--pveha-node"
+
+_OF_FAULTS = frozenset({"faults", "victim", "minority", "room", "standby_drill", "operator"})
+"""The fixtures that only a test with a fault needs."""
 
 _STEP = re.compile(r"step-\d+(?=\]$)")
 
@@ -106,8 +110,16 @@ class SuiteTest:
 
     @cached_property
     def only_looks(self) -> bool:
-        """Whether the test has the mark ``readiness``, and so may break nothing."""
-        return self.item.get_closest_marker("readiness") is not None
+        """Whether the test may break nothing."""
+        return only_reads(self.item)
+
+    @cached_property
+    def typo(self) -> str | None:
+        """A mistake in a destructive test of the site's own that would show only after its fault."""
+        function = getattr(self.item, "function", None)
+        if self.only_looks or function is None or is_built_in(self.item.path):
+            return None
+        return typo_in(function, self._inventory)
 
     @cached_property
     def declared(self) -> Declared | None:
@@ -293,6 +305,15 @@ def suite_test(item: pytest.Item) -> SuiteTest | None:
         ours = ours or item.get_closest_marker("readiness") is not None
         item.stash[_KEPT] = SuiteTest(item, inventory) if ours and inventory is not None else None
     return item.stash[_KEPT]
+
+
+def only_reads(test: pytest.Item) -> bool:
+    """Return whether a test has the mark ``readiness``, or has no mark, fault or event."""
+    if test.get_closest_marker("readiness") is not None:
+        return True
+    if test.get_closest_marker("destructive") is not None:
+        return False
+    return _OF_FAULTS.isdisjoint(_our_fixtures(test)) and not _events_of(test)
 
 
 def _our_fixtures(test: pytest.Item) -> set[str]:

@@ -554,7 +554,7 @@ ELSEWHERE = {
     "direct_changes.py:_power": "tests/unit/run/test_direct_changes.py::test_a_node_without_a_bmc_is_not_shut_down",
     "permission.py:allow_change": "tests/unit/run/test_permission.py::test_a_direct_change_needs_a_mark_with_breaks",
     "permission.py:allow": "tests/unit/run/test_permission.py::test_a_storage_is_cut_no_longer_than_was_agreed",
-    "permission.py: the test only looks, by its mark readiness": f"{ARMING}::test_each_refusal_of_the_consent",
+    "permission.py: the test only reads, so it may not inject": f"{ARMING}::test_each_refusal_of_the_consent",
     "permission.py: this fault takes the quorum away": f"{ARMING}::test_a_fault_about_quorum_needs_a_word_of_its_own",
     "permission.py: this fault takes more than one node away": "tests/unit/run/test_permission.py"
     "::test_a_fault_of_a_whole_room_needs_a_word_of_its_own",

@@ -328,7 +328,7 @@ def test_each_refusal_of_the_consent(house: House, project: Bench) -> None:
         "consent: the test does not say what it breaks, so nobody can have agreed to it; add breaks=(…) to its mark "
         "destructive (docs/reference/fixtures.md)"
     )
-    assert "the test only looks, by its mark readiness, so it may not inject a power-cut" in refused(result, "liar")
+    assert "the test only reads, so it may not inject a power-cut" in refused(result, "liar")
     assert house.since(before) == []
 
 

@@ -12,6 +12,7 @@ from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import SiteError, UsageError
 from pytest_pveha.faults import catalogue
 from pytest_pveha.faults.verbs import Faults
+from pytest_pveha.handles.cluster.cluster import Cluster
 from pytest_pveha.handles.guests.guest import Guest, Guests
 from pytest_pveha.handles.node import Node
 from pytest_pveha.hooks.asserts import assert_counts
@@ -28,8 +29,43 @@ def test_a_guest_is_found_by_its_id() -> None:
     guests = Guests(Guest(sid, "", None, ()) for sid in ("vm:100", "ct:101"))
     assert guests["ct:101"] is guests[1]
     assert "vm:100" in guests
-    with pytest.raises(UsageError, match="vm:100, ct:101"):
-        guests["vm:7"]
+    assert guests[101] is guests[1]
+    for unknown in ("vm:7", 102):
+        with pytest.raises(UsageError, match="vm:100, ct:101"):
+            guests[unknown]
+
+
+def test_a_guests_node_equals_the_handle_and_the_name() -> None:
+    first, second = (Node(name, None, None, LiveClock(), ()) for name in ("pve1", "pve2"))
+    cluster = stub(guests=lambda: {"vm:100": stub(node="pve1")}, nodes={"pve1": first})
+    node = Guest("vm:100", "", None, (), cluster=cluster).node
+    assert [node == other for other in (first, "pve1", second, "pve2")] == [True, True, False, False]
+    assert node in {"pve1"}
+
+
+def test_the_clusters_nodes_are_handles_and_proxmoxers_path() -> None:
+    node = Node("pve1", None, None, LiveClock(), ())
+    cluster = Cluster(stub(get=lambda path: stub(value=path)), [node])
+    assert list(cluster.nodes) == [node]
+    assert (cluster.nodes.get(), cluster.nodes(node).status.get()) == ("/nodes", "/nodes/pve1/status")
+
+
+@pytest.mark.parametrize(
+    ("guess", "right"),
+    [
+        ("node.socket", "node.host.socket"),
+        ("node.exec", "node.run"),
+        ("cluster.version", "cluster.api.version"),
+        ("cluster.quorate", "cluster.is_quorate"),
+        ("guest.status", "guest.is_running"),
+    ],
+)
+def test_a_wrong_guess_for_reading_names_the_right_method(guess: str, right: str) -> None:
+    node = Node("pve1", None, None, LiveClock(), ())
+    handles = stub(node=node, cluster=Cluster(stub()), guest=Guest("vm:100", "", None, ()))
+    with pytest.raises(AttributeError) as caught:
+        attrgetter(guess)(handles)
+    assert f"`{right}" in advice(caught.value, [node])
 
 
 @pytest.mark.parametrize("status", ["running", "stopped", "paused"])

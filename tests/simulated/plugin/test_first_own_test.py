@@ -1,0 +1,60 @@
+"""A newcomer's first tests work, or are corrected before they cost a fault."""
+
+import re
+
+import pytest
+
+from tests.support import whole_run
+from tests.support.spared_site import SPARE
+
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("in_process")]
+
+READING = """
+def test_quorum(cluster, guests):
+    assert cluster.is_quorate
+    assert guests[101].node in cluster.nodes
+    assert guests[101].node.check_output("hostname") == guests[101].node
+"""
+TYPO = """
+import pytest
+
+@pytest.mark.destructive(breaks=("power-cut",))
+@pytest.mark.roles("other")
+def test_shop(victim, guests, faults):
+    with faults.power_cut(victim):
+        assert guests["vm:110"].is_running
+"""
+
+
+@pytest.fixture
+def here():
+    with whole_run.place() as place:
+        yield place
+
+
+def run(here, text, *words):
+    (here.folder / "test_ours.py").write_text(text)
+    inventory = here.inventory(SPARE)
+    return here.type("run", str(inventory), "test_ours.py", *words)
+
+
+def kinds_of_lines(here):
+    return set(re.findall(r'"kind":"([\w.]+)"', (here.latest / "journal.jsonl").read_text()))
+
+
+def test_a_test_without_a_mark_only_reads(here):
+    done = run(here, READING)
+    assert done.returncode == 0, done.output
+    assert kinds_of_lines(here).isdisjoint({"change", "fault.plan"})
+
+
+def test_a_mistyped_guest_costs_no_fault(here):
+    done = run(here, TYPO)
+    assert (done.returncode, "vm:110" in done.output) == (6, True), done.output
+    assert "fault.plan" not in kinds_of_lines(here)
+
+
+def test_pytest_counts_the_tests_that_it_lists(here):
+    done = whole_run.ended(here.inventory(), here, "-k", "power_loss_of_one_node", "--collect-only", "-q")
+    listed = re.findall(r"::test_|<Function ", done.output)
+    assert int(re.search(r"(\d+) tests? collected", done.output)[1]) == len(listed) > 0
