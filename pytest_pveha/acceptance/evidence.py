@@ -767,6 +767,8 @@ class _TestHistory:
             has_run = result.outcome is not Outcome.NOT_PROVEN and not result.outcome.is_left_out
             if result.is_accepted and not result.is_pass:
                 self.absent[name] = classic.WITHOUT_ITS_FAULT
+            elif result.has_a_slip:
+                self.absent[name] = result.explanation
             elif has_run or result.has_found(left_out.UNPROVABLE):
                 self._add_result(result)
             elif result.outcome is not Outcome.NOT_APPLICABLE:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import builtins
 import json
 import re
 from collections.abc import Iterator, Sequence
@@ -17,8 +18,10 @@ from pytest_pveha.errors import EvidenceError
 from pytest_pveha.judge.caveats import caveat
 from pytest_pveha.judge.classic import lacks_its_fault, named_like
 from pytest_pveha.judge.coverage import Cell
+from pytest_pveha.judge.endings import ERROR
 from pytest_pveha.judge.outages import OUTAGE_MEASURES
 from pytest_pveha.judge.records import dicts, mapping, strings, text
+from pytest_pveha.judge.stand_ins import is_own
 from pytest_pveha.judge.tested_nodes import NO_TURN
 from pytest_pveha.record.evidence.manifest import MANIFEST, digest, extended_by_heal, is_plain_file
 from pytest_pveha.record.journal import read
@@ -239,8 +242,16 @@ class SourceRun:
         return any(fault["verdict"] == "accepted" for fault in dicts(mapping(self.verdict.get("alerts")).get("faults")))
 
     def loss_of(self, node: str) -> Outcome:
-        """Return the verdict about the sudden loss of that node."""
-        return Outcome.of(self.entry.nodes.get(node, Outcome.NOT_PROVEN))
+        """Return the verdict about the sudden loss of that node. A mistake in a test's code says nothing about it."""
+        outcome = Outcome.of(self.entry.nodes.get(node, Outcome.NOT_PROVEN))
+        if outcome is not Outcome.INCONCLUSIVE:
+            return outcome
+        hitting = [result for result in self.results if node in result.targets]
+        unclear = [result for result in hitting if result.outcome is Outcome.INCONCLUSIVE]
+        if not unclear or not all(result.has_a_slip for result in unclear):
+            return outcome
+        was_cut = any(result.is_accepted and "power-cut" in result.faults for result in hitting)
+        return Outcome.ACCEPTED if was_cut else Outcome.NOT_PROVEN
 
     @cached_property
     def tested_nodes(self) -> frozenset[str]:
@@ -299,6 +310,14 @@ class Result:
     def is_pass(self) -> bool:
         """Whether it was accepted, and had the fault of the classic test whose name it has."""
         return self.is_accepted and not (named_like(self.id) and lacks_its_fault(self.id, self.faults))
+
+    @property
+    def has_a_slip(self) -> bool:
+        """Whether it is a site's own test that is unclear only because Python has found a mistake in its code."""
+        if self.outcome is not Outcome.INCONCLUSIVE or "::" not in self.id or not is_own(self.id):
+            return False
+        causes = [finding for finding in self.findings if finding.counts and finding.verdict == self.outcome]
+        return bool(causes) and all(map(_is_mistake_in_code, causes))
 
     @property
     def content_checks(self) -> list[str]:
@@ -404,6 +423,12 @@ class Result:
         subjects = {claim.subject for claim in self.claims if claim.outcome is Outcome.REJECTED}
         subjects |= {finding.subject for finding in self.findings if finding.level == "fail"}
         return subjects & self.run.production
+
+
+def _is_mistake_in_code(finding: Finding) -> bool:
+    """Our own errors and an OSError may come from the site. Python's other errors don't."""
+    error = getattr(builtins, str(finding.fields.get("error")), None)
+    return finding.code == ERROR.name and isinstance(error, type) and not issubclass(error, OSError)
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,6 +11,7 @@ from pytest_pveha.acceptance.model import ProvingRun
 from pytest_pveha.acceptance.repetition import due_run, due_steps
 from pytest_pveha.acceptance.requirements import restore_test
 from pytest_pveha.hooks.acceptance_record import foresee_record
+from pytest_pveha.judge.endings import ERROR
 from pytest_pveha.run.evacuations import NO_ROOM
 from pytest_pveha.run.present import HaGuest
 from pytest_pveha.run.selection.covering import WATCHDOG
@@ -179,3 +180,22 @@ def test_a_refused_run_takes_nothing_from_what_was_seen_on_a_guests_next_node(la
     turn(lab, "pve1", judged=answers(web=UNTIMED))
     refuse(lab, refusals.TOO_LATE.name, **answers(web=UNTIMED | {"shown": dict.fromkeys(SEEN, "unknown")}))
     assert lab.record()["come_back"]["guests"][1]["shown"] == SEEN
+
+
+@pytest.mark.parametrize(
+    ("test", "error", "counts"),
+    [
+        ("test_draft.py::test_it", "AttributeError", False),
+        ("test_draft.py::test_it", "NameError", False),
+        ("test_draft.py::test_it", "ConnectionRefusedError", True),
+        ("test_draft.py::test_it", "CantTell", True),
+        (KILLED, "AttributeError", True),
+    ],
+)
+def test_a_mistake_in_an_own_tests_code_takes_nothing_from_the_record(
+    lab: Lab, test: str, error: str, counts: bool
+) -> None:
+    turns(lab)
+    slip = ERROR(error=error, message="it went wrong").to_json()
+    lab.run(test=test, judged=passed(test, "moves", verdict="inconclusive", findings=[slip]) | answers())
+    assert (lab.status().is_complete, "pve1" in open_(lab)) == (not counts, counts)
