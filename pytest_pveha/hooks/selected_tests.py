@@ -47,7 +47,6 @@ from pytest_pveha.run.selection.random_tests import DrawRequest, step_of
 from pytest_pveha.run.selection.rotation import (
     Suits,
     in_turn,
-    is_due,
     of_each_tier,
     riskiest_first,
     with_typed,
@@ -71,7 +70,6 @@ from pytest_pveha.scenario.target_needs import backup, ha_guests
 from pytest_pveha.terms import left_out as why
 from pytest_pveha.terms.estimates import longest
 from pytest_pveha.terms.finding import Finding
-from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.production import empties_nodes
 from pytest_pveha.terms.purposes import ACCEPTANCE, NIGHT, QUICK, SCOPES, UPDATE, Purpose
 from pytest_pveha.terms.pytest_ids import file_of, without_target
@@ -231,10 +229,8 @@ class SelectedTests:
         if not acceptance.is_chosen(self._config):
             return usual
         needed = []
-        for guest in guests:
-            # a container's copy tells nothing about its boot, so containers still take turns
-            times_boot = GuestId.of(guest.id).is_vm and guest.id not in restarting
-            if times_boot or guest.id in usual or is_due(guest.id, test, history.agenda):
+        for guest in guests:  # each copy times its guest's boot
+            if guest.id not in restarting or guest.id in usual:
                 needed.append(guest.id)
         return list(filter(may, needed)) or usual
 

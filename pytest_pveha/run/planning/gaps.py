@@ -51,7 +51,7 @@ BACKUP_OUTDATED = define(
 )
 BOOT_UNSEEN = define(
     "boot-not-observable",
-    "nothing reaches this container over the network, so its boot can't be timed",
+    "this run doesn't restore this container, and nothing reaches it over the network, so its boot can't be timed",
     "Give it a probe that reaches it, under `guests` in the inventory",
     "unknown",
 )
@@ -102,7 +102,7 @@ def foreseen_gaps(
         gaps.update(untimed_vms)
     else:
         gaps.update(_after_crashes(observer, document, obstacles, untimed_vms))
-    gaps.update(_containers(observer, asked.staging))
+    gaps.update(_containers(observer, known.inventory, asked.staging, tests, obstacles))
     gaps.update(_not_restarted(observer, asked.staging))
     return gaps
 
@@ -219,12 +219,31 @@ def _not_restarted(observer: Observer, staging: Staging) -> Iterator[tuple[str, 
             yield sid, NOT_RESTARTED(sid, why="no probe, address or agent of it responds")
 
 
-def _containers(observer: Observer, staging: Staging) -> Iterator[tuple[str, Finding]]:
+def _containers(
+    observer: Observer,
+    inventory: InventoryFile,
+    staging: Staging,
+    tests: Sequence[SuiteTest],
+    obstacles: Mapping[str, Finding],
+) -> Iterator[tuple[str, Finding]]:
+    """Yield the containers whose boot neither a restore nor a restart of this run will time."""
+    restores = {test.footprint.guest: test.id for test in tests if test.footprint.risk is Risk.RESTORE}
+    unrestored = {}
+    for guest in inventory.model.ha_guests:
+        if not GuestId.of(guest.id).is_container:
+            continue
+        if guest.id not in restores:
+            unrestored[guest.id] = NOT_RESTORED(guest.id)
+        elif restores[guest.id] in obstacles:
+            unrestored[guest.id] = obstacles[restores[guest.id]]
     routes = {}
     for evacuation in staging.emptied:
         for sid in evacuation.stops:
-            if GuestId.of(sid).is_container and sid in observer.site.guests.sids:
+            if sid in unrestored and sid in observer.site.guests.sids:
                 routes[sid] = evacuation.node, evacuation.moves.get(sid, "")
     for sid, probes in in_parallel(sorted(routes), lambda sid: learn(observer, sid, *routes[sid])).items():
         if not probes.by_network:
             yield sid, BOOT_UNSEEN(sid)
+    if never_crashes(inventory.production):
+        for sid in sorted(unrestored.keys() - routes.keys()):
+            yield sid, unrestored[sid]

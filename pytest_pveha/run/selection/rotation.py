@@ -42,22 +42,14 @@ def of_each_tier(guests: Sequence[Guest], suits: Suits) -> set[str]:
     return {*chosen.values(), *{one.tier: one.id for one in reversed(guests) if one.tier not in tiers}.values()}
 
 
-def is_due(sid: str, test: str, agenda: Agenda) -> bool:
-    """Return whether the record asks for that guest's test. ``test`` is its id without a target."""
-    return _on_agenda(test, sid) in agenda.due_tests
-
-
 def in_turn(guests: Sequence[Guest], test: str, agenda: Agenda) -> list[Guest]:
     """Return the guests for that test: first those that the record asks for, and first of all the longest untried."""
 
     def turn(guest: Guest) -> tuple[bool, str]:
-        return not is_due(guest.id, test, agenda), agenda.last_turns.get(_on_agenda(test, guest.id), "")
+        name = f"{test.removeprefix(PACKAGE)}[{guest.id}]"
+        return name not in agenda.due_tests, agenda.last_turns.get(name, "")
 
     return sorted(guests, key=turn)
-
-
-def _on_agenda(test: str, sid: str) -> str:
-    return f"{test.removeprefix(PACKAGE)}[{sid}]"
 
 
 def within_budget(
