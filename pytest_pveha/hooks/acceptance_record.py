@@ -116,7 +116,7 @@ def _evidence(progress: Progress, run: Run, sealed: Sequence[str], record: Writt
     lines = [line.replace(shell_word(record.folder), folder) for line in record.lines]
     troubles = dict.fromkeys(line for line in (*sealed, *lines) if line.startswith("NOT "))
     return [
-        *evidence(progress, run, (), Need.HARM),
+        *evidence(progress, run, (), Need.NOTES),
         *last_screen.each(Need.TO_ACT, troubles, "yellow"),
         *last_screen.each(Need.CONTEXT, [line for line in lines if line not in troubles]),
     ]

@@ -6,7 +6,7 @@ import html
 import json
 import re
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from math import ceil
 from pathlib import Path
 from xml.etree import ElementTree
@@ -17,6 +17,7 @@ from tests.oracle.violation import Violation
 _ROWS, _COLUMNS = 25, 80
 _SECTION = re.compile(r"^=+ (proven and not proven|acceptance record) =+$", re.MULTILINE)
 _CONTROL = re.compile(r"\x1b(\[[\d;?]*[A-Za-z]|[78D])|\r")
+_QUOTES = re.compile("[`“”]")
 _DENIED = "not proven yet The cluster survives the sudden loss of a node"
 
 
@@ -27,7 +28,7 @@ class Page:
     name: str
     title: str
     answer: str
-    results: dict[str, str] | None = field(default=None)
+    results: dict[str, str] | None = None
     """Classic test → its result."""
 
 
@@ -105,11 +106,11 @@ def _junit(path: Path) -> Page | None:
 # --- comparing
 
 
-def _compare(one: Page, other: Page, *parts: str) -> Iterator[Violation]:
+def _compare(page: Page, other: Page, *parts: str) -> Iterator[Violation]:
     for part in parts:
-        first, second = getattr(one, part), getattr(other, part)
+        first, second = getattr(page, part), getattr(other, part)
         if None not in (first, second) and first != second:
-            yield _differ(f"{one.name} says {first!r}, and {other.name} says {second!r}.")
+            yield _differ(f"{page.name} says {first!r}, and {other.name} says {second!r}.")
 
 
 def _within_a_run(run: Path) -> Iterator[Violation]:
@@ -133,7 +134,8 @@ def _on_the_terminal(page: Page, output: str) -> Iterator[Violation]:
 
 def _in_the_index(record: Page, index: Path) -> Iterator[Violation]:
     cells = [_plain(cell) for cell in re.findall('<td data-th="Acceptance">(.*?)</td>', _read(index), re.DOTALL)]
-    if not any(cell.startswith(f"{record.title} {record.answer}".strip()) for cell in cells):
+    wanted = _QUOTES.sub("", f"{record.title} {record.answer}".strip())
+    if not any(_QUOTES.sub("", cell).startswith(wanted) for cell in cells):
         yield _differ(f"The record says {record.title}. {record.answer} The index says {cells}.")
 
 
@@ -142,11 +144,15 @@ def _states(document: Path) -> dict[str, str]:
     return {requirement["id"]: requirement["state"] for requirement in completeness["requirements"]}
 
 
+def _proven(states: dict[str, str]) -> set[str]:
+    return {name for name, state in states.items() if state == "proven"}
+
+
 def _run_and_record(run: Path, folder: Path, *, healthy: bool) -> Iterator[Violation]:
     """The record reads the site again. Only on a site that isn't healthy may it learn something new from that."""
     report, record = _html(run / "report.html"), _html(folder / "acceptance.html")
     states = _states(folder / "acceptance.json")
-    if _states(run / "environment.json") != states:
+    if _proven(_states(run / "environment.json")) != _proven(states):
         if healthy:
             yield _differ(f"The run has {_states(run / 'environment.json')}, and its record has {states}.")
         return

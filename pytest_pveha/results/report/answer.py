@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from pytest_pveha.judge import slow_phase
 from pytest_pveha.record.kinds import Timed
 from pytest_pveha.results.report import results, words
-from pytest_pveha.results.report.causes import GuestNames, causes
+from pytest_pveha.results.report.causes import GuestNames, causes, classic_first
 from pytest_pveha.results.report.stored_verdict import JudgedTest
 from pytest_pveha.results.report.values import Claim, Forecast, InTime
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
@@ -182,6 +182,7 @@ def _late_guests(tests: Sequence[JudgedTest]) -> list[_Late]:
     late = []
     for test in tests:
         late += [_Late(test, claim) for claim in test.claims_of("recovery_time") if claim.verdict == "rejected"]
+    late.sort(key=lambda recovery: classic_first(recovery.test.id))  # several tests may judge one recovery
     return sorted(late, key=lambda recovery: (recovery.claim.test_guest, -recovery.claim.at_worst))
 
 

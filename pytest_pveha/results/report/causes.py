@@ -111,14 +111,15 @@ def _cause(group: Sequence[_Found], names: GuestNames) -> VerdictReason:
     )
     return VerdictReason(
         first.verdict,
-        entries=tuple(sorted(dict.fromkeys(test.id for test, _ in group), key=_classic_first)),
+        entries=tuple(sorted(dict.fromkeys(test.id for test, _ in group), key=classic_first)),
         sentence=words.short(names.sentence(shown.headline), _LONGEST),
         remedy=names.remedy(shown.remedy),
         details=words.named(details, names.guests),
     )
 
 
-def _classic_first(entry: str) -> int:
+def classic_first(entry: str) -> int:
+    """Return a sort key that puts the classic tests first, in their order."""
     classic = named_like(entry)
     return CLASSICS.index(classic) if classic else len(CLASSICS)
 
@@ -128,11 +129,11 @@ def _worst(findings: Sequence[Finding]) -> Finding:
     measured = [finding for finding in findings if "low" in finding.fields]
     if not measured:
         return findings[0]
-    measure = claim_in(measured[0]).measure
-    comparable = [finding for finding in measured if claim_in(finding).measure == measure]
-    return max(comparable, key=lambda finding: claim_in(finding).strain)
+    measure = _claim_in(measured[0]).measure
+    comparable = [finding for finding in measured if _claim_in(finding).measure == measure]
+    return max(comparable, key=lambda finding: _claim_in(finding).strain)
 
 
-def claim_in(finding: Finding) -> Claim:
+def _claim_in(finding: Finding) -> Claim:
     """Return the measurement that a finding is about. It is empty if there is none."""
     return replace(Claim.from_json(finding.fields), verdict=finding.verdict)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 from enum import IntEnum
 from math import ceil
 from typing import Final, NamedTuple
@@ -18,17 +19,18 @@ from pytest_pveha.terms.completeness import NextStep
 
 ROWS: Final = 24
 """The section's heading is the 25th."""
-_LONGEST: Final = 230
+_LONGEST, _LONGEST_STEP = 230, 480
 
 
 class Need(IntEnum):
     """How much the reader needs a part. Those that are needed more get their room first."""
 
     ALWAYS = 0
-    TO_ACT = 1
-    RESULTS = 2
-    HARM = 3
-    CONTEXT = 4
+    STEPS = 1
+    TO_ACT = 2
+    RESULTS = 3
+    NOTES = 4
+    CONTEXT = 5
 
 
 class Part(NamedTuple):
@@ -86,7 +88,7 @@ def measured(summary: Summary) -> Iterator[Part]:
     unproven = [row for row in summary.results if row.note and row.word != results.PROVEN]
     yield from each(Need.CONTEXT, [f"{row.name}: {row.note}" for row in unproven])
     for fact in summary.scope:
-        need = Need.HARM if fact.is_about_production else Need.CONTEXT
+        need = Need.RESULTS if fact.is_about_production else Need.CONTEXT
         yield Part(need, [Styled(words.joined(f"{fact.label}: {fact.value}.", fact.note))])
 
 
@@ -106,13 +108,13 @@ def causes(summary: Summary) -> Iterator[Part]:
     if lines:
         yield Part(Need.TO_ACT, lines[:2])
     for line in lines[2:]:
-        yield Part(Need.HARM, [line])
+        yield Part(Need.NOTES, [line])
 
 
 def steps(next_steps: Sequence[NextStep]) -> Iterator[Part]:
     """Yield what to do next. The first step is always shown, and its command prints the others again."""
     for number, step in enumerate(next_steps):
-        yield Part(Need.TO_ACT if number else Need.ALWAYS, terminal.step(step, is_first=not number))
+        yield Part(Need.STEPS if number else Need.ALWAYS, terminal.step(step, is_first=not number))
 
 
 def answer(summary: Summary) -> Iterator[Part]:
@@ -135,14 +137,15 @@ def of_acceptance(
         asks_for_a_run: the record's steps have a run, which replaces the steps of this one.
     """
     own = summarise(run)
-    parts = [Part(Need.HARM, [Styled(terminal.heading(run))]), *measured(record)]
+    parts = [Part(Need.NOTES, [Styled(terminal.heading(run))]), *measured(record)]
     if not run.verdict.is_accepted and own.sentence != record.sentence:
         sentence = words.short(f"this run: {own.headline}", _LONGEST)
         parts.append(Part(Need.ALWAYS, [Styled(sentence, terminal.colour(own.verdict))]))
     parts += [*causes(own), *left]
-    parts += each(Need.HARM, terminal.remarks(run))
+    parts += each(Need.NOTES, terminal.remarks(run))
     if warned := warnings(run.verdict, {}):
-        parts += each(Need.HARM, [f"The report has {words.count(len(warned), 'warning')}."], "yellow")
+        parts += each(Need.NOTES, [f"The report has {words.count(len(warned), 'warning')}."], "yellow")
     parts += evidence
     next_steps = record.steps if asks_for_a_run else (*run.environment.steps, *record.steps)
+    next_steps = tuple(replace(step, text=words.short(step.text, _LONGEST_STEP)) for step in next_steps)
     return [*parts, *steps(next_steps), *answer(record), Part(Need.ALWAYS, [terminal.verdict_line(record)])]

@@ -188,8 +188,9 @@ def _answer(run: StoredRun, names: GuestNames) -> Answer | None:
 
 
 def how_complete(progress: Completeness) -> str:
+    """Return the sentence about that; nothing after a failure, which ``still_open`` names."""
     if any(need.state is State.FAILED for need in progress.requirements):
-        return "The acceptance has failed."
+        return ""
     if not progress.is_complete:
         return "The acceptance is not complete yet."
     if excepted := [need.name for need in progress.open]:
@@ -202,7 +203,7 @@ def still_open(progress: Completeness) -> str:
     failed = [need.label for need in progress.open if need.state is State.FAILED]
     lacking = [need.label for need in progress.open if need.state in (State.MISSING, State.UNPROVABLE)]
     return words.joined(
-        f"Failed: {listed(failed, _MOST_OPEN)}." if failed else "",
+        f"The acceptance fails because of {listed(failed, _MOST_OPEN)}." if failed else "",
         f"Still open: {listed(lacking, _MOST_OPEN)}." if lacking else "",
     )
 

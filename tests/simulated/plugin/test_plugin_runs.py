@@ -17,6 +17,8 @@ from pytest_pveha.hooks.conclusion import conclude
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.judge.verdict import judge
 from pytest_pveha.record.journal import read
+from pytest_pveha.results.report.stored_run import StoredRun
+from pytest_pveha.results.report.terminal import Styled
 from pytest_pveha.run.planning.estimate import Estimate
 from pytest_pveha.run.run import Run
 from tests.simulated.plugin.plugin_kit import CALM, ROOT, SITE, Bench, Result
@@ -463,15 +465,10 @@ def test_dirty_is_7(dirty: tuple[Bench, Result]) -> None:
 def test_what_to_type_by_hand_is_printed_in_red(dirty: tuple[Bench, Result]) -> None:
     """The command that undoes it, and `pveha heal`."""
     _, result = dirty
-    printed: list[tuple[str, bool]] = []
-
-    def line(text: str, *, red: bool = False, bold: bool = False) -> None:
-        printed.append((text, red))
-
+    printed: list[Styled] = []
     progress = SimpleNamespace(
         section=lambda heading: None,
-        line=line,
-        prose=lambda *said: None,
+        show=printed.extend,
         path=lambda path: path,
         verbose=False,
         quiet=False,
@@ -481,8 +478,15 @@ def test_what_to_type_by_hand_is_printed_in_red(dirty: tuple[Bench, Result]) -> 
     run = SimpleNamespace(folder=result.folder, declared=declared, asked=asked)
     verdict = judge(read(result.folder / "journal.jsonl"))
     environment = json.loads((result.folder / "environment.json").read_bytes())
-    conclude(cast("Progress", progress), cast("Run", run), verdict, Estimate(), [], environment)
-    red = "\n".join(text for text, is_red in printed if is_red)
+    conclude(
+        cast("Progress", progress),
+        cast("Run", run),
+        verdict,
+        Estimate(),
+        [],
+        StoredRun.read(verdict.to_json(), environment),
+    )
+    red = "\n".join(line.text for line in printed if line.style == "red")
     assert "chassis power on" in red
     assert "pveha heal --inventory sim.yml" in red
 

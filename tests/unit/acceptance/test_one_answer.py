@@ -132,7 +132,7 @@ def test_the_last_screen_keeps_the_first_step_the_answer_and_the_verdict(lab: La
     _, verdict, environment = last_run(lab)
     steps = tuple(NextStep("Correct this, " * 12, (f"pveha run {number}",)) for number in range(9))
     record = replace(document(lab.combined(), grouped=True).summary, steps=steps)
-    left = last_screen.each(last_screen.Need.HARM, ["left: a guest, and why " * 9] * 40)
+    left = last_screen.each(last_screen.Need.NOTES, ["left: a guest, and why " * 9] * 40)
     stored = StoredRun.read(verdict, environment)
     shown = last_screen.fitted(last_screen.of_acceptance(stored, record, left=left, evidence=[], asks_for_a_run=True))[
         0
