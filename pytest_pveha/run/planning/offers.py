@@ -74,7 +74,7 @@ class Offers:
             text = f"{node} can't be emptied{even}, because the other nodes lack {missing}."
             if never_crashes(self.inventory.production):
                 guests = [guest for guest in self._guests.values() if guest.node == node]
-                down = max(self.rates.of_node_fault(guest, [Effect.CRASH]).downtime for guest in guests)
+                down = max((self.rates.of_node_fault(guest, [Effect.CRASH]).downtime for guest in guests), default=0)
                 text += (
                     f" With `--production once` its power cut needs no room, but its {counted(len(guests), 'guest')} "
                     f"would CRASH once, and be down for up to {_minutes(down)}."
@@ -97,7 +97,7 @@ class Offers:
                     obstacle = f"Restoring {self._named([sid])} may take {_minutes(self.pace.transfer(sid))}."
                 else:
                     obstacle = f"No restore of this run can time the boot of {self._named([sid])}."
-                down = _minutes(self.rates.of_timed_restart(self._guests[sid]).downtime)
+                down = _minutes(self.rates.of_timed_restart(self._guest(sid)).downtime)
                 question = f"Restart it once, cleanly, when it leaves {node}? It is down for about {down}."
                 if self.observer.site.guests[sid].shows_only_its_process:
                     obstacle += " Without an agent or a probe, a restart times it only until its address responds."
@@ -138,7 +138,7 @@ class Offers:
                 seconds_on[test.pin.node] += round(seconds - seconds_of_moves(test.pin, self.pace))
         moves = seconds_of_moves(pin_with_moves(Pin(), evacuation), self.pace)
         lasts = longest(max(seconds_on.values(), default=0) + moves)
-        return _minutes(max(self.rates.of_evacuation(self._guests[sid], evacuation, lasts).downtime for sid in sids))
+        return _minutes(max(self.rates.of_evacuation(self._guest(sid), evacuation, lasts).downtime for sid in sids))
 
     @cached_property
     def _evacuations(self) -> Evacuations:
@@ -175,13 +175,17 @@ class Offers:
     def _guests(self) -> Mapping[str, PlacedGuest]:
         return {guest.id: guest for guest in self.rates.scene.guests if guest.id not in self.inventory.own_ids}
 
+    def _guest(self, sid: str) -> PlacedGuest:
+        """Return the guest. Somebody may have started it since the plan's scene was read."""
+        return self._guests.get(sid) or PlacedGuest(sid, "", None, ha=sid in self.observer.site.guests.sids)
+
     def _names(self, sids: Iterable[str]) -> dict[str, str]:
-        return {sid: self._guests[sid].name for sid in sids}
+        return {sid: self._guest(sid).name for sid in sids}
 
     def _named(self, sids: Collection[str]) -> str:
         texts = []
         for sid in sids:
-            guest = self._guests[sid]
+            guest = self._guest(sid)
             remarks = [sid] if guest.name else []
             if not guest.ha:
                 remarks.append("no HA")

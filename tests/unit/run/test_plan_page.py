@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -12,6 +13,7 @@ from pytest_pveha.results.report.plan import PlanPage
 from pytest_pveha.results.report.price import HEADING, SIDE_EFFECTS
 from pytest_pveha.run.plan import canonical, parse
 from pytest_pveha.run.planning.answer import PreflightAnswer
+from pytest_pveha.run.planning.limits import SLOW_RESTORE
 from pytest_pveha.terms.price import DAMAGE, STOPS
 from pytest_pveha.terms.run_plan import RunPlan
 
@@ -93,6 +95,13 @@ def test_a_plan_makes_room_for_the_consent_if_it_can() -> None:
     page = PlanPage(document(SPARED[-3:], list(by_kind())[:20]), "")
     assert len(page.lines(width=80, following=["a line"] * 20)) <= ROWS - 20 < len(page.lines(width=80))
     assert page.lines(width=80, following=["a line"] * ROWS) == page.lines(width=80)
+
+
+def test_a_plan_whose_estimate_exceeds_a_limit_does_not_say_that_it_foresees_nothing() -> None:
+    planned = replace(document(SPARED[-3:], ["power-cut"]), stays_unproven=())
+    slow = SLOW_RESTORE("vm:101", seconds=7200, key="objectives.restore_rto", limit=3600)
+    calm, warned = (" ".join(PlanPage(planned, "", exceeded_limits=found).lines()) for found in ([], [slow]))
+    assert ("foresee" in calm, "foresee" in warned, slow.text in warned) == (True, False, True)
 
 
 def test_side_effects_belong_to_faults_that_exist() -> None:
