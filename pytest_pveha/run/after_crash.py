@@ -26,6 +26,7 @@ from pytest_pveha.record.rules import other_rules, rules_of
 from pytest_pveha.record.unsealed import UnsealedRun, UnsealedRuns
 from pytest_pveha.results.report.files import environment_of
 from pytest_pveha.run import closing, run_list
+from pytest_pveha.run.plan import canonical, parse
 from pytest_pveha.run.result_files import ResultFiles
 from pytest_pveha.run.site_states import running_guests
 from pytest_pveha.run.unchecked_tests import unchecked_tests
@@ -147,7 +148,7 @@ class CrashedRuns:
         if not is_by_healer(lines[-1]):  # the run had come to its end, and may have written more
             environment |= environment_of(folder, ())
         environment |= {"signer": files.signer(), "written": LiveClock().now().iso(), "sealed_by": self._by}
-        files.plan = dict(run.plan)
+        files.plan = parse(canonical(run.plan), "plan.json") if run.plan else None
         files.write_again(folder, lines, verdict, environment)
         with suppress(OSError):  # that list only tells of runs whose folder is missing
             listed = run_list.ListedRun(verdict.run, folder.name, verdict.verdict, digest(folder / JOURNAL))

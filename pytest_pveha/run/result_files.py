@@ -115,7 +115,8 @@ class ResultFiles:
     def register(self, run: Run, rest: Sequence[NextStep], signing: Sequence[NextStep]) -> None:
         """Keep what ``pveha heal`` needs to seal the run after a crash. Raises OSError."""
         environment = self._environment(run)
-        unsealed = UnsealedRun(run.folder.resolve(), self.plan, environment, self._key, Path.cwd(), rest, signing)
+        plan = self.plan.to_json() if self.plan else {}
+        unsealed = UnsealedRun(run.folder.resolve(), plan, environment, self._key, Path.cwd(), rest, signing)
         self.unsealed.add(unsealed)
         self.is_registered = True
 
