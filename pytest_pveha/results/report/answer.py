@@ -80,7 +80,8 @@ def answer(site: KnownSite) -> Answer | None:
     """Return the answer; None if nothing is known about guests under HA. After any failure, it promises nothing."""
     if late := _late_guests(site.failed_tests):
         return _stayed_down(late, site.names)
-    if not site.forecasts and not site.of(Kind.GUEST):
+    has_ha_guests = site.of(Kind.GUEST) and site.of(Kind.NODE)  # a standby needs guests, and loses no node
+    if not site.forecasts and not has_ha_guests:
         return None
     if site.failed_tests or any(need.state is State.FAILED for need in site.needs):
         return _failure(site)

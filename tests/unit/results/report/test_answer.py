@@ -70,6 +70,10 @@ def test_nothing_is_promised_without_a_proof_or_after_a_failure(states):
     assert (told.within, "within" in told.lead) == (None, False)
 
 
+def test_a_standby_has_no_answer_about_a_failed_node():
+    assert answer(site(states={"web": State.PROVEN})) is None
+
+
 def test_a_rejection_begins_with_the_production_guest_that_stayed_down_and_why():
     late = Claim.from_json(samples.claim("vm:101", 900, 899, 901, "rejected"))
     claims = [replace(late, subject="vm:9100", test_guest=True, high=None), late]
