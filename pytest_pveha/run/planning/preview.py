@@ -54,6 +54,7 @@ from pytest_pveha.run.planning.proposed_consent import (
 )
 from pytest_pveha.run.planning.survey import PlanFindings, PlanSurvey
 from pytest_pveha.run.selection import acceptance
+from pytest_pveha.run.selection.next_step import notice_of_next_node
 from pytest_pveha.run.selection.rest import CONSENT_FILE
 from pytest_pveha.run.selection.suite_test import NODE_OPTION, SuiteTest
 from pytest_pveha.terms.estimates import longest
@@ -309,6 +310,7 @@ class Preview:
     def _notices(self, document: RunPlan, consent_check: _ConsentCheck) -> Iterator[str]:
         """Yield the plan's practical notes, such as fencing e-mails, or a question during the run."""
         yield from fencing_mails(document, self._injecting)
+        yield from notice_of_next_node(self._running)
         yield from self._findings.notices
         if not self._proposal_waives_question():
             tests = [test for test in self._running if suits_scene(test, self._findings.scene)]

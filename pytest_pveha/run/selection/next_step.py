@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 
 from pytest_pveha.judge.classic import CLASSICS
@@ -19,10 +19,7 @@ def next_emptied(step: Sequence[SuiteTest], later: Sequence[SuiteTest], given_up
         step: a test, followed by those that judge its event.
         given_up: the nodes that couldn't be emptied.
     """
-    test = step[0]
-    if test.pin.node not in given_up or test.role != "other-1" or EVENT in test.fixtures:
-        return None
-    if not any(_is_classic(judging) for judging in step):
+    if step[0].pin.node not in given_up or not any(map(_may_change_node, step)):
         return None
     for other in later:
         if other.pin.all_at_home:
@@ -30,6 +27,14 @@ def next_emptied(step: Sequence[SuiteTest], later: Sequence[SuiteTest], given_up
         if other.pin.node and other.pin.node not in given_up and not other.pin.refused:
             return other.pin if other.pin.emptied else None
     return None
+
+
+def notice_of_next_node(tests: Sequence[SuiteTest]) -> Iterator[str]:
+    """Yield the plan's line about ``next_emptied``, if another node may get some of these tests."""
+    emptied = [test for test in tests if test.pin.emptied]
+    movable = [test for test in emptied if _may_change_node(test)]
+    if movable and any(test.pin.node != movable[0].pin.node for test in emptied):
+        yield f"if {movable[0].pin.node} can't be emptied, the next node gets its classic tests"
 
 
 def pass_on_evacuation(skipped: SuiteTest, later: Sequence[SuiteTest]) -> None:
@@ -40,10 +45,12 @@ def pass_on_evacuation(skipped: SuiteTest, later: Sequence[SuiteTest]) -> None:
     on_node = [test for test in later if test.pin.node == pin.node and _step_of(test) != _step_of(skipped)]
     for test in on_node:
         if _step_of(test) == _step_of(on_node[0]):
-            test.pin = replace(test.pin, moves=pin.moves, stops=pin.stops, routes=pin.routes)
+            test.pin = replace(test.pin, moves=pin.moves, stops=pin.stops, restarts=pin.restarts, routes=pin.routes)
 
 
-def _is_classic(test: SuiteTest) -> bool:
+def _may_change_node(test: SuiteTest) -> bool:
+    if test.role != "other-1" or EVENT in test.fixtures:
+        return False
     return any(classic.is_in_preset(test.id) for classic in CLASSICS)
 
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.run.selection.next_step import next_emptied, pass_on_evacuation
+from pytest_pveha.run.selection.next_step import next_emptied, notice_of_next_node, pass_on_evacuation
 from pytest_pveha.run.selection.suite_test import Pin
 from pytest_pveha.terms.refusals import NOT_EMPTIED, refusal
 from tests.unit.run.selection.test_order import breaking
@@ -48,3 +48,9 @@ def test_the_step_after_a_skipped_one_counts_the_evacuation() -> None:
     later = [on(SECOND, "b", "one"), on(FIRST, "c"), on(empty, "d", "two"), on(empty, "e", "two"), on(empty, "f")]
     pass_on_evacuation(on(SECOND, "a", "one"), later)
     assert [test.id for test in later if test.pin.moves] == ["b", "d", "e"]
+
+
+def test_the_plan_says_that_the_next_node_may_get_a_classic_test() -> None:
+    (notice,) = notice_of_next_node([on(FIRST, REBOOT), on(SECOND)])
+    assert "pve1" in notice
+    assert list(notice_of_next_node([on(FIRST, REBOOT), on(FIRST)])) == []
