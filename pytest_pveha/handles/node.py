@@ -32,7 +32,7 @@ from pytest_pveha.handles.shell_reading import (
 from pytest_pveha.handles.wire.ssh import CommandResult, Ssh
 
 if TYPE_CHECKING:
-    from testinfra.backend.base import CommandResult
+    from testinfra.backend import base as testinfra_backend
     from testinfra.host import Host
 
 _PROCESS = re.compile(r"^\s*(?P<pid>[0-9]{1,10})\s+(?P<age>[0-9]{1,10})\s+(?P<args>.*)$")
@@ -451,7 +451,7 @@ class Node:
 
         return host_over(self.ssh, self._clock, _PER_COMMAND)
 
-    def run(self, command: str, *args: str) -> CommandResult:
+    def run(self, command: str, *args: str) -> testinfra_backend.CommandResult:
         """Run a command that only reads, as testinfra does: ``node.run("uptime").stdout``."""
         return self.host.run(command, *args)
 

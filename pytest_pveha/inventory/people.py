@@ -170,10 +170,10 @@ class Consent(Block):
     guest protects its node. `pveha plan` proposes containers, and offers the others."""
     stops_for_memory: tuple[GuestSelector, ...] = ()
     """Guests without HA that may be shut down while their node is tested, if the other nodes lack the memory for its
-    guests. `pveha plan --consent` offers that."""
+    guests. The plan offers that."""
     restart_once: tuple[GuestSelector, ...] = ()
     """HA VMs that restart cleanly on another node in place of their live migration, once in each run that empties their
-    node. That times their boot without a restore. `pveha plan --consent` offers that."""
+    node. That times their boot without a restore. The plan offers that."""
     max_downtime: PositiveDuration | None = None
     """Longest total downtime of one guest in one run. A node with a higher price isn't tested."""
     never_touch: NeverTouch = Field(default_factory=NeverTouch)
