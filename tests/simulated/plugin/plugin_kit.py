@@ -50,11 +50,12 @@ from pytest_pveha.readiness.checks import CHECKS
 """
 
 CALM = '''
+@pytest.mark.destructive
 def test_{0}(run):
     """All is well with {0}."""
     run.check(CHECKS[0])
 '''
-"""A test of ours that breaks nothing, and claims what holds; destructive all the same, as it does not say otherwise."""
+"""A test of ours that is marked destructive, but breaks nothing, and claims what holds."""
 
 
 def installed(folder: Path) -> Path:

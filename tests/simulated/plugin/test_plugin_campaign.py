@@ -20,9 +20,11 @@ SUITE = '''
 def test_victim(victim, run):
     """A victim each."""
 
+@pytest.mark.destructive
 def test_guest(guest, run):
     """A guest each."""
 
+@pytest.mark.destructive
 def test_nobody(run):
     """Of nobody."""
 

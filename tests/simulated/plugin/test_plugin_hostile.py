@@ -27,22 +27,27 @@ from pytest_pveha.observe.condition import Condition
 
 NASTY = {NASTY!r}
 
+@pytest.mark.destructive
 def test_sees_it(run):
     """Waits for what does not come."""
     run.expect(Condition("nothing of " + NASTY, lambda observer: no("saw " + NASTY)), within="2 s")
 
+@pytest.mark.destructive
 def test_cannot_tell(run):
     """Waits for what nobody can tell."""
     run.expect(Condition("nothing of " + NASTY, lambda observer: cant_tell("saw " + NASTY)), within="2 s")
 
+@pytest.mark.destructive
 def test_is_told_it(run):
     """Gets it in an error."""
     raise ProtocolError("GET /x: " + NASTY)
 
+@pytest.mark.destructive
 def test_is_told_it_by_a_task(run):
     """Gets it in a task's log."""
     raise TaskFailed("UPID:" + NASTY, NASTY)
 
+@pytest.mark.destructive
 def test_is_harmed(run):
     """Gets it in the last thing before the end."""
     raise HarmSeen("lost " + NASTY)

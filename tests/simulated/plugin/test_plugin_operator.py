@@ -22,6 +22,7 @@ def test_asked(operator, run):
     operator.ask("look", "look at the rack", within=os.environ["WITHIN"])
     run.check(CHECKS[0])
 
+@pytest.mark.destructive
 def test_after(run):
     """All is well after that."""
     run.check(CHECKS[0])

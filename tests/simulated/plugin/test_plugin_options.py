@@ -314,9 +314,11 @@ TARGETS = '''
 def test_victim(victim, run):
     """A victim each."""
 
+@pytest.mark.destructive
 def test_node(node, run):
     """A node each."""
 
+@pytest.mark.destructive
 def test_guest(guest, run):
     """A guest each."""
 
@@ -325,9 +327,11 @@ def test_looks(cluster, run):
     """Only looks."""
 
 @pytest.mark.needs(nodes=9)
+@pytest.mark.destructive
 def test_many(run):
     """Needs more nodes."""
 
+@pytest.mark.destructive
 def test_ceph(ceph, run):
     """Needs Ceph."""
 
@@ -373,8 +377,19 @@ def test_a_run_that_has_nothing_left_says_why(inside: Inside) -> None:
     )
 
 
-def test_unmarked_tests_are_destructive(inside: Inside) -> None:
-    """A test of ours without a mark is chosen by -m destructive; one that only looks, and foreign ones, are not."""
+def test_an_unmarked_test_without_a_fault_only_reads(inside: Inside) -> None:
+    """``-m destructive`` still selects it, as in earlier versions."""
+    Path("suites/test_it.py").write_text("def test_reads(cluster): pass\ndef test_breaks(faults): pass\n")
+    chosen = {
+        marks: collected(inside("--inventory", "a.yml", "--collect-only", "-q", "-m", marks))
+        for marks in ("readiness", "not destructive", "destructive")
+    }
+    both = ["test_reads", "test_breaks"]
+    assert chosen == {"readiness": ["test_reads"], "not destructive": ["test_reads"], "destructive": both}
+
+
+def test_marks_select_only_our_tests(inside: Inside) -> None:
+    """A test with a victim is destructive without a mark; one that only looks, and foreign ones, are not."""
     Path("suites/test_it.py").write_text(HEAD + TARGETS)
     chosen = collected(inside("--inventory", "a.yml", "--collect-only", "-q", "-m", "destructive"))
     assert chosen

@@ -18,6 +18,7 @@ def long_waits(over):
     return Measure(params={"over": over})
 
 @pytest.mark.parametrize("over", [50, 70])
+@pytest.mark.destructive
 def test_waits(run, nodes, over):
     """Nothing takes long."""
     run.expect(ha.online(list(nodes)[0]), within="1 min")

@@ -39,27 +39,33 @@ def test_outage(victim, residents, nodes, guests, faults, run, objectives):
 '''
 
 MIXED = '''
+@pytest.mark.destructive
 def test_claims_nothing(cluster):
     """Says nothing."""
 
+@pytest.mark.destructive
 def test_expects_in_vain(run, nodes):
     """Sees that it is not so."""
     run.expect(ha.membership_lost(list(nodes)[0]), within="5 s")
 
+@pytest.mark.destructive
 def test_skips(run):
     """Does not care."""
     pytest.skip("no reason at all")
 
+@pytest.mark.destructive
 def test_asserts(run):
     """Counts wrongly."""
     found = 3
     assert found == 4, "there must be four"
 
+@pytest.mark.destructive
 def test_has_a_bug(run):
     """Is wrong itself."""
     {}["no such key"]
 
 @pytest.mark.needs(nodes=9)
+@pytest.mark.destructive
 def test_needs_more(run):
     """Wants nine nodes."""
 
@@ -73,6 +79,7 @@ def untidy():
     yield
     raise RuntimeError("left the door open")
 
+@pytest.mark.destructive
 def test_untidy(untidy, run):
     """Is well, and leaves badly."""
     run.check(CHECKS[0])
@@ -261,16 +268,19 @@ def test_verdict_of_each_ending(mixed: tuple[Bench, Result], test: str, verdict:
 
 
 BESIDE = '''
+@pytest.mark.destructive
 def test_part(run, subtests):
     """Is well but for a part of it."""
     with subtests.test("a part"):
         assert 3 == 4
     run.check(CHECKS[0])
 
+@pytest.mark.destructive
 def test_softly(run):
     """Is well but for an assertion that was only noted."""
     run.check(CHECKS[0])
 
+@pytest.mark.destructive
 def test_hooked(run):
     """Is well, and somebody's hook finds fault with it."""
     run.check(CHECKS[0])
@@ -317,13 +327,16 @@ def stopped(nodes, faults):
 def nothing_to_do(stopped):
     pytest.skip("nobody is there")
 
+@pytest.mark.destructive
 def test_held(stopped, run):
     """Is well while a fixture holds something broken."""
     run.claim(violations(audits.CLUSTER), none=True)
 
+@pytest.mark.destructive
 def test_never_begins(nothing_to_do, run):
     """Does not come to its body."""
 
+@pytest.mark.destructive
 def test_asks_late(nodes, request):
     """Gets its fixtures when it needs them."""
     with request.getfixturevalue("faults").service_stopped(list(nodes)[1], "pve-ha-crm"):
@@ -431,6 +444,7 @@ def test_not_proven_is_6(new_bench: MakeBench) -> None:
     bench.suite(
         OUTAGE
         + '''
+@pytest.mark.destructive
 def test_unseen(guests, run):
     """Watches a guest that cannot be asked."""
     from dataclasses import replace

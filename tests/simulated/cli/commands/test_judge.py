@@ -21,7 +21,7 @@ def test_a_missing_verdict_is_written(shell: Shell, run_folder: Path) -> None:
     """The file has the bytes that the run would have written; a second time it is the same."""
     first = shell.pveha("judge", run_folder)
     assert first.code == 0
-    assert "there was none; written" in first.lines[-1]
+    assert "there was none; written" in first.out
     assert (run_folder / "verdict.json").read_bytes() == verdict_of(run_folder)
     assert shell.pveha("judge", run_folder).lines[-1].startswith("same: ")
 
