@@ -59,7 +59,7 @@ class OurTasks:
             if (self.unended or self._queued) and _TASKS.match(call.request):
                 news += self._newly_ended(call)
             elif (log := _LOG.match(call.request)) and (upid := unquote(log["upid"])) in self._lacking_log:
-                self._lacking_log.remove(upid)
+                self._lacking_log -= {upid}
                 rows = some_rows(call.value, call.request)[-_LOG_LINES:]
                 news.append(FailureLog(upid, tuple(row.word("t", "") for row in rows)))
         return news

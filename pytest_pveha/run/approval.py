@@ -158,7 +158,7 @@ def not_covered(plan: RunPlan, inventory_sha256: str, tests: Sequence[PlanEntry]
 def _agreed(test: PlanEntry) -> Hashable:
     """Return the approved fields. The run chooses the target of a role when the test begins, within the consent."""
     own_faults = frozenset((test.shell_faults or {}).items())
-    harm = test.blast, test.breaks, test.families, test.site_reset, test.combined, test.emptied
+    harm = test.blast, test.breaks, test.families, test.site_reset, test.combined, test.emptied, test.in_a_row
     return test.id, test.role, test.expected_seconds, harm, own_faults
 
 

@@ -838,8 +838,9 @@ def test_testinfra_sends_nothing_twice(bench: Bench) -> None:
 
 def test_testinfra_has_a_deadline(bench: Bench) -> None:
     """A hung command under testinfra ends as Unreachable."""
-    host = host_over(bench.ssh(), bench.clock, per_command=0.4)
-    host.run("true")
+    ssh = bench.ssh()
+    ssh.run("true", deadline=bench.within())
+    host = host_over(ssh, bench.clock, per_command=0.4)
     with pytest.raises(Unreachable, match="deadline"):
         host.run("sleep 60")
 

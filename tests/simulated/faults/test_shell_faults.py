@@ -1,5 +1,6 @@
 """A fault of three shell commands needs consent, is observed, and can be healed from its plan alone."""
 
+from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import patch
 
@@ -15,9 +16,11 @@ from pytest_pveha.run.planning.alerts import check_expected
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.footprint import footprint_of
 from pytest_pveha.staging.healing.heal_run import described
+from pytest_pveha.terms.run_plan import OwnFault
 from tests.proof.safeguards.scenario_kit import scenario_of
 from tests.proof.safeguards.test_around_a_fault import GRANTED, codes, planned
 from tests.simulated.staging.moves.night_kit import HOME, Night
+from tests.support.plan_kit import entry, run_plan
 
 CRON = {"inject": "systemctl stop cron", "undo": "systemctl start cron", "healthy": "systemctl is-active --quiet cron"}
 FILE = {"inject": "touch /etc/nologin", "undo": "rm -f /etc/nologin", "healthy": "test ! -e /etc/nologin"}
@@ -144,11 +147,13 @@ def test_only_the_same_definition_may_be_repeated():
 
 
 def test_an_approval_covers_only_the_commands_in_its_plan():
-    def row(commands):
-        return {"id": "test_ours", "destructive": True, "shell_faults": {"ours": commands}}
+    def row(inject="systemctl stop cron", in_a_row=None):
+        fault = OwnFault(family="process", resets_node=False, inject=inject, undo="true", healthy="true")
+        return replace(entry("test_ours", ["pve1"]), shell_faults={"ours": fault}, in_a_row=in_a_row)
 
-    plan = {"inventory_sha256": "same", "tests": [row(dict(sorted(CRON.items())))]}
-    assert [len(list(not_covered(plan, "same", [row(commands)]))) for commands in (CRON, FILE)] == [0, 1]
+    plan = run_plan(inventory_sha256="same", tests=(row(),))
+    asked = (row(), row(inject="systemctl stop ssh"), row(in_a_row=2))
+    assert [len(list(not_covered(plan, "same", [test]))) for test in asked] == [0, 1, 1]
 
 
 def test_the_inventory_can_name_its_alerts():

@@ -190,7 +190,7 @@ waivers:
 def test_a_waiver_that_names_no_test(inside: Inside, name: str, closest: str) -> None:
     """An active waiver that names no test, in any scope, stops the run and the plan, and the closest id is named."""
     Path("suites/test_it.py").write_text(
-        HEAD + CALM.format("one") + '\n\ndef test_node(node, run):\n    """A node each."""\n'
+        HEAD + CALM.format("one") + '\n\n@pytest.mark.destructive\ndef test_node(node, run):\n    """A node each."""\n'
     )
     Path("w.yml").write_text(SITE + WAIVER.format(name, "2999-01-01"))
     result = inside("--inventory=w.yml", "--pveha-plan", "--pveha-no-connect")

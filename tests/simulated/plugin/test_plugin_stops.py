@@ -176,7 +176,10 @@ def test_signal_before_anything_is_broken(bench: Bench) -> None:
 @pytest.mark.slow
 def test_first_failure_stops_with_x(bench: Bench) -> None:
     """With -x the run ends at the first test not accepted; the rest is listed as not run, the record sealed."""
-    bench.suite('def test_wrong(run):\n    """Is wrong."""\n    assert 1 == 2\n' + CALM.format("later"))
+    bench.suite(
+        '@pytest.mark.destructive\ndef test_wrong(run):\n    """Is wrong."""\n    assert 1 == 2\n'
+        + CALM.format("later")
+    )
     result = bench.armed("-x")
     assert result.code == 1
     assert result.verdict["verdict"] == "rejected"
@@ -328,7 +331,7 @@ WAIVED = """
 waivers:
   - {{test: "suites/test_it.py::test_known", reason: "the switch is on order", owner: "J. Doe", expires: {}}}
 """
-FAILING = 'def test_known(run):\n    """Is known to fail."""\n    assert 1 == 2\n'
+FAILING = '@pytest.mark.destructive\ndef test_known(run):\n    """Is known to fail."""\n    assert 1 == 2\n'
 
 
 @pytest.mark.slow

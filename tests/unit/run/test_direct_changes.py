@@ -60,7 +60,8 @@ def acts(owner: str, body: ast.FunctionDef, found: set[tuple[str, str]]) -> bool
     for node in ast.walk(body):
         if isinstance(node, ast.keyword) and node.arg == "acts":
             return True
-        own = isinstance(node, ast.Attribute) and ast.unparse(node.value) == "self"  # it may be called later
+        # such a method may be passed on, and called later
+        own = isinstance(node, ast.Attribute) and ast.unparse(node.value) in ("self", "self._api")
         if not (own or isinstance(node, ast.Call)):
             continue
         on, _, name = ast.unparse(node.func if isinstance(node, ast.Call) else node).rpartition(".")

@@ -138,14 +138,13 @@ def of(root: Path, *, simulated: bool = True) -> History:
 
 
 def test_a_run_that_holds_counts(tmp_path: Path) -> None:
-    """Its proofs, its versions, whether it proved all, and how long its tests took."""
+    """Its proofs, its versions, and how long its tests took."""
     assert of(tmp_path) == History()
     sealed(tmp_path, "20260102T080000Z-r1", a_run())
     (tmp_path / "lab" / "latest").symlink_to("20260102T080000Z-r1")
     found = of(tmp_path)
     assert [proof.cell.subject for proof in found.proofs] == ["pve1"]
-    assert found.proven is not None
-    assert (found.proven.run, found.proven.versions) == ("r1", {"pve1": "9.1.9"})
+    assert [(run.run, run.versions) for run in found.runs] == [("r1", {"pve1": "9.1.9"})]
     assert list(found.seconds) == [TEST]
     assert found.seconds[TEST] > 10
     assert found.uncounted == ()
@@ -218,19 +217,9 @@ def test_another_sites_runs_do_not_count(tmp_path: Path) -> None:
     "opened",
     [{"partial": True}, {"not_selected": [{"id": "x"}]}, {"selected": [{"id": TEST}, {"id": "suites/b.py::test_b"}]}],
 )
-def test_a_run_that_left_something_out_did_not_prove_all(tmp_path: Path, opened: dict[str, Any]) -> None:
-    """Its proofs count one by one; that everything was repeated, it does not show."""
+def test_a_run_that_left_something_out_has_its_proofs(tmp_path: Path, opened: dict[str, Any]) -> None:
     sealed(tmp_path, "20260102T080000Z-r1", a_run(**opened))
-    assert of(tmp_path).proven is None
     assert len(of(tmp_path).proofs) == 1
-
-
-def test_a_test_that_only_looks_does_not_keep_a_run_from_being_whole(tmp_path: Path) -> None:
-    """That something was late, once, does not make everything late for ever."""
-    late = {"id": "suites/readiness/test_organisation.py::test_late", "title": "late"}
-    selected = [{"id": TEST, "title": ""}, late]
-    sealed(tmp_path, "20260102T080000Z-r1", a_run(selected=selected))
-    assert of(tmp_path).proven is not None
 
 
 def test_a_step_of_a_campaign_is_the_test_that_it_is_of() -> None:

@@ -24,12 +24,12 @@ def killed(root: Path, entries: Sequence[Entry]) -> Path:
 
 
 def test_the_finished_tests_of_a_killed_run_count(tmp_path: Path) -> None:
-    """For the coverage and the order. The run itself is no baseline, and doesn't prove the whole site."""
+    """For the coverage and the order. The run itself is no baseline."""
     killed(tmp_path, a_run())
     for found in (of(tmp_path), of(tmp_path)):  # from the folder, then from the store
         assert [proof.cell.subject for proof in found.proofs] == ["pve1"]
         assert TEST in found.accepted.keys() & found.tried.keys()
-        assert (found.entries, found.proven, found.uncounted) == ((), None, ())
+        assert (found.entries, found.uncounted) == ((), ())
 
 
 def test_a_failure_is_remembered_until_its_test_is_accepted(tmp_path: Path) -> None:
