@@ -1,9 +1,9 @@
 # A production site that uses every block of the inventory. Copy it, put in your values, and remove what you don't have.
 #
 #   pveha check --no-connect inventories/example-prod.yml     validates this file, and contacts nothing
-#   pveha check my-site.yml                                   compares it with the cluster
-#   pytest --inventory my-site.yml -m readiness               runs the tests that only read
-#   pytest --inventory my-site.yml -m destructive             causes faults, and needs the consent below
+#   pveha check prod.yml                                      compares it with the cluster
+#   pytest --inventory prod.yml -m readiness                  runs the tests that only read
+#   pytest --inventory prod.yml -m destructive                causes faults, and needs the consent below
 #
 # docs/reference/inventory.md explains every key. Durations need a unit ("30 s", "5 min", "2 h",
 # "90 days"). Paths are relative to this file. For a secret, name only its source:

@@ -1,6 +1,6 @@
 """The rules for what counts. ``requirements.py`` has the rules for what that proves. Neither reads a file or a clock.
 
-The numbers are those of docs/reference/what-counts.md.
+The rules are numbered as in docs/reference/acceptance.md, "What counts as proven".
 """
 
 from __future__ import annotations

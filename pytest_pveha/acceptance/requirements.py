@@ -1,6 +1,6 @@
 """The rules for what is proven: the state of each requirement, and the step that would change it.
 
-``evidence.py`` decides which results count. The numbers are those of docs/reference/what-counts.md.
+``evidence.py`` decides which results count. The numbers are those of docs/reference/acceptance.md.
 """
 
 from __future__ import annotations

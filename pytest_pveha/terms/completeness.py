@@ -1,6 +1,6 @@
 """What a complete acceptance needs, how far a site has come, and what to do next.
 
-``acceptance/requirements.py`` decides this from the site's runs. Rules: docs/reference/what-counts.md.
+``acceptance/requirements.py`` decides this from the site's runs. Rules: docs/reference/acceptance.md.
 """
 
 from __future__ import annotations

@@ -50,4 +50,4 @@ REOPENS_ONLY: Final[Mapping[str, Proofs]] = {
     **dict.fromkeys(_NETWORK, Proofs.FAILOVER | Proofs.MIGRATION | Proofs.OSD),
     **dict.fromkeys(_GUEST_START, Proofs.FAILOVER | Proofs.MIGRATION | Proofs.RESTORE),
 }
-"""Any other package reopens all proofs, as a kernel does. docs/reference/what-counts.md shows this table."""
+"""Any other package reopens all proofs, as a kernel does. docs/reference/acceptance.md shows this table."""

@@ -142,7 +142,7 @@ def _announces(test: Line, fault: Fault, run: Run) -> bool:
         return test["destructive"]
     nodes, targets = run.plan["nodes"], {target["name"] for target in test["targets"]}
     if targets & {note["data"].get("not_emptied") for note in run.of("note")}:
-        # Source: docs/reference/acceptance-run.md, "If a node can't be emptied"
+        # Source: docs/reference/acceptance.md, "If a node can't be emptied"
         targets |= {evacuation["node"] for evacuation in run.plan["emptied"]}
     belongs_together = any({*test["breaks"]} <= kinds for kinds in ({fault.kind}, *_ON_ONE_NODE))
     has_one_victim = belongs_together and not test["second_node"] and targets <= set(nodes)

@@ -19,6 +19,7 @@ GIVEN_UP: dict[str, str] = {
     "Age": "a word in the heading of a standby's column, which now shows the worst loss",
     "Further": "a word in the heading of the record's list of unselected tests, which is now one line",
     "along": "a word in an example's docstring",
+    "my-site": "the name of the example inventory, which is now prod.yml",
     "test_loss_of_one_path": "still a test in suites/, but the package itself names it no more",
     "purge": "a parameter of Proxmox VE that we sent, and no user gave",
     "inventory/guests[].tier/required was True and is False": "it is still required without find_guests",

@@ -18,7 +18,7 @@ from pytest_pveha.terms.updates import COMMAND, FENCES, FIRST, PLACEHOLDER, WAIT
 if TYPE_CHECKING:
     from pytest_pveha.inventory import InventoryFile
 
-_EXAMPLE = "pveha update my-site.yml -- ansible-playbook -i hosts.ini upgrade.yml --limit {node}"
+_EXAMPLE = "pveha update prod.yml -- ansible-playbook -i hosts.ini upgrade.yml --limit {node}"
 
 
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:

@@ -28,7 +28,7 @@ _HEAD = (
 
 
 def record_of(inventory: Path) -> Path:
-    """Return the path of the record beside that inventory: ``my-site.found.yml``."""
+    """Return the path of the record beside that inventory: ``prod.found.yml``."""
     return inventory.with_name(f"{inventory.stem}.found.yml")
 
 

@@ -81,7 +81,7 @@ def test_a_renewal_keeps_showing_the_slowest_restore_that_still_counts(tested: L
 
 
 def test_the_manual_has_the_same_table() -> None:
-    page = (Path(__file__).parents[3] / "docs/reference/what-counts.md").read_text().partition("## Updates")[2]
+    page = (Path(__file__).parents[3] / "docs/reference/acceptance.md").read_text().partition("## Updates")[2]
     columns = (Proofs.FAILOVER, Proofs.MIGRATION, Proofs.OSD, Proofs.RESTORE)
     shown = {}
     for line in page.splitlines():
