@@ -1,7 +1,7 @@
 """Writes the site's own record: each event with who caused it, and each change of a guest, a node or a setting.
 
-Planted defects change the world directly, so the witness compares states instead of trusting events. The kinds of its
-lines are in docs/reference/simulator.md.
+Planted defects change the world directly, so the witness compares states instead of trusting events. CONTRIBUTING.md
+describes its lines.
 """
 
 from __future__ import annotations
