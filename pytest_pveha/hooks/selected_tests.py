@@ -735,7 +735,7 @@ class SelectedTests:
         self._refuse_waivers(session, self._inventory, {plain(test.id) for test in selected} | others.keys())
         omitted = [test for test in others.values() if test.id not in listed and test.not_applicable is None]
         # the gate asks what the readiness tests ask, so a destructive run may do without them
-        missed = [test for test in omitted if not test.only_looks or not destructive]
+        missed = [test for test in omitted if not test.only_looks or test.is_unmarked or not destructive]
         not_selected = (
             [test.row(self._why_omitted(test)) for test in missed] + rows["not collected"] + rows["not selected"]
         )
@@ -826,7 +826,7 @@ class SelectedTests:
 def _add_missing_mark(test: SuiteTest) -> None:
     """Let ``-m`` select a test that has neither the mark ``readiness`` nor ``destructive``."""
     item = test.item
-    if item.get_closest_marker("readiness") or item.get_closest_marker("destructive"):
+    if not test.is_unmarked:
         return
     if test.only_looks:
         item.add_marker(pytest.mark.readiness())

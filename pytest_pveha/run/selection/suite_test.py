@@ -85,6 +85,8 @@ class SuiteTest:
         self.params: Mapping[str, Any] = getattr(getattr(item, "callspec", None), "params", {})
         """The values that the test is parametrised with, by fixture."""
         self.fixtures = frozenset[str](getattr(item, "fixturenames", ()))
+        self.is_unmarked = not (item.get_closest_marker("readiness") or item.get_closest_marker("destructive"))
+        """Whether its author gave it neither of these marks."""
         self.pin = Pin()
         self.due_nodes: Set[str] = frozenset()
         """If there are any, only these nodes may play its role."""
