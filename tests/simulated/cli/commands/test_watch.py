@@ -39,7 +39,7 @@ READS = re.compile(
     r"(cat|cmp|date \+|dpkg-query|echo|getent|grep|head|ls|ps|sha256sum|stat|test|true|uname|udevadm test-builtin"
     r"|corosync-(cfgtool -s$|cmapctl runtime|quorumtool -s$)|ip (-\w+ )*link show|iptables -S$|nft list"
     r"|journalctl (?!.*--(vacuum|rotate|flush|sync))|systemctl (is-active|list-unit)|systemd-analyze .*verify"
-    r"|ssh .*root@\S+ wc -c$)"
+    r"|ssh .*root@\S+ wc -c$|/usr/sbin/sshd -T )"
 )
 """Commands that write nothing. A new one has to be added here by somebody who knows."""
 
