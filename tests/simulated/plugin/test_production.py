@@ -67,7 +67,7 @@ def test_each_kind_of_guest_is_spared_as_planned_and_all_ends_as_found(here: Pla
     (off,) = (row for row in outcome.verdict["downtime"] if row["guest"] == "vm:113")
     stop, start = (one["at"] for one in outcome.truth if one.get("vmid") == 113 and "guest_process" in one["kind"])
     assert off["low"] <= (start - stop) / 1e9 <= off["high"]
-    assert re.search(r"^Production +no crash, ", outcome.output, re.MULTILINE)
+    assert re.search(r"^Production: no crash, ", outcome.output, re.MULTILINE), outcome.output
     assert ", measured with test guests." in outcome.output
     unmeasured = [test | {"claims": []} for test in outcome.verdict["tests"]]
     assert "test guests" not in summarise(StoredRun.read(outcome.verdict | {"tests": unmeasured})).sentence
