@@ -178,7 +178,9 @@ class Branch:
         for _ in range(_MOST_COMMANDS):
             if (record := self._record()) and record.is_complete:
                 break
-            printed = re.search(r"(?:^  |First type: )((?:pveha|pytest) .*?)(?:   \(.*)?$", output, re.MULTILINE)
+            printed = re.search(
+                r"(?:^  |First type: |other run: )((?:pveha|pytest) .*?)(?:   \(.*)?$", output, re.MULTILINE
+            )
             assert printed, f"No command is printed:\n{output}"
             output = self._type(printed[1])
         self._check()
