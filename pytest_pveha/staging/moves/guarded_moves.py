@@ -83,7 +83,9 @@ class GuardedMoves:
                 self._note(f"no test guest can try the route between {node} and {other}")
         for sid, tour in tours.items():
             self.changes.open(held := out_of_ha(sid))
-            self._take_out_of_ha(held, node)
+            if not self._take_out_of_ha(held, node):
+                self._note(f"{sid} can't try the routes of {node}, because HA hasn't started it again yet")
+                tour = []
             legs = []
             for target in (stop for other in tour for stop in (other, node)):
                 may_go()
@@ -168,15 +170,16 @@ class GuardedMoves:
         low, high = (round(moment * SECOND) - now.utc + now.mono for moment in (harm.since, harm.missed))
         Seen(f"responds/{harm.move.sid}", "yes", "no", low, high, "move").write_to(self._observer.write)
 
-    def _take_out_of_ha(self, held: Held, home: str) -> None:
+    def _take_out_of_ha(self, held: Held, home: str) -> bool:
         """Hold the test guest's setting, and wait until a move is over that HA may have begun, such as its failback.
 
         HA drops the guest in the CRM's next round, but its node's LRM may carry out an earlier order one round later.
+        Return whether it runs then. It doesn't if HA was still recovering it.
         """
         service = self._site.cluster.manager().services.get(held.sid)
         hold(self._site, held)
         if service is None or (service.state, service.node) == ("started", home):
-            return
+            return True
         orders_shown = self._site.clock.deadline(SHOWS)
         mover = Mover(self._observer, self.changes.dead_men, {})
 
@@ -187,6 +190,8 @@ class GuardedMoves:
             return [f"HA may still move {held.sid}"]
 
         mover.reach(f"{held.sid} is at rest", watch=undecided)
+        row = self._site.cluster.guests().get(held.sid)
+        return row is not None and self._site.cluster.guest_status(held.sid, row.node) == "running"
 
     def _there_and_back(self, node: str, others: set[str]) -> list[str]:
         """Return the nodes to which a guest may go, and from which it may return. A trial tries a one-way route."""
