@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from pytest_pveha.terms.property_strings import options_of
 from pytest_pveha.terms.versions import version_numbers
 
 SINCE = "9.2.33"
@@ -39,7 +40,7 @@ def _known(versions: Mapping[str, str], *nodes: str) -> list[str]:
 
 def identity(meta: str) -> tuple[str, float]:
     """Return the uid, or an empty one; and the epoch seconds at which the guest got it, infinite if unknown."""
-    parts = dict(part.partition("=")[::2] for part in meta.split(","))
+    parts = options_of(meta)
     return parts.get("uid", ""), int(parts["rtime"]) / 1000 if parts.get("rtime", "").isdecimal() else float("inf")
 
 

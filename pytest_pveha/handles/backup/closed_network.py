@@ -22,6 +22,7 @@ from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.json_reply import JsonObject, some_rows
 from pytest_pveha.handles.node import Node
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.property_strings import options_of
 
 _NIC = re.compile(r"net\d+")
 _PORT = re.compile(r"(?:tap|veth)(?P<number>\d+)i\d+")
@@ -42,7 +43,7 @@ def connected_nics(settings: Mapping[str, str]) -> dict[str, dict[str, str]]:
     """Return the options of each NIC that is on a bridge with its link up."""
     nics = {}
     for key in filter(_NIC.fullmatch, settings):
-        options = dict(part.partition("=")[::2] for part in settings[key].split(","))
+        options = options_of(settings[key])
         if options.get("bridge") and options.get("link_down", "0") == "0":
             nics[key] = options
     return nics

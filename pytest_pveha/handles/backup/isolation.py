@@ -9,6 +9,7 @@ import re
 from collections.abc import Collection, Iterable, Mapping
 
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.property_strings import main_value, options_of
 
 _CARD = re.compile(r"net\d+")
 _MAC = r"(?:[0-9A-Fa-f]{2}:){5}[0-9A-Fa-f]{2}"
@@ -52,7 +53,8 @@ def _linkless(card: str) -> str:
     for part in card.split(","):
         address = _ADDRESS.match(part)
         if address is None:
-            parts += [part] if part.partition("=")[0] not in _DROPPED else []
+            if part.partition("=")[0] not in _DROPPED:
+                parts.append(part)
         elif address["model"]:
             parts.append(address["model"])
     return ",".join([*parts, "link_down=1"])
@@ -115,7 +117,7 @@ def new_volumes(settings: Mapping[str, str], saved: Collection[str]) -> list[int
 
 def configured_memory(settings: Mapping[str, str]) -> int:
     """Return the guest's memory in bytes."""
-    text = settings.get("memory", "").rpartition("=")[2]
+    text = main_value(settings.get("memory", ""), "current")
     return (int(text) if text.isdecimal() else _DEFAULT_MIB) << 20
 
 
@@ -123,9 +125,8 @@ def _drives(settings: Mapping[str, str]) -> dict[str, tuple[str, dict[str, str]]
     """Return volume and options of each drive, without CDs that belong to no guest: those are only read."""
     drives = {}
     for key in sorted(filter(_DRIVE.fullmatch, settings)):
-        parts = settings[key].split(",")
-        options = dict(part.partition("=")[::2] for part in parts if "=" in part)
-        volume = options.get("file") or options.get("volume") or next((part for part in parts if "=" not in part), "")
+        options = options_of(settings[key])
+        volume = main_value(settings[key], "file", "volume")
         if options.get("media") != "cdrom" or (_OWNER.fullmatch(volume) and ":iso/" not in volume):
             drives[key] = volume, options
     return drives

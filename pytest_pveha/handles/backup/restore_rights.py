@@ -13,6 +13,7 @@ from typing import Final
 
 from pytest_pveha.handles.cluster.access import Right
 from pytest_pveha.handles.guests.guest_devices import hardware
+from pytest_pveha.terms.property_strings import options_of
 from pytest_pveha.terms.versions import version_numbers
 
 _CARD = re.compile(r"net\d+")
@@ -58,7 +59,7 @@ def _of_cards(settings: Mapping[str, str], copy: str) -> Iterator[Right]:
     for key, value in settings.items():
         if not _CARD.fullmatch(key):
             continue
-        options = dict(part.partition("=")[::2] for part in value.split(","))
+        options = options_of(value)
         bridge = options.get("bridge", "")
         if not _BRIDGE.fullmatch(bridge):
             continue

@@ -11,6 +11,7 @@ from typing import NamedTuple
 from pytest_pveha.handles.guests.guest_paths import HostPath, host_paths, passed_through
 from pytest_pveha.handles.nodes.processor_types import inherited_features, needed_features
 from pytest_pveha.terms.boot_settings import CORES, MEMORY
+from pytest_pveha.terms.property_strings import main_value, options_of
 from pytest_pveha.terms.system import System
 
 _DRIVE = re.compile(r"(?:scsi|virtio|sata|ide|mp)\d+|efidisk0|tpmstate0|rootfs")
@@ -169,19 +170,19 @@ def hardware(config: Mapping[str, str], raw: Iterable[tuple[str, str]] = ()) -> 
     """
     drives, devices, mapped = [], [], set[tuple[str, str]]()
     for key, value in sorted(config.items()):
-        first, options = value.partition(",")[0], _options(value)
+        first, options = value.partition(",")[0], options_of(value)
         if by := _MAPPED.fullmatch(key):
-            folder = _main_value(value, "dirid") if by["kind"] == "virtiofs" else ""
+            folder = main_value(value, "dirid") if by["kind"] == "virtiofs" else ""
             if name := options.get("mapping") or folder:
                 mapped.add((_KINDS[by["kind"]], name))
         if _DEVICE.fullmatch(key):
-            if "mapping" not in options and _main_value(value, "host") != "spice":
+            if "mapping" not in options and main_value(value, "host") != "spice":
                 devices.append(f"{key}: {first}")
         elif _PORT.fullmatch(key):
             if first != "socket":
                 devices.append(f"{key}: {first}")
         elif _DRIVE.fullmatch(key):
-            volume = _main_value(value, "file", "volume")
+            volume = main_value(value, "file", "volume")
             medium = options.get("media") == "cdrom"
             if volume in ("none", "cdrom"):
                 continue
@@ -196,12 +197,12 @@ def hardware(config: Mapping[str, str], raw: Iterable[tuple[str, str]] = ()) -> 
     devices += [f"args: {device}" for device in passed_through(config.get("args", ""))]
     files = {config["hookscript"]: "hook script"} if config.get("hookscript") else {}
     if any(drive.made_anew for drive in drives):
-        own = (part.partition("=")[2] for part in config.get("cicustom", "").split(","))
+        own = options_of(config.get("cicustom", "")).values()
         files |= {volume: "cloud-init file" for volume in own if volume}
     cores = 0 if "rootfs" in config else _count(config, "sockets") * _count(config, "cores")
     cpu = effective_cpu(config)
     kind = cpu.partition(",")[0]
-    machine = _main_value(config.get("machine", ""), "type").removesuffix(".pxe")
+    machine = main_value(config.get("machine", ""), "type").removesuffix(".pxe")
     bridged = [nic for nic in nics(config).values() if nic.link.bridge]
     bridges, networks = {nic.link.bridge for nic in bridged}, {str(nic.link) for nic in bridged}
     mtus = {(nic.link.bridge, nic.mtu) for nic in bridged if nic.mtu is not None}
@@ -246,7 +247,7 @@ def boot_settings(config: Mapping[str, str]) -> dict[str, str]:
     Journals store these names. A default gives the same result whether it is written or not.
     """
     settings = _container_settings(config) if "rootfs" in config else _vm_settings(config)
-    settings[MEMORY] = _main_value(config.get("memory", ""), "current") or "512"
+    settings[MEMORY] = main_value(config.get("memory", ""), "current") or "512"
     settings["NIC model"] = _sorted_list(nic.model for nic in nics(config).values())
     settings["hook script"] = config.get("hookscript", "")
     return {name: value for name, value in settings.items() if value}
@@ -257,7 +258,7 @@ def _container_settings(config: Mapping[str, str]) -> dict[str, str]:
         CORES: config.get("cores", ""),
         "privileges": "" if config.get("unprivileged", "0") in _OFF else "unprivileged",
         "features": _sorted_list(part for part in config.get("features", "").split(",") if not part.endswith("=0")),
-        "devices": _sorted_list(_main_value(config[key], "path") for key in config if re.fullmatch(r"dev\d+", key)),
+        "devices": _sorted_list(main_value(config[key], "path") for key in config if re.fullmatch(r"dev\d+", key)),
     }
 
 
@@ -295,14 +296,14 @@ def _sorted_list(parts: Iterable[str]) -> str:
 
 def has_agent(config: Mapping[str, str]) -> bool:
     """Return whether a VM's options switch the QEMU guest agent on."""
-    return _main_value(config.get("agent", ""), "enabled") in ("1", "on", "yes", "true")
+    return main_value(config.get("agent", ""), "enabled") in ("1", "on", "yes", "true")
 
 
 def nics(config: Mapping[str, str]) -> dict[str, GuestNic]:
     """Return the guest's NICs by their keys."""
     found = {}
     for key in sorted(filter(_CARD.fullmatch, config)):
-        options = _options(config[key])
+        options = options_of(config[key])
         model = options.get("model") or next(filter(_NIC_MODEL.fullmatch, options), "")
         found[key] = GuestNic("veth" if "rootfs" in config else model, options)
     return found
@@ -310,7 +311,7 @@ def nics(config: Mapping[str, str]) -> dict[str, GuestNic]:
 
 def _gateways(config: Mapping[str, str]) -> Iterator[tuple[str, str]]:
     for key, nic in nics(config).items():
-        options = {**_options(config.get(key.replace("net", "ipconfig"), "")), **nic.options}
+        options = {**options_of(config.get(key.replace("net", "ipconfig"), "")), **nic.options}
         if nic.is_connected:
             yield from ((nic.link.bridge, options[name].lower()) for name in ("gw", "gw6") if options.get(name))
 
@@ -324,7 +325,7 @@ def _system(config: Mapping[str, str]) -> System:
 
 def option(config: Mapping[str, str], key: str, name: str, default: str = "") -> str:
     """Return one option of a setting such as ``efidisk0: VOLUME,efitype=4m``."""
-    return _options(config.get(key, "")).get(name, default)
+    return options_of(config.get(key, "")).get(name, default)
 
 
 def effective_cpu(config: Mapping[str, str]) -> str:
@@ -337,23 +338,7 @@ def effective_cpu(config: Mapping[str, str]) -> str:
         return named[-1]
     setting = config.get("cpu", "")
     others = [part for part in setting.split(",") if "=" in part and not part.startswith("cputype=")]
-    return ",".join(filter(None, [_main_value(setting, "cputype"), *others]))
-
-
-def _options(setting: str) -> dict[str, str]:
-    """Proxmox VE accepts a setting's options in any order (pve-common 9.2, JSONSchema.pm, parse_property_string)."""
-    return dict(part.partition("=")[::2] for part in setting.split(","))
-
-
-def _main_value(setting: str, *names: str) -> str:
-    """Return the option that may stand without its name, such as a drive's volume."""
-    for part in setting.split(","):
-        name, has_name, value = part.partition("=")
-        if not has_name:
-            return part
-        if name in names:
-            return value
-    return ""
+    return ",".join(filter(None, [main_value(setting, "cputype"), *others]))
 
 
 def _cpu_limit(config: Mapping[str, str]) -> float:

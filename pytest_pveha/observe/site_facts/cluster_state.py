@@ -22,6 +22,7 @@ from pytest_pveha.observe.failover.scheduler import BASIC, STATIC, Load, Size
 from pytest_pveha.observe.site_facts.guest_needs import Needs
 from pytest_pveha.passes import in_parallel
 from pytest_pveha.terms.guest_id import GuestId
+from pytest_pveha.terms.property_strings import options_of
 from pytest_pveha.terms.tasks import STARTS
 
 T = TypeVar("T")
@@ -160,7 +161,7 @@ class ClusterState:
     @cached_property
     def ha(self) -> HaState:
         manager, rules, crs = self.manager, self.site.cluster.ha_rules(), self._options.get("crs", {})
-        settings = crs if isinstance(crs, dict) else dict(part.partition("=")[::2] for part in crs.split(","))
+        settings = crs if isinstance(crs, dict) else options_of(crs)
         mode = settings.get("ha") or BASIC
         others = {
             sid: row.node for sid, row in self.guests.items() if row.status == "running" and sid not in manager.services
