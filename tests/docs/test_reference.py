@@ -17,7 +17,7 @@ from pytest_pveha.judge.verdict import exit_code
 from pytest_pveha.observe.logs.news import HEADLINES
 from pytest_pveha.plugin import SCOPES
 from pytest_pveha.run.plan import PlacedGuest, PlanScene, plan
-from pytest_pveha.run.selection import needs
+from pytest_pveha.run.selection.site_needs import WORDS
 from pytest_pveha.run.site_checks import SiteChecks
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.scenario import Scenario
@@ -141,13 +141,8 @@ def test_every_marker_is_documented(pytestconfig: pytest.Config) -> None:
 
 def test_every_need_is_documented() -> None:
     """The table of `needs` has each word that decides whether a test applies."""
-    code = inspect.getsource(needs)
-    known = {
-        *re.findall(r'needs\.get\("(\w+)"', code),
-        *re.findall(r"\w+", code.partition("for block in")[2].partition(":")[0]),
-    }
     documented = re.findall(r"`(\w+)=", section("fixtures.md", "### `needs`"))
-    assert sorted(documented) == sorted({*known, "proxmox", "target"})
+    assert sorted(documented) == sorted(WORDS)
 
 
 def test_every_need_of_a_target_is_documented() -> None:

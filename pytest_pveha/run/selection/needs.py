@@ -10,28 +10,17 @@ import pytest
 from pytest_pveha.faults.means import impossible
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.power import controls
-from pytest_pveha.inventory.rooms import by_room, has_tiebreaker_node, room_count, third_room
+from pytest_pveha.inventory.rooms import by_room, third_room
+from pytest_pveha.run.selection.site_needs import WORDS, MarkedTest, first_unmet, no_block
 from pytest_pveha.run.selection.targets import (
     KINDS,
     ROLE,
     corosync_links,
-    feeds,
     names_switches,
     only_ring_switch,
-    switches,
-    whole_tiers,
 )
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.target_needs import NEEDS, Need
-from pytest_pveha.terms.production import never_crashes
-
-WORDS = (
-    "any_bmc", "backup", "bmcs", "ceph", "even", "feeds", "guests", "links", "live_restore", "losses", "mains",
-    "manual_failover", "nodes", "pbs", "practice", "proxmox", "quorum_device", "replication", "restore", "rooms",
-    "san", "second_link", "services", "standby", "storage_failover", "storage_network", "storages", "switch_hand",
-    "switches", "target", "tiebreaker", "tiebreaker_node", "whole_tiers",
-)  # fmt: skip
-"""The arguments of the marker ``needs``."""
 
 
 def not_applicable(item: pytest.Item, inventory: InventoryFile) -> str | None:
@@ -52,22 +41,18 @@ def _out_of_scope(item: pytest.Item, inventory: InventoryFile) -> str | None:
     if inventory.model.standby is not None and not _needs(item).get("standby"):
         return "the inventory describes a standby"
     for marker in item.iter_markers("needs"):
-        if (missing := _missing(item, dict(marker.kwargs), inventory)) is not None:
-            return missing
+        if reason := first_unmet(inventory, MarkedTest(item, marker.kwargs)):
+            return reason
     if "ceph" in getattr(item, "fixturenames", ()) and inventory.model.ceph is None:
-        return _no_block("ceph")
+        return no_block("ceph")
     return None
-
-
-def _no_block(name: str) -> str:
-    return f"the inventory has no {name} block"
 
 
 def outdated_reasons(inventory: InventoryFile) -> set[str]:
     """Return the reasons for leaving out a classic test that may have held once, and don't for this inventory."""
     model = inventory.model
     blocks = {"ceph": model.ceph, "backup.restore": model.backup.restore if model.backup else None}
-    return {_no_block(name) for name, block in blocks.items() if block is not None}
+    return {no_block(name) for name, block in blocks.items() if block is not None}
 
 
 def of_target(test: pytest.Item, ours: Set[str]) -> tuple[Need, ...]:
@@ -136,7 +121,7 @@ def _refuse_unknown(item: pytest.Item) -> None:
             )
         if unknown := [word for word in marker.kwargs if word not in WORDS]:
             raise pytest.UsageError(
-                f"{item.nodeid}: the mark needs has no {', '.join(unknown)}; it knows {', '.join(WORDS)}"
+                f"{item.nodeid}: the mark needs has no {', '.join(unknown)}; it knows {', '.join(sorted(WORDS))}"
             )
 
 
@@ -203,118 +188,6 @@ def _no_second_link(inventory: InventoryFile) -> str | None:
             "reset themselves; move a link to another switch"
         )
     return None
-
-
-def _missing(item: pytest.Item, needs: dict[str, Any], inventory: InventoryFile) -> str | None:
-    """Return the first of these needs that the inventory does not meet; None if it meets all."""
-    if (nodes := needs.get("nodes")) is not None and len(inventory.model.nodes) < nodes:
-        return f"it needs {nodes} nodes, the inventory has {len(inventory.model.nodes)}"
-    if (guests := needs.get("guests")) is not None and len(inventory.tested) < guests:
-        return f"it needs {guests} HA guests, the inventory has {len(inventory.tested)}"
-    if (links := needs.get("links")) is not None and corosync_links(inventory) < links:
-        return f"it needs {links} corosync links, the inventory names {corosync_links(inventory)}"
-    if (
-        needs.get("switches")
-        and not switches(inventory)
-        and (names_switches(inventory) or not needs.get("second_link"))
-    ):
-        return "no network of the inventory that carries corosync, nor its quorum device, names its one switch"
-    if needs.get("switch_hand") and (unmanned := _unmanned(item, inventory)):
-        return unmanned
-    if needs.get("storage_failover") and (nobody := _no_failover(item, inventory)):
-        return nobody
-    if (
-        needs.get("san")
-        and (played := inventory.model.simulator)
-        and all(one.type != "san" for one in played.storages.values())
-    ):
-        return "the simulated site has no storage of type san"
-    if needs.get("feeds") and not feeds(inventory):
-        return "the inventory names no power feed on which a part of the nodes hangs alone"
-    if (needs.get("manual_failover") or needs.get("practice")) and not (
-        inventory.model.replication is not None and inventory.model.replication.manual_failover
-    ):
-        return "the inventory has no replication with manual_failover"
-    if needs.get("practice") and (why := _no_practice(inventory)):
-        return why
-    if needs.get("even") and len(inventory.model.nodes) % 2:
-        return f"it needs an even number of nodes, the inventory has {len(inventory.model.nodes)}"
-    if (rooms := needs.get("rooms")) is not None and (count := room_count(inventory)) != rooms:
-        have = f"the inventory has them in {count}" if count else "in the inventory each has its own, or none"
-        return f"it needs nodes in {rooms} rooms, {have}"
-    if needs.get("tiebreaker_node") and not has_tiebreaker_node(inventory):
-        return "no node of the inventory stands alone in a third room as the tiebreaker"
-    if needs.get("tiebreaker") and inventory.model.quorum_device is None and not has_tiebreaker_node(inventory):
-        return "the inventory has no quorum_device block, nor a node in a third room"
-    if needs.keys() & {"mains", "bmcs", "any_bmc"} and (switchless := _no_switch(needs, inventory)):
-        return switchless
-    if needs.get("pbs") and (inventory.model.backup is None or _no_pbs(inventory)):
-        return "the inventory has no backup.pbs block"
-    if needs.get("restore") and (inventory.model.backup is None or inventory.model.backup.restore is None):
-        return _no_block("backup.restore")
-    if needs.get("live_restore"):
-        restore = inventory.model.backup.restore if inventory.model.backup is not None else None
-        if restore is None or not restore.live:
-            return "the inventory does not ask for live restores (backup.restore.live)"
-    if needs.get("whole_tiers") and not whole_tiers(inventory):
-        return "the inventory names no tier to restore completely (backup.restore.whole_tiers)"
-    if needs.get("storage_network") and inventory.model.ceph is None and not inventory.model.storages:
-        return "the inventory has neither a ceph nor a storages block"
-    for block in ("ceph", "backup", "quorum_device", "replication", "services", "standby", "storages"):
-        if needs.get(block) and getattr(inventory.model, block) in (None, {}):
-            return _no_block(block)
-    if needs.get("storages") and not inventory.model.served:
-        return "the inventory's storages only have a command for their health"
-    return None
-
-
-def _no_practice(inventory: InventoryFile) -> str | None:
-    """Return why people don't practise a failover with test guests; None if they do."""
-    if not never_crashes(inventory.production):
-        return "it practises with test guests, and the run doesn't spare production"
-    if sum(node.operator for node in controls(inventory.model).values()) < 2:  # one of them may be the victim
-        return "it calls an operator, and fewer than two nodes of the inventory have one"
-    return None
-
-
-def _no_switch(needs: dict[str, Any], inventory: InventoryFile) -> str | None:
-    """Return which power control the test needs and the nodes lack; None if they lack none."""
-    nodes = controls(inventory.model)
-    if needs.get("mains") and not any(node.pdu or node.operator for node in nodes.values()):
-        return f"the inventory has neither pdu nor operator for {', '.join(nodes)}"
-    if needs.get("bmcs") and (lacking := [name for name, node in nodes.items() if not node.bmc]):
-        return f"the inventory has no bmc for {', '.join(lacking)}"
-    if needs.get("any_bmc") and not any(node.bmc for node in nodes.values()):
-        return "no node has a bmc in the inventory"
-    return None
-
-
-def _unmanned(item: pytest.Item, inventory: InventoryFile) -> str:
-    """Return the reason to skip the test if its switch has no operator; otherwise an empty string."""
-    callspec = getattr(item, "callspec", None)
-    given = callspec.params.get("switch") if callspec is not None else None
-    name = given if isinstance(given, str) else ""  # pytest has no string for a test without parameters
-    simulator, switch = inventory.model.simulator, inventory.model.switches.get(name)
-    if (simulator is not None and simulator.operator is not None) or (
-        switch is not None and switch.operator is not None
-    ):
-        return ""
-    return f"the inventory names nobody who takes it off the network (switches.{name or 'NAME'}.operator)"
-
-
-def _no_failover(item: pytest.Item, inventory: InventoryFile) -> str:
-    """Return the reason to skip the test if nobody can fail its storage over; otherwise an empty string."""
-    given = getattr(getattr(item, "callspec", None), "params", {}).get("served")
-    name = given if isinstance(given, str) else "NAME"
-    if any(block.failover and name in (key, "NAME") for key, block in inventory.model.storages.items()):
-        return ""
-    return f"the inventory names no command or operator that fails the storage over (storages.{name}.failover)"
-
-
-def _no_pbs(inventory: InventoryFile) -> bool:
-    """Return whether the inventory lacks the access to a backup server. A simulated site supplies it."""
-    model = inventory.model
-    return model.simulator is None and (model.backup is None or model.backup.pbs is None)
 
 
 def _short(inventory: InventoryFile, losses: int) -> str:
