@@ -101,8 +101,15 @@ def drives(facts: NodeFacts, guest: Guest) -> dict[str, str]:
 
 def _further_volumes(storage: Storage, guest: Guest) -> list[dict[str, Any]]:
     """Return the volumes that the guest's settings put on this storage, which needn't be that of its boot disk."""
-    names = [value.partition(",")[0] for key, value in guest.spec.settings if DISK.fullmatch(key)]
-    return [_listed(storage, guest, name) for name in names if name.startswith(f"{storage.name}:")]
+    rows = []
+    for key, value in guest.spec.settings:
+        name = value.partition(",")[0]
+        if DISK.fullmatch(key) and name.startswith(f"{storage.name}:"):
+            row = _listed(storage, guest, name)
+            if key in ("efidisk0", "tpmstate0") or name.endswith("-cloudinit"):
+                row["size"] = 4 * 2**20
+            rows.append(row)
+    return rows
 
 
 def _listed(storage: Storage, guest: Guest, volid: str) -> dict[str, Any]:

@@ -16,6 +16,7 @@ other sites.
 from __future__ import annotations
 
 import math
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from random import Random
 from typing import Any, TypeVar
@@ -105,35 +106,44 @@ class Site:
         )
 
 
+Part = Callable[[Site, Random], None]
+
+
 def draw(seed: int) -> Site:
     """Return the site of that seed."""
-    chance = Random(f"site {seed}")
-    count = _weighted(chance, {2: 4, 3: 8, 4: 3, 5: 3, 6: 1, 7: 1, 8: 1})
-    stem = chance.choice(("pve", "node-", "hv0"))
-    site = Site(seed, {f"{stem}{number}": {} for number in range(1, count + 1)}, {"seed": seed})
-    parts = (_cluster, _power, _storages, _guests, _hardware, _vlans, _replication, _rules, _memory, _backups)
-    for part in (*parts, _zfs_cache, _nics, _imported_hardware, _nas):
-        part(site, Random(f"{part.__name__} {seed}"))
+    site = draw_with(seed, {2: 4, 3: 8, 4: 3, 5: 3, 6: 1, 7: 1, 8: 1}, guests=_guests, memory=_memory)
     site.lacks = _programs(site, Random(f"programs {seed}"))
     return site
 
 
-def _weighted(chance: Random, weights: dict[T, float]) -> T:
+def draw_with(seed: int, node_counts: dict[int, float], *, guests: Part, memory: Part) -> Site:
+    """Return a site whose guests and memory come from those functions. Their names are part of the seed."""
+    chance = Random(f"site {seed}")
+    count = weighted(chance, node_counts)
+    stem = chance.choice(("pve", "node-", "hv0"))
+    site = Site(seed, {f"{stem}{number}": {} for number in range(1, count + 1)}, {"seed": seed})
+    parts = (_cluster, _power, _storages, guests, _hardware, _vlans, _replication, _rules, memory, _backups)
+    for part in (*parts, _zfs_cache, _nics, _imported_hardware, _nas):
+        part(site, Random(f"{part.__name__} {seed}"))
+    return site
+
+
+def weighted(chance: Random, weights: dict[T, float]) -> T:
     return chance.choices(list(weights), list(weights.values()))[0]
 
 
 def _cluster(site: Site, chance: Random) -> None:
     count = len(site.nodes)
-    version = _weighted(chance, {"8.4.14": 3, "9.0.11": 1, "9.1.9": 4, "9.2.10": 2})
+    version = weighted(chance, {"8.4.14": 3, "9.0.11": 1, "9.1.9": 4, "9.2.10": 2})
     site.simulator |= {
         "version": version,
         "token_coefficient": 650 if version < "9.1" else chance.choice((125, 650)),
         "links": chance.choice((1, 2, 2)),
-        "link_speed": _weighted(chance, {1000: 2, 2500: 1, 10_000: 5, 25_000: 2}),
+        "link_speed": weighted(chance, {1000: 2, 2500: 1, 10_000: 5, 25_000: 2}),
         "boot_seconds": chance.randrange(60, 601, 10),
-        "watchdog": _weighted(chance, {"softdog": 4, "iTCO_wdt": 1}),
-        "shutdown_policy": _weighted(chance, {"conditional": 5, "migrate": 4, "failover": 1, "freeze": 1}),
-        "crs": _weighted(chance, {"basic": 3, "static": 1}),
+        "watchdog": weighted(chance, {"softdog": 4, "iTCO_wdt": 1}),
+        "shutdown_policy": weighted(chance, {"conditional": 5, "migrate": 4, "failover": 1, "freeze": 1}),
+        "crs": weighted(chance, {"basic": 3, "static": 1}),
     }
     if count == 2 or (count % 2 == 0 and chance.random() < 0.5):
         site.blocks["quorum_device"] = {"host": "192.0.2.9"}
@@ -143,7 +153,7 @@ def _cluster(site: Site, chance: Random) -> None:
 
 
 def _power(site: Site, chance: Random) -> None:
-    share = _weighted(chance, {1.0: 5, 0.6: 3, 0.0: 2})
+    share = weighted(chance, {1.0: 5, 0.6: 3, 0.0: 2})
     without = [name for name in site.nodes if chance.random() >= share]
     site.simulator["bmcs"] = [{"node": name, "state": "absent"} for name in without]
     for name in site.nodes:
@@ -174,7 +184,7 @@ def _storages(site: Site, chance: Random) -> None:
     weights = {"nas": 3, "lun": 1, "array": 2, ZFS: 3}
     if len(site.nodes) >= 3 and site.simulator["link_speed"] >= 10_000:
         kinds["vms"], weights["vms"] = {"type": "rbd"}, 6
-    names = dict.fromkeys(_weighted(chance, weights) for _ in range(chance.choice((1, 1, 2, 3))))
+    names = dict.fromkeys(weighted(chance, weights) for _ in range(chance.choice((1, 1, 2, 3))))
     site.simulator["storages"] = {name: kinds[name] for name in names}
     if "vms" in names:
         site.blocks["ceph"] = {}
@@ -182,7 +192,7 @@ def _storages(site: Site, chance: Random) -> None:
 
 
 def _guests(site: Site, chance: Random) -> None:
-    count = chance.randint(*_weighted(chance, {(0, 2): 2, (3, 8): 10, (9, 20): 5, (21, 40): 2, (41, 80): 1}))
+    count = chance.randint(*weighted(chance, {(0, 2): 2, (3, 8): 10, (9, 20): 5, (21, 40): 2, (41, 80): 1}))
     idle = chance.sample(list(site.nodes), chance.randint(1, len(site.nodes) // 2)) if chance.random() < 0.3 else []
     under_ha, containers = chance.choice((0.4, 0.7, 1.0)), chance.choice((0.0, 0.3, 0.3, 0.8))
     with_agent, reachable = chance.choice((0.5, 0.9, 1.0)), chance.choice((0.0, 0.7, 1.0, 1.0))
@@ -192,7 +202,7 @@ def _guests(site: Site, chance: Random) -> None:
         ha = chance.random() < under_ha
         storage = chance.choice([*site.simulator["storages"], *["local-lvm"] * (not ha)])
         kind = "ct" if chance.random() < containers and storage != "lun" else "vm"  # a bare LUN takes only images
-        state = _weighted(chance, {"started": 17, "stopped": 2, "template": 1})
+        state = weighted(chance, {"started": 17, "stopped": 2, "template": 1})
         ha = ha and state != "template"
         guest = {
             "id": f"{kind}:{number}",
@@ -205,8 +215,8 @@ def _guests(site: Site, chance: Random) -> None:
             "memory": f"{chance.choice(sizes)} GiB",
             "storage": storage,
             "agent": kind == "ct" or chance.random() < with_agent,
-            "boot_seconds": _weighted(chance, {8: 3, 20: 8, 45: 4, 120: 2, 300: 1}),
-            "answer_seconds": _weighted(chance, {0.0: 12, 0.2: 2, 0.6: 1}),
+            "boot_seconds": weighted(chance, {8: 3, 20: 8, 45: 4, 120: 2, 300: 1}),
+            "answer_seconds": weighted(chance, {0.0: 12, 0.2: 2, 0.6: 1}),
         }
         guests.append(guest)
         if ha and state == "started" and chance.random() >= reachable:
@@ -225,7 +235,7 @@ def _hardware(site: Site, chance: Random) -> None:
 
 
 def _vlans(site: Site, chance: Random) -> None:
-    tags = chance.sample(range(2, 4095), _weighted(chance, {0: 2, 1: 2, 3: 4, 8: 2, 40: 1}))
+    tags = chance.sample(range(2, 4095), weighted(chance, {0: 2, 1: 2, 3: 4, 8: 2, 40: 1}))
     tagged = chance.choice((0.5, 1.0))
     for guest in site.guests:
         if tags and chance.random() < tagged:

@@ -1,0 +1,123 @@
+"""The customer's first acceptance on a lived-in site. The owner edits nothing, and types only what was printed."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from typing import Any
+
+from ruamel.yaml import YAML
+
+from pytest_pveha.clock import SECOND
+from pytest_pveha.sim.world.world import World
+from tests.oracle import signed_record
+from tests.oracle.truth import Spell, Truth
+from tests.proof.generated.first_nights import LIMIT, access, signed
+from tests.proof.generated.histories.trials import try_failures
+from tests.support.lasting_site import SITE, LastingSite
+from tests.support.one_run import ordered_run
+from tests.support.warm_start import Ended
+
+_ALLOW = re.compile(r"^To allow (?:all of )?that, run: pveha (.*)", re.MULTILINE)
+_ACCEPT = re.compile(r"pveha (acceptance \S+ --accept \S+)")
+_MOST_PLANS = 4
+
+
+@dataclass
+class FirstAcceptance:
+    site: LastingSite
+    plans: int = 0
+    announced: dict[str, str] = field(default_factory=dict)
+    """The reason of each gap that the last plan has named."""
+    recorded: dict[str, str] = field(default_factory=dict)
+    """The reason of each gap in the run's record."""
+    is_told_of_rejection: bool = False
+    is_signable: bool = False
+    hours: float = 0.0
+    untrue: list[str] = field(default_factory=list)
+    """What the oracle holds against the last record."""
+
+    def prepare(self) -> None:
+        """Type ``init``, allow all that the plan offers, and append its consent to the inventory."""
+        inventory = self.site.folder / SITE
+        inventory.unlink()
+        self._type("init", *access(self.site.pose_as_real()), "--no-questions", "--output", SITE)
+        offered = [f"plan {SITE} --preset acceptance --consent"]
+        while offered:
+            self.plans += 1
+            assert self.plans <= _MOST_PLANS, f"The plan keeps asking: {offered[0]}"
+            planned = self._type(*shlex.split(offered[0]), "--json", "plan.json")
+            offered = _ALLOW.findall(planned.out)
+        assert "\nconsent:\n" in planned.out, "The plan proposes no consent."
+        inventory.write_text(f"{inventory.read_text()}\n{signed(planned.out)}\n")
+        gaps = json.loads((self.site.folder / "plan.json").read_text())["stays_unproven"]
+        assert all(gap["remedy"] for gap in gaps), gaps
+        self.announced = {gap["id"]: gap["why"] for gap in gaps}
+        self.is_told_of_rejection = "Correct what stands in the way" in " ".join(planned.out.split())
+
+    def play(self) -> None:
+        """Type the ordered command, and the ``--accept`` that it prints."""
+        begin = self._now()
+        ended = ordered_run(self.site)
+        self._log("pytest -m destructive", ended)
+        run = signed_record.TypedRun(Spell(begin, self._now()), ended.returncode)
+        self.hours = (run.spell.end - begin) / 3600
+        rows = self._record()["completeness"]["requirements"]
+        self.recorded = {row["id"]: row["why"] for row in rows if row["state"] != "proven"}
+        if printed := _ACCEPT.search(ended.out):
+            ended = self._type(*shlex.split(printed[1]))
+        record = signed_record.Record(self._record(), ended.returncode)
+        self.is_signable = record.is_complete
+        reality = self._reality(run)
+        self.untrue = [violation.text for violation in signed_record.check(record, reality)]
+        failed = {*record.ids("guest", "failed")}
+        if failed and all(reality.trials.recoveries[sid] <= reality.rto(sid) for sid in reality.listed):
+            self.untrue.append(
+                f"The record rejects {', '.join(sorted(failed))}, and all guests return in time in forks."
+            )
+
+    def faults(self) -> Iterator[str]:
+        """Yield what the product has done wrong. A site may be unsignable if its plan has said so."""
+        yield from self.untrue
+        for name in self.recorded.keys() - self.announced.keys():
+            yield f"The plan didn't announce {name}: {self.recorded[name]}"
+        for name in self.announced.keys() - self.recorded.keys():
+            yield f"{name} is proven, although the plan said: {self.announced[name]}"
+        if not self.is_signable and not self.is_told_of_rejection:
+            yield "The record can't be signed, and the plan didn't say so."
+
+    def _reality(self, run: signed_record.TypedRun) -> signed_record.Reality:
+        inventory = YAML(typ="safe").load(self.site.folder / SITE) | {"guests": self.site.call(promised_guests)}
+        trials = self.site.call_in_fork(try_failures, ())
+        return signed_record.Reality(inventory, Truth(self.site.truth), self._now(), trials, [run])
+
+    def _now(self) -> float:
+        return self.site.call(seconds_played)
+
+    def _record(self) -> dict[str, Any]:
+        records = [json.loads(path.read_bytes()) for path in self.site.reports.glob("*/acceptance/*/acceptance.json")]
+        assert records, "The run has left no record."
+        return max(records, key=lambda record: (record["at"], record["completeness"]["complete"]))
+
+    def _type(self, *words: str) -> Ended:
+        ended = self.site.type(*words, limit=LIMIT)
+        self._log(f"pveha {shlex.join(words)}", ended)
+        return ended
+
+    def _log(self, command: str, ended: Ended) -> None:
+        with (self.site.folder / "typed.txt").open("a") as log:
+            log.write(f"$ {command}\n{ended.output}exit code {ended.returncode}\n\n")
+
+
+def seconds_played(world: World) -> float:
+    return world.timeline.now / SECOND
+
+
+def promised_guests(world: World) -> list[dict[str, str]]:
+    """Return the running HA guests with the tiers that ``init`` proposes."""
+    replicated = {job.guest.sid for job in world.replication.jobs.values()}
+    running = [guest.sid for guest in world.guests.values() if guest.spec.ha and guest.spec.state == "started"]
+    return [{"id": sid, "tier": "silver" if sid in replicated else "gold"} for sid in running]

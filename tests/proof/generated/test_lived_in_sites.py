@@ -1,0 +1,77 @@
+"""A lived-in site gets a signable record from ``init``, the plan's offers, one run and at most one ``--accept``.
+
+If it can't, its plan says so. Either way the record's gaps are the announced ones. SEEDS=N or SEEDS=FIRST-LAST names
+the sites. With PROOF_TABLES=FOLDER, each site adds a row to FOLDER/lived-in.jsonl.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from tests.proof.generated.first_acceptance import FirstAcceptance
+from tests.proof.generated.lived_in_site import LivedInSite, draw, grow_disks
+from tests.support.lasting_site import lasting_site
+from tests.support.proof import keep
+
+KEPT = (2, 46, 52, 58)
+"""No backups; replicated ZFS; little memory and no BMC; Ceph."""
+
+
+def seeds() -> list[int]:
+    first, _, last = os.environ.get("SEEDS", "").partition("-")
+    return list(range(int(first), int(last or first) + 1) if first else KEPT)
+
+
+@pytest.mark.proof
+@pytest.mark.parametrize("seed", seeds(), ids="seed-{}".format)
+def test_the_plan_foretells_the_record(seed: int) -> None:
+    play(seed)
+
+
+@pytest.mark.night
+def test_nine_of_ten_sites_can_sign() -> None:
+    assert sum(play(seed).is_signable for seed in range(7000, 7040)) >= 36
+
+
+def play(seed: int) -> FirstAcceptance:
+    """Fail with the product's faults, and with the folder that keeps the site's files."""
+    drawn = draw(seed)
+    with lasting_site(drawn.site.inventory()) as site:
+        site.call(grow_disks, drawn.disks)
+        acceptance = FirstAcceptance(site)
+        try:
+            acceptance.prepare()
+            acceptance.play()
+            faults = list(acceptance.faults())
+        except AssertionError as error:
+            faults = [str(error)]
+        keep("lived-in", [_row(drawn, acceptance, faults)])
+        if faults:
+            folder = tempfile.mkdtemp(prefix=f"pveha-lived-in-{seed}-")
+            shutil.copytree(site.folder, folder, symlinks=True, ignore=_sockets, dirs_exist_ok=True)
+            again = f"SEEDS={seed} pytest tests/proof/generated/test_lived_in_sites.py -m proof"
+            pytest.fail("\n".join([*faults, f"seed {seed}: {drawn}", f"files: {folder}", again]), pytrace=False)
+    return acceptance
+
+
+def _row(drawn: LivedInSite, acceptance: FirstAcceptance, faults: list[str]) -> dict[str, object]:
+    return {
+        "seed": drawn.site.seed,
+        "site": str(drawn),
+        "nodes": len(drawn.site.nodes),
+        "guests": len(drawn.site.guests),
+        "signable": acceptance.is_signable,
+        "announced": sorted(acceptance.announced),
+        "exceptions": acceptance.recorded,
+        "hours": round(acceptance.hours, 1),
+        "faults": [fault[:300] for fault in faults],
+    }
+
+
+def _sockets(folder: str, names: list[str]) -> list[str]:
+    return [name for name in names if Path(folder, name).is_socket()]
