@@ -1,18 +1,22 @@
 """Draw a cluster that has been in use for years, and that nobody has tidied up for an acceptance.
 
 It has 10 to 40 guests, a third of them without HA, and up to 75 % of its memory in use. Cluster, BMCs, storages,
-networks, rules and backups are those of ``healthy_site``. HA can work there: its guests use no local disk or device,
-and each node has the memory for its share of another node's HA guests. Most owners have also thought of the largest
-guest. Nothing else is arranged for the product.
+networks, rules and backups are those of ``healthy_site``. HA guests use no local disk or device. Most nodes
+have just enough memory for a failover, and one cluster in twenty has outgrown that. Nothing else is arranged.
 """
 
 from __future__ import annotations
 
+import json
 import math
 from dataclasses import dataclass, replace
-from itertools import permutations
+from pathlib import Path
 from random import Random
 
+from pytest_pveha.clock import SECOND
+from pytest_pveha.inventory import load, simulator_spec
+from pytest_pveha.sim.spec import SiteSpec
+from pytest_pveha.sim.timeline import Timeline
 from pytest_pveha.sim.world.world import World
 from tests.proof.generated.healthy_site import Block, Site, draw_with, weighted
 
@@ -114,16 +118,28 @@ def _windows(guest: Block, chance: Random) -> None:
 
 
 def _tight_memory(site: Site, chance: Random) -> None:
-    """Choose the smallest nodes that the guests fill at most to the drawn share, and that can spare one of them."""
-    others = len(site.nodes) - 1
-    needs = [_used_per_node(site) / chance.choice((0.45, 0.6, 0.75, 0.75, 0.75))]
-    counts_only_totals = chance.random() < 0.3
-    for lost, survivor in permutations(site.nodes, 2):
-        coming = sorted(_used([guest]) for guest in site.kept_running if guest["node"] == lost)
-        its_share = sum(coming) / others if counts_only_totals else sum(coming[-1:]) + sum(coming[:-1]) / others
-        own = _used([guest for guest in site.running if guest["node"] == survivor])
-        needs.append(own + its_share + _FOR_THE_HOST)
-    site.simulator["node_memory"] = f"{4 * math.ceil(max(needs) / 4)} GiB"
+    """Choose the smallest nodes that the guests fill at most to the drawn share, and on which HA has room."""
+    needed = _used_per_node(site) / chance.choice((0.45, 0.6, 0.75, 0.75, 0.75))
+    is_outgrown = chance.random() < 0.05
+    for lost in [None] if is_outgrown else site.nodes:
+        needed = max(needed, _fullest_node(site, lost) + _FOR_THE_HOST)
+    site.simulator["node_memory"] = f"{4 * math.ceil(needed / 4)} GiB"
+
+
+def _fullest_node(site: Site, lost: str | None) -> float:
+    """Return the GiB that guests use there once the simulator's HA has recovered those of the lost node."""
+    inventory = site.inventory() | {"simulator": site.simulator | {"node_memory": "512 GiB"}}
+    spec = simulator_spec(load(Path("site.yml"), json.dumps(inventory).encode()).model)
+    world = World(SiteSpec.from_json(json.loads(json.dumps(spec))), Timeline(), lambda kind, data: None)
+    world.timeline.run_until(world.timeline.now + 60 * SECOND)
+    if lost:
+        world.mains(lost, False)
+        world.timeline.run_until(world.timeline.now + 240 * SECOND)
+    used = dict.fromkeys(site.nodes, 0)
+    for guest in world.guests.values():
+        for node in guest.processes:
+            used[node] += guest.spec.uses
+    return max(used.values()) / GIB
 
 
 def _used_per_node(site: Site) -> float:
