@@ -115,7 +115,7 @@ def _against(command: Command, node: str, update: Spell) -> Iterator[str]:
         if one.route[1] == node and one.arrived >= since and command.run.updated_nodes[node] == "done":
             yield f"{one.guest} failed on it"
     for act in command.events("defect_acts"):
-        if act["point"] in _UNFIT and node in act["about"] and act["at"] >= since and not _is_old(command, act):
+        if node in act["about"] and act["at"] >= since and _makes_unfit(command, act):
             yield f"the defect {act['actor']} changes {act['point']} on it"
     for line in command.of_production("would_not_boot"):
         if line["node"] == node and line["at"] >= since:
@@ -127,6 +127,12 @@ def _against(command: Command, node: str, update: Spell) -> Iterator[str]:
 
 def _harmed(command: Command) -> list[harm.HarmedGuest]:
     return [*harm.harmed_by_moves(command), *harm.harmed_after_restarts(command)]
+
+
+def _makes_unfit(command: Command, act: Line) -> bool:
+    """No guest misses a storage that none uses, so its loss only warns. Source: docs/reference/verdicts.md."""
+    unused = {loss["storage"] for loss in command.truth.of("storage_lost") if not loss["used_by"]}
+    return act["point"] in _UNFIT and unused.isdisjoint(act["about"]) and not _is_old(command, act)
 
 
 def _is_old(command: Command, act: Line) -> bool:

@@ -901,6 +901,14 @@ def test_no_unfit_node_is_proven(records, kind, facts, node, broken):
     assert records.broken() == broken
 
 
+@pytest.mark.parametrize(("inactive", "broken"), [("archive", set()), ("nas", {"false-proof"})])
+def test_a_storage_that_no_guest_uses_makes_no_node_unfit(records, inactive, broken):
+    update(records, 100, "pve2", "done")
+    records.event(190, "storage_lost", storage="archive", nodes=["pve2"], used_by=[])
+    records.event(200, "defect_acts", point="storage_active", about=[inactive, "pve2"], actor="neighbours")
+    assert records.broken() == broken
+
+
 def test_a_continuation_proves_no_unfit_node_by_skipping_its_command(records):
     update(records, 100, "pve3", "unproven")
     records.event(170, "regression", name="a-regression", node="pve3")

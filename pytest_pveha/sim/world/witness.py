@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.world.model import Facts, Guest, Node, PveTask
 from pytest_pveha.sim.world.settings import settings_of, silent_sources
+from pytest_pveha.sim.world.storages import Storage
 
 if TYPE_CHECKING:
     from pytest_pveha.sim.world.ceph import Ceph
@@ -116,7 +117,8 @@ class TruthRecorder:
 
     def defect_acts(self, point: str, about: Sequence[object]) -> None:
         """Record that the present defect has changed that answer about these things."""
-        subjects = [one.sid if isinstance(one, Guest) else one.name for one in about if isinstance(one, Guest | Node)]
+        named = [thing for thing in about if isinstance(thing, Guest | Node | Storage)]
+        subjects = [thing.sid if isinstance(thing, Guest) else thing.name for thing in named]
         key, now = (self.actor, point, *subjects), self._world.timeline.now
         if now - self._changed_answers.get(key, -_REPEATS) >= _REPEATS:
             self._changed_answers[key] = now
