@@ -15,7 +15,7 @@ from pytest_pveha.judge.registry import MEASURES, UNWATCHED
 from pytest_pveha.observe.audits import CLUSTER
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.record.kinds import ClaimLine, Note
-from pytest_pveha.scenario.objectives import Default, Objective, Unset
+from pytest_pveha.scenario.objectives import UNSET, Default, Objective, Unset
 
 _PER_SECOND = {"s": 1, "ms": 1000}
 
@@ -126,6 +126,8 @@ def _is_written_in_test(measure: Measure, limit: object) -> bool:
 
 def _limit(measure: Measure, argument: str, given: object) -> Objective | float | None:
     """Return a claim's limit in the measure's unit. A duration may be a text, such as ``"3 min"``."""
+    if given is None and measure.measure == "restore_time":  # `objectives.restore_rto` of a site that promises none
+        return UNSET
     if given is None or isinstance(given, Objective):
         return given
     if isinstance(given, int | float) and not isinstance(given, bool) and isfinite(given):

@@ -99,7 +99,8 @@ class Objectives:
         self.packet_loss = preferred(block, "packet_loss")
         """Per cent of the echoes."""
         self.settle = block.settle
-        self.restore_rto = block.restore_rto or UNSET
+        self.restore_rto = block.restore_rto
+        """None if the inventory promises no time."""
         oldest = preferred(inventory.model.backup, "max_age") if inventory.model.backup is not None else 0.0
         self.restore_rpo = Objective("restore_rpo", {name: tier.restore_rpo or oldest for name, tier in tiers.items()})
 

@@ -5,18 +5,20 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_pveha.errors import UsageError
-from pytest_pveha.judge import recovery_time
+from pytest_pveha.judge import recovery_time, restore_time
 from pytest_pveha.scenario.claims import Claims
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.footprint import footprint_of
 from pytest_pveha.scenario.objectives import Default, Objective
 
+SHOP = SimpleNamespace(sid="vm:101", tier="gold")
 
-def claim_line(**limit):
+
+def claim_line(measure=None, **limit):
     written = []
     site = SimpleNamespace(cluster=SimpleNamespace(proxmox=True))
     observer = SimpleNamespace(site=site, write=lambda kind, data: written.append(data))
-    Claims(observer).claim(recovery_time([SimpleNamespace(sid="vm:101", tier="gold")]), **limit)
+    Claims(observer).claim(measure or recovery_time([SHOP]), **limit)
     return written[0]
 
 
@@ -33,8 +35,14 @@ def test_the_journal_says_where_a_limit_is_written(limit, in_test):
 
 
 def test_a_measure_takes_one_guest_like_a_list():
-    shop = SimpleNamespace(sid="vm:101", tier="gold")
-    assert recovery_time(shop).guests == (shop,)
+    assert recovery_time(SHOP).guests == (SHOP,)
+
+
+def test_only_a_restore_may_be_claimed_against_no_limit():
+    line = claim_line(restore_time(SHOP, until=[]), at_most=None)
+    assert (line["objective"], line["reported"]) == (None, True)
+    with pytest.raises(UsageError, match="at_most"):
+        claim_line(at_most=None)
 
 
 @pytest.mark.parametrize("argument", ["at_most", "at_least"])

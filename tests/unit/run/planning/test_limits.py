@@ -18,7 +18,7 @@ from pytest_pveha.run.planning.notices import short_window
 from pytest_pveha.run.planning.pace import MARKED_RESTORE, Pace
 from pytest_pveha.run.planning.proposed_consent import ConsentRequest, proposed_consent
 from pytest_pveha.scenario.footprint import Risk
-from pytest_pveha.scenario.objectives import UNSET, Objectives
+from pytest_pveha.scenario.objectives import Objectives
 from tests.support.moves_kit import INVENTORY
 
 HOUR = 3600
@@ -34,8 +34,8 @@ def site(**objectives: str) -> InventoryFile:
     return load(Path("site.yml"), json.dumps(INVENTORY | blocks).encode())
 
 
-def test_a_restore_without_a_limit_is_only_measured() -> None:
-    assert Objectives(site(), "restored_beside_itself").restore_rto is UNSET
+def test_a_restore_has_no_limit_unless_the_inventory_sets_one() -> None:
+    assert Objectives(site(), "restored_beside_itself").restore_rto is None
 
 
 @pytest.mark.parametrize(("limit", "warned"), [(None, []), ("1 h", ["vm:101"]), ("3 h", [])])
