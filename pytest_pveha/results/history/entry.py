@@ -20,8 +20,10 @@ from pytest_pveha.results.history.samples import GUEST_START, Sample, samples
 from pytest_pveha.results.history.software import software_of
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.updates import WATCH
+from pytest_pveha.terms.verdicts import GATE, UNCOUNTED
 
 _STEP = re.compile(r"(?:-|(?<=\[))step-\d+(?=\]$)")
+_LOOKS_ONLY = re.compile(r"(^|/)suites/readiness/")
 _STOPS = ("StopAsked", "Interrupted", "KeyboardInterrupt", "Unrecorded")
 
 
@@ -35,9 +37,12 @@ class PastRun:
     verdict: str
     versions: dict[str, str]
     """Node → version of Proxmox VE."""
+    whole: bool = False
+    """Whether the run included every fault that the site allows, and all its tests were accepted. Only the readers of
+    a journal use it."""
 
     def to_json(self) -> dict[str, Any]:
-        return {"run": self.run, "at": self.at, "verdict": self.verdict, "pve": self.versions}
+        return {"run": self.run, "at": self.at, "verdict": self.verdict, "pve": self.versions, "whole": self.whole}
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,7 +158,7 @@ class HistoryEntry:
             site=content["site"],
             cluster=content["cluster"],
             simulated=content["simulated"],
-            past=PastRun(past["run"], past["at"], past["verdict"], past["pve"]),
+            past=PastRun(past["run"], past["at"], past["verdict"], past["pve"], past["whole"]),
             inventory=content["inventory"],
             proven=content["coverage"][0],
             provable=content["coverage"][1],
@@ -210,7 +215,7 @@ def entry(folder: str, lines: list[Line], verdict: Mapping[str, Any]) -> History
         site=opened.site,
         cluster=opened.cluster,
         simulated=opened.simulated,
-        past=_past(facts, verdict),
+        past=_past(facts, verdict, tests),
         inventory=opened.inventory_sha256,
         proven=integer(coverage.get("proven")) or 0,
         provable=integer(coverage.get("of")) or 0,
@@ -276,9 +281,23 @@ def _postponed(lines: list[Line]) -> set[str | None]:
     return {line.test for line, note in of_kind(lines, Note) if note.postponed}
 
 
-def _past(facts: RunFacts, verdict: Mapping[str, Any]) -> PastRun:
+def _past(facts: RunFacts, verdict: Mapping[str, Any], tests: Iterable[_Judged]) -> PastRun:
     run, finish, word = (text(verdict.get(key)) for key in ("run", "finished", "verdict"))
-    return PastRun(run, finish, word, dict(facts.opened.pve))
+    return PastRun(run, finish, word, dict(facts.opened.pve), _is_whole(facts, verdict, tests))
+
+
+def _is_whole(facts: RunFacts, verdict: Mapping[str, Any], tests: Iterable[_Judged]) -> bool:
+    if facts.close is None or facts.close.exit_reason != "finished":
+        return False
+    if facts.opened.partial or facts.opened.not_selected:
+        return False
+    if mapping(verdict.get("gate")).get("verdict") != "accepted":
+        return False
+    for test in tests:
+        counts = test.verdict not in UNCOUNTED and test.id != GATE and not _LOOKS_ONLY.search(test.id)
+        if counts and test.verdict != "accepted":
+            return False
+    return any("fault.inject" in fault.kinds for fault in facts.faults)
 
 
 def _seconds(lines: list[Line], tests: Iterable[_Judged]) -> dict[str, float]:

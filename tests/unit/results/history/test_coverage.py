@@ -144,7 +144,9 @@ def test_a_run_that_holds_counts(tmp_path: Path) -> None:
     (tmp_path / "lab" / "latest").symlink_to("20260102T080000Z-r1")
     found = of(tmp_path)
     assert [proof.cell.subject for proof in found.proofs] == ["pve1"]
-    assert [(run.run, run.versions) for run in found.runs] == [("r1", {"pve1": "9.1.9"})]
+    (listed,) = (run.to_json() for run in found.runs)
+    assert listed.keys() == {"run", "at", "verdict", "pve", "whole"}
+    assert (listed["run"], listed["pve"], listed["whole"]) == ("r1", {"pve1": "9.1.9"}, True)
     assert list(found.seconds) == [TEST]
     assert found.seconds[TEST] > 10
     assert found.uncounted == ()
@@ -220,6 +222,13 @@ def test_another_sites_runs_do_not_count(tmp_path: Path) -> None:
 def test_a_run_that_left_something_out_has_its_proofs(tmp_path: Path, opened: dict[str, Any]) -> None:
     sealed(tmp_path, "20260102T080000Z-r1", a_run(**opened))
     assert len(of(tmp_path).proofs) == 1
+    assert [run.whole for run in of(tmp_path).runs] == [False]
+
+
+def test_a_test_that_only_looks_does_not_keep_a_run_from_being_whole(tmp_path: Path) -> None:
+    late = {"id": "suites/readiness/test_organisation.py::test_late", "title": "late"}
+    sealed(tmp_path, "20260102T080000Z-r1", a_run(selected=[{"id": TEST, "title": ""}, late]))
+    assert [run.whole for run in of(tmp_path).runs] == [True]
 
 
 def test_a_step_of_a_campaign_is_the_test_that_it_is_of() -> None:
