@@ -121,7 +121,7 @@ class SuiteTest:
         function = getattr(self.item, "function", None)
         if self.only_looks or function is None or is_built_in(self.item.path):
             return None
-        return typo_in(function, self._inventory)
+        return typo_in(function, self._inventory, _our_fixtures(self.item))
 
     @cached_property
     def declared(self) -> Declared | None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import ast
 import inspect
 import textwrap
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from difflib import get_close_matches
 from typing import Any
 
@@ -23,8 +23,12 @@ _MAY_NOT_RUN = (
 )  # fmt: skip
 
 
-def typo_in(function: Callable[..., Any], inventory: InventoryFile) -> str | None:
-    """Return the first certain mistake in the function, with its line; None if we find none or can't read it."""
+def typo_in(function: Callable[..., Any], inventory: InventoryFile, fixtures: Collection[str]) -> str | None:
+    """Return the first certain mistake in the function, with its line; None if we find none or can't read it.
+
+    Args:
+        fixtures: those of its arguments that are our fixtures. A site may have its own with the same names.
+    """
     function = inspect.unwrap(function)
     try:
         lines, first_line = inspect.getsourcelines(function)
@@ -33,7 +37,7 @@ def typo_in(function: Callable[..., Any], inventory: InventoryFile) -> str | Non
         return None
     if not isinstance(definition, ast.FunctionDef):
         return None
-    source = _Source(definition, getattr(function, "__globals__", {}), inventory)
+    source = _Source(definition, getattr(function, "__globals__", {}), inventory, fixtures)
     for node in _always_run(definition):
         if problem := source.problem_with(node):
             return f"line {first_line + node.lineno - 1}: {problem}"
@@ -77,13 +81,19 @@ def _name_of_call(node: ast.AST) -> str | None:
 class _Source:
     """One test function, and what its names stand for."""
 
-    def __init__(self, definition: ast.FunctionDef, module: Mapping[str, object], inventory: InventoryFile) -> None:
+    def __init__(
+        self,
+        definition: ast.FunctionDef,
+        module: Mapping[str, object],
+        inventory: InventoryFile,
+        fixtures: Collection[str],
+    ) -> None:
         arguments = {argument.arg for argument in definition.args.args}
         assigned = set()
         for node in ast.walk(definition):
             if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store):
                 assigned.add(node.id)
-        self._fixtures = arguments - assigned
+        self._fixtures = arguments.intersection(fixtures) - assigned
         self._constants = {name: value for name, value in module.items() if name not in arguments | assigned}
         self._inventory = inventory
 

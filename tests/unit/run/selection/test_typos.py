@@ -9,6 +9,7 @@ from pytest_pveha.run.selection.typos import typo_in
 SITE = SimpleNamespace(
     lacks_guests=False, tested=[SimpleNamespace(id="vm:101")], model=SimpleNamespace(nodes={"pve1": None})
 )
+OURS = {"guests", "nodes", "run"}
 SHOP = "vm:110"
 
 
@@ -59,13 +60,17 @@ def not_our_guests(guests, cluster):
     [(wrong_constant, "vm:110"), (wrong_node, "pv1"), (wrong_limit, "5 sekunden"), (wrong_hold, '"5"')],
 )
 def test_a_typo_is_named(function, named):
-    assert named in typo_in(function, SITE)
+    assert named in typo_in(function, SITE, OURS)
 
 
 def test_the_line_is_that_of_the_file():
-    assert typo_in(wrong_node, SITE).startswith(f"line {wrong_node.__code__.co_firstlineno + 1}:")
+    assert typo_in(wrong_node, SITE, OURS).startswith(f"line {wrong_node.__code__.co_firstlineno + 1}:")
 
 
 @pytest.mark.parametrize("function", [all_right, only_on_some_sites, skipped_elsewhere, meant_to_raise, not_our_guests])
 def test_what_may_work_is_left_alone(function):
-    assert typo_in(function, SITE) is None
+    assert typo_in(function, SITE, OURS) is None
+
+
+def test_a_sites_own_fixture_with_one_of_our_names_is_left_alone():
+    assert typo_in(wrong_node, SITE, OURS - {"nodes"}) is None
