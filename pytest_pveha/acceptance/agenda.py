@@ -16,6 +16,7 @@ from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.run.selection.covering import WATCHDOG
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.pytest_ids import function_of, target_of
+from pytest_pveha.terms.replaced_guests import is_replaced
 
 _RESETS: Final = frozenset({DaemonKilled.kind, DaemonsFrozen.kind})
 
@@ -100,7 +101,7 @@ def _last_turns(site: Evidence) -> dict[str, str]:
         identities |= run.entry.identities
     turns: dict[str, str] = {}
     for run in site.runs:
-        former = {sid for sid, identity in run.entry.identities.items() if identity != identities[sid]}
+        former = {sid for sid, identity in run.entry.identities.items() if is_replaced(identity, identities[sid])}
         turns = {test: folder for test, folder in turns.items() if target_of(test) not in former}
         for result in run.results:
             if result.had_its_turn and target_of(result.id) not in former:

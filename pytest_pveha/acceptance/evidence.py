@@ -711,14 +711,12 @@ class Evidence:
         if is_outdated and earlier and sid in earlier[0].forecasts:  # it only saw a defect, and tested nothing
             return self._answer(sid, earlier)
         answer = GuestAnswer(run.forecasts[sid], run, run)
-        for other in earlier:
+        for other in _of_the_same_guest(sid, runs)[1:]:
             now, then = answer.forecast, other.forecasts.get(sid)
             if now.outcome is Outcome.REJECTED or now.why or not now.unseen:
                 break
             if then is None or self.stale_runs[other]:
                 continue
-            if other.entry.identities.get(sid) != run.entry.identities.get(sid):
-                break
             if shown_on_nodes.FAILED in then.shown.values():
                 break
             if _gained(then, now):
@@ -866,6 +864,17 @@ def _found_no_victim(run: SourceRun) -> bool:
         return False
     asked = [classic.named_like(result.id) for result in run.results if result.had_its_turn]
     return any(test is not None and test.id == "power-cut" for test in asked)
+
+
+def _of_the_same_guest(sid: str, runs: Sequence[SourceRun]) -> Sequence[SourceRun]:
+    """Return the runs, which are given newest first, up to the first that saw another guest under that number."""
+    later = ""
+    for place, run in enumerate(runs):
+        identity = run.entry.identities.get(sid, "")
+        if is_replaced(identity, later):
+            return runs[:place]
+        later = identity or later
+    return runs
 
 
 def _gained(then: Forecast, now: GuestOutlook | Forecast) -> list[str]:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
+from pytest_pveha.acceptance.evidence import _of_the_same_guest
 from pytest_pveha.acceptance.requirements import restore_test
 from pytest_pveha.judge.classic import RESTORE
 from pytest_pveha.record.evidence.manifest import MANIFEST
@@ -92,6 +94,14 @@ def test_the_restores_of_a_retired_vm_are_no_tries_for_its_successor(lab: Lab, m
         restored(lab, "vm:102")
     found = due(lab, "pve1", restore, guests={"vm:102": HaGuest("web", "pve1", identity="new")})
     assert (found.only, found.given_up) == ([restore], [])
+
+
+@pytest.mark.parametrize(
+    ("newest_first", "count"), [(["a", "", "a"], 3), (["b", "a", "b"], 1), (["b", "", "a"], 2), (["", "b", "a"], 2)]
+)
+def test_a_forecast_inherits_nothing_from_an_earlier_guest_with_its_number(newest_first: list[str], count: int) -> None:
+    runs: Any = [SimpleNamespace(entry=SimpleNamespace(identities={"vm:101": seen})) for seen in newest_first]
+    assert len(_of_the_same_guest("vm:101", runs)) == count
 
 
 def test_a_container_that_was_off_in_its_nodes_turn_gets_another(lab: Lab) -> None:
