@@ -232,7 +232,6 @@ def _node(
     bmc = _bmc(inventory, block, place)
     machine = block.bmc.machine if block.bmc else ""
     node = Node(name, ssh, bmc, clock, tuple(ports), identity, block.room or "", at, machine)
-    node.shows_api_port = endpoint is not None
     if block.pdu is not None:
         _refuse_unusable(inventory, f"nodes.{name}.pdu", block.pdu)
         assert isinstance(block.pdu, PduDriver)

@@ -265,8 +265,8 @@ class Node:
         """The operator who unplugs the node, if the inventory names one."""
         self.addresses = ports
         """(host, port) of its API, and then of its SSH. Never connect to the second without logging in."""
-        self.shows_api_port = True
-        """Whether we know that no firewall hides the API's port from this machine."""
+        self.shows_api_port = False
+        """Whether the API's port has responded, so that no firewall hides it from this machine."""
         self._ssh = ssh
         self._given_up: SiteError | None = None
         self._clock = clock

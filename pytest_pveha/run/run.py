@@ -30,6 +30,7 @@ from pytest_pveha.observe.alerts import AlertListener
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.questions import Contact, Terminal
 from pytest_pveha.observe.site_facts.guest_systems import guest_systems, identities
+from pytest_pveha.observe.site_facts.reachable import try_api_ports
 from pytest_pveha.observe.site_facts.renewals import require_lasting_token
 from pytest_pveha.observe.site_facts.routes import software_at_opening
 from pytest_pveha.observe.state import at_the_end, software
@@ -153,6 +154,7 @@ class Run:
             self.clock: Clock = self.site.clock
             self._create_folder()
             self._create_observer()
+            try_api_ports(self.clock, self.site.nodes)
             cached_reads = self._take_first_snapshot()
             if self._only_watches_update:
                 self._take_cluster_lease_or_warn()

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import errno
 import socket
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
 
 from pytest_pveha.clock import SECOND, Clock
 from pytest_pveha.errors import SiteError, Unreachable
@@ -36,6 +37,13 @@ def responding(clock: Clock, node: Node, patience: float = 1.0) -> list[Place]:
     if ssh and not node.shows_api_port and _sshd_responds(clock, node):
         return ssh
     return []
+
+
+def try_api_ports(clock: Clock, nodes: Iterable[Node]) -> None:
+    """Learn which nodes show their API's port while they are up. Seeing such a node's silence then needs no login."""
+    for node in nodes:
+        with suppress(Unreachable):
+            node.shows_api_port = bool(answering(clock, node.addresses[:1]))
 
 
 def _sshd_responds(clock: Clock, node: Node) -> bool:
