@@ -26,7 +26,7 @@ from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.guests.guest_devices import boot_settings, hardware
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage import shared_lvm
-from pytest_pveha.handles.storage.storages import HOLDS_GUESTS
+from pytest_pveha.handles.storage.storages import HOLDS_GUESTS, LVM
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.inventory.storage import Restore
 from pytest_pveha.observe.answer import Answer, no, yes
@@ -192,8 +192,10 @@ class GuestRestored(Fault):
 
     def heal(self, observer: Observer) -> None:
         """End the restore, then stop, unlock and destroy the copy, step by step."""
-        for _ in range(STEPS):
+        for step in range(STEPS):
             if not self._step(observer):
+                if step == 0:
+                    self._remove_devices(observer)
                 for job in self._excluding(observer):
                     self._exclude(observer, job, [one for one in job.excluded if one != GuestId.of(self.copy).number])
                 return
@@ -278,6 +280,18 @@ class GuestRestored(Fault):
         own = [volume for volume in volumes if f"-{_number(self.copy)}-" in volume]
         others = [node for node in site.nodes if node.name != self.node]
         for failure in shared_lvm.deactivate(site.clock, others, site.storages.defined(), own):
+            Note(failure).write_to(observer.write)
+
+    def _remove_devices(self, observer: Observer) -> None:
+        """Clean up the other nodes if the copy was gone before the heal. An undo timer acts only on its own node."""
+        site = observer.site
+        storage = site.storages.defined().get(self.storage)
+        if storage is None or storage.type != LVM or self._volumes(observer):
+            return
+        if not site.copies.restores(self.copy, self.node, self.since, user=self.user):
+            return
+        others = [node for node in site.nodes if node.name != self.node]
+        for failure in shared_lvm.remove_devices(site.clock, others, storage, GuestId.of(self.copy).number):
             Note(failure).write_to(observer.write)
 
     def _removals(self, observer: Observer) -> list[str]:

@@ -48,6 +48,10 @@ class LvmDevices:
                 self._world.truth("device_left", {"vmid": vmid, "node": other})
             active.discard(vmid)
 
+    def stale(self, node: str) -> set[int]:
+        """Return the node's devices of deleted volumes. Removing one from this set removes it from the node."""
+        return self._stale[node]
+
     def refusal(self, storage: StorageSpec, node: Node, vmid: int) -> str | None:
         """Return why the node can't activate a volume of that number; None if it can."""
         if storage.kind != "san" or vmid not in self._stale[node.name]:

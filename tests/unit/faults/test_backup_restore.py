@@ -12,6 +12,8 @@ from pytest_pveha.handles.backup.isolation import addresses, hazards, isolated, 
 from pytest_pveha.handles.backup.restored_guests import CreatedVolumes, TaskState, dead_man
 from pytest_pveha.handles.cluster.cluster import RecentTask
 from pytest_pveha.handles.node import Processes
+from pytest_pveha.handles.storage.storages import Defined
+from pytest_pveha.handles.wire.ssh import CommandResult
 from pytest_pveha.observe.observer import Observer
 from tests.support.fake_site import NOW, fake_node, fake_observer, methods
 
@@ -196,3 +198,26 @@ def test_a_node_asks_for_tag_and_task(sid: str, tool: str, restore: str) -> None
         assert f"--typefilter {restore} --since 100" in before
         assert f"grep -qF ':{restore}:9000:u@pve!t:'" in before
         assert "lock: create" in before or TAG in before
+
+
+@pytest.mark.parametrize(
+    ("tasks", "disks", "removed"),
+    [((ENDED,), {}, ["my--vg-vm--9000--disk--0"]), ((ENDED,), {"lvm:vm-9000-disk-0": 1}, []), ((), {}, [])],
+    ids=["the timer has deleted it", "the number has a volume", "we restored nothing"],
+)
+def test_a_heal_removes_the_devices_that_other_nodes_keep_of_a_deleted_copy(
+    tasks: tuple[TaskState, ...], disks: dict[str, int], removed: list[str]
+) -> None:
+    told: list[str] = []
+    listed = b"pve-root\t(252:1)\nmy--vg-vm--90001--disk--0\t(252:7)\nmy--vg-vm--9000--disk--0\t(252:8)\n"
+
+    def act(words: tuple[str, ...]) -> str:
+        assert words[:2] == ("dmsetup", "remove")
+        told.extend(words[2:])
+        return ""
+
+    other = fake_node("n2", ssh=CommandResult(0, listed, b"", NOW, NOW), act=act)
+    copies = methods(Copies(tasks=tasks), "settings", "restores")
+    storages = dict(defined={"lvm": Defined("lvm", "lvm", True, frozenset(), group="my-vg")})
+    FAULT.heal(fake_observer(nodes=["n1", other], copies=copies, backups=dict(disks=disks), storages=storages))
+    assert told == removed

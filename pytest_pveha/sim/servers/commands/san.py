@@ -64,6 +64,22 @@ def _lvchange(call: Invocation) -> Result:
     return Result()
 
 
+@command("dmsetup")
+def _dmsetup(call: Invocation) -> Result:
+    """List or remove devices (dmsetup(8)). Only those of deleted volumes are played."""
+    storages = call.facts.world.storages
+    stale, devices = storages.lvm.stale(call.facts.node.name), {}
+    for storage in storages:
+        if storage.kind == "san":
+            devices |= {f"{storage.name.replace('-', '--')}-vm--{vmid}--disk--0": vmid for vmid in sorted(stale)}
+    if call.args == ["ls"]:
+        return Result(out="".join(f"{name}\t(252:{vmid})\n" for name, vmid in devices.items()) or "No devices found\n")
+    if call.args[:1] != ["remove"] or not devices.keys() >= set(call.args[1:]):
+        return Result(1, err="Command failed.\n")
+    stale.difference_update(devices[name] for name in call.args[1:])
+    return Result()
+
+
 @command("pvs")
 def _pvs(call: Invocation) -> Result:
     """Print group, UUID and device of each physical volume. It reads them, so it waits for a silent SAN."""
