@@ -29,6 +29,7 @@ NO_PROGRAMS: Final = define(
     "up again",
     "warning",
 )
+"""The command is from virt_qemu_ga_selinux(8) of CentOS 8."""
 
 NOT_MET: Final = define(
     "not-met",
