@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pytest_pveha.errors import DeadManFired, HarmSeen, Interrupted, PreflightRefused, UnsafeTarget
+from pytest_pveha.faults import power
 from pytest_pveha.faults.catalogue import Faults
 from pytest_pveha.faults.maintenance import Maintenance
 from pytest_pveha.faults.power import PowerCut
@@ -118,6 +119,26 @@ def test_no_fault_follows_one_that_a_dead_man_has_undone(monkeypatch: pytest.Mon
     with pytest.raises(DeadManFired), maintenance(night):
         pass
     assert planned(night) == []
+
+
+def test_a_fault_that_a_node_has_undone_too_early_proves_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+    night = Night()
+    with pytest.raises(DeadManFired, match="pve1"), maintenance(night):
+        monkeypatch.setattr("pytest_pveha.faults.safety.session.heal", lambda *_: [Fired("pve1")])
+
+
+@pytest.mark.parametrize(("open_ports", "verdict"), [([("192.0.2.1", 8006)], "no"), ([], "yes")])
+def test_no_power_cut_counts_while_the_node_responds(
+    monkeypatch: pytest.MonkeyPatch, open_ports: list[tuple[str, int]], verdict: str
+) -> None:
+    """Its BMC says off, and it has left the membership."""
+    night = Night()
+    night.sim.power_off(night.world.nodes[HOME])
+    night.gate.park(30)
+    monkeypatch.setattr(power, "said_to_be_on", lambda observer, names: None)
+    monkeypatch.setattr(power, "moment_of_loss", lambda observer, name: (0, 1))
+    monkeypatch.setattr(power, "responding", lambda clock, node: open_ports)
+    assert PowerCut(HOME).took_effect(night.observer).verdict == verdict
 
 
 def test_the_loss_of_another_node_ends_a_fault() -> None:

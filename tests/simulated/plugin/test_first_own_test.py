@@ -54,6 +54,12 @@ def test_a_mistyped_guest_costs_no_fault(here):
     assert "fault.plan" not in kinds_of_lines(here)
 
 
+def test_the_debugger_stops_in_the_users_test(here):
+    """Without input, it prints where it is, and quits."""
+    done = run(here, "def test_quorum(cluster):\n    assert not cluster.is_quorate\n", "--pdb")
+    assert re.search(r"^> \S*test_ours\.py\(2\)test_quorum\(\)$", done.output, re.MULTILINE), done.output
+
+
 def test_pytest_counts_the_tests_that_it_lists(here):
     done = whole_run.ended(here.inventory(), here, "-k", "power_loss_of_one_node", "--collect-only", "-q")
     listed = re.findall(r"::test_|<Function ", done.output)

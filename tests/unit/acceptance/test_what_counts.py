@@ -74,7 +74,8 @@ def is_overdue(lab: Lab, days: int = 0) -> bool:
 
 @pytest.fixture
 def complete(lab: Lab) -> Lab:
-    lab.snapshot = {"configuration": CONFIGURED, "settings": {POLICY: "not set", "datacenter option crs": "not set"}}
+    settings = dict.fromkeys((POLICY, "datacenter option crs", "datacenter option fencing"), "not set")
+    lab.snapshot = {"configuration": CONFIGURED, "settings": settings}
     turns(lab)
     return lab
 
@@ -92,6 +93,7 @@ def test_only_its_own_settings_reopen_a_proof(complete: Lab) -> None:
         ({"settings": {POLICY: "shutdown_policy=freeze", "datacenter option crs": "ha=basic"}}, set()),
         ({"settings": {"datacenter option crs": "unknown"}}, set()),
         ({"settings": {"datacenter option crs": "ha=static"}}, {*GUESTS}),
+        ({"settings": {"datacenter option fencing": "hardware"}}, {"power-cut", *NODES, *GUESTS}),
         ({"configuration": {"node pve2": {WATCHDOG: "b"}}}, {"pve2"}),
         ({"configuration": {"corosync.conf": {"": "b"}}}, {"power-cut", *NODES, *GUESTS}),
     ]

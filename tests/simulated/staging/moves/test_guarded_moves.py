@@ -285,6 +285,15 @@ def test_a_fault_is_refused_while_production_runs_on_its_node():
     guard.spare(PowerCut(HOME))
 
 
+def test_production_once_crashes_no_guest_a_second_time():
+    night = Night(guest(110), blocks={"production": "once"})
+    guard = Guard(night.inventory, night.observer, None, History())
+    guard.may_crash = True
+    guard.spare(PowerCut(HOME))
+    with pytest.raises(PreflightRefused, match="vm:110"):
+        guard.spare(PowerCut(HOME))
+
+
 def test_no_guest_leaves_for_a_node_that_has_filled_up_meanwhile():
     night = Night(*FOUR)
 

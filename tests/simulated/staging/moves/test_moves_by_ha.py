@@ -63,3 +63,17 @@ def test_without_any_task_we_cannot_tell_how_a_vm_has_left(monkeypatch):
     watch.look(row, moving=False)
     assert (watch.harm, watch.works) == (None, False)
     assert "no task shows how it has left pve1" in watch.unseen
+
+
+def test_a_test_guest_that_ha_is_still_recovering_tries_no_route_and_has_not_crashed(monkeypatch):
+    night = Night(nodes=[{"name": f"pve{number}", "nodeid": number, "boot_seconds": 5} for number in (1, 2, 3)])
+    night.sim.power_off(night.world.nodes[HOME])
+    while night.site.cluster.manager().services[f"vm:{TEST_GUEST}"].state != "fence":
+        night.gate.park(5)
+    night.sim.power_on(night.world.nodes[HOME])
+    while HOME not in night.site.cluster.online_nodes():
+        night.gate.park(1)
+    monkeypatch.setattr(GuardedMoves, "_runs", lambda moves, row: True)  # the cluster's list lags
+    moves = GuardedMoves(night.changes, {})
+    assert not str(moves.try_routes(HOME, ["pve1"]))
+    assert (night.harm, moves.passed_routes, night.where(TEST_GUEST)) == ([], set(), None)
