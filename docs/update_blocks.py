@@ -62,7 +62,7 @@ def _fixtures() -> Iterator[Row]:
 
 def _options() -> Iterator[Row]:
     yield "option", "meaning"
-    yield "`--inventory FILE`", "the site under test"
+    yield "`--inventory FILE`", "the cluster under test"
     parser = pytest.Parser(_ispytest=True)
     plugin.pytest_addoption(parser)
     for option in parser.getgroup("pveha").options:

@@ -65,7 +65,7 @@ def catalogue_page() -> str:
         "guest; `pveha plan` adds them up for your site. Tests that share a fault take that time only once.",
     ]
     for risk, tests in groupby(catalogue.tests(), lambda test: test.risk):
-        lines += ["", f"## Tests that risk {risk}" if risk else "## Tests that only look", ""]
+        lines += ["", f"## Tests that risk {risk}" if risk else "## Tests that only read", ""]
         lines += ["| test | promise | duration |", "| --- | --- | --- |"]
         lines += [f"| [{scenario(test.id)}](../../{test.file}) | {test.promise} | {test.takes} |" for test in tests]
     lines += ["", "## Readiness checks", "", "Those with * block: they can refuse faults.", ""]

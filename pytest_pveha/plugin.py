@@ -19,9 +19,9 @@ SCOPES = ("one-per-role", "covering", "one-per-room", "all")
 
 MARKERS = (
     "destructive(blast=…, expected=…, breaks=…, site_reset=…, combined=…, in_a_row=…): breaks something, and heals it",
-    "readiness: only looks at the site, and breaks nothing",
+    "readiness: only reads the cluster, and breaks nothing",
     "roles(*names): the roles that the victim plays; the test runs once for each",
-    "needs(**what): what the site must have for the test to apply",
+    "needs(**what): what the cluster must have for the test to apply",
     "repeats(*tests): these tests inject the same faults, so small scopes leave the test out if all of them run",
 )
 
@@ -38,7 +38,9 @@ _OURS = re.compile(r"""^\s*pveha\s*=\s*["']?(true|yes|on|1)\b""", re.IGNORECASE 
 def pytest_addoption(parser: pytest.Parser) -> None:
     """Register the options that begin with ``--pveha``. ``--inventory`` follows in pytest_load_initial_conftests."""
     group = parser.getgroup("pveha", "Proxmox VE high availability")
-    group.addoption("--pveha-inventory", metavar="FILE", help="the site under test (also --inventory, PVEHA_INVENTORY)")
+    group.addoption(
+        "--pveha-inventory", metavar="FILE", help="the cluster under test (also --inventory, PVEHA_INVENTORY)"
+    )
     group.addoption(
         "--pveha-scope",
         choices=SCOPES,
@@ -73,7 +75,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "consent or a pinned certificate renewed (10, also if nothing is due); may be repeated",
     )
     group.addoption(
-        "--pveha-keep-going", action="store_true", help="on a simulated site, run riskier tests after a failure, too"
+        "--pveha-keep-going", action="store_true", help="on a simulated cluster, run riskier tests after a failure, too"
     )
     group.addoption("--pveha-real-only", action="store_true", help="refuse simulated sites (for CI that must mean it)")
     group.addoption("--pveha-reports", metavar="DIR", help="where run folders go (default: reports/ beside the config)")

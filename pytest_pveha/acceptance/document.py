@@ -25,7 +25,7 @@ from pytest_pveha.terms.verdicts import is_test
 
 RESULT: Final = "Result"
 """The heading of columns with the word for a result."""
-SIMULATED: Final = "SIMULATED: this record is about a simulated site, and proves nothing about a real cluster."
+SIMULATED: Final = "SIMULATED: this record is about a simulated cluster, and proves nothing about a real cluster."
 BEFORE_YOU_SIGN: Final = "Before you sign"
 STILL_NEEDED: Final = "What has no proof"
 WITHOUT_HA: Final = "Guests without HA"
@@ -84,7 +84,7 @@ def document(record: Record, *, grouped: bool) -> AcceptanceDocument:
     return AcceptanceDocument(
         summary=page_one(record),
         attestation=record.completeness.attestation,
-        signers={"Tested by": record.operator or "", "For the site's owner": record.approver or ""},
+        signers={"Tested by": record.operator or "", "For the cluster's owner": record.approver or ""},
         tables=tables,
     )
 
@@ -132,7 +132,7 @@ def _about(record: Record) -> RecordTable:
 def _exceptions(record: Record, grouped: bool) -> Iterator[RecordTable]:
     """Yield the tables of what speaks against the site or its evidence."""
     yield RecordTable(
-        "What speaks against the site now",
+        "What speaks against the cluster now",
         {"Finding": 55, "Remedy": 45},
         [[_lines(words.capital(found.headline), found.details), found.remedy] for found in record.objections],
     )

@@ -139,7 +139,7 @@ def _repair(waiting: Sequence[Requirement], commands: NextCommands) -> NextStep:
     first = min(waiting, key=lambda needed: needed.id != READY)
     alike = [needed for needed in waiting if needed.explanation == first.explanation]
     text = first.explanation if first.kind is Kind.OTHER else f"{_names(alike)}: {first.explanation}"
-    return NextStep(f"{text} Then look at the site again:", (commands.acceptance(),))
+    return NextStep(f"{text} Then look at the cluster again:", (commands.acceptance(),))
 
 
 def _retries(status: Status, commands: NextCommands) -> Iterator[NextStep]:

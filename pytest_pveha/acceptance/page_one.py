@@ -44,7 +44,7 @@ def page_one(record: Record) -> summary.Summary:
             "Cluster": record.cluster,
             "Tested": " to ".join(dict.fromkeys(day(run.at or "") for run in (record.runs[0], record.runs[-1]))),
             "Change ticket": listed(record.tickets) if record.tickets else "none",
-            "Seal": f"signed by {record.signer}" if record.key else "NOT SIGNED: only checksums",
+            "Signature": f"signed by {record.signer}" if record.key else "NOT SIGNED: only checksums",
         },
         is_interim=is_accepted and not progress.is_complete,
         answer=record.answer,
@@ -133,9 +133,11 @@ def _sentence(record: Record, found: Sequence[VerdictReason]) -> str:
     if found and found[0].verdict == record.outcome:
         return summary.what_failed(found[0], [_as_test(row) for row in record.results])
     if any((open_.kind, open_.id) == (Kind.OTHER, READY) for open_ in progress.open):
-        return "The site is not ready for a failure." if record.outcome.is_failure else "The site may not be ready."
+        return (
+            "The cluster is not ready for a failure." if record.outcome.is_failure else "The cluster may not be ready."
+        )
     if failed := [open_.name for open_ in progress.open if open_.state is State.FAILED]:
-        return f"As the site is now, {listed(failed)} would not come back as promised."
+        return f"As the cluster is now, {listed(failed)} would not come back as promised."
     if record.standby:
         return words.joined(standby.headline(record), summary.how_complete(progress))
     if record.outcome is Outcome.ACCEPTED:

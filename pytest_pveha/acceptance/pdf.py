@@ -86,7 +86,9 @@ def _laid_out(document: AcceptanceDocument, footer: str, counts: Sequence[int]) 
         rows = table.rows[:count]
         story += [platypus.CondPageBreak(70), _heading(table.title), _table(table, rows, _SIZE, _PADDING)]
         if rest := len(table.rows) - len(rows):
-            story.append(_text(f"… and {rest} more in acceptance.html, which has the same seal.", _SIZE, bold=True))
+            story.append(
+                _text(f"… and {rest} more in acceptance.html, which the same signature covers.", _SIZE, bold=True)
+            )
     file = io.BytesIO()
     frame = platypus.Frame(_MARGIN, _MARGIN, _WIDTH, _HEIGHT, 0, 0, 0, 0)
     pages = [platypus.PageTemplate(frames=[frame], onPage=foot)]

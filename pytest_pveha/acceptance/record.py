@@ -46,7 +46,7 @@ def combine(reports: Path, status: Status, signing_key: Path | None = None) -> R
         unusable = "".join(f"\n  {gap.name}: {gap.why}" for gap in site.gaps)
         preset = ("--preset", "acceptance")
         raise EvidenceError(
-            f"{reports / inventory.name} has no sealed and intact run of this site.{unusable}\n"
+            f"{reports / inventory.name} has no sealed and intact run of this cluster.{unusable}\n"
             "Name the folder of the runs with --reports. Or get the consent that the first command prints, and make "
             f"the first run:\n  {commands.plan(*preset, '--consent')}\n  {commands.run(*preset)}"
         )

@@ -50,7 +50,7 @@ def due_run(status: Status, tests: Collection[str], nodes: Collection[str], refu
         refused: those of the tests for which no node can be emptied.
     """
     if not status.evidence.runs:
-        return DueRun(["The site has no run yet."])
+        return DueRun(["The cluster has no run yet."])
     job = _Job.of(status, tests, nodes, refused)
     found = _reasons(job)
     reasons = [reason for reason in found if not reason.is_given_up]

@@ -686,9 +686,9 @@ def _with_objections(site: Evidence, requirements: Sequence[Requirement]) -> lis
     if any(objection.blocks and not _is_guest(objection.finding.subject) for objection in of_site):
         for key, guest in by_id.items():
             if guest.kind is Kind.GUEST and guest.state is State.PROVEN:
-                by_id[key] = guest.missing("Its proof counts again once the site is ready.")
+                by_id[key] = guest.missing("Its proof counts again once the cluster is ready.")
     for key, objections in held.items():
-        by_id[key] = _objected(site, by_id.get(key, Requirement(*key, "Readiness of the site")), objections)
+        by_id[key] = _objected(site, by_id.get(key, Requirement(*key, "Readiness of the cluster")), objections)
     return list(by_id.values())
 
 
@@ -766,7 +766,7 @@ def _with_exceptions(requirements: Sequence[Requirement], accepted: Collection[s
         is_accepted = requirement in chosen and requirement.state is State.UNPROVABLE
         found.append(replace(requirement, state=State.EXCEPTED) if is_accepted else requirement)
     if not any(requirement.state is State.PROVEN or requirement.is_due for requirement in found):
-        why = "Nothing can be proven on this site, and an acceptance needs at least one proof."
+        why = "Nothing can be proven on this cluster, and an acceptance needs at least one proof."
         remedy = next((requirement.remedy for requirement in found if requirement.remedy), "")
         found.append(Requirement(Kind.OTHER, ANYTHING, "At least one proof").missing(why, remedy=remedy))
     return found
@@ -782,7 +782,7 @@ def by_name(name: str, requirements: Sequence[Requirement]) -> Requirement:
         raise UsageError(f"{ACCEPT} {name}: that name is ambiguous; write {' or '.join(match.id for match in found)}")
     possible = ", ".join(requirement.id for requirement in requirements if requirement.state is State.UNPROVABLE)
     advice = f"these can be accepted without proof: {possible}" if possible else f"leave {ACCEPT} out"
-    raise UsageError(f"{ACCEPT} {name}: the site has no such classic test, node or HA guest; {advice}")
+    raise UsageError(f"{ACCEPT} {name}: the cluster has no such classic test, node or HA guest; {advice}")
 
 
 def _verdict(site: Evidence, requirements: Sequence[Requirement]) -> str:

@@ -66,7 +66,7 @@ _GROUPS = {
     "learn": (demo, list_all, explain),
     "around a run": (approve, stop, answer, heal, lease),
     "evidence": (acceptance, verify, report, compare, judge, timestamp),
-    "many sites": (status, due, readiness, metrics),
+    "many clusters": (status, due, readiness, metrics),
     "rehearse and extend": (simulate, sim, soak, schema),
 }
 """The commands by task, in the order of ``pveha --help-all``."""
@@ -84,7 +84,7 @@ exit codes:
   1    no: not ready, different, worse, not intact
   2    the command line is wrong
   4    the inventory or a file named on the command line cannot be used
-  6    can't tell: the site is unreachable or in use, or a record is unreadable
+  6    can't tell: the cluster is unreachable or in use, or a record is unreadable
   7    a fault is left unhealed
   130  interrupted (143: by SIGTERM, 129: by SIGHUP)
 """

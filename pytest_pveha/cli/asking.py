@@ -178,7 +178,9 @@ def _left_unhealed(inventory: InventoryFile) -> PreflightAnswer:
         return PreflightAnswer("no", "Earlier runs", f"{healer}; check again when it has ended")
     if holder is not None:  # that run heals its faults itself
         return PreflightAnswer(
-            "no", "Earlier runs", f"one uses the site now (process {holder}: {left[0]}); check again when it has ended"
+            "no",
+            "Earlier runs",
+            f"one uses the cluster now (process {holder}: {left[0]}); check again when it has ended",
         )
     return PreflightAnswer(
         "no",

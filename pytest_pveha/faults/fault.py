@@ -125,7 +125,7 @@ class Act:
 
 @dataclass(frozen=True, slots=True)
 class Reach:
-    """What a fault takes away from the site. The interlock decides whether the site can spare it."""
+    """What a fault takes away from the site. The safety checks decide whether the site can spare it."""
 
     nodes: frozenset[str]
     costs_membership: bool = True
@@ -410,8 +410,8 @@ def planned(fault: Fault, site: Site | None = None) -> dict[str, Any]:
     if not is_built_in and not is_named(module):
         raise refusal(
             TEST_INCOMPLETE,
-            f"the fault {fault.kind} is defined in {module}, where `pveha heal` would not find it if we died; define "
-            f"it with shell_fault(), or install a package that names this module under the entry point group "
+            f"the fault {fault.kind} is defined in {module}, where `pveha heal` would not find it after a crash; "
+            f"define it with shell_fault(), or install a package that names this module under the entry point group "
             f"pytest_pveha",
         )
     plan = {

@@ -29,7 +29,7 @@ from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.pasting import shell_word
 from pytest_pveha.terms.run_plan import Gap
 
-REJECTS = "Until that is corrected, the record will reject the site."
+REJECTS = "Until that is corrected, the record will reject the cluster."
 
 
 def foresee_record(status: Status, foreseen: Mapping[str, Finding]) -> RecordOutlook:
@@ -68,7 +68,7 @@ class FinalRecord:
     def write(cls, config: pytest.Config, inventory: InventoryFile, progress: Progress, name: str) -> FinalRecord:
         """Do what ``pveha acceptance`` does. The guests are read again, because the run has taken hours."""
         try:
-            with progress.busy("reading the site, and writing the acceptance record"):
+            with progress.busy("reading the cluster, and writing the acceptance record"):
                 current = load(inventory.path)
                 key = given_key(config)
                 return cls(write_record(reports(config), current, look(current), signing_key=key, name=name))

@@ -126,4 +126,6 @@ def activate(config: pytest.Config, path: Path | None) -> None:
         plugins["pveha-update"] = UpdateSession(config, progress, update, lambda: staged.turns)
     for name, plugin in plugins.items():
         if config.pluginmanager.register(plugin, name) is None:
-            raise pytest.UsageError(f"-p no:{name} takes away what keeps a site safe; leave it out, or use -p no:pveha")
+            raise pytest.UsageError(
+                f"-p no:{name} takes away what keeps a cluster safe; leave it out, or use -p no:pveha"
+            )

@@ -156,13 +156,15 @@ def site_afterwards(run: Run, verdict: Verdict) -> Styled:
     else:
         advice = f" Run `pveha check {inventory}`."
     if remains:
-        return Styled(f"The site is NOT as it was found: {words.sentence(some(remains))}{advice}", "red")
+        return Styled(f"The cluster is NOT as it was found: {words.sentence(some(remains))}{advice}", "red")
     if run.dirty or run.registered or not verdict.left.compared:
-        return Styled(f"We can't tell whether the site is healed, because the run couldn't confirm it.{advice}", "red")
+        return Styled(
+            f"We can't tell whether the cluster is healed, because the run couldn't confirm it.{advice}", "red"
+        )
     checked = "The run has read the nodes and guests again, and they are as it found them"
     checked += ", apart from what others have changed." if verdict.left.by_others else "."
     if any(line.kind == FaultInject.KIND for line in lines):
-        return Styled(f"The site is healed. {checked}", "green")
+        return Styled(f"The cluster is healed. {checked}", "green")
     return Styled(f"Nothing needs healing. {checked}", "green")
 
 
@@ -271,7 +273,7 @@ def conclude_incomplete(
     if dirty:
         lines += by_hand(read(run.folder / "journal.jsonl", tolerant_tail=True), str(run.declared.path))
     else:
-        lines.append("The site is as it was found: whatever was broken has been healed. Make room there, then type:")
+        lines.append("The cluster is as it was found: whatever was broken has been healed. Make room there, then type:")
         if run.registered or heal_seals:
             lines.append(f"  pveha heal --inventory {shell_word(run.declared.path)}   (completes the record)")
     if not heal_seals:

@@ -363,7 +363,7 @@ def checks(pytestconfig: pytest.Config) -> SiteChecks:
 
 @pytest.fixture
 def interlock(pytestconfig: pytest.Config) -> Check:
-    """The readiness check that asks the interlock about the loss of each node, for ``run.check``."""
+    """The readiness check that runs the safety checks for the loss of each node, for ``run.check``."""
     return interlock_check(open_run(pytestconfig).declared)
 
 

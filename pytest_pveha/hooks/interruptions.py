@@ -74,7 +74,7 @@ class Interruptions:
         if run is None or not self._in_test:
             raise KeyboardInterrupt(name)
         self.stop = self.stop or name
-        self._say(f"{name}: the run heals the site, and then ends. Please wait.")
+        self._say(f"{name}: the run heals the cluster, and then ends. Please wait.")
         run.clock.interrupt()
 
     def _output_lost(self, error: OSError) -> None:
@@ -84,7 +84,7 @@ class Interruptions:
         if self.sealing or self.stop:
             return
         self.stop = "nobody reads the output any more"
-        self._say("Nobody reads the output any more, so the run heals the site, and then ends.")
+        self._say("Nobody reads the output any more, so the run heals the cluster, and then ends.")
         run = self._run
         if run is not None and self._in_test:
             run.clock.interrupt()

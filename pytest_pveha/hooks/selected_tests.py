@@ -608,7 +608,7 @@ class SelectedTests:
         _ = self._earlier_runs  # the first reading may take long, and shows its progress
         present = None
         if self._needs_a_look:
-            with self._progress.busy("reading the site, to see what is due"):
+            with self._progress.busy("reading the cluster, to see what is due"):
                 present = look(self._inventory)
         return read_status(reports(self._config), self._inventory, present, LiveClock().utc())
 
@@ -677,8 +677,9 @@ class SelectedTests:
             return
         if any(not test.only_looks for test in tests):
             raise pytest.UsageError(
-                f"{self._inventory.path}: this is a real site, and tests that break things are selected without being "
-                f"asked for; nothing was touched. Type -m destructive to break things, or -m readiness only to look"
+                f"{self._inventory.path}: this is a real cluster, and tests that break things are selected without "
+                f"being asked for; nothing was touched. Type -m destructive to break things, or -m readiness "
+                "only to read"
             )
 
     @property
@@ -710,7 +711,7 @@ class SelectedTests:
         for word, rows in rows_by_reason.items():
             lines += [f"{word}: {row['id']}: {row['reason']}" for row in rows if self._may_be_meant(row["id"])]
         if progress.width and len(lines) > _MOST_LISTED and not progress.verbose:
-            lines = [f"Add -v to see why {len(lines)} tests can't run on this site."]
+            lines = [f"Add -v to see why {len(lines)} tests can't run on this cluster."]
         if self._rest is not None and not self._rest:
             lines = ["The earlier run has no test to repeat."]
         for line in lines:

@@ -174,7 +174,7 @@ class RunSession:
         if not inventory.updating and (notice := unhealed_notice(inventory)):
             summary = [f"not proven: {clean(notice)}"]
             self._notify(inventory, "not proven", pytest.ExitCode.USAGE_ERROR, summary)
-            raise pytest.UsageError(f"nothing was started, because the site must be healed. {type_heal(inventory)}")
+            raise pytest.UsageError(f"nothing was started, because the cluster must be healed. {type_heal(inventory)}")
 
     def _hindrance(self, session: pytest.Session, tests: list[SuiteTest]) -> str:
         """Return why these tests can neither be planned nor run; empty if they can."""
@@ -201,7 +201,7 @@ class RunSession:
             return
         steps, now = NextSteps(self._config, inventory, asked.purpose), LiveClock().utc()
         if consent is None:
-            why = f"{self._progress.path(inventory.path)} has no consent, so nothing may be broken on this site."
+            why = f"{self._progress.path(inventory.path)} has no consent, so nothing may be broken on this cluster."
             self._refuse(inventory, why, "next: Read the plan, and have it approved:", f"  {steps.first_consent()}")
         refused = consent_refusal(inventory, now=now, cluster_name=None, node_names=None, fault=None, target=None)
         if refused and is_acceptance:
@@ -280,7 +280,7 @@ class RunSession:
 
     def _tell_plan(self, session: pytest.Session, tests: list[SuiteTest], inventory: InventoryFile) -> None:
         gaps = partial(foresee_record, self._selected.status)
-        with self._progress.busy("asking the readiness checks, and the interlock about each test"):
+        with self._progress.busy("running the readiness checks, and the safety check of each test"):
             preview = Preview(self._config, inventory, self._selected.plan(session, tests), tests)
             lines, granted = preview.tell(self._progress.width, gaps)
         self._progress.section("plan" if self._progress.verbose else "plan (-v has all details)")
@@ -347,8 +347,8 @@ class RunSession:
             self._progress.prose(f"warning: {notice}", "yellow")
         if left_out(inventory, self._selected.scope) and not self._config.getoption("--pveha-preset"):
             self._progress.prose(
-                f"scope {self._selected.scope} doesn't repeat every test for every node and guest (guests take turns "
-                "from run to run); --pveha-scope all does"
+                "This run doesn't repeat every test for every node and guest; guests take turns from run to run. "
+                "To repeat them all, add --pveha-scope all."
             )
 
     def _tell_expired(self, inventory: InventoryFile) -> None:

@@ -235,7 +235,7 @@ class Objectives(Block):
     fence_margin: Duration = 20.0
     """Shortest time between a node's death and the takeover of its guests."""
     slowdown: Annotated[float, Field(ge=1, le=1000)] = 1.5
-    """How many times longer writes and answers may take after a recovery; for bystanders also during a fault.
+    """How many times longer writes and answers may take after a recovery; for other guests also during a fault.
     Exceeding it fails a test if you set it; exceeding the default is a warning."""
     rebuild_slowdown: Annotated[float, Field(ge=1, le=1000)] = 3.0
     """How many times longer writes may take while Ceph recovers. Exceeding the default is a warning."""

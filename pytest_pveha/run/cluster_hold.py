@@ -109,8 +109,8 @@ class ClusterHold:
             return str(busy)
         except SiteError as error:  # without quorum no lease can be written, and ours is still valid
             if age >= RUNS_FOR:
-                return f"the cluster's lease ran out and could not be renewed: {error}"
-            self._tolerate("the cluster's lease wasn't renewed, and we go on while it lasts", error)
+                return f"the cluster's lock ran out and could not be renewed: {error}"
+            self._tolerate("the cluster's lock wasn't renewed, and we go on while it lasts", error)
             return None
         self._ours = True
         if not only_look:
@@ -136,5 +136,5 @@ class ClusterHold:
             with self._site.clock.shielded():
                 self._lease.give_back()
         except PvehaError as error:
-            return f"warning: the cluster's lease wasn't released, so run `pveha heal` before the next run: {error}"
+            return f"warning: the cluster's lock wasn't released, so run `pveha heal` before the next run: {error}"
         return ""

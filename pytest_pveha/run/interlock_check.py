@@ -18,7 +18,7 @@ from pytest_pveha.run.gate import site_terms
 from pytest_pveha.terms.finding import Finding, carrying, define, in_words
 
 INTERLOCK = "interlock"
-TITLE = "The interlock allows faults"
+TITLE = "The safety checks allow faults"
 
 WILL_REFUSE = define(
     "faults-will-be-refused",
@@ -68,8 +68,8 @@ def answer_of(objections: Sequence[Finding], *, consented: bool) -> Answer:
     if lasting := [
         finding for finding in objections if cause_of(finding) in (ObjectionKind.SITE, ObjectionKind.UNKNOWN)
     ]:
-        raise carrying(PreflightRefused(f"the interlock would refuse: {in_words(lasting, len(lasting))}"), *lasting)
+        raise carrying(PreflightRefused(f"the safety check would refuse: {in_words(lasting, len(lasting))}"), *lasting)
     if consented and (ours := [finding for finding in objections if cause_of(finding) is ObjectionKind.RUN]):
         return wrong(*(WILL_REFUSE(one.subject, one.details, why=one.headline).advising(one.remedy) for one in ours))
     later = f"; a fault would have to wait, or be refused: {in_words(objections)}" if objections else ""
-    return yes(f"nothing on the site stands against the loss of a node{later}")
+    return yes(f"nothing on the cluster stands against the loss of a node{later}")

@@ -21,6 +21,12 @@ PURPOSES: Final[dict[str, str]] = {
 Scope = Literal["one-per-role", "covering", "one-per-room", "all"]
 SCOPES: Final[tuple[str, ...]] = get_args(Scope)
 """From the smallest to the largest."""
+SCOPE_MEANINGS: Final = {
+    "one-per-role": "one node of each role",
+    "covering": "every node once",
+    "one-per-room": "one node of each room",
+    "all": "every target",
+}
 
 
 def includes(granted: str, wanted: str) -> bool:

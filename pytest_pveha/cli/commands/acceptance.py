@@ -20,14 +20,14 @@ _MOST_ROWS = 10
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = commands.add_parser(
         "acceptance",
-        help="combine a site's runs into one record to sign",
-        description="Verifies the site's sealed runs, and combines the newest result of each test into one sealed "
+        help="combine a cluster's runs into one record to sign",
+        description="Verifies the cluster's sealed runs, and combines the newest result of each test into one sealed "
         "record: a PDF with one page to sign, a page and JSON. Says what a complete acceptance still needs, and prints "
         "the commands that add it. Asks the readiness checks, and reads versions and settings; page one says if "
         "it couldn't. Exit code 0: accepted, even if not yet complete; 1: rejected; "
-        "6: a result is missing, stale or unclear; 7: a test left the site changed.",
+        "6: a result is missing, stale or unclear; 7: a test left the cluster changed.",
     )
-    parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the site's inventory")
+    parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the cluster's inventory")
     parser.add_argument("--reports", metavar="DIR", type=Path, default=Path("reports"), help="where run folders are")
     parser.add_argument(
         "--signing-key", "--pveha-signing-key", metavar="FILE", type=Path, help="signs instead of evidence.signing_key"

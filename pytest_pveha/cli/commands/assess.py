@@ -48,7 +48,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         help="read a cluster, and say what is wrong and what a failure would do",
         description=(
             "Runs the readiness checks and forecasts each single failure. It needs no inventory, writes nothing on the "
-            "cluster, takes no lease and logs in to no BMC. Exit code 0: no failure; 1: a failure; 4: the target or a "
+            "cluster, takes no lock and logs in to no BMC. Exit code 0: no failure; 1: a failure; 4: the target or a "
             "file can't be used; 6: the cluster doesn't answer, or not to everything."
         ),
     )

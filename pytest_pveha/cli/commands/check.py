@@ -33,16 +33,16 @@ _ADVICE_TO_CHECK = re.compile(r"[.;] (Run “pveha check”|`pveha check` lists)
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = commands.add_parser(
         "check",
-        help="check an inventory, and whether its site is ready",
+        help="check an inventory, and whether its cluster is ready",
         description=(
             "Checks the inventory, then asks every API endpoint, node, BMC and the backup server once, read-only, "
             "and runs the readiness checks of a destructive run. Also asks what the granted faults and trials need: "
             "the token's rights, programs on the nodes, their way to each other's BMCs, and free VMIDs. A "
-            "simulated site that is not running is started for the check and ended again. Exit code 0: ready; 1: not "
-            "ready; 4: the inventory is wrong; 6: can't tell."
+            "simulated cluster that is not running is started for the check and ended again. Exit code 0: ready; 1: "
+            "not ready; 4: the inventory is wrong; 6: can't tell."
         ),
     )
-    parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the site's inventory")
+    parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the cluster's inventory")
     parser.add_argument(
         "--no-connect",
         action="store_true",
@@ -201,7 +201,7 @@ def _conclude(given: list[PreflightAnswer]) -> int:
         prose(f"CAN'T TELL: {len(unknown)} of {count} questions have no answer; {then}")
         return CANT_TELL
     apart = sum(answer.verdict == "not_there" for answer in answers)
-    rest = f"; {apart} questions are about parts that the site doesn't have" if apart else ""
+    rest = f"; {apart} questions are about parts that the cluster doesn't have" if apart else ""
     rest += f"; {warned} warning{'s' * (warned > 1)}" if warned else ""
     rest += (
         f"; {untold} question{'s have' if untold > 1 else ' has'} no answer, which refuses no test" if untold else ""
@@ -217,7 +217,7 @@ def consent(site: InventoryFile) -> str:
 
     given = site.model.consent
     if site.simulated and given is None:
-        return "not needed, the site is simulated"
+        return "not needed, the cluster is simulated"
     if given is None or not (given.destructive or site.simulated):
         return "none, so only readiness tests can run; `pveha plan INVENTORY --preset acceptance --consent` prints one"
     when = given.next_use(LiveClock().utc())

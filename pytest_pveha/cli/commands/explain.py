@@ -49,7 +49,7 @@ def run(options: argparse.Namespace) -> int:
         lines = list(_of_code(code))
     else:
         function, bracket, target = without_file(name).partition("[")
-        wanted = f"::test_{function.removeprefix('test_')}"
+        wanted = f"::test_{function.removeprefix('test_').replace(' ', '_')}"
         tests = [test for test in catalogue.tests() if test.id.endswith(wanted) or scenario(test.id) == function]
         lines = [line for test in tests for line in _of_test(f"{test.id}{bracket}{target}", test.promise)]
     if not lines:

@@ -17,20 +17,20 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = commands.add_parser(
         "heal",
         help="heal what a killed run left broken",
-        description="Undoes every fault that earlier runs left on this site, then waits until the site is as it was "
-        "found. After a crash or a full disk, it also judges and seals the finished tests, and prints the command for "
-        "the rest. It can be repeated. Exit code 0: healed, or nothing to heal; 6: the site does not respond; 7: not "
-        "healed.",
+        description="Undoes every fault that earlier runs left on this cluster, then waits until the cluster is as it "
+        "was found. After a crash or a full disk, it also judges and seals the finished tests, and prints the command "
+        "for the rest. It can be repeated. Exit code 0: healed, or nothing to heal; 6: the cluster does not respond; "
+        "7: not healed.",
     )
     site = parser.add_mutually_exclusive_group(required=True)
-    site.add_argument("site", metavar="INVENTORY", type=Path, nargs="?", help="the site to heal")
+    site.add_argument("site", metavar="INVENTORY", type=Path, nargs="?", help="the cluster to heal")
     site.add_argument("--inventory", metavar="INVENTORY", type=Path, help="the same, as pytest has it")
     parser.add_argument(
         "--accept",
         action="store_true",
         help=(
-            "undo every fault, and accept the remaining differences from the original site: for changes that were made "
-            "in the meantime and should stay. It also seals a crashed run whose signing key is lost"
+            "undo every fault, and accept the remaining differences from the original cluster: for changes that were "
+            "made in the meantime and should stay. It also seals a crashed run whose signing key is lost"
         ),
     )
     parser.add_argument(

@@ -32,13 +32,13 @@ _KEYS = ("id_ed25519", "id_ecdsa", "id_rsa")
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = commands.add_parser(
         "init",
-        help="write a site's inventory, or show what has changed on the site",
+        help="write a cluster's inventory, or show what has changed on the cluster",
         description=(
-            "Reads a site through its API and its nodes, writes its inventory, and overwrites no file. Without an API "
-            "token it prints the commands that make one. Guesses are marked `guess:`, and what no machine knows is "
-            "asked for or marked `missing:`. With --update it compares the site with the inventory that it wrote. Exit "
-            "code 0: written, or nothing has changed; 1: the site has changed, and nothing was written; "
-            "6: the site does not answer."
+            "Reads a cluster through its API and its nodes, writes its inventory, and overwrites no file. Without an "
+            "API token it prints the commands that make one. Guesses are marked `guess:`, and what no machine knows is "
+            "asked for or marked `missing:`. With --update it compares the cluster with the inventory that it wrote. "
+            "Exit code 0: written, or nothing has changed; 1: the cluster has changed, and nothing was written; "
+            "6: the cluster does not answer."
         ),
     )
     parser.add_argument("site", metavar="URL", help="the API of any node, like https://pve1.example:8006")
@@ -69,7 +69,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     )
     parser.add_argument("--no-questions", action="store_true", help="ask nothing, and mark what is missing")
     parser.add_argument("--list-guests", action="store_true", help="also list each HA guest, with guessed probes")
-    parser.add_argument("--update", action="store_true", help="compare the site with this inventory instead of URL")
+    parser.add_argument("--update", action="store_true", help="compare the cluster with this inventory instead of URL")
     parser.add_argument("--write", action="store_true", help="with --update: also bring the inventory up to date")
     parser.set_defaults(run=run)
 
@@ -250,7 +250,7 @@ class _Site:
         from pytest_pveha.run.planning.token_roles import TOKEN as NAME
         from pytest_pveha.run.planning.token_roles import restore_commands, token_commands, under_policy
 
-        prose("The site needs an API token. Type this as root on any node; the last command prints the secret:")
+        prose("The cluster needs an API token. Type this as root on any node; the last command prints the secret:")
         for line in token_commands():
             say(f"  {line}")
         say("For test guests, canaries, backups and restores also:")
@@ -291,7 +291,7 @@ class _Site:
         from pytest_pveha.cli.describe.files import keep_out_of_git, write_new
 
         if not secret:
-            raise UsageError("the answer is empty, and the site can't be read without it")
+            raise UsageError("the answer is empty, and the cluster can't be read without it")
         path = self._secret(name)
         keep_out_of_git(path)
         write_new(path, f"{secret}\n", 0o600)
@@ -345,7 +345,7 @@ def _write(path: Path, description: Description, site: _Site, packages: MissingP
 
     person = None if site.options.no_questions else site
     if person is not None:
-        prose("The rest can't be read from the site. Press Enter for the value in brackets, or type - to skip.")
+        prose("The rest can't be read from the cluster. Press Enter for the value in brackets, or type - to skip.")
     site.ask_bmc_login(description.draft)  # the record has it too, or --update would take it for a change
     draft, now = deepcopy(description.draft), LiveClock().utc().astimezone()
     del draft.data["site"]["version"]  # the next update would outdate it
@@ -393,7 +393,7 @@ def _write(path: Path, description: Description, site: _Site, packages: MissingP
 
 def _head(draft: Draft, day: str) -> list[str]:
     return [
-        f"The site {draft.get('site', 'name')}, as `pveha init` found it on {day}.",
+        f"The cluster {draft.get('site', 'name')}, as `pveha init` found it on {day}.",
         "Please check each `guess` and `confirm`. To add what is `missing`, fill it in and remove that mark.",
     ]
 

@@ -13,16 +13,16 @@ FREE, HELD = 0, 1
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = commands.add_parser(
         "lease",
-        help="show, or break, a run's lease of a cluster",
-        description="A destructive run holds its cluster by a directory in the cluster file system, which every "
-        "controller sees. Exit code 0: no run holds it; 1: a run does; 6: the site doesn't respond.",
+        help="show, or break, a run's lock on a cluster",
+        description="A destructive run locks its cluster with a directory in the cluster file system, which every "
+        "test machine sees. Exit code 0: no run holds it; 1: a run does; 6: the cluster doesn't respond.",
     )
-    parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the site's inventory")
+    parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the cluster's inventory")
     parser.add_argument(
         "--break",
         dest="breaks",
         action="store_true",
-        help="break the lease. Use it only if that run is known to be dead, and then type `pveha heal`",
+        help="break the lock. Use it only if that run is known to be dead, and then type `pveha heal`",
     )
     parser.set_defaults(run=run)
 
@@ -46,5 +46,5 @@ def run(options: argparse.Namespace) -> int:
         if not options.breaks:
             return HELD
         break_lease(site.lease_on, site.clock, site.lease_folder)
-        say("the lease was broken; to heal what that run left, type: pveha heal")
+        say("the lock was broken; to heal what that run left, type: pveha heal")
         return FREE

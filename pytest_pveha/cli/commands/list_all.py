@@ -40,7 +40,7 @@ def _tests(*, verbose: bool) -> None:
     from pytest_pveha.run.planning import catalogue
 
     for risk, tests in groupby(catalogue.tests(), lambda test: test.risk):
-        say(f"tests that risk {risk}:" if risk else "tests that only look:")
+        say(f"tests that risk {risk}:" if risk else "tests that only read:")
         for test in tests:
             say(f"  {scenario(test.id):<44} {test.takes}")
             if verbose:
@@ -52,7 +52,7 @@ def _tests(*, verbose: bool) -> None:
 def _checks(*, verbose: bool) -> None:
     from pytest_pveha.run.planning import catalogue
 
-    say("readiness checks; they only look, and * marks those that can refuse faults:")
+    say("readiness checks; they only read, and * marks those that can refuse faults:")
     for check in catalogue.checks():
         say(f"  {'*' if check.blocks else ' '} {check.code.name:<24} {check.level:<8} {check.short}")
         if verbose:

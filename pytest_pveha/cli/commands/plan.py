@@ -28,13 +28,13 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         description=(
             "Says on one screen what pytest would do with the same arguments in the same folder: what happens to "
             "production, what breaks, for how long, whether it is granted now, and what to do next. No test is run; "
-            "the site is only read, and a simulated one that is not running is started for the plan and ended again. "
-            "Exit code 0: every test is granted; 1: some will or may be refused, or are known to fail; 4: the "
-            "inventory or a test cannot be used; 5: no test is selected; 6: the site does not respond. "
+            "the cluster is only read, and a simulated one that is not running is started for the plan and ended "
+            "again. Exit code 0: every test is granted; 1: some will or may be refused, or are known to fail; 4: the "
+            "inventory or a test cannot be used; 5: no test is selected; 6: the cluster does not respond. "
             "Once it has written a consent, the exit code is 0 unless an obstacle or a second signature comes first."
         ),
     )
-    parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the site's inventory")
+    parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the cluster's inventory")
     parser.add_argument(
         "tests", metavar="TEST", nargs="*", help="paths or ids as pytest takes them; after --, any argument of pytest"
     )

@@ -27,15 +27,15 @@ _IF_DUE = "--if-due"
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = commands.add_parser(
         "run",
-        help="run the suites on a site, from any folder",
+        help="run the suites on a cluster, from any folder",
         usage="pveha run INVENTORY [options] [ARGUMENT ...]",
         description=(
             "Runs pytest with the suites of this installation and your own tests here and in tests/, as `pveha plan` "
             "lists them. A folder whose pytest configuration sets `pveha` keeps its own settings. Exit code 0: "
-            "accepted; 1: rejected; 4: wrong inventory or option; 6: not proven; 7: the site must be healed."
+            "accepted; 1: rejected; 4: wrong inventory or option; 6: not proven; 7: the cluster must be healed."
         ),
     )
-    parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the site's inventory")
+    parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the cluster's inventory")
     parser.add_argument(
         "pytest", metavar="ARGUMENT", nargs=argparse.REMAINDER, help="paths, test ids and any other option of pytest"
     )

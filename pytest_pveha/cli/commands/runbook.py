@@ -18,7 +18,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
             "for people and decisions. It never overwrites an edited file."
         ),
     )
-    parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the site's inventory")
+    parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the cluster's inventory")
     parser.add_argument(
         "--output", metavar="FILE", type=Path, help="default: organisation.runbook, or SITE-runbook.md by the inventory"
     )

@@ -55,7 +55,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         ),
     )
     parser.add_argument("duration", metavar="DURATION", help='as in an inventory: "8 h", "90 min"')
-    parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the site's inventory")
+    parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the cluster's inventory")
     parser.add_argument(
         "tests", metavar="TEST", nargs="*", help="paths or ids as pytest takes them; after --, any argument of pytest"
     )

@@ -17,13 +17,13 @@ ASKED, NOBODY = 0, 1
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = commands.add_parser(
         "stop",
-        help="ask the run on a site to heal and end",
+        help="ask the run on a cluster to heal and end",
         description=(
-            "The run on this site, on this machine or on another, heals what it broke, lists the tests that it didn't "
-            "run as not proven, and ends. Exit code 0: it was asked; 1: no run is on the site."
+            "The run on this cluster, on this machine or on another, heals what it broke, lists the tests that it "
+            "didn't run as not proven, and ends. Exit code 0: it was asked; 1: no run is on the cluster."
         ),
     )
-    parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the site's inventory")
+    parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the cluster's inventory")
     parser.add_argument("--why", metavar="TEXT", default="pveha stop", help="the reason, for the record")
     parser.set_defaults(run=run)
 
@@ -36,10 +36,10 @@ def run(options: argparse.Namespace) -> int:
     lease = Lease(inventory.key)
     if (holder := lease.holder()) is not None:
         lease.ask_to_stop(options.why)
-        say(f"process {holder} was asked to heal and end; it does so when it next checks the site")
+        say(f"process {holder} was asked to heal and end; it does so when it next checks the cluster")
         return ASKED
     if inventory.simulated:  # a simulated site and its runs are always on this machine
-        say("no run is on this site")
+        say("no run is on this cluster")
         return NOBODY
     return _ask_elsewhere(inventory, options.why)
 
@@ -54,10 +54,10 @@ def _ask_elsewhere(inventory: InventoryFile, why: str) -> int:
     with visited(inventory) as site:
         holder = lease_holder(site.lease_on, site.clock, site.lease_folder)
         if holder is None:
-            say("no run is on this site")
+            say("no run is on this cluster")
             return NOBODY
         if not may_live(site, holder):
-            say(f"no run is on this site: {holder} has ended but still holds the cluster; type `pveha heal`")
+            say(f"no run is on this cluster: {holder} has ended but still holds the cluster; type `pveha heal`")
             return NOBODY
         asked = ask_to_stop(site, holder.run, why)
         say(f"{holder} was asked, on {', '.join(asked)}, to heal and end; it begins within seconds")

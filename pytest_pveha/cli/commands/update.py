@@ -33,7 +33,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
             "stays away from it; 4: wrong inventory or option; 6: not proven; 7: a node or a guest is still down."
         ),
     )
-    parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the site's inventory")
+    parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the cluster's inventory")
     parser.add_argument("--plan", action="store_true", help="print the order and the price, and change nothing")
     parser.add_argument("--consent", action="store_true", help="print the plan with the consent that it needs")
     parser.add_argument(

@@ -28,17 +28,17 @@ COLLECTING = 120.0
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = commands.add_parser(
         "watch",
-        help="measure the site during your own update",
+        help="measure the cluster during your own update",
         usage="pveha watch [OPTION ...] INVENTORY [-- COMMAND ...]",
         description=(
-            "Watches the site while COMMAND runs, or until Ctrl-C without one, and then until the site is at rest. "
-            "It injects no fault, needs no consent and repairs nothing. The sealed report has each guest's downtime, "
-            "every reboot and migration, and the comparison with the last update. COMMAND keeps the terminal, and "
-            "runs on if the watch fails. If COMMAND fails, its exit code is ours; otherwise 0: accepted; 1: rejected; "
-            "6: can't tell; 8: the record is incomplete."
+            "Watches the cluster while COMMAND runs, or until Ctrl-C without one, and then until the cluster is at "
+            "rest. It injects no fault, needs no consent and repairs nothing. The sealed report has each guest's "
+            "downtime, every reboot and migration, and the comparison with the last update. COMMAND keeps the "
+            "terminal, and runs on if the watch fails. If COMMAND fails, its exit code is ours; otherwise "
+            "0: accepted; 1: rejected; 6: can't tell; 8: the record is incomplete."
         ),
     )
-    parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the site's inventory")
+    parser.add_argument("inventory", metavar="INVENTORY", type=Path, help="the cluster's inventory")
     parser.add_argument("--for", dest="time", metavar="TIME", help='without a command: watch for "2 h"')
     parser.add_argument("--reports", metavar="DIR", type=Path, default=Path("reports"), help="where run folders go")
     parser.add_argument(
@@ -72,7 +72,7 @@ def run(options: argparse.Namespace) -> int:
         opened, evidence = _open(options, inventory, command)
     except PvehaError:
         if command is not None:
-            _say(f"{command.program} was not started, because the site can't be watched")
+            _say(f"{command.program} was not started, because the cluster can't be watched")
         raise
     watching = Watching(opened, command, seconds, _say)
     word = "not proven"
@@ -119,7 +119,7 @@ def _open(
     from pytest_pveha.scenario.watched_update import TITLE
     from pytest_pveha.terms.updates import UPDATE, WATCH
 
-    _say("looking at the site")
+    _say("looking at the cluster")
     reports, model = options.reports.absolute(), inventory.model
     earlier = history(reports, model.site.name, model.cluster.name, simulated=inventory.simulated, tell=reading)
     typed = f"pveha watch {inventory.path.name}" + (f" -- {command.program} …" if command is not None else "")
@@ -150,7 +150,7 @@ def _provable(inventory: InventoryFile, reports: Path) -> list[dict[str, Any]]:
         for line in listed.stdout.splitlines():
             if line.startswith(provable.BEGIN):
                 return list(json.loads(line.removeprefix(provable.BEGIN)))
-    _say("warning: the site's tests can't be listed (`pveha plan` says why), so the coverage shows no gaps")
+    _say("warning: the cluster's tests can't be listed (`pveha plan` says why), so the coverage shows no gaps")
     return []
 
 

@@ -22,8 +22,8 @@ from pytest_pveha.terms.pasting import shell_word
 from pytest_pveha.whole_files import rewrite, write_whole
 
 _HEAD = (
-    "What `pveha init` found on the site. `pveha init --update` compares the site with it, and `pveha simulate` makes",
-    "a copy of the site from it. Keep it beside the inventory. Don't edit this file: edit the inventory.",
+    "What `pveha init` found on the cluster. `pveha init --update` compares the cluster with it, and",
+    "`pveha simulate` makes a copy from it. Keep it beside the inventory. Don't edit this file: edit the inventory.",
 )
 
 

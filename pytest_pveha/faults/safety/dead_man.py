@@ -115,9 +115,10 @@ def _require_enough_armed(fault: str, armed: Sequence[str], needed: int, errors:
         return
     reasons = "; ".join(str(error) for error in errors.values())
     if armed:
-        problem = f"{needed} nodes must be able to undo {fault} if we died, and only {', '.join(armed)} would"
+        problem = f"{needed} nodes must be able to undo {fault} if the test machine fails, "
+        problem += f"and only {', '.join(armed)} would"
     else:
-        problem = f"no dead-man would undo {fault} if we died"
+        problem = f"no timer on a node would undo {fault} if the test machine failed"
         reasons = reasons or "there is no other node that could"
     raise refusal(_refusal_code(errors), f"{problem}, so nothing was broken: {reasons}")
 
@@ -373,7 +374,7 @@ class DeadMen:
             SiteError: a dead-man may still fire at its old time.
         """
         if lost := sorted(self._site.cluster.shunned.intersection(armed.nodes)):
-            raise SiteError(f"{', '.join(lost)} may be down, so the dead-men of {fault} keep their time")
+            raise SiteError(f"{', '.join(lost)} may be down, so the undo timers of {fault} keep their time")
         for name in armed.nodes:
             self._site.nodes[name].units.restart(f"{self.tag(fault)}.timer", self._deadline())
 
@@ -421,7 +422,7 @@ class DeadMen:
                 try:
                     fired[fault] += self._disarm_node(self._site.nodes[name], fault)
                 except SiteError as error:
-                    tolerate(f"{name} may still have a dead-man of {fault}", error)
+                    tolerate(f"{name} may still have an undo timer of {fault}", error)
                     break
                 not_disarmed.discard(name)
                 if not not_disarmed:

@@ -133,5 +133,5 @@ def interlock(look: Callable[[Reach], SiteSurvey], reach: Reach, active_faults: 
 def _refusal(reach: Reach, findings: Sequence[Finding]) -> PreflightRefused:
     """Return the error that refuses the fault, with all objections in its message and attached as findings."""
     action = f"restore to {reach.restoring.copy}" if reach.restoring else f"break {target(reach)}"
-    error = PreflightRefused(f"the interlock refuses to {action}: {in_words(findings, len(findings))}")
+    error = PreflightRefused(f"the safety check refuses to {action}: {in_words(findings, len(findings))}")
     return carrying(error, *findings)

@@ -134,7 +134,7 @@ def ask_to_stop(site: Site, run: str, why: str) -> list[str]:
         SiteError: the request couldn't be written to any node.
     """
     if not _RUN_ID.fullmatch(run):
-        raise SiteError(f"the cluster's lease names run {run!r}, which is no run of ours; look at it on a node")
+        raise SiteError(f"the cluster's lock names run {run!r}, which is no run of ours; look at it on a node")
     asked, errors = [], []
     for node in site.nodes:
         try:

@@ -295,7 +295,7 @@ class FaultSession:
             if not has_progressed or now - limit.since < POSTPONE_INTERVAL:
                 continue
             limit.since = now
-            with self._observer.tolerating(f"{name} ends as declared, before its dead-men act", SiteError):
+            with self._observer.tolerating(f"{name} ends as declared, before its undo timers act", SiteError):
                 self._dead_men.postpone(name, limit.armed)
                 self._sentinel.prolong(name, now + round(limit.at_most * SECOND))
 
@@ -338,8 +338,8 @@ def _require_all_fired(name: str, armed: Armed | None, fired: Sequence[Fired]) -
     if idle:
         raise refusal(
             NO_UNDO,
-            f"the dead-man of {', '.join(idle)} did not undo {name} by itself, as it must if we die; it was undone "
-            f"from here, and nothing that lasts longer is made",
+            f"the undo timer of {', '.join(idle)} did not undo {name} by itself, as it must if the test machine "
+            "fails; the run has undone it, and starts no fault that lasts longer",
         )
 
 
@@ -369,7 +369,7 @@ def _warn_of_few_dead_men(fault: Fault, name: str, observer: Observer, armed: Ar
         who = f"{armed.nodes[0]} alone"
     else:
         return
-    warning = f"{who} would undo it if we died. By hand: {fault.undo}"
+    warning = f"{who} would undo it if the test machine failed. By hand: {fault.undo}"
     Note(f"{name}: {warning}").write_to(observer.write)
     observer.tell("", f"{name}: {warning}")
 

@@ -87,8 +87,8 @@ class ClusterLease:
             except SiteError as error:
                 trouble = error
         raise SiteError(
-            f"no node could take the cluster's lease for us, so we can't tell whether another controller is on "
-            f"this site: {trouble}"
+            f"no node could take the cluster's lock for us, so we can't tell whether another run is using "
+            f"this cluster: {trouble}"
         ) from trouble
 
     def _make(self, node: Node) -> None:
@@ -142,7 +142,7 @@ class ClusterLease:
             except SiteError as error:
                 trouble = error
                 continue
-            raise SiteBusy(f"this cluster is no longer ours: its lease is held by {holder or 'no run'}")
+            raise SiteBusy(f"this cluster is no longer ours: its lock is held by {holder or 'no run'}")
         raise trouble or SiteError("no node responds")
 
     def give_back(self) -> None:

@@ -25,7 +25,7 @@ _SEVERITY: Final = {"dirty": "high", "rejected": "high", "inconclusive": "medium
 
 _IMPACT: Final = {
     "rejected": "The cluster may do the same in a real failure.",
-    "dirty": "The site may not survive the next failure.",
+    "dirty": "The cluster may not survive the next failure.",
     "waived": "This risk is accepted for now.",
 }
 _UNKNOWN: Final = "The run doesn't show how the cluster behaves in this case."
@@ -75,7 +75,7 @@ def _site(verdict: StoredVerdict, owner: str, due: str) -> Iterator[Problem]:
             differences -= {finding.details for finding in test.findings if finding.level == "warning"}
     if (differences and not verdict.is_watched) or verdict.verdict == "dirty":
         saw = "; ".join(verdict.left.differences) or "The run could not put everything back."
-        title = "The site was not left as it was found"
+        title = "The cluster was not left as it was found"
         yield Problem("high", badge("dirty"), title, saw, _IMPACT["dirty"], f"{HEAL}.", owner, due)
     for item in verdict.not_proven:
         if item.id == RUN:

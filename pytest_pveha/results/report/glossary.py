@@ -29,7 +29,7 @@ GLOSSARY: Final = (
     ("Proven", "The fault took effect, and every objective was met."),
     ("Not proven yet", "The test didn't run or finish, or a part of what its name promises didn't happen."),
     ("Can't tell", "What was observed doesn't show whether the objective was met, or the fault had no effect."),
-    ("Failed", "An objective was missed, or the site could not be put back as it was found."),
+    ("Failed", "An objective was missed, or the cluster could not be put back as it was found."),
     ("Step", "What a run does around its tests: checks, trials with test guests, and moves of production."),
 )
 """Terms with their meanings, those of the field first, then those of this report."""

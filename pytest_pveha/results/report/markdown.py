@@ -22,7 +22,7 @@ def _lines(summary: Summary, more: Sequence[str]) -> Iterator[str]:
     if summary.record:
         yield from ("", f"[Open the acceptance record.]({summary.record})")
     if summary.simulated:
-        yield from ("", "**The site was simulated. This proves nothing about a real cluster.**")
+        yield from ("", "**The cluster was simulated. This proves nothing about a real cluster.**")
     yield from _list(COVERS, [words.joined(f"{fact.label}: {fact.value}.", fact.note) for fact in summary.scope])
     remedies = [words.joined(*pair) for pair in summary.remedies()]
     yield from _list(NEXT, remedies if remedies or summary.steps else [NOTHING_NEXT])

@@ -18,6 +18,7 @@ from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.estimates import as_range
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.lists import listed
+from pytest_pveha.terms.purposes import SCOPE_MEANINGS
 from pytest_pveha.terms.pytest_ids import without_file
 from pytest_pveha.terms.run_plan import Gap, HitGuest, LeftOutTest, PlanEntry, RunPlan
 
@@ -210,7 +211,7 @@ class PlanPage:
     def _figures(self, cut: Cut) -> Iterator[str]:
         """Yield how many tests run and how many don't, and how long they take."""
         document, running = self.document, self._running
-        breaking = f"{_count(len(running))} would break something (scope {document.scope})"
+        breaking = f"{_count(len(running))} would break something ({SCOPE_MEANINGS[document.scope]})"
         if self.expected:
             yield breaking
             yield f"estimate: {self.expected}"
@@ -219,7 +220,7 @@ class PlanPage:
         else:
             yield breaking
         if looking := len(document.tests) - len(self.document.destructive_tests):
-            yield f"{looking} more only look{'s' if looking == 1 else ''}"
+            yield f"{looking} more only read{'s' if looking == 1 else ''}"
         yield from _left_out(document) if cut is Cut.NOTHING else _left_out_in_short(document, cut)
         if cut < Cut.REPEATS:
             yield from not_granted(document.not_granted)
@@ -253,7 +254,7 @@ def _site(document: RunPlan, cut: Cut, *, with_window: bool) -> Iterator[str]:
         hours = document.recurring or length((end - begin).total_seconds())
         yield f"window {begin:%Y-%m-%d %H:%M} to {end:%Y-%m-%d %H:%M %Z}, {hours}"
     if not document.connected:
-        yield "from the inventory alone: roles are not bound, guests on their preferred node, bystanders not known"
+        yield "from the inventory alone: no node is chosen, guests are on their preferred nodes, others are unknown"
     elif cut is Cut.NOTHING:
         yield "targets are as roles and guests are now; each test looks again when it begins"
     if document.unplaced and cut < Cut.REMARKS:
@@ -270,7 +271,7 @@ def _timetable(tests: Sequence[PlanEntry], seconds: Mapping[str, float], barred:
 
     def reach(test: PlanEntry) -> str:
         if test.event_id not in seconds:
-            return f"{barred[test.id]}, see below" if test.id in barred else "not applicable as the site is now"
+            return f"{barred[test.id]}, see below" if test.id in barred else "not applicable as the cluster is now"
         return "production has left that node" if test.emptied else test.blast
 
     for (breaks, reached), group in groupby(_events(tests), key=lambda test: (test.breaks, reach(test))):
@@ -479,7 +480,7 @@ def _guest(guest: HitGuest) -> str:
         return name
     outside = [word for word, is_in in (("not in HA", guest.ha), ("not in the inventory", guest.listed)) if not is_in]
     leave = "permitted" if guest.permitted else "NOT PERMITTED"
-    return f"{name} ({', '.join([*(['bystander'] if outside else []), *outside, leave])})"
+    return f"{name} ({', '.join([*outside, leave])})"
 
 
 # --- the end
@@ -508,7 +509,7 @@ def _conclusion(
     if approval:
         return "REFUSED now: the consent grants it, and the second signature is missing; nothing was touched"
     if any(reason.blocks for reason in trouble) or (barred and len(barred) == len(decisions)):
-        return "REFUSED now: the consent grants it, and the site is not ready for it; nothing was touched"
+        return "REFUSED now: the consent grants it, and the cluster is not ready for it; nothing was touched"
     counts = {
         "would be refused": len(barred),
         "may be refused": sum(bool(decision.doubts) for decision in decisions.values()),
@@ -518,7 +519,7 @@ def _conclusion(
         return f"NOT ALL CLEAR: of {_count(count)}, {known}; the others are granted; nothing was touched"
     if any(reason.rejects for reason in trouble):
         return "NOT ALL CLEAR: the tests are granted, but a readiness check will reject the run; nothing was touched"
-    why = ", because the site is simulated" if document.simulated and not document.window else ""
+    why = ", because the cluster is simulated" if document.simulated and not document.window else ""
     skipping = len(_outcomes(decisions).get(_UNPROVEN, ()))
     more = skipping + len(document.unprovable)
     rest = f"; {more} more will not be proven" if more else ""

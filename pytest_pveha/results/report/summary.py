@@ -41,21 +41,21 @@ _MOST_OPEN: Final = 6
 _UNFINISHED: Final = (NOT_RUN.name, endings.INTERRUPTED.name)
 _NUMBERS: Final = ("none", "one", "two", "three", "four", "five", "six")
 _LEADS: Final = {
-    "dirty": "The site is not as it was found.",
+    "dirty": "The cluster is not as it was found.",
     "rejected": "{Which} failed.",
     "inconclusive": "Nothing failed, but we can't tell the result of {which}.",
     "invalid": "Nothing failed, but in {which} the fault had no lasting effect.",
     "not proven": "Nothing failed, but {which} proved nothing.",
 }
 _OWN_LEADS: Final = {
-    (GATE, "rejected"): "The site is not ready for every fault.",
-    (GATE, "inconclusive"): "The site may not be ready for every fault.",
+    (GATE, "rejected"): "The cluster is not ready for every fault.",
+    (GATE, "inconclusive"): "The cluster may not be ready for every fault.",
     (ALERTS, "rejected"): "An alert was missing or late.",
     (COME_BACK, "rejected"): "Production would not come back as promised.",
 }
 _NOTHING_BROKEN: Final = {
-    "rejected": "Nothing was broken, because the site is not ready.",
-    "inconclusive": "Nothing was broken, because the site may not be ready.",
+    "rejected": "Nothing was broken, because the cluster is not ready.",
+    "inconclusive": "Nothing was broken, because the cluster may not be ready.",
 }
 
 
@@ -245,7 +245,7 @@ def _which(first: str, verdict: str, entries: Sequence[JudgedTest]) -> str:
 
 def left_out(rows: Sequence[ClassicTest]) -> str:
     """Return the sentences that name the classic tests without a result."""
-    told = {Outcome.NOT_APPLICABLE: "Not applicable to this site", Outcome.NOT_TESTED: "Not part of this run"}
+    told = {Outcome.NOT_APPLICABLE: "Not applicable to this cluster", Outcome.NOT_TESTED: "Not part of this run"}
     named = {text: [row.name for row in rows if row.verdict == word] for word, text in told.items()}
     return " ".join(f"{text}: {'; '.join(names)}." for text, names in named.items() if names)
 
@@ -275,7 +275,7 @@ def _accepted(run: StoredRun, rows: Sequence[ClassicTest], tests: Sequence[str])
     if verdict.updated_nodes:
         return words.sentence(watched_update.finished(verdict))
     if not tests:
-        return "Only the run's own checks and steps ran, because no selected test applies to the site."
+        return "Only the run's own checks and steps ran, because no selected test applies to the cluster."
     spared = _measured_test_guests(verdict)
     applying = [row for row in rows if not row.verdict.is_left_out]
     failed_earlier = results.FAILED in [results.word_of_classic(row, run.completeness) for row in applying]
@@ -370,7 +370,7 @@ def _steps(environment: Environment, *, signable: bool) -> tuple[NextStep, ...]:
     """Return the steps that the run has stored. Runs of earlier versions have none."""
     if environment.next is None and signable:
         command = f"pveha acceptance {shell_word(environment.inventory or 'INVENTORY')}"
-        return (NextStep("See what the site's acceptance still needs:", (command,)),)
+        return (NextStep("See what the cluster's acceptance still needs:", (command,)),)
     if environment.record and not environment.next:
         return (NextStep("Read the acceptance record. It says whether you can sign it, or what is left to do.", ()),)
     return environment.steps
@@ -428,7 +428,7 @@ def _facts(verdict: StoredVerdict, environment: Environment) -> dict[str, str]:
         "Duration": "" if verdict.seconds is None else durations.length(verdict.seconds),
         "Operator": environment.operator,
         "Change ticket": environment.ticket,
-        "Site afterwards": _afterwards(verdict),
+        "Cluster afterwards": _afterwards(verdict),
         "Signature": signature,
     }
     return {name: value for name, value in facts.items() if value}

@@ -107,4 +107,4 @@ def accepted(update: WatchedUpdate) -> str:
     moved = [move for move in update.moves if move.how != "failed migration"]
     reboots = words.count(len(update.reboots), "reboot") if update.reboots else "no reboots"
     moves = words.count(len(moved), "move") if moved else "no moves"
-    return f"The site is whole again after {reboots} and {moves} of guests"
+    return f"The cluster is whole again after {reboots} and {moves} of guests"

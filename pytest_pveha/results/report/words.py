@@ -66,7 +66,7 @@ def count(number: int, one: str, many: str = "") -> str:
 def measure(name: str) -> str:
     """Return a measure's name in words: ``recovery time``."""
     known = _definition(name)
-    return (known and known.title) or name.replace("_", " ")
+    return (known and known.title) or _PLAIN_NAMES.get(name) or name.replace("_", " ")
 
 
 def _definition(name: str) -> Definition | None:
@@ -145,6 +145,8 @@ def without_numbers(text: str) -> str:
 def scenario(test_id: str) -> str:
     """Return the test's short name, which is its function's name in words: ``power loss of one node``."""
     file, _, function = without_target(test_id).rpartition("::")
+    if function in _PLAIN_NAMES:
+        return _PLAIN_NAMES[function]
     name = " ".join(_SPELLED.get(part, part) for part in function.removeprefix("test_").split("_"))
     return f"guest {name}" if file.endswith("guests/test_each_guest.py") else name
 
@@ -152,6 +154,14 @@ def scenario(test_id: str) -> str:
 def is_readiness_check(test_id: str) -> bool:
     return "readiness/" in file_of(test_id)
 
+
+_PLAIN_NAMES = {
+    "harm_to_bystanders": "harm to other guests",
+    "test_interlock_allows_the_loss_of_each_node": "safety checks allow the loss of each node",
+    "test_restored_beside_itself": "test restore",
+    "test_live_restored_beside_itself": "live test restore",
+}
+"""What users read instead of released ids that contain our internal words."""
 
 _SPELLED = {"ceph": "Ceph", **{word.lower(): word for word in ("BMC", "DR", "HA", "LRM", "OSD")}}
 

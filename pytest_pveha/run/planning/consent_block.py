@@ -73,7 +73,7 @@ def _guests(consent: ProposedConsent) -> Iterator[str]:
     if consent.bystanders == ALL:
         yield "  bystanders: all  # any guest may be migrated live, also a new one"
     elif consent.bystanders is None:
-        yield "  # bystanders: not known without a connection to the site"
+        yield "  # bystanders: not known without a connection to the cluster"
     elif consent.bystanders:
         yield f"  bystanders: {_list(consent.bystanders)}"
     if consent.stay_down:

@@ -39,9 +39,9 @@ class Estimate:
             return ""
         text = as_range(self.seconds)
         if self.learned == self.tests:
-            text += ", from earlier runs on this site"
+            text += ", from earlier runs on this cluster"
         elif self.learned:
-            text += ", partly from earlier runs on this site"
+            text += ", partly from earlier runs on this cluster"
         if self.added >= self.seconds / 10 > 0:
             text += f"; slow boots and transfers take about {length(self.added)} of that"
         if self.silent:

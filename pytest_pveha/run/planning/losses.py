@@ -18,7 +18,7 @@ from pytest_pveha.run.plan import PlanScene
 from pytest_pveha.run.planning.answer import PreflightAnswer
 from pytest_pveha.terms.finding import Finding
 
-WHAT = "The interlock lets a test break something now"
+WHAT = "The safety checks let a test break something now"
 
 
 def ask_losses(inventory: InventoryFile, observer: Observer) -> Iterator[PreflightAnswer]:

@@ -102,7 +102,7 @@ def first_loss_notice(inventory: InventoryFile, history: History, tests: Sequenc
         return None
     noun = "test" if later_tests == 1 else "tests"
     return (
-        f"after this site's first loss of a node the run asks whether to go on. Without a terminal it ends there, "
+        f"after this cluster's first loss of a node the run asks whether to go on. Without a terminal it ends there, "
         f"{later_tests} {noun} early; {GO_ON}"
     )
 

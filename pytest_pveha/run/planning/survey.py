@@ -51,8 +51,8 @@ from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.production import never_crashes
 from pytest_pveha.terms.run_plan import RunPlan
 
-UNSTAGED = "Only the site tells where test guests run and what spares production, so this plan shows neither."
-RUN_LIST = "one file stays on the cluster: pveha-runs, beside the lease, lists the last runs and verdicts"
+UNSTAGED = "Only the cluster tells where test guests run and what spares production, so this plan shows neither."
+RUN_LIST = "one file stays on the cluster: pveha-runs, beside the lock, lists the last runs and verdicts"
 
 
 @dataclass(slots=True)

@@ -33,7 +33,7 @@ def _for_a_while(site: Site, address: str | None, then: str = "127.0.0.1") -> No
 
 @_silences_the_bystander(
     "when a node is lost, a guest on another node has no address for two minutes, and then a new one",
-    "its lease ends while the DHCP server is down with the node",
+    "its DHCP lease ends while the server is down with the node",
 )
 def bystander_loses_its_address(site: Site) -> None:
     _for_a_while(site, None, then=_NEW)

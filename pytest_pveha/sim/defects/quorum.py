@@ -327,7 +327,7 @@ def short_loss_resets(site: Site) -> None:
 
 
 @defect(
-    "a node's timer is armed, says so, and never elapses: a dead-man that would not save anybody",
+    "a node's timer is armed, says so, and never elapses: an undo timer that would undo nothing",
     "systemd hangs, or somebody masked what the timer starts",
     caught_by="tests/simulated/sim/test_node_units.py",
     verdict="dirty",

@@ -334,7 +334,7 @@ def _refuse_living(site: Site, ours: set[str]) -> None:
     if left := may_live(site, holder):
         raise SiteBusy(
             f"{holder} has this cluster for {left} s more and may still be running: end it with `pveha stop`, or, "
-            f"if that machine is dead, break its lease with `pveha lease INVENTORY --break` and heal again"
+            f"if that machine is dead, break its lock with `pveha lease INVENTORY --break` and heal again"
         )
 
 

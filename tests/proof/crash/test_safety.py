@@ -154,7 +154,7 @@ def test_a_node_that_alone_could_undo_it_is_named(here: Place) -> None:
     run = played(here, nodes(here.inventory({**device, "guests": guests}, guests=[]), 2), "power_cut")
     (armed,) = [line.data for line in run.journal if line.kind == "fault.arm"]
     (other,) = armed["nodes"]
-    told = f"{other} alone would undo it if we died. By hand: power "
+    told = f"{other} alone would undo it if the test machine failed. By hand: power "
     notes = [line.data["text"] for line in run.journal if line.kind == "note"]
     assert any(note.startswith(f"power-cut-1: {told}") for note in notes), notes
     assert told in run.output
@@ -259,7 +259,7 @@ def test_one_run_a_cluster(site: Site) -> None:
     first.renew()
     break_lease(site.nodes, site.clock)
     second.take()
-    with pytest.raises(SiteBusy, match="no longer ours: its lease is held by run bbbbbbbb"):
+    with pytest.raises(SiteBusy, match="no longer ours: its lock is held by run bbbbbbbb"):
         first.renew()
     first.give_back()  # not his: left alone
     holder = lease_holder(site.nodes, site.clock)

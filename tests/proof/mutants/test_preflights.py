@@ -600,7 +600,7 @@ ELSEWHERE = {
     "switches.py: we reach ": f"{SWITCH}::test_our_own_way_does_not_go_over_it",
     "switches.py: over which switch we reach ": f"{SWITCH}::test_our_own_way_does_not_go_over_it",
     "switches.py: is silent already; no operator": f"{SWITCH}::test_a_bmc_that_is_silent_already_refuses",
-    "session.py: by itself, as it must if we die": "tests/proof/mutants/test_planted_defects.py"
+    "session.py: by itself, as it must if the test machine": "tests/proof/mutants/test_planted_defects.py"
     "::test_the_defect_is_caught_and_named",
     "shutdown.py: is going down already": "tests/simulated/faults/test_planned_downtime.py"
     "::test_a_node_that_goes_down_already_is_refused",

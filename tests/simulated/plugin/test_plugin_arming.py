@@ -442,7 +442,7 @@ def test_the_plan_is_of_what_would_run(bench: Bench, words: tuple[str, ...]) -> 
     bench.suite(CALM.format("two") + CALM.format("one") + looks)
     plan = bench.armed("--pveha-plan", "--pveha-plan-json", "plan.json", *words)
     assert plan.code == 0, plan.text
-    assert "does not say what it breaks" in plan.out or "1 more only looks" in plan.out
+    assert "does not say what it breaks" in plan.out or "1 more only reads" in plan.out
     assert not plan.reports.exists()
     result = bench.armed(*words)
     planned = json.loads((bench.project / "plan.json").read_text())

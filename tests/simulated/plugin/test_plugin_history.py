@@ -131,7 +131,7 @@ def test_the_next_run_knows_how_long_it_takes(years: tuple[Bench, dict[str, Resu
     """By what the test took before, and not by what it says of itself; the range holds what follows."""
     _, runs = years
     assert "estimate: 7 min to 18 min\n" in runs["first"].out
-    assert ", from earlier runs on this site" in runs["repeated"].out
+    assert ", from earlier runs on this cluster" in runs["repeated"].out
     (durations,) = re.findall(r"^estimated (.+) to (.+), took (.+)$", runs["repeated"].out, re.M)
     shortest, longest, took = (_seconds(text) for text in durations)
     assert shortest <= took <= longest

@@ -70,8 +70,8 @@ def test_signals_heal_first(bench: Bench, name: str, more: dict[str, str]) -> No
     assert result.verdict["verdict"] == "not proven"
     assert f"interrupted ({name}" in result.test("test_outage")["reason"]
     assert result.test("test_later")["reason"] == "the test didn't run, because the run was interrupted"
-    assert result.err.count(f"{name}: the run heals the site, and then ends. Please wait.") == (2 if more else 1)
-    assert "The site is healed." in result.out
+    assert result.err.count(f"{name}: the run heals the cluster, and then ends. Please wait.") == (2 if more else 1)
+    assert "The cluster is healed." in result.out
     assert [words for words in ("Interrupted", "KeyboardInterrupt", "no tests ran") if words in result.text] == []
     assert "Traceback" not in result.text
     healed(bench, result)
@@ -109,7 +109,7 @@ def test_a_closed_pipe_heals_first(bench: Bench) -> None:
         reader.unlink()
         said = run.stderr.read()
     assert "A node loses power" in read
-    assert "Nobody reads the output any more, so the run heals the site, and then ends." in said
+    assert "Nobody reads the output any more, so the run heals the cluster, and then ends." in said
     assert "Traceback" not in said
     assert "Exception ignored" not in said
     result = Result(run.returncode, read, said, bench.project / "reports")

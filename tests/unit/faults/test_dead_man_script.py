@@ -128,7 +128,7 @@ def test_one_that_could_is_too_few_while_others_live() -> None:
     with pytest.raises(PreflightRefused) as refused:
         dead_men_of(*hosts).arm("power-cut-1", two_of(*hosts, lasting=True), 60)
     assert str(refused.value) == (
-        "2 nodes must be able to undo power-cut-1 if we died, and only n1 would, so nothing was broken: "
+        "2 nodes must be able to undo power-cut-1 if the test machine fails, and only n1 would, so nothing was broken: "
         "node n2: ipmitool: command not found"
     )
 
@@ -143,7 +143,7 @@ def test_the_remedy_fits_the_reason_why_no_node_is_armed(status: int, code: str,
             raise ProtocolError("it failed", status=status)
 
     hosts = (Failing("n1"), Failing("n2"))
-    with pytest.raises(PreflightRefused, match="no dead-man would undo") as refused:
+    with pytest.raises(PreflightRefused, match="no timer on a node would undo") as refused:
         dead_men_of(*hosts).arm("power-cut-1", two_of(*hosts, lasting=True), 60)
     (finding,) = carried_by(refused.value)
     assert (finding.code, advice in finding.remedy) == (code, True)
@@ -157,7 +157,9 @@ def test_one_is_enough_for_what_lasts_where_our_own_fault_keeps_the_other_away()
     with pytest.raises(PreflightRefused, match=r"2 nodes must be able to undo .* only n1 would, .*: silent"):
         dead_men_of(*hosts, lost=["n2"]).arm("partition-1", two_of(*hosts, lasting=False), 60)
     silent = (Host("n1", reached=False), Host("n2", reached=False))
-    with pytest.raises(PreflightRefused, match=r"no dead-man would undo osd-stopped-1 if we died, .*: silent; silent"):
+    with pytest.raises(
+        PreflightRefused, match=r"would undo osd-stopped-1 if the test machine failed, .*: silent; silent"
+    ):
         dead_men_of(*silent, lost=["n1", "n2"]).arm("osd-stopped-1", two_of(*silent, lasting=True), 60)
 
 
@@ -204,7 +206,7 @@ def test_who_was_out_of_reach_is_chased_until_it_is_found() -> None:
     tolerated: dict[str, Exception] = {}
     assert kept.retry_disarming(["n2"], tolerated.__setitem__) == {}
     assert kept.retry_disarming(["n1"], tolerated.__setitem__) == {}
-    assert list(tolerated) == ["n1 may still have a dead-man of power-cut-1"]
+    assert list(tolerated) == ["n1 may still have an undo timer of power-cut-1"]
     assert kept.nodes_still_armed == {"n1"}
     away.reached = True
     ((name, fired),) = kept.retry_disarming(["n1", "n2"], tolerated.__setitem__).items()

@@ -272,8 +272,12 @@ def test_a_fault_of_a_package_that_is_missing_says_which() -> None:
     ("fault", "armed", "told"),
     [
         (PowerCut("n1"), Armed(("n2", "n3"), 60.0, True), ""),
-        (PowerCut("n1"), Armed(("n2",), 60.0, True), "n2 alone would undo it if we died. "),
-        (CordPulled("n1", "cord-pulled-2", ("n3",)), Armed((), 60.0, False), "no node would undo it if we died. "),
+        (PowerCut("n1"), Armed(("n2",), 60.0, True), "n2 alone would undo it if the test machine failed. "),
+        (
+            CordPulled("n1", "cord-pulled-2", ("n3",)),
+            Armed((), 60.0, False),
+            "no node would undo it if the test machine failed. ",
+        ),
         (DaemonsFrozen("pveha-0a1b2c3d-1", "n1", ("corosync",), (812,)), Armed(("n1",), 60.0, False), ""),
         (CleanReboot("n1", "3f1c"), Armed((), 60.0, False), ""),
     ],

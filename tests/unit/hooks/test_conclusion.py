@@ -28,7 +28,7 @@ def said(left: SiteAtEnd = AS_FOUND, without: tuple[str, ...] = (), **state: boo
 
 
 def test_a_site_that_is_as_found_is_healed() -> None:
-    assert said().startswith("The site is healed.")
+    assert said().startswith("The cluster is healed.")
     assert said(without=("fault.",)).startswith("Nothing needs healing.")
 
 
@@ -40,10 +40,10 @@ def test_a_site_that_is_as_found_is_healed() -> None:
         ({"dirty": True}, "We can't tell", "check"),
         (
             {"left": SiteAtEnd(True, ("node pve1: online → offline",))},
-            "The site is NOT as it was found: node pve1",
+            "The cluster is NOT as it was found: node pve1",
             "check",
         ),
-        ({"without": ("fault.heal", "fault.close"), "registered": True}, "The site is NOT as it was found", "heal"),
+        ({"without": ("fault.heal", "fault.close"), "registered": True}, "The cluster is NOT as it was found", "heal"),
     ],
 )
 def test_any_other_site_is_not_called_healed(how: dict[str, Any], beginning: str, command: str) -> None:

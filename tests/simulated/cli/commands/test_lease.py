@@ -47,7 +47,7 @@ def test_nobody_somebody_nobody(realish: Realish, tmp_path: Path) -> None:
     assert "may still be running: end it with `pveha stop`" in refused.err
     broken = realish.shell.pveha("lease", inventory, "--break")
     assert broken.code == 0
-    assert "the lease was broken; to heal what that run left, type: pveha heal" in broken.out
+    assert "the lock was broken; to heal what that run left, type: pveha heal" in broken.out
     assert realish.shell.pveha("lease", inventory).code == 0
     healed = realish.shell.pveha("heal", "--inventory", inventory)
     assert healed.code == 0, healed.err
@@ -71,7 +71,7 @@ def test_a_run_that_was_killed_before_its_first_fault_keeps_nobody_out(realish: 
     assert "that run has ended; `pveha heal`" in realish.shell.pveha("lease", inventory).out
     stopped = realish.shell.pveha("stop", inventory)
     assert stopped.code == 1
-    assert "no run is on this site: run 0a1b2c3d" in stopped.out
+    assert "no run is on this cluster: run 0a1b2c3d" in stopped.out
     healed = realish.shell.pveha("heal", "--inventory", inventory)
     assert healed.code == 0, healed.err
     assert "has ended, but still held this cluster. We released it" in healed.out

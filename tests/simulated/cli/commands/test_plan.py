@@ -55,11 +55,11 @@ def test_a_simulated_site_is_planned_for(project: Shell) -> None:
     (other,), (master,) = (test["targets"] for test in document["tests"])
     assert other["name"] != master["name"], "no node is struck twice"
     assert f"  1  power-cut, on {other['name']} (other-1): about 11 min 20 s" in done.lines
-    assert "vm:107 build-box (bystander, not in HA, not in the inventory, permitted)" in done.out
+    assert "vm:107 build-box (not in HA, not in the inventory, permitted)" in done.out
     assert f"  2  power-cut, on {master['name']} (crm-master): about 11 min 20 s" in done.lines
-    assert "2 tests would break something (scope one-per-role)" in done.lines
+    assert "2 tests would break something (one node of each role)" in done.lines
     assert done.out.count("13 min to 34 min") == 1
-    assert "GRANTED now: all 2, because the site is simulated; nothing was touched" in done.lines
+    assert "GRANTED now: all 2, because the cluster is simulated; nothing was touched" in done.lines
     assert not (project.place / "reports").exists()
     assert not list(Path(project.environment["PVEHA_RUNTIME"]).glob("pveha-*/*/site.json"))
 
@@ -84,7 +84,9 @@ def test_one_page_says_who_is_down_for_how_long(shell: Shell, tmp_path) -> None:
     assert "concerns vm:101, vm:103, vm:107." in whole.out
     timetable = [line for line in whole.lines if re.match(r" ?\d+:\d\d  ", line)]
     assert timetable[-1].endswith("partition on the cluster (2 times): all nodes and guests")
-    idle = next(place for place, line in enumerate(timetable) if "fullest: not applicable as the site is now" in line)
+    idle = next(
+        place for place, line in enumerate(timetable) if "fullest: not applicable as the cluster is now" in line
+    )
     assert timetable[idle].split()[0] == timetable[idle + 1].split()[0]
 
 
@@ -169,7 +171,7 @@ def test_it_is_the_selection_of_the_run(project: Shell) -> None:
     done, document = planned(project, "--scope", "all", "-k", "other", "--no-connect", SIMULATED)
     assert [test["role"] for test in document["tests"]] == ["other-1", "other-2"]
     assert "left out, so the verdict will be partial: " in done.out
-    assert "from the inventory alone: roles are not bound" in done.out
+    assert "from the inventory alone: no node is chosen" in done.out
     assert "warning: The evidence won't be signed: the inventory names no" in done.out
     assert "would not be proven" not in done.out
     _, document = planned(project, SIMULATED, f"{SUITES}::{ONE}", "--no-connect")
@@ -197,7 +199,7 @@ def test_a_real_site_is_only_read(realish: Realish, project: Shell) -> None:
     assert done.code == 1, done.out + done.err
     assert document["simulated"] is False
     assert len(document["tests"]) == 3
-    assert "vm:101 shop-web (bystander, not in the inventory, NOT PERMITTED)" in done.out
+    assert "vm:101 shop-web (not in the inventory, NOT PERMITTED)" in done.out
     assert "consent for power: REFUSED: vm:101 on pve1 would go down, and may not" in done.out
     assert any("nothing was touched" in line for line in done.lines[-4:])
     assert realish.touched() == []

@@ -51,7 +51,7 @@ def test_a_cause_counts_until_it_is_seen_to_be_gone():
         assert (state(record, "restore"), state(record, "ready")) == ("proven", "not proven yet"), refused.output
         assert {finding["code"] for finding in record["objections"]} == {"expected-votes-overridden"}
         site.call(add_expected_votes, 1)
-        assert "Readiness of the site" in site.type("due", SITE).output
+        assert "Readiness of the cluster" in site.type("due", SITE).output
         assert new_record(site)["objections"] == []
 
         site.call(begin_maintenance)

@@ -30,4 +30,4 @@ def test_nobody_is_there(shell: Shell, again: bool) -> None:
         lease.take()
         lease.give_back()
     done = shell.pveha("stop", str(SIMULATED))
-    assert (done.code, done.out.strip()) == (1, "no run is on this site")
+    assert (done.code, done.out.strip()) == (1, "no run is on this cluster")

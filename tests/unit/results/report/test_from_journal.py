@@ -79,7 +79,7 @@ def test_a_gate_that_refused_is_told_at_the_top() -> None:
     entries = [entry for entry in changed(accepted_run(), "gate", checks=checks) if entry.test is None]
     _, page = shown(entries)
     text = Page(page).words()
-    assert text.index("Nothing was broken, because the site is not ready. The check “Quorate” failed.") < text.index(
+    assert text.index("Nothing was broken, because the cluster is not ready. The check “Quorate” failed.") < text.index(
         "About this run"
     )
     assert "Quorate ✗ no 1 of 3 mend corosync" in text

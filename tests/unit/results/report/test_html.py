@@ -206,7 +206,7 @@ def test_an_empty_run_says_that_nothing_was_proven() -> None:
     verdict, _, _ = samples.run()
     verdict |= {"tests": [], "not_proven": [], "verdict": "not proven", "gate": {"verdict": "rejected", "checks": []}}
     text = Page(report_html(verdict, [], {})).words()
-    assert "Nothing was broken, because the site is not ready" in text
+    assert "Nothing was broken, because the cluster is not ready" in text
     assert "Nothing." in text
     assert "not signed" in text
     assert "This run was not signed." in text

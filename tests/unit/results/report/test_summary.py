@@ -72,8 +72,8 @@ def test_how_the_site_was_left(word: str, *, compared: bool, differences: list[s
     """The first screen and the ticket's page call the site unchanged only if the run compared it."""
     verdict, _, environment = samples.run()
     verdict |= {"verdict": word, "left": {"compared": compared, "differences": differences, "surroundings": []}}
-    assert f"<dt>Site afterwards</dt><dd>{said}</dd>" in report_html(verdict, [], environment)
-    assert f"- Site afterwards: {said}\n" in markdown.page(summary(verdict))
+    assert f"<dt>Cluster afterwards</dt><dd>{said}</dd>" in report_html(verdict, [], environment)
+    assert f"- Cluster afterwards: {said}\n" in markdown.page(summary(verdict))
 
 
 def test_the_report_does_not_vouch_for_its_own_signature() -> None:
@@ -270,7 +270,7 @@ def test_a_gate_that_refused_only_some_faults_is_the_cause() -> None:
     verdict, _, _ = samples.run()
     verdict |= {"verdict": "rejected", "gate": {"verdict": "rejected", "checks": []}}
     verdict["tests"][0] |= samples.ended(samples.found("ct:7 has a local mount"))
-    assert summary(verdict).sentence == "The site is not ready for every fault. ct:7 has a local mount."
+    assert summary(verdict).sentence == "The cluster is not ready for every fault. ct:7 has a local mount."
 
 
 def test_tests_that_fail_for_one_reason_share_a_cause() -> None:
@@ -296,7 +296,7 @@ def test_a_site_that_was_not_ready_was_not_broken() -> None:
     for test in verdict["tests"][1:3]:
         failed(test, "not proven", "the gate is shut")
     short = summary(verdict)
-    assert short.sentence == "Nothing was broken, because the site is not ready. pve3 has no watchdog."
+    assert short.sentence == "Nothing was broken, because the cluster is not ready. pve3 has no watchdog."
     assert next(short.remedies()) == ("", "Load softdog.")
 
 
@@ -317,7 +317,7 @@ def test_a_dirty_run_tells_first_what_to_heal() -> None:
     verdict, _, _ = samples.run(rejected=True)
     verdict["verdict"] = "dirty"
     short = summary(verdict)
-    assert short.headline == "Needs repair. The site is not as it was found. HA rule pin: nodes=pve1 → absent."
+    assert short.headline == "Needs repair. The cluster is not as it was found. HA rule pin: nodes=pve1 → absent."
     assert "pveha heal" in next(short.remedies())[1]
 
 
@@ -463,7 +463,7 @@ def test_a_dirty_run_without_a_comparison_says_what_was_not_healed() -> None:
     verdict, _, _ = samples.run()
     verdict |= {"verdict": "dirty", "left": {"compared": False, "differences": [], "surroundings": []}}
     verdict["not_proven"].append(samples.unproven("run", endings.DIRTY(message="power-cut-1 was not healed")))
-    assert summary(verdict).sentence == "The site is not as it was found. power-cut-1 was not healed."
+    assert summary(verdict).sentence == "The cluster is not as it was found. power-cut-1 was not healed."
 
 
 def test_the_page_for_the_ticket() -> None:

@@ -54,7 +54,7 @@ def slow_phases(verdict: dict[str, Any]) -> set[str]:
 def test_a_quick_run_leads_with_the_classic_tests_and_counts_no_combinations() -> None:
     verdict = stored(QUICK)
     short = summarise(StoredRun.read(verdict))
-    assert short.left_out == "Not applicable to this site: Ceph OSD failure; Restore from backup."
+    assert short.left_out == "Not applicable to this cluster: Ceph OSD failure; Restore from backup."
     first_screen = report_html(verdict, [], {}).partition("</header>")[0]
     for text in (first_screen, markdown.page(short), "\n".join(summary_lines(StoredRun.read(verdict)))):
         assert "Failover and failback" in text
