@@ -133,8 +133,7 @@ def test_the_deadline_is_total(site: Site, answer: Answer) -> None:
 def test_the_secret_is_nowhere(site: Site, caplog: pytest.LogCaptureFixture, answer: Answer) -> None:
     """With every logger at DEBUG the token's secret is in no log line and no exception."""
     caplog.set_level(logging.DEBUG)
-    for name in ("proxmoxer.core", "proxmoxer.backends.https"):
-        caplog.set_level(logging.DEBUG, logger=name)
+    caplog.set_level(logging.DEBUG, logger="proxmoxer.core")
     api, _ = client(site, answer)
     with pytest.raises(SiteError) as seen:
         api.get("/admin/datastore", deadline=CLOCK.deadline(0.5))

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import contextlib
+import gzip
+import json
 import logging
 import socket
 import ssl
@@ -164,6 +166,19 @@ def test_an_answer_cut_off_is_a_protocol_error(bench: Bench) -> None:
 
     with pytest.raises(ProtocolError, match="cut its answer"):
         bench.api(bench.server(half)).get("/cluster/status", deadline=bench.within())
+
+
+def test_a_compressed_answer_is_read_up_to_the_limit(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(pve_api, "LARGEST_REPLY", 1000)
+
+    def get(value: str) -> object:
+        packed = reply("200 OK", gzip.compress(json.dumps({"data": value}).encode()))
+        server = bench.server(packed.replace(b"\r\n\r\n", b"\r\nContent-Encoding: gzip\r\n\r\n", 1))
+        return bench.api(server).get("/version", deadline=bench.within()).value
+
+    assert get("9.2") == "9.2"
+    with pytest.raises(ProtocolError, match="answers more than"):
+        get("x" * 2000)
 
 
 def test_a_huge_answer_is_refused(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -490,8 +505,7 @@ def test_the_secret_is_nowhere(bench: Bench, caplog: pytest.LogCaptureFixture, a
     """With every logger at DEBUG the token's secret is in no log line and no exception, whatever happens."""
     caplog.set_level(logging.DEBUG)
     levels = {name: logging.getLogger(name).level for name in ("proxmoxer.core", "urllib3", "requests", "paramiko")}
-    for name in ("proxmoxer.core", "proxmoxer.backends.https"):  # as loud as they can be
-        caplog.set_level(logging.DEBUG, logger=name)
+    caplog.set_level(logging.DEBUG, logger="proxmoxer.core")  # as loud as it can be
     api = bench.api(bench.server(answer))
     for act in (api.get, partial(api.post, password="hunter22")):
         seen: SiteError | None = None
@@ -501,9 +515,7 @@ def test_the_secret_is_nowhere(bench: Bench, caplog: pytest.LogCaptureFixture, a
             seen = error
         assert SECRET not in everything(seen)
     with contextlib.suppress(SiteError):
-        api.delete("/access/token", deadline=bench.within(0.3), value=SECRET)  # goes into the address, which is logged
-    if answer == data(1):
-        assert "value=***" in caplog.text
+        api.delete("/access/token", deadline=bench.within(0.3), value=SECRET)  # it goes into the address
     assert "POST https://127.0.0.1" in caplog.text
     assert SECRET not in caplog.text
     assert "hunter22" not in caplog.text

@@ -1,7 +1,7 @@
 """HTTPS for all clients here, over sockets that we open, check and can break at a deadline.
 
-requests and urllib3 make the requests. This module decides where they connect, which certificate they accept, how much
-they read, and that they follow no redirect.
+Libraries make the requests. This module decides where they connect, which certificate they accept, how much they read,
+and that they follow no redirect.
 """
 
 from __future__ import annotations
@@ -31,7 +31,8 @@ class KeptConnection:
     """The connection of one thread to one server: at most one is kept, for one call at a time."""
 
     def __init__(self, address: Address, trust: Trust, context: ssl.SSLContext) -> None:
-        self._address = address
+        self.address = address
+        self.origin = f"https://{bracketed(address.host)}:{address.port}"
         self._trust = trust
         self._context = context
         self._hold = Hold()
@@ -51,13 +52,13 @@ class KeptConnection:
     def reopen(self) -> None:
         """Open a fresh connection for the next request."""
         self.close()
-        self._ready = open_tls(self._address, self._trust, self._context, self._hold)
+        self._ready = open_tls(self.address, self._trust, self._context, self._hold)
 
     def connection(self) -> ssl.SSLSocket:
         """Return the connection for the next request."""
         ready, self._ready = self._ready, None
         if ready is None:
-            return open_tls(self._address, self._trust, self._context, self._hold)
+            return open_tls(self.address, self._trust, self._context, self._hold)
         return ready
 
     def sending(self, sock: ssl.SSLSocket) -> None:
@@ -111,12 +112,11 @@ class Adapter(requests.adapters.HTTPAdapter):
         response = super().build_response(req, resp)
         if HTTPStatus.MULTIPLE_CHOICES <= response.status_code < HTTPStatus.BAD_REQUEST:
             resp.close()
-            to = redaction.scrub(response.headers.get("Location", "nowhere"))
-            raise ProtocolError(f"{self._who} redirects to {to}: that is {self._what}", status=response.status_code)
+            raise redirected(self._who, response.status_code, response.headers.get("Location"), self._what)
         body = resp.read(self._largest + 1, decode_content=True)
         if len(body) > self._largest:
             resp.close()
-            raise ProtocolError(f"{self._who} answers more than {self._largest >> 20} MiB", status=response.status_code)
+            raise too_large(self._who, response.status_code, self._largest)
         resp.release_conn()
         response.raw = BytesIO(body)
         return response
@@ -142,6 +142,14 @@ class _Connection(urllib3.connection.HTTPSConnection):
     def request(self, *args: Any, **kwargs: Any) -> None:
         self._line.sending(self.sock)  # type: ignore[arg-type]
         super().request(*args, **kwargs)
+
+
+def redirected(who: str, status: int, location: str | None, what: str) -> ProtocolError:
+    return ProtocolError(f"{who} redirects to {redaction.scrub(location or 'nowhere')}: that is {what}", status=status)
+
+
+def too_large(who: str, status: int, largest: int) -> ProtocolError:
+    return ProtocolError(f"{who} answers more than {largest >> 20} MiB", status=status)
 
 
 def causes(error: BaseException) -> Iterator[BaseException]:
@@ -184,14 +192,6 @@ def hung_up(cause: BaseException) -> bool:
     return isinstance(cause, ConnectionError | ssl.SSLEOFError | ssl.SSLZeroReturnError)
 
 
-def looks_like_page(response: requests.Response) -> bool:
-    """Return whether the answer is a web page, whatever its status."""
-    return "html" in response.headers.get("Content-Type", "") or response.content.lstrip()[:1] == b"<"
-
-
 def bracketed(host: str) -> str:
     """Return the host as a URL has it."""
     return f"[{host}]" if ":" in host and not host.startswith("[") else host
-
-
-__all__ = ["Adapter", "KeptConnection", "bracketed", "causes", "hung_up", "looks_like_page", "protocol_error", "root"]

@@ -9,16 +9,17 @@ from __future__ import annotations
 import json
 import re
 import threading
-import warnings
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from http import HTTPStatus
 from itertools import chain
 from typing import Any, NoReturn
 from urllib.parse import quote
 
-import requests
 import tenacity
+from proxmoxer.core import SERVICES, ProxmoxResource, ResourceException
 
 from pytest_pveha.clock import READ, Clock, Deadline, Instant
 from pytest_pveha.errors import (
@@ -33,24 +34,13 @@ from pytest_pveha.errors import (
     printable,
 )
 from pytest_pveha.handles.wire import ceph_json, redaction, transcript
-from pytest_pveha.handles.wire.https import (
-    Adapter,
-    KeptConnection,
-    bracketed,
-    hung_up,
-    looks_like_page,
-    protocol_error,
-    root,
-)
-from pytest_pveha.handles.wire.tcp import BACKSTOP, Address, reason
+from pytest_pveha.handles.wire.form_client import FormClient, Response
+from pytest_pveha.handles.wire.https import KeptConnection, hung_up, protocol_error, root
+from pytest_pveha.handles.wire.tcp import Address, reason
 from pytest_pveha.handles.wire.tls import Trust
 from pytest_pveha.handles.wire.transcript_secrets import safe_parameter
 from pytest_pveha.handles.wire.transport import ApiConnection, Caller, DirectTransport, transport_of
 from pytest_pveha.passes import forget, once_per_pass
-
-with warnings.catch_warnings():  # importing the backend switches urllib3's warnings off for the whole process
-    from proxmoxer.backends.https import ProxmoxHTTPApiTokenAuth, ProxmoxHttpSession
-    from proxmoxer.core import ProxmoxResource, ResourceException
 
 LARGEST_REPLY = 16 * 1024 * 1024
 """Most bytes of one reply: twenty times that of a cluster with a thousand guests. Python's objects take
@@ -74,9 +64,6 @@ NODE_UNREACHABLE = frozenset({595, 596, 597, 599})
 """A PVE proxy's statuses, with an empty body, if the node that it forwards to is gone (AnyEvent::HTTP)."""
 
 _NOT_CONNECTED = 595
-
-_REMEMBERED = 100
-"""Most requests of a line that are kept prepared."""
 
 _PROXY_PHASE = {
     595: "it cannot be connected to",
@@ -170,8 +157,8 @@ class PveApi:
         self._lines: dict[Caller, list[_Line]] = {}
         # Only a connection that was reset is tried again at once (the server may have closed a kept one just then);
         # waits and measurements never go through tenacity, which cannot follow our Clock.
-        self._attempts = tenacity.Retrying(
-            stop=tenacity.stop_after_attempt(3),
+        self._further_attempts = tenacity.Retrying(
+            stop=tenacity.stop_after_attempt(2),
             retry=tenacity.retry_if_exception_type(_Reset),
             wait=tenacity.wait_none(),
             sleep=clock.sleep,
@@ -307,7 +294,10 @@ class PveApi:
         return failure
 
     def _read(self, line: _Line, method: str, path: str, params: Mapping[str, Any], deadline: Deadline) -> Reply:
-        return self._attempts(self._exchange, line, method, path, params, deadline)
+        with suppress(_Reset):  # the first attempt is nearly always the last, so it does without tenacity's work
+            return self._exchange(line, method, path, params, deadline)
+        self._clock.sleep(0)
+        return self._further_attempts(self._exchange, line, method, path, params, deadline)
 
     def _act(self, method: str, path: str, params: Mapping[str, Any], deadline: Deadline, at: str | None) -> Reply:
         forget()
@@ -467,7 +457,7 @@ class _Token:
             redaction.hide(self._resolved)
             if not may_be_secret(self._resolved):
                 self._resolved = None
-                # requests would refuse it too, and print it
+                # http.client would refuse it too, and print it
                 raise UsageError(
                     f"API token {self}: its secret is empty, or has a space, a line end or a special character in it"
                 )
@@ -476,34 +466,13 @@ class _Token:
         """Forget the secret, because it was refused: the next call gets it again."""
         self._resolved = None
 
-    def value(self) -> str:
+    def header(self, service: str) -> str:
+        """Return the header Authorization. It is hidden, because pytest may show the locals of http.client."""
         self.resolve()
-        return self._resolved or ""
+        return redaction.Hidden(f"{service}APIToken={self}{SERVICES[service]['token_separator']}{self._resolved}")
 
     def __repr__(self) -> str:
         return f"{self.user}!{self.name}"
-
-
-class _TokenAuth(ProxmoxHTTPApiTokenAuth):  # type: ignore[misc]
-    """proxmoxer's login, which gets the secret only when a request is made."""
-
-    def __init__(self, token: _Token, service: str) -> None:
-        self._token = token
-        super().__init__(token.user, token.name, None, timeout=BACKSTOP, verify_ssl=True, service=service)
-
-    def __call__(self, request: requests.PreparedRequest) -> requests.PreparedRequest:
-        # the frames of requests, urllib3 and http.client hold the headers, and pytest may show those with -l
-        super().__call__(request)
-        request.headers["Authorization"] = redaction.Hidden(request.headers["Authorization"])
-        return request
-
-    @property
-    def token_value(self) -> str:
-        return self._token.value()
-
-    @token_value.setter
-    def token_value(self, value: object) -> None:
-        """Do nothing: proxmoxer's constructor stores the secret here, and ours is in the _Token."""
 
 
 class _Serializer:
@@ -513,9 +482,9 @@ class _Serializer:
         self._who = who
         self._service = service
 
-    def loads(self, response: requests.Response) -> Any:
+    def loads(self, response: Response) -> Any:
         try:
-            body = (ceph_json.loads if "/ceph/" in (response.url or "") else _decoded)(response.content)
+            body = (ceph_json.loads if "/ceph/" in response.url else _decoded)(response.content)
         except (ValueError, RecursionError):
             raise self._no_reply(response, "not JSON") from None
         if not isinstance(body, dict):
@@ -524,19 +493,19 @@ class _Serializer:
             raise self._no_reply(response, "JSON without 'data'")
         return body["data"]
 
-    def loads_errors(self, response: requests.Response) -> dict[str, Any]:
+    def loads_errors(self, response: Response) -> dict[str, Any]:
         try:
             body = _decoded(response.content)
         except ValueError:
-            if looks_like_page(response):
+            if response.is_page:
                 return {"html": True}
             # the backup server's errors are plain text (proxmox-rest-server, its JSON formatter)
             text = response.content[:_LONGEST_TEXT].decode("utf-8", "replace") if self._service == "PBS" else ""
             return {"message": printable(" ".join(text.split()))}
         return body if isinstance(body, dict) else {}
 
-    def _no_reply(self, response: requests.Response, what: str) -> ProtocolError:
-        kind = response.headers.get("Content-Type", "no content type")
+    def _no_reply(self, response: Response, what: str) -> ProtocolError:
+        kind = response.content_type or "no content type"
         begins = redaction.scrub(response.content[:80].decode("utf-8", "replace"))
         return ProtocolError(
             f"{self._who} answered {response.status_code} with something that is no {self._service} reply ({what}; "
@@ -547,14 +516,17 @@ class _Serializer:
 
 def _decoded(content: bytes) -> Any:
     """Return the parsed JSON. Raises ValueError also for endless nesting and for NaN, which Perl never writes."""
-
-    def refuse(name: str) -> NoReturn:
-        raise ValueError(name)
-
     try:
-        return json.loads(content, parse_constant=refuse)
+        return _DECODER.decode(content.decode(json.detect_encoding(content), "surrogatepass"))
     except RecursionError:
         raise ValueError("nested too deeply") from None
+
+
+def _refuse(name: str) -> NoReturn:
+    raise ValueError(name)
+
+
+_DECODER = json.JSONDecoder(parse_constant=_refuse)
 
 
 class _Door:
@@ -568,32 +540,6 @@ class _Door:
         self.who = f"{endpoint.name} ({endpoint.host}:{endpoint.port})"
 
 
-class _Session(ProxmoxHttpSession):  # type: ignore[misc]
-    """proxmoxer's session, which prepares repeated requests only once: that takes as long as all the rest."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self._prepared: dict[str, requests.PreparedRequest] = {}
-
-    def prepare_request(self, request: requests.Request) -> requests.PreparedRequest:
-        if request.method != "GET" or request.params:
-            prepared: requests.PreparedRequest = super().prepare_request(request)
-            return prepared
-        if request.url not in self._prepared:
-            if len(self._prepared) == _REMEMBERED:
-                self.forget()
-            self._prepared[request.url] = super().prepare_request(request)
-        return self._prepared[request.url]
-
-    def merge_environment_settings(self, url: Any, proxies: Any, stream: Any, verify: Any, cert: Any) -> dict[str, Any]:
-        """Return settings that ignore the environment: no proxy, no .netrc, no REQUESTS_CA_BUNDLE."""
-        return {"proxies": {}, "stream": False, "verify": True, "cert": None}
-
-    def forget(self) -> None:
-        """Drop all prepared requests: the token in them was refused."""
-        self._prepared.clear()
-
-
 class _Line(KeptConnection):
     """One thread's session with one endpoint: one kept connection, one call at a time."""
 
@@ -601,12 +547,11 @@ class _Line(KeptConnection):
         super().__init__(door.address, door.trust, door.context)
         self.door = door
         self.token = token
-        self._base = f"https://{bracketed(door.endpoint.host)}:{door.endpoint.port}/api2/json"
-        self._session = _Session()
-        self._session.auth = _TokenAuth(token, service)
-        self._session.trust_env = False  # no proxy, no .netrc, no REQUESTS_CA_BUNDLE
-        self._session.headers.update({"Accept": "application/json", "Accept-Encoding": "identity"})
-        self._session.mount("https://", Adapter(self, who=door.who, largest=LARGEST_REPLY, what=f"no {service} API"))
+        self._base = f"{self.origin}/api2/json"
+        self._authorization = partial(token.header, service)
+        self._session = FormClient(
+            self, self._authorization, who=door.who, largest=LARGEST_REPLY, what=f"no {service} API"
+        )
         self._serializer = _Serializer(door.who, service)
 
     def call(self, method: str, path: str, params: Mapping[str, Any]) -> Any:
@@ -626,7 +571,6 @@ class _Line(KeptConnection):
         if isinstance(error, _Refused):
             if error.status == HTTPStatus.UNAUTHORIZED:
                 self.token.forget()
-                self._session.forget()
             return _refusal(who, self.token, path, error.status, error.text)
         if isinstance(error, SiteError):
             error.__context__ = None  # a decoder's error holds the whole answer
@@ -663,15 +607,10 @@ class _DirectLine(_Line):
         self._connection.open()
 
     def call(self, method: str, path: str, params: Mapping[str, Any]) -> Any:
-        login = requests.PreparedRequest()
-        login.prepare_headers({})
-        authorization = self._session.auth(login).headers["Authorization"]
         sent = {key: _plain(value) for key, value in params.items() if value is not None}
-        response = requests.Response()
-        response.url = path
-        response.status_code, phrase, response._content = self._connection.request(method, path, sent, authorization)
+        response = Response(*self._connection.request(method, path, sent, self._authorization()), path)
         if response.status_code >= HTTPStatus.BAD_REQUEST:
-            raise _Refused(response.status_code, _words(phrase, self._serializer.loads_errors(response)))
+            raise _Refused(response.status_code, _words(response.reason, self._serializer.loads_errors(response)))
         return self._serializer.loads(response)
 
     def close(self) -> None:

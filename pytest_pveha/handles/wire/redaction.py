@@ -19,7 +19,6 @@ BLANK = "***"
 
 LOGGERS = (
     "proxmoxer.core",
-    "proxmoxer.backends.https",
     "urllib3.connection",
     "urllib3.connectionpool",
     "urllib3.poolmanager",
