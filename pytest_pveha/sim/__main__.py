@@ -17,6 +17,8 @@ from pathlib import Path
 
 IDLE_LIMIT = 120.0
 """Real seconds without participants after which a site ends."""
+NEW_OBJECTS = 50_000
+"""After so many new objects, Python looks for garbage. Its default suits smaller programs."""
 
 
 def main() -> int:
@@ -29,6 +31,7 @@ def main() -> int:
     )
     parser.add_argument("--idle", type=float, default=IDLE_LIMIT, help="seconds that it waits for somebody")
     options = parser.parse_args()
+    gc.set_threshold(NEW_OBJECTS)
     from pytest_pveha.clock import SECOND, LiveClock
     from pytest_pveha.sim.points import DefectError
     from pytest_pveha.sim.site import SimulatedSite
