@@ -87,7 +87,7 @@ class CephSite:
 
     def health(self) -> dict[str, str]:
         """The complaints, by code."""
-        return {check.code: check.message for check in Health(self.ceph).checks()}
+        return {check.code: check.message for check in Health(self.ceph).checks}
 
     def clean(self) -> bool:
         """Whether every placement group is active+clean."""

@@ -57,8 +57,7 @@ _STATIC = frozenset({"systemd-journald"})
 
 def date_text(epoch: float) -> str:
     """Return epoch seconds as PVE's tools write them, in the nodes' local time, which is UTC."""
-    moment = datetime.fromtimestamp(int(epoch), UTC)
-    return f"{moment:%a %b} {moment.day:2d} {moment:%H:%M:%S %Y}"
+    return datetime.fromtimestamp(int(epoch), UTC).ctime()
 
 
 def clock_text(epoch: float) -> str:

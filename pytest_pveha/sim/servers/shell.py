@@ -195,7 +195,7 @@ class Process:
                 except FileTrouble as trouble:
                     done = replace(done, status=done.status or 1)
                     err += f"{command.words[0]}: write error: {trouble}\n"
-        return replace(done, out=out, err=err)
+        return done if (out, err) == (done.out, done.err) else replace(done, out=out, err=err)
 
     def _read(self, path: str) -> str:
         content = generated_files.content(self._facts, path)

@@ -65,7 +65,7 @@ def api_status(ceph: Ceph) -> dict[str, Any]:
 def health(ceph: Ceph, *, detail: bool) -> dict[str, Any]:
     """``ceph health -f json``, or ``ceph health detail``."""
     health = Health(ceph)
-    checks = health.checks()
+    checks = health.checks
     return {
         "status": health.status(),
         "checks": {

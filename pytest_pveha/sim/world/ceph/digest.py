@@ -28,6 +28,8 @@ class PgRow:
 
     name: str
     state: str
+    words: frozenset[str]
+    """The parts of its state."""
     acting: tuple[int, ...]
     unserved_since: int
     undersized_since: int
@@ -87,6 +89,7 @@ class MgrDigest:
             PgRow(
                 group.name,
                 group.state,
+                frozenset(group.state.split("+")),
                 group.acting,
                 group.unserved_since,
                 group.undersized_since,

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 from pytest_pveha.clock import SECOND
@@ -42,8 +43,9 @@ class Health:
         self._ceph = ceph
         self._now = ceph.world.timeline.now
 
+    @cached_property
     def checks(self) -> list[HealthCheck]:
-        """Return all complaints by code, muted or not."""
+        """All complaints by code, muted or not."""
         kinds: tuple[Callable[[], Iterator[HealthCheck]], ...] = (
             self._mons,
             self._managers,
@@ -60,7 +62,7 @@ class Health:
 
     def status(self) -> str:
         """Return the worst status of those that aren't muted."""
-        severities = {check.severity for check in self.checks() if check.code not in self._ceph.muted}
+        severities = {check.severity for check in self.checks if check.code not in self._ceph.muted}
         return next((word for word in (ERR, WARN) if word in severities), OK)
 
     # the checks by kind
@@ -156,21 +158,21 @@ class Health:
     def _groups(self) -> Iterator[HealthCheck]:
         report = self._ceph.digest.told
         rows = report.rows
-        words = {row: frozenset(row.state.split("+")) for row in rows}
         inactive = [
             row for row in rows
-            if "active" not in words[row] and (row.idle or self._now - row.unserved_since >= _STUCK)
+            if "active" not in row.words and (row.idle or self._now - row.unserved_since >= _STUCK)
         ]  # fmt: skip
         kinds = [
             ("inactive", inactive),
-            *((word, [row for row in rows if word in words[row]]) for word in ("peering", "down", "stale")),
+            *((word, [row for row in rows if word in row.words]) for word in ("peering", "down", "stale")),
         ]
         if parts := [f"{len(groups)} pg{'s' * (len(groups) != 1)} {kind}" for kind, groups in kinds if groups]:
-            bad = [row for row in rows if any(row in groups for _, groups in kinds)]
+            names = {row.name for _, groups in kinds for row in groups}
+            bad = [row for row in rows if row.name in names]
             text = f"Reduced data availability: {', '.join(parts)}"
             yield HealthCheck("PG_AVAILABILITY", WARN, text, len(bad), self._details(bad))
-        degraded = [row for row in rows if "degraded" in words[row]]
-        undersized = [row for row in rows if "undersized" in words[row] and self._now - row.undersized_since >= _STUCK]
+        degraded = [row for row in rows if "degraded" in row.words]
+        undersized = [row for row in rows if "undersized" in row.words and self._now - row.undersized_since >= _STUCK]
         if report.degraded:
             share = 100 * report.degraded / report.copies
             parts = [f"{report.degraded}/{report.copies} objects degraded ({share:.3f}%)"]
@@ -181,7 +183,7 @@ class Health:
             ]
             text = f"Degraded data redundancy: {', '.join(parts)}"
             yield HealthCheck("PG_DEGRADED", WARN, text, len(degraded), self._details(degraded))
-        full = [row for row in rows if words[row] & {"backfill_toofull", "recovery_toofull"}]
+        full = [row for row in rows if row.words & {"backfill_toofull", "recovery_toofull"}]
         if full:
             plural = "s" * (len(full) != 1)
             text = f"Low space hindering backfill (add storage if this doesn't resolve itself): {len(full)} pg{plural} "
