@@ -166,7 +166,7 @@ def _told(node: Node, deadline: Deadline | None, *command: str) -> Any:
         ProtocolError: no answer in time, as without a quorum of mons, or the answer isn't JSON.
     """
     patience = max(1, min(CEPH_TIMEOUT, int(seconds_left(deadline)) - 2))
-    result = node.ssh.run(quote(*words(*command, "-f", "json", patience=patience)), deadline=deadline)
+    result = node.ssh.run(quote(*words(*command, "-f", "json", patience=patience)), deadline=deadline, reads=True)
     where = _where(node, command)
     errors = " ".join(result.stderr.decode(errors="replace").split())[:200]
     if result.exit_status == _TIMED_OUT or (result.exit_status == 1 and "timed out" in errors):

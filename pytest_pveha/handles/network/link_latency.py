@@ -45,7 +45,7 @@ class LinkLatency:
 def echoes(node: Node, host: str, count: int, interval: float, deadline: Deadline | None = None) -> Echoes:
     """Ping that address ``count`` times from the node. ProtocolError if ping doesn't work there."""
     words = ("env", "LC_ALL=C", "ping", "-n", "-c", str(count), "-i", f"{interval:g}", "-W", str(PING_TIMEOUT), host)
-    result = node.ssh.run(quote(*words), deadline=deadline)
+    result = node.ssh.run(quote(*words), deadline=deadline, reads=True)
     output = result.stdout.decode(errors="replace")
     sent = _SENT.search(output)
     if result.exit_status not in (0, 1) or sent is None:  # ping(8): 1 means that no answer came
