@@ -1,4 +1,4 @@
-# make demo    the six classic tests on a simulated site, and the signed acceptance record
+# make demo    init, plan and pytest on a simulated cluster, up to a complete and signed acceptance record
 # make test    the project's own lint, types and tests
 # Both make what they need in .venv first. Everything else: `make help`.
 
@@ -24,11 +24,12 @@ RETRIED := reports/retried.txt
 # Stop and name the Debian package $(2) if the program $(1) is missing.
 need = @command -v $(1) >/dev/null || { echo "$(1) is missing. As root, run: apt-get install $(2)" >&2; exit 1; }
 
-.PHONY: help demo demo-night test test-slow test-reference test-daemons test-labs test-all demo-programs test-programs
+.PHONY: help demo demo-quick demo-night test test-slow test-reference test-daemons test-labs test-all demo-programs test-programs
 .PHONY: test-seeds test-night test-safeguards test-corpus daemon-packages lint types unit coverage bench proof corpus corpus-results pages lock clean
 
 help:
-	@echo "make demo      the six classic tests on a simulated site, and the acceptance record (a minute)"
+	@echo "make demo      init, plan and pytest on a simulated cluster, up to a complete record (a minute or two)"
+	@echo "make demo-quick  only the six classic tests on one node (half of that)"
 	@echo "make demo-night  all suites on a larger site (a few minutes)"
 	@echo "make test      lint, types, and the quick tests (TESTERS=$(TESTERS) at the same time)"
 	@echo "make proof     kept seeds, histories, planted defects and killed runs, then new seeds, for MINUTES=$(MINUTES); SEED=N plays one"
@@ -61,6 +62,9 @@ test-programs: demo-programs
 
 demo-night: demo-programs $(VENV)/run.stamp
 	$(BIN)/pveha demo --night
+
+demo-quick: demo-programs $(VENV)/run.stamp
+	$(BIN)/pveha demo --quick
 
 demo: demo-programs $(VENV)/run.stamp
 	$(BIN)/pveha demo
@@ -102,7 +106,7 @@ test-reference: $(VENV)/dev.stamp
 # It goes on after a failure, so that one night shows them all.
 test-all:
 	@rm -f $(RETRIED); failed=; \
-	for target in test demo test-safeguards test-reference test-slow demo-night test-daemons test-labs test-night; do \
+	for target in test demo demo-quick test-safeguards test-reference test-slow demo-night test-daemons test-labs test-night; do \
 	  $(MAKE) --no-print-directory $$target || failed="$$failed $$target"; \
 	done; \
 	if [ -f $(RETRIED) ]; then cat $(RETRIED); fi; \

@@ -1,4 +1,5 @@
 # The simulated site of `pveha demo`: three nodes with Ceph, and a Proxmox Backup Server. Nothing real is touched.
+# The demo lets `pveha init` describe it. `pveha demo --quick` tests it with this inventory, like this:
 #
 #   pveha run inventories/sim-demo.yml --preset quick
 #

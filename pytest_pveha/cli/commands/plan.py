@@ -174,7 +174,14 @@ def planned_run(options: argparse.Namespace) -> str:
 
 def command(options: argparse.Namespace) -> list[str]:
     """Return pytest's command line, with the arguments of the planned run."""
-    from pytest_pveha.cli.pytest_command import pytest_command, with_paths
+    from pytest_pveha.cli.pytest_command import pytest_command
+
+    return [*pytest_command(options.tests), *arguments(options)]
+
+
+def arguments(options: argparse.Namespace) -> list[str]:
+    """Return the arguments that make pytest print this plan."""
+    from pytest_pveha.cli.pytest_command import with_paths
 
     words = ["--pveha-plan", f"--pveha-inventory={options.inventory.absolute()}", "-m", options.m]
     words += [f"-k={options.k}"] if options.k else []
@@ -191,4 +198,4 @@ def command(options: argparse.Namespace) -> list[str]:
     words += ["--pveha-restore-all"] if options.pveha_restore_all else []
     words += ["--pveha-no-connect"] if options.no_connect else []
     detail = "-v" if options.verbose else "-qq"
-    return [*pytest_command(options.tests), detail, "--no-header", *words, *with_paths(options.tests)]
+    return [detail, "--no-header", *words, *with_paths(options.tests)]

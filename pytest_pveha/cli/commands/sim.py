@@ -227,18 +227,25 @@ def _tell(site: Embedded, inventory: InventoryFile, speed: float) -> None:
         for probe in guest.probes:
             if probe.tcp is not None:
                 say(f"{guest.id} responds at {probe.tcp.host}:{probe.tcp.port} (TCP)")
+    say()
+    say("describe it, as if it were real:")
+    say(f"  pveha init {shlex.join(init_arguments(site))}")
+
+
+def init_arguments(site: Embedded) -> list[str]:
+    """Return the URL, and then the options, with which ``pveha init`` reaches the site."""
     inside = (site.runtime / "forwards").read_text(encoding="utf-8").partition(" ")[0]
-    options = {
+    files = {
         "--forwards": "forwards",
         "--ca-file": "ca.pem",
         "--token-file": "token",
         "--ssh-key": "id_ed25519",
         "--bmc-password-file": "bmc-password",
     }
-    files = " ".join(f"{option} {_word(site.runtime / name)}" for option, name in options.items())
-    say()
-    say("describe it, as if it were real:")
-    say(f"  pveha init https://{inside} {files}")
+    words = [f"https://{inside}"]
+    for option, name in files.items():
+        words += [option, str(site.runtime / name)]
+    return words
 
 
 def _word(path: object) -> str:

@@ -1,0 +1,66 @@
+"""What ``pveha demo`` refuses, and what it leaves. CI plays the whole demo."""
+
+from __future__ import annotations
+
+from argparse import Namespace
+from contextlib import nullcontext
+from pathlib import Path
+
+import pytest
+
+from pytest_pveha.cli import demo_inventory, parsed
+from pytest_pveha.cli.commands import demo, init, sim
+from pytest_pveha.errors import SiteError, UsageError
+from pytest_pveha.inventory import load
+from tests.support.inventory_texts import REAL
+
+CLUSTER = Path(__file__).parents[3] / "inventories" / "sim-demo.yml"
+EVIDENCE = "evidence: {signing_key: file:demo.key, signer: me@example.org}\n"
+
+
+@pytest.fixture(autouse=True)
+def _in_an_empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(demo_inventory, "_running", lambda cluster, inventory: nullcontext())
+    monkeypatch.setattr(sim, "init_arguments", lambda site: ["https://192.0.2.11"])
+
+
+def write_as_init(options: Namespace) -> None:
+    options.output.write_text(REAL + EVIDENCE)
+    options.output.with_suffix(".found.yml").write_text("simulator: {version: '9.1.9'}\n")
+
+
+def test_the_inventory_is_that_of_init_on_the_simulator(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(init, "run", write_as_init)
+    shown: list[str] = []
+    demo_inventory.describe(CLUSTER, demo.INVENTORY, shown.append)
+    inventory = load(demo.INVENTORY)
+    assert shown == ["pveha init https://192.0.2.11 --output pveha-demo.yml"]
+    assert (inventory.simulated, inventory.name, inventory.model.cluster.api) == (True, "small", None)
+    assert inventory.model.evidence.signer == "me@example.org"
+    assert "defects: []" in demo.INVENTORY.read_text()
+    assert list(Path().iterdir()) == [demo.INVENTORY]
+
+
+def test_an_init_that_fails_leaves_no_inventory(monkeypatch: pytest.MonkeyPatch) -> None:
+    def fail(options: Namespace) -> None:
+        write_as_init(options)
+        raise SiteError("gone")
+
+    monkeypatch.setattr(init, "run", fail)
+    with pytest.raises(SiteError):
+        demo_inventory.describe(CLUSTER, demo.INVENTORY, print)
+    assert list(Path().iterdir()) == []
+
+
+def test_the_demo_writes_no_consent_for_a_real_site() -> None:
+    demo.INVENTORY.write_text(REAL)
+    with pytest.raises(UsageError, match="no simulator block"):
+        demo.run(parsed(["demo"]))
+    assert demo.INVENTORY.read_text() == REAL
+
+
+@pytest.mark.parametrize("other", ["--night", "-kpower"])
+def test_quick_takes_no_other_selection(other: str) -> None:
+    with pytest.raises(UsageError, match="--quick"):
+        demo.run(parsed(["demo", "--quick", other]))
