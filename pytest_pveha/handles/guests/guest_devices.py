@@ -12,6 +12,7 @@ from pytest_pveha.handles.guests.guest_paths import HostPath, host_paths, passed
 from pytest_pveha.handles.nodes.processor_types import inherited_features, needed_features
 from pytest_pveha.terms.boot_settings import CORES, MEMORY
 from pytest_pveha.terms.property_strings import main_value, options_of
+from pytest_pveha.terms.replaced_guests import is_replaced
 from pytest_pveha.terms.system import System
 
 _DRIVE = re.compile(r"(?:scsi|virtio|sata|ide|mp)\d+|efidisk0|tpmstate0|rootfs")
@@ -67,7 +68,11 @@ class GuestNic(NamedTuple):
 
     @property
     def is_connected(self) -> bool:
-        return "bridge" in self.options and self.options.get("link_down", "0") in _OFF
+        return "bridge" in self.options and not self.is_link_down
+
+    @property
+    def is_link_down(self) -> bool:
+        return self.options.get("link_down", "0") not in _OFF
 
     @property
     def has_multiqueue(self) -> bool:
@@ -249,8 +254,20 @@ def boot_settings(config: Mapping[str, str]) -> dict[str, str]:
     settings = _container_settings(config) if "rootfs" in config else _vm_settings(config)
     settings[MEMORY] = main_value(config.get("memory", ""), "current") or "512"
     settings["NIC model"] = _sorted_list(nic.model for nic in nics(config).values())
+    settings["disconnected NICs"] = _sorted_list(key for key, nic in nics(config).items() if nic.is_link_down)
     settings["hook script"] = config.get("hookscript", "")
     return {name: value for name, value in settings.items() if value}
+
+
+def boot_settings_in_backup(saved: Mapping[str, str], present: Mapping[str, str]) -> dict[str, str]:
+    """Return the backup's ``boot_settings``. They differ from the guest's if it may be of a predecessor.
+
+    A new clone of the same template has the same hardware, but its disk may hold another system.
+    """
+    settings, identity = boot_settings(saved), _system(saved).identity
+    if is_replaced(identity, _system(present).identity):
+        settings["MAC address" if "rootfs" in saved else "SMBIOS UUID"] = identity
+    return settings
 
 
 def _container_settings(config: Mapping[str, str]) -> dict[str, str]:
@@ -272,6 +289,7 @@ def _vm_settings(config: Mapping[str, str]) -> dict[str, str]:
         "cloud-init drive": any(drive.made_anew for drive in found.drives),
         "NUMA": config.get("numa", "0") not in _OFF,
         "emulation": config.get("kvm") in _OFF,
+        "frozen start": config.get("freeze", "0") not in _OFF,
     }
     return {
         **{name: "on" for name, is_on in switches.items() if is_on},
@@ -282,12 +300,18 @@ def _vm_settings(config: Mapping[str, str]) -> dict[str, str]:
         "firmware": f"OVMF {option(config, 'efidisk0', 'efitype', '2m')}" if is_uefi else "",
         "OS type": config.get("ostype", "other"),
         "boot disk": disk.key if disk else "",
+        "boot order": "without a disk" if _boots_from_no_disk(config) else "",
         "disk controller": _sorted_list(controller_of(config, drive) for drive in disks_of(config).values()),
         "TPM": option(config, "tpmstate0", "version", "v1.2") if "tpmstate0" in config else "",
         "huge pages": found.huge_pages,
         "devices": _sorted_list([*(name for _, name in found.mapped), *found.not_live]),
         "QEMU arguments": args and hashlib.sha256(args.encode()).hexdigest()[:4],  # they may hold a password
     }
+
+
+def _boots_from_no_disk(config: Mapping[str, str]) -> bool:
+    order = option(config, "boot", "order")
+    return bool(order) and disks_of(config).keys().isdisjoint(order.split(";"))
 
 
 def _sorted_list(parts: Iterable[str]) -> str:

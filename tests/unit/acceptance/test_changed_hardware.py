@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pytest_pveha.acceptance.requirements import restore_test
-from pytest_pveha.handles.guests.guest_devices import boot_settings, hardware
+from pytest_pveha.handles.guests.guest_devices import boot_settings, boot_settings_in_backup, hardware
 from pytest_pveha.terms.boot_settings import changed_settings
 from pytest_pveha.terms.completeness import State
 from tests.unit.acceptance.conftest import Lab
@@ -37,6 +37,9 @@ OLD, NEW = boot_settings(VM), boot_settings(VM | {"cpu": "host"})
         (VM, {"parent": "x", "lock": "backup", "vmgenid": "x", "meta": "x", "runningcpu": "x", "unused0": DISK}, []),
         (VM, {"ide2": "nas:iso/a.iso,media=cdrom", "boot": "order=scsi0;ide2;net0"}, []),
         (VM, {"cpu": "cputype=kvm64", "machine": "type=pc", "bios": "seabios", "numa": "0", "kvm": "1"}, []),
+        (VM, {"boot": "order=net0", "freeze": "1"}, ["boot order", "frozen start"]),
+        (VM, {"net0": f"{NIC},link_down=1"}, ["disconnected NICs"]),
+        (VM, {"net0": f"{NIC},link_down=0", "freeze": "0", "boot": "cdn"}, []),
         (CONTAINER, {"features": "fuse=1", "unprivileged": "1"}, ["features", "privileges"]),
         (CONTAINER, {"cores": "1"}, ["number of cores"]),
         (CONTAINER, {"features": "keyctl=1,fuse=0,nesting=1", "hostname": "x"}, []),
@@ -44,6 +47,19 @@ OLD, NEW = boot_settings(VM), boot_settings(VM | {"cpu": "host"})
 )
 def test_which_edits_change_the_hardware(config: dict[str, str], edit: dict[str, str], changed: list[str]) -> None:
     assert changed_settings(boot_settings(config), boot_settings(config | edit)) == changed
+
+
+@pytest.mark.parametrize(
+    ("saved", "present", "changed"),
+    [
+        (VM | {"smbios1": "uuid=a"}, VM | {"smbios1": "uuid=b"}, ["SMBIOS UUID"]),
+        (VM | {"smbios1": "uuid=a"}, VM | {"smbios1": "uuid=A"}, []),
+        (VM, VM | {"smbios1": "uuid=b"}, []),
+        (CONTAINER | {"net0": "hwaddr=BC:24:11:00:00:01"}, CONTAINER | {"net0": "hwaddr=02:00"}, ["MAC address"]),
+    ],
+)
+def test_the_backup_of_a_predecessor_times_no_boot(saved, present, changed) -> None:
+    assert changed_settings(boot_settings_in_backup(saved, present), boot_settings(present)) == changed
 
 
 @pytest.mark.parametrize(
