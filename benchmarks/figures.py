@@ -48,6 +48,7 @@ from tests.support.warm_start import COLD, run_pytest  # noqa: E402
 
 PARTS = (
     "demo",
+    "night",
     "stretched",
     "world",
     "incident",
@@ -90,7 +91,18 @@ def spread(values: Sequence[float]) -> str:
 
 
 def demo() -> bool:
-    """Wall time of the main job against the simulated time it plays; and once more with ten probes a second."""
+    """Wall time of ``pveha demo`` in an empty folder."""
+    with whole_run.place() as here:
+        command, environment = [sys.executable, "-m", "pytest_pveha", "demo"], here.environment | COLD
+        begin = time.monotonic()
+        ended = subprocess.run(command, cwd=here.folder, env=environment, stdout=subprocess.DEVNULL, check=False)
+        wall = time.monotonic() - begin
+    say(f"pveha demo: {wall:.1f} s of wall time (goal: at most 75); exit code {ended.returncode}")
+    return wall <= 75 and ended.returncode == 0
+
+
+def night() -> bool:
+    """Wall time of a night against the simulated time it plays; and once more with ten probes a second."""
     written = (ROOT / "inventories" / "sim-hyperconverged.yml").read_text()
     assert "probes_per_second: 4" in written
     good = True
@@ -103,7 +115,7 @@ def demo() -> bool:
             wall = time.monotonic() - begin
         minutes = (outcome.journal[-1].mono - outcome.journal[0].mono) / 60e9
         say(
-            f"demo, {per_second} probes a second: {wall:.1f} s of wall time ({goal}) for {minutes:.1f} simulated "
+            f"night, {per_second} probes a second: {wall:.1f} s of wall time ({goal}) for {minutes:.1f} simulated "
             f"minutes (goal: at least 30), x{minutes * 60 / wall:.0f}; exit code {outcome.exit_code}, "
             f"{outcome.verdict['verdict']}"
         )
@@ -499,6 +511,7 @@ def main() -> int:
     given = parser.parse_args()
     parts: dict[str, Callable[[], bool]] = {
         "demo": demo,
+        "night": night,
         "stretched": stretched,
         "truth": lambda: truth(given.seeds),
         "load": load,
