@@ -68,7 +68,8 @@ def _lvchange(call: Invocation) -> Result:
 def _dmsetup(call: Invocation) -> Result:
     """List or remove devices (dmsetup(8)). Only those of deleted volumes are played."""
     storages = call.facts.world.storages
-    stale, devices = storages.lvm.stale(call.facts.node.name), {}
+    stale = storages.lvm.stale(call.facts.node.name)
+    devices: dict[str, int] = {}
     for storage in storages:
         if storage.kind == "san":
             devices |= {f"{storage.name.replace('-', '--')}-vm--{vmid}--disk--0": vmid for vmid in sorted(stale)}
