@@ -102,156 +102,201 @@ class Alerted:
 
     @property
     def findings(self) -> list[Finding]:
-        """What changes the run's verdict, or warns."""
-        return [one.finding for one in self.faults if one.finding and one.verdict != "not proven"]
+        """The findings that change the run's verdict or warn."""
+        return [result.finding for result in self.faults if result.finding and result.verdict != "not proven"]
 
     @property
     def unproven(self) -> list[tuple[str, Finding]]:
         """For each kind of fault, why an alert isn't proven. Like a measure that a site lacks, that decides nothing."""
-        return list(
-            {
-                f"the alert for {one.fault.replace('-', ' ')}": one.finding
-                for one in self.faults
-                if one.finding and one.verdict == "not proven"
-            }.items()
-        )
+        reasons = {}
+        for result in self.faults:
+            if result.finding and result.verdict == "not proven":
+                reasons[f"the alert for {result.fault.replace('-', ' ')}"] = result.finding
+        return list(reasons.items())
 
     @property
     def answer(self) -> tuple[str, str]:
         """The verdict on ``QUESTION``, and its reason."""
-        needed = [one for one in self.faults if one.verdict != "not applicable"]
+        needed = [result for result in self.faults if result.verdict != "not applicable"]
         if not needed:
             return "not proven", "no fault of this run needed an alert"
-        verdict = worst(one.verdict for one in needed if one.verdict != "warning")
+        verdict = worst(result.verdict for result in needed if result.verdict != "warning")
         if verdict == "accepted" and self.findings:
             verdict = "warning"
-        reasons = [one.finding.text for one in needed if one.finding and one.verdict == verdict]
+        reasons = [result.finding.text for result in needed if result.finding and result.verdict == verdict]
         return verdict, some(reasons) or f"each fault raised an alert within {length(self.within)}"
 
     def to_json(self) -> dict[str, Any]:
         """Return the object in verdict.json."""
-        return {"source": self.source, "within": self.within, "faults": [one.to_json() for one in self.faults]}
+        return {"source": self.source, "within": self.within, "faults": [result.to_json() for result in self.faults]}
 
 
 def alerted(facts: RunFacts, levels: Levels) -> Alerted | None:
     """Return a result for each fault that took effect; None if the run didn't listen for alerts."""
-    heard = facts.alerts
-    if heard.open is None:
+    monitoring = facts.alerts.open
+    if monitoring is None:
         return None
     results = []
     for fault in facts.faults:
-        if fault.alert is not None and fault.bounds is not None and not fault.trial:
-            result = _Fault(facts, fault, fault.alert, fault.bounds, heard.open.within).result()
-            if result.finding is not None:
-                (finding,) = levels.of([result.finding])
-                result = replace(result, finding=finding, verdict=finding.verdict if finding.counts else "warning")
-            results.append(result)
-    return Alerted(heard.open.source, heard.open.within, tuple(results))
+        if fault.alert is None or fault.bounds is None or fault.trial:
+            continue
+        result = _AlertsOfFault(facts, fault, fault.alert, fault.bounds, monitoring.within).result()
+        if result.finding is not None:
+            (finding,) = levels.of([result.finding])
+            result = replace(result, finding=finding, verdict=finding.verdict if finding.counts else "warning")
+        results.append(result)
+    return Alerted(monitoring.source, monitoring.within, tuple(results))
 
 
-class _Fault:
-    """One fault among the alerts. Moments are mono ns."""
+class _AlertsOfFault:
+    """Finds out whether one fault raised an alert in time. Moments are mono ns.
+
+    Args:
+        effect: between which moments the fault took effect.
+        within: the objective, in seconds.
+    """
 
     def __init__(
-        self, facts: RunFacts, fault: FaultRecord, target: AlertTarget, bounds: tuple[int, int], within: float
+        self, facts: RunFacts, fault: FaultRecord, target: AlertTarget, effect: tuple[int, int], within: float
     ) -> None:
-        self._heard: AlertFacts = facts.alerts
-        self._fault, self._target, self._bounds, self._within = fault, target, bounds, within
-        self._begin = bounds[0] if fault.before is None else fault.before
+        self._monitoring: AlertFacts = facts.alerts
+        self._fault = fault
+        self._target = target
+        self._within = within
+        self._effect_low, self._effect_high = effect
+        self._begin = self._effect_low if fault.before is None else fault.before
+        self._end = max(self._effect_high, min(self._possible_ends(facts)))
         allowed = round(within * SECOND)
-        self._due = bounds[1] + allowed
-        self._end = max(bounds[1], min(self._ends(facts)))
-        starts = [other.before for other in facts.faults if other.before is not None]
+        self._due = self._effect_high + allowed
+
+        injections = [other.before for other in facts.faults if other.before is not None]
+        self._first_fault = min(injections, default=self._begin)
         healed = self._end if fault.heal_at is None else fault.heal_at
-        self._first_fault = min(starts, default=self._begin)
-        self._closed = min([healed + allowed, *(start for start in starts if start > max(healed, self._begin))])
+        later_faults = [injection for injection in injections if injection > max(healed, self._begin)]
+        self._closed = min([healed + allowed, *later_faults])
         """From when on an alert belongs to something else."""
 
-    def _ends(self, facts: RunFacts) -> Iterator[int]:
+    def _possible_ends(self, facts: RunFacts) -> Iterator[int]:
         """Yield moments after which the fault may have been over. A node that has reset itself is back unasked."""
         fault = self._fault
         yield self._begin if fault.heal_at is None else fault.heal_at
         if self._target.lasts is not None:
             yield self._begin + round(self._target.lasts * SECOND)
-        yield from (fired.low or self._begin for fired in fault.fired)
+        for undo_timer in fault.fired:
+            yield undo_timer.low or self._begin
         test = facts.tests.get(fault.test or "") or facts.events.get(fault.test or "")
+        if test is None:
+            return
         for node in fault.down:
-            for seen in test.told(f"membership/{node}") if test else ():
+            for seen in test.told(f"membership/{node}"):
                 if (seen.old, seen.new) == ("offline", "online") and seen.high > self._begin:
                     yield seen.low
 
     def result(self) -> AlertResult:
-        new = [one for one in self._heard.alerts.values() if one.high > self._begin and (one.low or 0) < self._closed]
-        first = next((one for one in new if self._concerns(one) and not self._doubt(one)), None)
-        after = None if first is None else self._seconds(first)
-        came = "" if after is None else f"alert after {length(sum(after) / 2)}"
-        made = AlertResult(self._fault.test or "", self._fault.proves, self._subject, "accepted", came, first, after)
-        if not self._target.needed:
-            return replace(made, verdict="not applicable", result=f"{came}, none needed" if came else "needs no alert")
-        if after is not None and after[1] <= self._within:
-            return made
-        words, finding = self._missed(new, first, came)
-        return replace(made, result=words, finding=finding)
-
-    def _missed(self, new: Sequence[AlertLine], first: AlertLine | None, came: str) -> tuple[str, Finding]:
-        """Return why no alert is known to have come in time: in a few words, and as a finding."""
-        if why := self._unread(min(self._due, self._end)):
-            return "can't tell", self._found(UNREAD, why)
-        in_time = [one for one in new if (one.low or 0) < self._due]
-        doubts = [
-            f"{one.name} {why}" for one in in_time if self._concerns(one) is not False and (why := self._doubt(one))
-        ]
-        if self._end < self._due:
-            lasted = "seconds" if self._target.lasts == 0 else length((self._end - self._bounds[1]) / SECOND)
-            saw = came or ("no alert that counts" if doubts else "no alert")
-            return f"not proven ({saw}; it lasted {lasted})", self._found(TOO_SHORT, some(doubts))
-        old = [one for one in self._heard.alerts.values() if self._was_open(one) and self._concerns(one)]
-        if ours := [one.name for one in old if one.high > self._first_fault]:
-            return "not proven (an alert was still open)", self._found(STILL_OPEN, some(ours))
-        if first in in_time:
-            return f"can't tell ({came})", self._found(UNCLEAR, f"{came}, too close to the objective").advising(
-                "Lower `alerts.every`, or shorten the rule's delay"
-            )
-        if doubts:
-            return "can't tell", self._found(UNCLEAR, some(doubts))
+        """Judge the first new alert that certainly is about the fault's target."""
+        new = [alert for alert in self._monitoring.alerts.values() if self._is_new(alert)]
+        first = next((alert for alert in new if self._is_about_target(alert) and not self._doubt(alert)), None)
+        after, came, was_in_time = None, "", False
         if first is not None:
-            return f"{came}, too late", self._found(LATE, f"{first.name}, {came.removeprefix('alert ')}")
-        others = [f"{one.name} was open before the fault" for one in old]
-        others += [f"{one.name} is about {', '.join(one.subjects[:3])}" for one in in_time if one.subjects]
-        return "no alert", self._found(NO_ALERT, some(others))
+            earliest, latest = after = self._seconds_after_fault(first)
+            came = f"alert after {length((earliest + latest) / 2)}"
+            was_in_time = latest <= self._within
 
-    def _concerns(self, alert: AlertLine) -> bool | None:
+        result = AlertResult(self._fault.test or "", self._fault.proves, self._subject, "accepted", came, first, after)
+        if not self._target.needed:
+            words = f"{came}, none needed" if came else "needs no alert"
+            return replace(result, verdict="not applicable", result=words)
+        if was_in_time:
+            return result
+        words, finding = self._why_not_in_time(new, first, came)
+        return replace(result, result=words, finding=finding)
+
+    def _why_not_in_time(self, new: Sequence[AlertLine], first: AlertLine | None, came: str) -> tuple[str, Finding]:
+        """Return why no alert is known to have come in time: in a few words, and as a finding.
+
+        Args:
+            first: the first of the ``new`` alerts that counts; ``came`` says in words when it appeared.
+        """
+        if why := self._why_unread(min(self._due, self._end)):
+            return "can't tell", self._finding(UNREAD, why)
+        maybe_in_time = [alert for alert in new if (alert.low or 0) < self._due]
+        doubts = self._doubts(maybe_in_time)
+        if self._end < self._due:
+            return self._too_short(came, doubts)
+
+        already_open = [alert for alert in self._monitoring.alerts.values() if self._was_open_for_target(alert)]
+        of_earlier_faults = [alert.name for alert in already_open if alert.high > self._first_fault]
+        if of_earlier_faults:
+            return "not proven (an alert was still open)", self._finding(STILL_OPEN, some(of_earlier_faults))
+        if first in maybe_in_time:
+            too_close = self._finding(UNCLEAR, f"{came}, too close to the objective")
+            return f"can't tell ({came})", too_close.advising("Lower `alerts.every`, or shorten the rule's delay")
+        if doubts:
+            return "can't tell", self._finding(UNCLEAR, some(doubts))
+        if first is not None:
+            return f"{came}, too late", self._finding(LATE, f"{first.name}, {came.removeprefix('alert ')}")
+
+        others = [f"{alert.name} was open before the fault" for alert in already_open]
+        for alert in maybe_in_time:
+            if alert.subjects:
+                others.append(f"{alert.name} is about {', '.join(alert.subjects[:3])}")
+        return "no alert", self._finding(NO_ALERT, some(others))
+
+    def _too_short(self, came: str, doubts: Sequence[str]) -> tuple[str, Finding]:
+        """Return the words and the finding for a fault that ended before its alert was due."""
+        lasted = "seconds" if self._target.lasts == 0 else length((self._end - self._effect_high) / SECOND)
+        saw = came
+        if not saw:
+            saw = "no alert that counts" if doubts else "no alert"
+        return f"not proven ({saw}; it lasted {lasted})", self._finding(TOO_SHORT, some(doubts))
+
+    def _is_about_target(self, alert: AlertLine) -> bool | None:
         """Return whether the alert is about the fault's target; None if its words don't settle that."""
         target = self._target
-        if target.alerts and alert.name not in target.alerts:
+        if target.alerts and alert.name not in target.alerts:  # the inventory lists the alerts of this fault
             return False
-        named, topics = set(alert.subjects), set(alert.topics)
-        on_node, on_target = bool(named.intersection(target.nodes)), bool(named.intersection(target.subjects))
-        if self._aside(alert):
-            return None if on_node or on_target or not named else False
-        if on_target or (on_node and target.topic in topics):
+        names_nothing = not alert.subjects
+        names_node = not set(alert.subjects).isdisjoint(target.nodes)
+        names_target = not set(alert.subjects).isdisjoint(target.subjects)
+        if self._other_topic(alert):
+            return None if names_node or names_target or names_nothing else False
+        if names_target or (names_node and target.topic in alert.topics):
+            return True
+
+        may_mean_node = names_node or names_nothing
+        if target.alerts and (may_mean_node or WHOLE in alert.topics):
             return True
         # a neighbour may report what it misses: a link, a vote, an OSD
-        reported = not topics.isdisjoint({*TOPICS, WHOLE})
-        if target.alerts and (on_node or not named or WHOLE in topics):
-            return True
-        return None if on_node or not named or reported else False
+        may_be_by_neighbour = not {*TOPICS, WHOLE}.isdisjoint(alert.topics)
+        return None if may_mean_node or may_be_by_neighbour else False
 
-    def _aside(self, alert: AlertLine) -> str:
+    def _other_topic(self, alert: AlertLine) -> str:
         """Return what else the alert seems to be about, even if it names the target's node; empty if nothing."""
         target, named = self._target, set(alert.subjects)
         if UPKEEP in alert.topics and not target.alerts:
             return "space, load or chores"
-        another = ONE_STORAGE in alert.topics or (named.intersection(target.nodes) and named.difference(target.nodes))
-        return "another storage" if target.topic == "storage" and another and named.isdisjoint(target.subjects) else ""
+        if target.topic != "storage" or not named.isdisjoint(target.subjects):
+            return ""
+        names_part_of_node = named.intersection(target.nodes) and named.difference(target.nodes)
+        return "another storage" if ONE_STORAGE in alert.topics or names_part_of_node else ""
+
+    def _doubts(self, alerts: Sequence[AlertLine]) -> list[str]:
+        """Return a sentence for each of the alerts that may be about the target, but may not count."""
+        doubts = []
+        for alert in alerts:
+            if self._is_about_target(alert) is False:
+                continue
+            if why := self._doubt(alert):
+                doubts.append(f"{alert.name} {why}")
+        return doubts
 
     def _doubt(self, alert: AlertLine) -> str:
         """Return why a new alert may not count; empty if it does."""
-        if aside := self._aside(alert):
-            return f"seems to be about {aside}"
-        if not self._concerns(alert):
-            on_node = set(alert.subjects).intersection(self._target.nodes)
-            return f"names the node, but not its {self._target.topic}" if on_node else "doesn't name the target"
+        if topic := self._other_topic(alert):
+            return f"seems to be about {topic}"
+        if not self._is_about_target(alert):
+            names_node = set(alert.subjects).intersection(self._target.nodes)
+            return f"names the node, but not its {self._target.topic}" if names_node else "doesn't name the target"
         if alert.muted == "inhibited":
             return "is inhibited by another alert"
         if alert.low is None:
@@ -260,28 +305,39 @@ class _Fault:
             return "began before the fault by its own time; check the monitoring's clock"
         return "may belong to a later fault" if alert.high > self._closed else ""
 
-    def _was_open(self, alert: AlertLine) -> bool:
-        return alert.high <= self._begin < self._heard.ended.get(alert.number, NEVER)
+    def _is_new(self, alert: AlertLine) -> bool:
+        """Return whether the alert may have appeared in the time that belongs to this fault."""
+        return alert.high > self._begin and (alert.low or 0) < self._closed
 
-    def _unread(self, until: int) -> str:
+    def _was_open_for_target(self, alert: AlertLine) -> bool:
+        """Return whether the alert is about the target, and was already open when the fault began."""
+        ended = self._monitoring.ended.get(alert.number, NEVER)
+        return alert.high <= self._begin < ended and bool(self._is_about_target(alert))
+
+    def _why_unread(self, until: int) -> str:
         """Return why an alert may have been missed from the fault until then; empty if none can."""
-        readings = self._heard.readings.values()
-        if self._heard.damaged:
+        if self._monitoring.damaged:
             return "a line about alerts in the journal is damaged"
-        if any(not one.trouble and one.first <= self._begin and one.last >= until for one in readings):
-            return ""
-        failed = [one.trouble for one in readings if one.trouble and one.last >= self._begin]
-        return next(iter(failed), "the run was held up or cut off")
+        readings = self._monitoring.readings.values()
+        for reading in readings:
+            if not reading.trouble and reading.first <= self._begin and reading.last >= until:
+                return ""
+        for reading in readings:
+            if reading.trouble and reading.last >= self._begin:
+                return reading.trouble
+        return "the run was held up or cut off"
 
-    def _seconds(self, alert: AlertLine) -> tuple[float, float]:
-        first, last = self._bounds
-        return round(max(0, (alert.low or 0) - last) / SECOND, 3), round(max(0, alert.high - first) / SECOND, 3)
+    def _seconds_after_fault(self, alert: AlertLine) -> tuple[float, float]:
+        """Return the least and the greatest time from the fault's effect to the alert."""
+        least = max(0, (alert.low or 0) - self._effect_high)
+        most = max(0, alert.high - self._effect_low)
+        return round(least / SECOND, 3), round(most / SECOND, 3)
 
     @property
     def _subject(self) -> str:
         return ", ".join(self._fault.of)
 
-    def _found(self, code: Code, details: str = "") -> Finding:
+    def _finding(self, code: Code, details: str = "") -> Finding:
         kind = self._fault.proves
         shown = {"fault": f"the fault “{kind.replace('-', ' ')}”"}
         return code.shown_as(shown, self._subject, details, {"fault": kind, "within": self._within})

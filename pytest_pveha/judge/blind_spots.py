@@ -6,8 +6,9 @@ Method: docs/explanation/method.md, "When we can't ask".
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import chain
 from typing import Any, Final, Protocol
 
 from pytest_pveha.record.kinds import NEVER, Samples, Seen, WatchLine
@@ -29,7 +30,7 @@ _NODE_CUT_OFF: Final = "we couldn't ask its node"
 
 
 class RecordedFault(Protocol):
-    """What matters here of a ``FaultRecord``."""
+    """The fields of a ``FaultRecord`` that this module reads."""
 
     params: Mapping[str, Any]
     down: tuple[str, ...]
@@ -40,7 +41,7 @@ class RecordedFault(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class BlindSpots:
-    """Looks for them in one test's records."""
+    """Finds the blind spots in one test's records. A *streak* (``Samples``) is a series of equal answers."""
 
     faults: Sequence[RecordedFault]
     watched: Mapping[str, WatchLine]
@@ -50,37 +51,46 @@ class BlindSpots:
 
     def corrected(self, without_network: Sequence[tuple[int, int]]) -> dict[str, list[Samples]]:
         """Return each probe's streaks. Those of guests and services are unknown where we couldn't ask."""
-        offline = [
-            (begin, end + RECONNECTS if end - begin >= RECONNECTS else end, _NO_NETWORK)
-            for begin, end in without_network
-        ]
-        result = {}
+        offline = []
+        for begin, end in without_network:
+            reconnected = end + RECONNECTS if end - begin >= RECONNECTS else end
+            offline.append((begin, reconnected))
+
+        corrected = {}
         for probe, recorded in self.runs.items():
-            subject, runs = recorded[0].subject, list(recorded)
-            spots = [] if subject.startswith("node:") else list(offline)
+            subject, streaks = recorded[0].subject, list(recorded)
+            if not subject.startswith("node:"):
+                streaks = _unknown_during(streaks, offline, _NO_NETWORK)
             if self._kind(probe) in THROUGH_ITS_NODE:
-                spots += [(begin, end, _NODE_CUT_OFF) for begin, end in self._behind_its_node(subject)]
-            for spot in spots:
-                runs = [part for run in runs for part in _unknown_between(run, *spot)]
-            result[probe] = runs
-        return result
+                streaks = _unknown_during(streaks, self._behind_its_node(subject), _NODE_CUT_OFF)
+            corrected[probe] = streaks
+        return corrected
 
     def without_network(self) -> list[tuple[int, int]]:
         """Return the times (mono ns) in which the test machine reached no node and no guest.
 
         A site whose nodes are all down looks the same. So a node must have been silent that had no reason for it.
         """
-        streaks = [run for runs in self.runs.values() for run in runs]
-        answers = sorted((run.first, run.first_end, run.last_end) for run in streaks if self._came_from_the_site(run))
-        if not answers:
-            return []
-        silences, heard_until = [], answers[0][2]
-        for asked, answered, last_end in [*answers, (NEVER, NEVER, NEVER)]:
-            if asked > heard_until:
-                silences.append((heard_until, answered))
-            heard_until = max(heard_until, last_end)
         nodes = [probe.removeprefix("node:") for probe in self.runs if probe.startswith("node:")]
-        return [span for span in silences if any(self._fell_silent_without_cause(node, *span) for node in nodes)]
+        spans = []
+        for begin, end in self._total_silences():
+            if any(self._fell_silent_without_cause(node, begin, end) for node in nodes):
+                spans.append((begin, end))
+        return spans
+
+    def _total_silences(self) -> Iterator[tuple[int, int]]:
+        """Yield the times after the first answer in which nothing came from the site. The last ends at ``NEVER``."""
+        answers = [streak for streak in chain(*self.runs.values()) if self._came_from_the_site(streak)]
+        if not answers:
+            return
+        answers.sort(key=lambda streak: (streak.first, streak.first_end, streak.last_end))
+        answered_until = answers[0].last_end
+        for streak in answers:
+            if streak.first > answered_until:
+                yield answered_until, streak.first_end
+            answered_until = max(answered_until, streak.last_end)
+        if answered_until < NEVER:
+            yield answered_until, NEVER
 
     def _came_from_the_site(self, run: Samples) -> bool:
         """Return whether the streak shows that the network worked all the time.
@@ -94,16 +104,27 @@ class BlindSpots:
 
     def _fell_silent_without_cause(self, node: str, begin: int, end: int) -> bool:
         """Return whether the node fell silent in that time, though no fault took it down and it didn't reboot."""
-        near = [run for run in self.runs[f"node:{node}"] if run.last_end >= begin - RECONNECTS and run.first < end]
-        was_there = any(run.first <= begin and self._came_from_the_site(run) for run in near)
-        if not was_there or all(run.last <= begin or self._came_from_the_site(run) for run in near):
-            return False
-        boots = [*self.seen.get(f"boots/{node}", ()), *self.seen.get(f"boot_id/{node}", ())]
-        if any(boot.old not in (None, boot.new) and boot.low <= end and begin <= boot.high for boot in boots):
-            return False
-        # in an even split one half goes on, although the fault names both
-        aimed = [fault for fault in self.faults if node in fault.down and fault.params.get("halves") is not True]
-        return not any(since <= end and begin <= until for since, until in map(_in_force, aimed))
+        was_there = missed_a_question = False
+        for streak in self.runs[f"node:{node}"]:
+            if streak.last_end < begin - RECONNECTS or streak.first >= end:
+                continue
+            if self._came_from_the_site(streak):
+                was_there = was_there or streak.first <= begin
+            elif streak.last > begin:
+                missed_a_question = True
+        return was_there and missed_a_question and not self._had_cause_for_silence(node, begin, end)
+
+    def _had_cause_for_silence(self, node: str, begin: int, end: int) -> bool:
+        """Return whether the node rebooted in that time, or a fault was to take it down."""
+        for boot in [*self.seen.get(f"boots/{node}", ()), *self.seen.get(f"boot_id/{node}", ())]:
+            if boot.is_change and boot.low <= end and begin <= boot.high:
+                return True
+        for fault in self.faults:
+            is_even_split = fault.params.get("halves") is True  # one half goes on, although the fault names both
+            since, until = _in_force(fault)
+            if node in fault.down and not is_even_split and since <= end and begin <= until:
+                return True
+        return False
 
     def _behind_its_node(self, sid: str) -> Iterator[tuple[int, int]]:
         """Yield the times in which the guest may have run on a node that our questions didn't reach.
@@ -111,42 +132,54 @@ class BlindSpots:
         Its users reach it there until the node resets.
         """
         changes = self.seen.get(seen_name("runs", sid), ())
-        for start in (seen for seen in changes if seen.new == "running"):
+        for start in changes:
+            if start.new != "running":
+                continue
             node = node_in(start.what)
-            elsewhere = [seen.high for seen in changes if seen.old == "gone" and seen.high > start.high]
-            ended = min([self._ended_by(start, node), *elsewhere])
+            later_starts = [seen.high for seen in changes if seen.old == "gone" and seen.high > start.high]
+            ended = min([self._ended_by(start, node), *later_starts])
             for begin, end in self._out_of_reach(node, ended):
-                if (since := max(begin, start.low)) < (until := min(end, ended)):
+                since, until = max(begin, start.low), min(end, ended)
+                if since < until:
                     yield since, until
 
     def _out_of_reach(self, node: str, ran_until: int) -> Iterator[tuple[int, int]]:
         """Yield the times in which a fault hid the node's API, or the cluster missed the node while it still ran."""
-        yield from (_in_force(fault) for fault in self.faults if node in fault.down and _hides_agents(fault))
+        for fault in self.faults:
+            if node in fault.down and _hides_agents(fault):
+                yield _in_force(fault)
+
         membership = self.seen.get(f"membership/{node}", ())
-        answers = [run for run in self._of_node(node) if run.answer == "good"]
-        for left in (seen for seen in membership if seen.new == "offline"):
-            if any(run.first <= left.high <= run.last for run in answers) and left.high < ran_until:
-                back = (seen.high for seen in membership if seen.new == "online" and seen.high > left.high)
-                yield left.low, min(back, default=NEVER)
+        for left in membership:
+            if left.new != "offline" or left.high >= ran_until:
+                continue
+            still_answered = any(streak.first <= left.high <= streak.last for streak in self._of_node(node, "good"))
+            if still_answered:
+                returns = [seen.high for seen in membership if seen.new == "online" and seen.high > left.high]
+                yield left.low, min(returns, default=NEVER)
 
     def _ended_by(self, start: Seen, node: str) -> int:
         """Return by when that process had ended, or its node had died; ``NEVER`` if it may still run."""
-        ends = [seen for seen in self.seen[start.what] if seen.new == "gone" and seen.high >= start.high]
-        if ends:
-            lived, ended = ends[0].low, ends[0].high
-            if not any(boot.low <= ended and lived <= boot.high for boot in self.seen.get(f"boots/{node}", ())):
-                return ended
+        end = next((seen for seen in self.seen[start.what] if seen.new == "gone" and seen.high >= start.high), None)
+        if end is None:
+            readings = [streak.last for streak in self.runs.get(f"processes:{node}", ()) if streak.answer == "good"]
+            lived_until, ended = max(readings, default=start.high), NEVER
         else:
-            reads = (run.last for run in self.runs.get(f"processes:{node}", ()) if run.answer == "good")
-            lived, ended = max(reads, default=start.high), NEVER
-        silent = (run.first_end for run in self._of_node(node) if run.answer == "bad" and run.first_end >= lived)
-        return min([ended, *silent])
+            lived_until, ended = end.span
+            boots = self.seen.get(f"boots/{node}", ())
+            died_with_node = any(boot.low <= ended and lived_until <= boot.high for boot in boots)
+            if not died_with_node:
+                return ended
+        node_silences = [streak.first_end for streak in self._of_node(node, "bad") if streak.first_end >= lived_until]
+        return min([ended, *node_silences])
 
     def _kind(self, probe: str) -> str:
         return self.watched.get(probe, WatchLine()).what
 
-    def _of_node(self, node: str) -> list[Samples]:
-        return [*self.runs.get(f"node:{node}", ()), *self.runs.get(f"processes:{node}", ())]
+    def _of_node(self, node: str, answer: str) -> list[Samples]:
+        """Return the streaks with that answer of the probes that ask the node itself."""
+        streaks = [*self.runs.get(f"node:{node}", ()), *self.runs.get(f"processes:{node}", ())]
+        return [streak for streak in streaks if streak.answer == answer]
 
 
 def _in_force(fault: RecordedFault) -> tuple[int, int]:
@@ -160,23 +193,37 @@ def _hides_agents(fault: RecordedFault) -> bool:
     return fault.means == "isolation" or halts_api
 
 
-def _unknown_between(run: Samples, begin: int, end: int, why: str) -> list[Samples]:
-    """Split a bad streak, so that its questions between these moments are unknown.
+def _unknown_during(streaks: list[Samples], spans: Iterable[tuple[int, int]], why: str) -> list[Samples]:
+    """Return the streaks with their bad answers in these spans changed to unknown."""
+    for begin, end in spans:
+        parts = []
+        for streak in streaks:
+            parts += _unknown_between(streak, begin, end, why)
+        streaks = parts
+    return streaks
+
+
+def _unknown_between(streak: Samples, begin: int, end: int, why: str) -> list[Samples]:
+    """Split a bad streak into up to three, so that its questions between these moments are unknown.
 
     The journal has the moments of a streak's first and last question. Each other one followed within its worst gap.
     """
-    if run.answer != "bad" or run.last_end <= begin or run.first >= end:
-        return [run]
-    took = max(run.first_end - run.first, run.last_end - run.last)
+    if streak.answer != "bad" or streak.last_end <= begin or streak.first >= end:
+        return [streak]
+    question_time = max(streak.first_end - streak.first, streak.last_end - streak.last)
     before, after = [], []
-    unknown = replace(run, answer="unknown", saw=why, first_out=None)
-    if run.first_end <= begin:
-        last = max(run.first, begin - run.worst_gap - took)
-        before = [replace(run, last=last, last_end=max(run.first_end, min(begin, last + took)))]
-        first = min(run.last, begin)
-        unknown = replace(unknown, first=first, first_end=min(run.last_end, first + took))
-    if run.last >= end:
-        first = min(run.last, end + run.worst_gap)
-        after = [replace(run, first=first, first_end=min(run.last_end, first + took), first_out=first)]
+    unknown = replace(streak, answer="unknown", saw=why, first_out=None)
+
+    if streak.first_end <= begin:  # the questions before the span stay bad
+        last_bad = max(streak.first, begin - streak.worst_gap - question_time)
+        last_bad_end = max(streak.first_end, min(begin, last_bad + question_time))
+        before = [replace(streak, last=last_bad, last_end=last_bad_end)]
+        first_unknown = min(streak.last, begin)
+        unknown = replace(unknown, first=first_unknown, first_end=min(streak.last_end, first_unknown + question_time))
+
+    if streak.last >= end:  # and so do those after it
+        first_bad = min(streak.last, end + streak.worst_gap)
+        first_bad_end = min(streak.last_end, first_bad + question_time)
+        after = [replace(streak, first=first_bad, first_end=first_bad_end, first_out=first_bad)]
         unknown = replace(unknown, first_end=min(unknown.first_end, end), last=end, last_end=end)
     return [*before, unknown, *after]

@@ -32,13 +32,16 @@ _OF_CONTENT: Final = frozenset({"same-content", "copy-command-failed"})
 
 def content_checked(test: TestFacts) -> bool:
     """Return whether the test restored guests, and checked the data of each. A copy's checks precede its time."""
-    copies, checked = [], False
+    has_restored = is_checked = False
     for claim in test.claims:
-        checked = checked or not _OF_CONTENT.isdisjoint(strings(claim.params.get("audits")))
+        if not _OF_CONTENT.isdisjoint(strings(claim.params.get("audits"))):
+            is_checked = True
         if claim.measure == "restore_time":
-            copies.append(checked)
-            checked = False
-    return bool(copies) and all(copies)
+            if not is_checked:
+                return False
+            has_restored = True
+            is_checked = False  # the next copy needs a check of its own
+    return has_restored
 
 
 def content_checks(test: TestFacts) -> tuple[str, ...]:
@@ -52,19 +55,30 @@ def caveat(test: Mapping[str, Any]) -> str:
         return ""
     if test["id"] == COME_BACK and test["findings"]:
         return NO_HA if test["findings"][0]["code"] == NOTHING_UNDER_HA.name else MAYBE_LATE
-    name = function_of(test["id"])
-
-    def claims(*measures: str) -> list[Mapping[str, Any]]:
-        return [claim for claim in test["claims"] if claim["measure"] in measures]
-
-    if claims("restore_time") and not test.get("content_checked"):
+    if _claims(test, "restore_time") and not test.get("content_checked"):
         return NO_CONTENT
-    if stayed := [claim for claim in claims("stopped_by_policy", "not_moved") if claim["high"] != 0]:
-        return STOPPED if any(claim["low"] for claim in stayed) else NO_MIGRATION
-    applies = {
-        NO_RECOVERY: {claim["verdict"] for claim in claims("recovery_time")} == {"not proven"},
-        NO_WRITES: bool(claims("unserved")) and {claim["verdict"] for claim in claims("write_stall")} == {"not proven"},
-        NO_FAILBACK: name == "test_failback" and not any(claim["low"] for claim in claims("moves")),
-        NO_POWER_CUT: name == "test_power_loss_of_one_node" and "isolation" in test.get("means", ()),
-    }
-    return " ".join(filter(applies.get, applies))
+    moves = _claims(test, "stopped_by_policy", "not_moved")
+    maybe_stopped = [claim for claim in moves if claim["high"] != 0]
+    if maybe_stopped:
+        return STOPPED if any(claim["low"] for claim in maybe_stopped) else NO_MIGRATION
+
+    name = function_of(test["id"])
+    caveats = []
+    if _is_unproven(test, "recovery_time"):
+        caveats.append(NO_RECOVERY)
+    if _claims(test, "unserved") and _is_unproven(test, "write_stall"):
+        caveats.append(NO_WRITES)
+    if name == "test_failback" and not any(claim["low"] for claim in _claims(test, "moves")):
+        caveats.append(NO_FAILBACK)
+    if name == "test_power_loss_of_one_node" and "isolation" in test.get("means", ()):
+        caveats.append(NO_POWER_CUT)
+    return " ".join(caveats)
+
+
+def _claims(test: Mapping[str, Any], *measures: str) -> list[Mapping[str, Any]]:
+    return [claim for claim in test["claims"] if claim["measure"] in measures]
+
+
+def _is_unproven(test: Mapping[str, Any], measure: str) -> bool:
+    """Return whether the test claims the measure, and none of these claims is proven."""
+    return {claim["verdict"] for claim in _claims(test, measure)} == {"not proven"}

@@ -43,23 +43,25 @@ class WriteStall:
 
 def ceph_stalls(facts: RunFacts) -> list[dict[str, Any]]:
     """Return the rows of verdict.json, in the order of time. They decide no verdict."""
-    found = [
-        (name, stall)
-        for name, test in broken_tests(facts).items()
-        if any(guest.stall is not None for guest in test.scene.guests.values())  # only a site with Ceph has that
-        for stall in _stalls_of(test, production.own(facts))
-    ]
-    return [
-        {
-            "test": name,
-            "began": utc_of(facts.first, stall.begin),
-            "low": seconds_down(stall.low),
-            "high": None if stall.high is None else seconds_up(stall.high),
-            "observed": stall.observed,
-            "cut_off": list(stall.cut_off),
-        }
-        for name, stall in sorted(found, key=lambda row: row[1].begin)
-    ]
+    stalls = []
+    for name, test in broken_tests(facts).items():
+        has_ceph = any(guest.stall is not None for guest in test.scene.guests.values())  # no other site sets that
+        if has_ceph:
+            stalls += [(name, stall) for stall in _stalls_of(test, production.own(facts))]
+
+    rows = []
+    for name, stall in sorted(stalls, key=lambda named: named[1].begin):
+        rows.append(
+            {
+                "test": name,
+                "began": utc_of(facts.first, stall.begin),
+                "low": seconds_down(stall.low),
+                "high": None if stall.high is None else seconds_up(stall.high),
+                "observed": stall.observed,
+                "cut_off": list(stall.cut_off),
+            }
+        )
+    return rows
 
 
 def _stalls_of(test: TestFacts, test_guests: frozenset[str]) -> list[WriteStall]:
@@ -83,11 +85,16 @@ def _measured(test: TestFacts) -> list[WriteStall]:
 
 def _gaps(test: TestFacts, sid: str) -> Iterator[WriteStall]:
     """Yield the canary's gaps of a second or more, and one that wasn't over at its last reading."""
-    for life in (life for life in lives_of(test, sid) if life.seen):
-        for start, stop in (gap for reading in life.readings for gap in reading.long):
-            yield WriteStall(life.ours(start)[1], max(0, stop - start - STEP), stop - start + STEP)
+    for life in lives_of(test, sid):
+        if not life.seen:
+            continue
+        for reading in life.readings:
+            for start, stop in reading.long:  # by the guest's clock, which counts in steps
+                _, began_by = life.ours(start)
+                yield WriteStall(began_by, max(0, stop - start - STEP), stop - start + STEP)
         last = life.readings[-1]
-        if (waiting := since_last_write(last)) > SECOND:
+        waiting = since_last_write(last)
+        if waiting > SECOND:
             yield WriteStall(last.answered - waiting, waiting, None)
 
 
@@ -95,7 +102,7 @@ def _own_trouble(test: TestFacts, sid: str) -> list[Span]:
     """Return when the canary says nothing about other guests, because a fault hit it, or it was moved or backed up."""
     names = {sid, scene.running(test).get(sid, "")}
     spans = history.asked_for(test, sid)
-    for fault in _injected(test):
+    for fault in test.injected_faults():
         hit = {*fault.down, *fault.hung}
         if fault.proves == _CUT:
             hit.update(fault.of)
@@ -106,17 +113,22 @@ def _own_trouble(test: TestFacts, sid: str) -> list[Span]:
 
 def _unmeasured(test: TestFacts) -> Iterator[WriteStall]:
     """Yield a stall for each fault that may have taken OSDs away while no canary wrote elsewhere."""
-    for fault in _injected(test):
+    for fault in test.injected_faults():
         takes_osds = fault.proves in _TAKE_OSDS or not set(fault.down).isdisjoint(test.scene.nodes)
         if takes_osds and not any(_wrote_during(test, sid, fault) for sid in scene.canaries_on_ceph(test)):
             yield _until_noticed(test, fault)
 
 
 def _wrote_during(test: TestFacts, sid: str, fault: FaultRecord) -> bool:
+    """Return whether the canary was read before and after the fault, and had no trouble of its own meanwhile."""
     begin, end = _in_force(fault)
     if touches((begin, end), _own_trouble(test, sid)):
         return False
-    return any(life.seen[0].asked <= begin and end <= life.seen[-1].asked for life in lives_of(test, sid) if life.seen)
+    for life in lives_of(test, sid):
+        readings = life.seen
+        if readings and readings[0].asked <= begin and end <= readings[-1].asked:
+            return True
+    return False
 
 
 def _until_noticed(test: TestFacts, fault: FaultRecord) -> WriteStall:
@@ -126,10 +138,11 @@ def _until_noticed(test: TestFacts, fault: FaultRecord) -> WriteStall:
     silences_osds_at_once = fault.ends_feeding or fault.proves == _CUT
     if not silences_osds_at_once or fault.bounds is None:
         return unknown
-    lost = fault.bounds[1]
+    _, lost_by = fault.bounds
     for spell in spells_of(test, "ceph/hurt", "yes", NEVER):
-        if lost < spell.begin[0] < end:
-            return replace(unknown, low=spell.begin[0] - lost, observed="ceph")
+        unnoticed_until, _ = spell.begin
+        if lost_by < unnoticed_until < end:
+            return replace(unknown, low=unnoticed_until - lost_by, observed="ceph")
     return unknown
 
 
@@ -138,7 +151,7 @@ def _on_inactive_groups(test: TestFacts, of_all_guests: list[WriteStall]) -> Ite
 
     Ceph's status lags. If all guests stalled just before it changed, the wait counts from the start of that stall.
     """
-    first_fault = min((_in_force(fault)[0] for fault in _injected(test)), default=NEVER)
+    first_fault = min((fault.before or 0 for fault in test.injected_faults()), default=NEVER)
     for spell in spells_of(test, "ceph/serving", "no", NEVER):
         begin, end = spell.possibly
         if end <= first_fault:
@@ -150,15 +163,12 @@ def _on_inactive_groups(test: TestFacts, of_all_guests: list[WriteStall]) -> Ite
 
 def _cut_off(test: TestFacts, test_guests: frozenset[str]) -> Iterator[WriteStall]:
     """Yield the time for which production guests had no way to Ceph."""
-    for fault in _injected(test):
+    for fault in test.injected_faults():
         guests = tuple(sid for sid in fault.down if sid not in test_guests)
         if fault.proves == _CUT and guests and fault.bounds is not None:
-            lost = fault.bounds[1]
-            yield WriteStall(lost, max(0, (fault.heal_at or lost) - lost), None, "cut", guests)
-
-
-def _injected(test: TestFacts) -> list[FaultRecord]:
-    return [fault for fault in test.faults if fault.before is not None and not fault.trial]
+            _, cut_by = fault.bounds
+            until_heal = max(0, (fault.heal_at or cut_by) - cut_by)
+            yield WriteStall(cut_by, until_heal, None, "cut", guests)
 
 
 def _in_force(fault: FaultRecord) -> Span:

@@ -31,7 +31,7 @@ _WITHOUT_DEVICE: Final = "quorum/test_partition.py::test_node_without_device_and
 
 @dataclass(frozen=True, slots=True)
 class Classic:
-    """One of the six."""
+    """One of the six classic tests, and the suite tests that show it."""
 
     id: str
     name: str
@@ -140,14 +140,16 @@ class ClassicOutcome:
         """The figure that people read: the worst of that measure in all tests of the row, also in related ones."""
         if self.claim is None:
             return None
-        claims = [self.claim]
-        for test in self.tests:
-            claims += [claim for claim in test["claims"] if claim["measure"] == self.claim["measure"]]
+        claims = [self.claim, *_claims_of(self.tests, self.claim["measure"])]
         return max((claim for claim in claims if claim["verdict"] != NOT_PROVEN), key=_badness)
 
     @property
     def felt(self) -> Mapping[str, Any] | None:
-        return _longest_downtime(self.tests, self.claim)
+        """The longest downtime of a guest in the claims of the main figure's measure; see ``figures.felt``."""
+        if self.claim is None:
+            return None
+        downtimes = [figures.felt(claim) for claim in _claims_of(self.tests, self.claim["measure"])]
+        return max(filter(None, downtimes), key=lambda downtime: downtime["low"], default=None)
 
     @property
     def unseen_guest(self) -> str:
@@ -177,11 +179,12 @@ def _badness(claim: Mapping[str, Any]) -> tuple[int, float]:
     return rank, claim["high"]
 
 
-def _longest_downtime(tests: Iterable[Mapping[str, Any]], main: Mapping[str, Any] | None) -> Mapping[str, Any] | None:
-    """Return the longest downtime of a guest in the claims of the main figure's measure; see ``figures.felt``."""
-    measure = main and main["measure"]
-    claims = [claim for test in tests for claim in test["claims"] if claim["measure"] == measure]
-    return max(filter(None, map(figures.felt, claims)), key=lambda down: down["low"], default=None)
+def _claims_of(tests: Iterable[Mapping[str, Any]], measure: str) -> list[Mapping[str, Any]]:
+    """Return the tests' claims of that measure."""
+    claims = []
+    for test in tests:
+        claims += [claim for claim in test["claims"] if claim["measure"] == measure]
+    return claims
 
 
 def results(tests: Iterable[Mapping[str, Any]]) -> tuple[ClassicOutcome, ...]:
@@ -196,32 +199,50 @@ def of_run(verdict: Mapping[str, Any]) -> tuple[ClassicOutcome, ...]:
     A test that didn't run on one node is no result, and takes nothing from its pass on another. The coverage map, if
     there is one, tells which faults the run injected.
     """
-    cells, tests = (verdict.get("coverage") or {}).get("cells"), verdict["tests"]
-    if cells:
-        faults = {cell["fault"] for cell in cells if cell["here"]}
-        tests = [test for test in tests if test["verdict"] != "accepted" or not lacks_its_fault(test["id"], faults)]
-    judged = {without_target(test["id"]) for test in tests if _was_judged(test)}
-    return results(test for test in tests if test["verdict"] != NOT_PROVEN or without_target(test["id"]) not in judged)
+    cells = (verdict.get("coverage") or {}).get("cells") or ()
+    injected = {cell["fault"] for cell in cells if cell["here"]}
+    tests = []
+    for test in verdict["tests"]:
+        passed_without_fault = cells and test["verdict"] == "accepted" and lacks_its_fault(test["id"], injected)
+        if not passed_without_fault:
+            tests.append(test)
+
+    judged_somewhere = {without_target(test["id"]) for test in tests if _was_judged(test)}
+    counted = []
+    for test in tests:
+        if test["verdict"] != NOT_PROVEN or without_target(test["id"]) not in judged_somewhere:
+            counted.append(test)
+    return results(counted)
 
 
 def _result(classic: Classic, tests: Sequence[Mapping[str, Any]]) -> ClassicOutcome:
+    """Return the worst result of the classic test's own and related tests. Related ones alone can only fail it."""
     own = _named(classic.tests, tests)
+    main = _main_tests(classic, own)
     related = [test for test in _named(classic.related, tests) if test not in own and _was_judged(test)]
     if classic.id == "power-cut":
         related += [test for test in tests if test["id"] == verdicts.COME_BACK]
-    # an alternative that couldn't run takes nothing from one that did
-    paths = [path for path in classic.tests if any(map(_was_judged, _named([path], own)))] or classic.tests
-    main = [test for test in _named(paths, own) if test["verdict"] not in verdicts.UNCOUNTED]
-    counted = [*main, *(test for test in related if main or test["verdict"] != "accepted")]
+    if not main:
+        related = [test for test in related if test["verdict"] != "accepted"]
+
+    counted = sorted([*main, *related], key=lambda test: verdicts.WORST_FIRST.index(test["verdict"]))
     if not counted:
         return _left_out(classic, own)
-    counted.sort(key=lambda test: verdicts.WORST_FIRST.index(test["verdict"]))
-    verdict = counted[0]["verdict"]
-    note = _caveat(classic, counted, own) if verdict == "accepted" else counted[0]["reason"]
-    return ClassicOutcome(classic, verdict, tuple(counted), _main_claim(classic, main), note)
+    worst = counted[0]
+    note = _caveat(classic, counted, own) if worst["verdict"] == "accepted" else worst["reason"]
+    return ClassicOutcome(classic, worst["verdict"], tuple(counted), _main_claim(classic, main), note)
+
+
+def _main_tests(classic: Classic, own: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
+    """Return those of its own tests that count. An alternative that couldn't run takes nothing from one that did."""
+    judged = [test for test in own if _was_judged(test)]
+    paths_that_ran = [path for path in classic.tests if _named([path], judged)]
+    candidates = _named(paths_that_ran or classic.tests, own)
+    return [test for test in candidates if test["verdict"] not in verdicts.UNCOUNTED]
 
 
 def _left_out(classic: Classic, own: Sequence[Mapping[str, Any]]) -> ClassicOutcome:
+    """Return the result of a classic test of which no test counts: waived, not applicable, or else not tested."""
     if waived := [test for test in own if test["verdict"] == "waived"]:
         return ClassicOutcome(classic, "waived", note=waived[0]["reason"])
     if all(_named([path], own) for path in classic.tests if path != _WITHOUT_DEVICE):
@@ -230,14 +251,16 @@ def _left_out(classic: Classic, own: Sequence[Mapping[str, Any]]) -> ClassicOutc
 
 
 def _caveat(classic: Classic, counted: Sequence[Mapping[str, Any]], own: Sequence[Mapping[str, Any]]) -> str:
+    """Return what an accepted classic test didn't prove; empty if it proved all that its name suggests."""
     if any(test["verdict"] == "waived" for test in own):
         return PARTLY_WAIVED
     if _MIGRATION in classic.related and not _named([_MIGRATION], counted):
         return NO_MIGRATION
-    lacking = next(filter(None, map(caveat, counted)), "")
-    if _REBUILD in classic.besides and not any(map(_saw_a_rebuild, counted)):
-        return f"{lacking} {NO_REBUILD}".lstrip()
-    return lacking
+    caveats = (caveat(test) for test in counted)
+    first_caveat = next((words for words in caveats if words), "")
+    if _REBUILD in classic.besides and not any(_saw_a_rebuild(test) for test in counted):
+        return f"{first_caveat} {NO_REBUILD}".lstrip()
+    return first_caveat
 
 
 def _saw_a_rebuild(test: Mapping[str, Any]) -> bool:
@@ -245,14 +268,16 @@ def _saw_a_rebuild(test: Mapping[str, Any]) -> bool:
 
 
 def _main_claim(classic: Classic, tests: Sequence[Mapping[str, Any]]) -> Mapping[str, Any] | None:
-    claims: list[Mapping[str, Any]] = [one for test in tests for one in test["claims"] if one["verdict"] != NOT_PROVEN]
+    """Return the claim under the most strain, of the first of the classic test's measures that was measured."""
     for measure in classic.measures:
-        if measured := [claim for claim in claims if claim["measure"] == measure]:
+        measured = [claim for claim in _claims_of(tests, measure) if claim["verdict"] != NOT_PROVEN]
+        if measured:
             return max(measured, key=figures.strain)
     return None
 
 
 def _named(paths: Sequence[str], tests: Iterable[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
+    """Return the tests that belong to one of these paths below ``suites/``."""
     return [test for test in tests if any(is_named(path, test["id"]) for path in paths)]
 
 

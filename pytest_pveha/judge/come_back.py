@@ -13,7 +13,7 @@ from pytest_pveha.judge import recovery_times
 from pytest_pveha.judge.caveats import IN_PART, NOT_SHOWN
 from pytest_pveha.judge.measures.durations import recovery_time
 from pytest_pveha.judge.one_test import TestVerdict
-from pytest_pveha.judge.records import RunFacts, TestFacts
+from pytest_pveha.judge.records import RunFacts
 from pytest_pveha.judge.shown_on_nodes import FAILED, UNSEEN, ShownOnNodes
 from pytest_pveha.record.kinds import GuestOutlook, RecoveryTimes, Timed
 from pytest_pveha.terms import ha_timers
@@ -55,12 +55,13 @@ class GuestRecovery:
 
     @property
     def earliest(self) -> float:
+        """The shortest expected recovery: the lost node isn't CRM master, and the boot is the fastest measured."""
         other = self.failovers.get(RecoveryTimes.OTHER)
         return self._least_boot + (other.low if other else ha_timers.FENCED[0])
 
     @property
     def latest(self) -> float:
-        """With the loss of the CRM master, and without a boot that was never measured."""
+        """The longest expected recovery: the lost node is CRM master. A boot that was never measured adds nothing."""
         failovers = [ha_timers.MASTER_FENCED[1] + ha_timers.STARTED[1]]
         for lost, timed in self.failovers.items():
             failovers.append(timed.high if lost == RecoveryTimes.MASTER else timed.high + _ELECTION)
@@ -68,6 +69,7 @@ class GuestRecovery:
 
     @property
     def in_time(self) -> InTime:
+        """Whether the guest would be back within its RTO. Only measured times can say "yes" or "no"."""
         rto = self.guest.rto
         if rto is None or not self.guest.restarts:
             return "unknown"
@@ -81,6 +83,7 @@ class GuestRecovery:
 
     @property
     def result(self) -> str:
+        """The verdict on the guest, by its times and by what was seen to work on its recovery nodes."""
         if not self.guest.ha:
             return "not applicable"
         if self.in_time == "no" or FAILED in self.shown.values():
@@ -99,8 +102,9 @@ class GuestRecovery:
             yield late if self.boot else late.noting("plus its boot")
 
     def to_json(self) -> dict[str, Any]:
+        """Return the guest's row in verdict.json."""
         guest = self.guest
-        return {
+        row: dict[str, Any] = {
             "guest": self.sid,
             "name": guest.name,
             "ha": guest.ha,
@@ -113,26 +117,40 @@ class GuestRecovery:
             "rto": guest.rto,
             "in_time": self.in_time,
             "result": self.result,
-            **({"uses": list(guest.uses)} if guest.uses else {}),
-            **({"settings": dict(guest.settings), "waits": guest.waits} if guest.settings else {}),
-            **({"hosts": list(guest.hosts)} if guest.hosts else {}),
         }
+        if guest.uses:
+            row["uses"] = list(guest.uses)
+        if guest.settings:
+            row["settings"] = dict(guest.settings)
+            row["waits"] = guest.waits
+        if guest.hosts:
+            row["hosts"] = list(guest.hosts)
+        return row
 
 
-def _doubts(facts: RunFacts, tests: Sequence[TestVerdict], guests: Collection[str]) -> Iterator[tuple[str, str]]:
-    """Yield guests with the failures that concern them, causes last: their own, their copy's, or a failover's."""
-    for row in facts.updated_nodes.values():
-        if row.state == UNPROVEN:  # the forecast is from before that node was emptied
-            yield from dict.fromkeys(guests, f"{row.node} isn't proven, and HA may recover guests to it").items()
+def _doubts(facts: RunFacts, tests: Sequence[TestVerdict], guests: Collection[str]) -> dict[str, str]:
+    """Return for each guest a failure that concerns it: its own, its restored copy's, or any failover's.
+
+    Of a test's failures the first counts, because causes come first.
+    """
+    doubts: dict[str, str] = {}
+    for update in facts.updated_nodes.values():
+        if update.state == UNPROVEN:  # the forecast is from before that node was emptied
+            doubts |= dict.fromkeys(guests, f"{update.node} isn't proven, and HA may recover guests to it")
     for test in tests:
-        faults = facts.tests.get(test.id, TestFacts(test.id)).faults
-        for failure in (finding for finding in reversed(test.findings) if finding.level == "fail"):
-            if failure.subject in guests:
-                yield failure.subject, failure.headline
-            elif faults and faults[-1].restores:
-                yield faults[-1].restores, failure.headline
-            elif any(fault.proves in recovery_times.SUDDEN_LOSSES for fault in faults):
-                yield from dict.fromkeys(guests, failure.headline).items()
+        faults = facts.tests[test.id].faults if test.id in facts.tests else []
+        restored_guest = faults[-1].restores if faults else ""
+        is_failover = any(fault.proves in recovery_times.SUDDEN_LOSSES for fault in faults)
+        for finding in reversed(test.findings):
+            if finding.level != "fail":
+                continue
+            if finding.subject in guests:
+                doubts[finding.subject] = finding.headline
+            elif restored_guest:
+                doubts[restored_guest] = finding.headline
+            elif is_failover:
+                doubts |= dict.fromkeys(guests, finding.headline)
+    return doubts
 
 
 class ComeBack:
@@ -146,11 +164,11 @@ class ComeBack:
         self._new = recovery_times.measured(facts)
         self._times = times = recovery_times.updated(facts.outlook.earlier, self._new)
         shown = ShownOnNodes(facts, facts.outlook, self._new.boots)
-        doubts = dict(_doubts(facts, tests, facts.outlook.guests))
+        doubts = _doubts(facts, tests, facts.outlook.guests)
         for sid, guest in facts.outlook.guests.items():
             boot, doubt = times.boots.get(sid), doubts.get(sid, "")
             if boot is not None and changed_settings(boot.settings, guest.settings):
-                boot = None
+                boot = None  # it was measured with other hardware
             self._answers.append(GuestRecovery(sid, guest, times.failovers, boot, shown.of(sid, guest), doubt))
 
     def entries(self, levels: Levels) -> list[TestVerdict]:
@@ -161,11 +179,13 @@ class ComeBack:
         return [TestVerdict.of(COME_BACK, QUESTION, findings, f"with a warning: {in_words(findings)}")]
 
     def _findings(self) -> Iterator[Finding]:
+        """Yield a finding for each guest that may be late by what this run measured, and one if HA has no guest."""
         if self._answers and not any(answer.guest.ha for answer in self._answers):
             yield NOTHING_UNDER_HA()
-        recoveries = (one for test in self._tests for one in test.claims if one.measure == recovery_time.__name__)
-        if any(claim.verdict in ("rejected", "warning") for claim in recoveries):
-            return  # a measured recovery says it better than a sum
+        for test in self._tests:
+            for claim in test.claims:
+                if claim.measure == recovery_time.__name__ and claim.verdict in ("rejected", "warning"):
+                    return  # a measured recovery says it better than a sum
         for answer in self._answers:
             if self._new.failovers or answer.sid in self._new.boots:
                 yield from answer.findings()
@@ -174,4 +194,5 @@ class ComeBack:
         """Return the object ``come_back`` of verdict.json; None without production guests."""
         if not self._answers:
             return None
-        return {"failovers": self._times.to_json()["failovers"], "guests": [one.to_json() for one in self._answers]}
+        guests = [answer.to_json() for answer in self._answers]
+        return {"failovers": self._times.to_json()["failovers"], "guests": guests}

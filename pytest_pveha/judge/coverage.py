@@ -16,7 +16,7 @@ from pytest_pveha.judge.watched_update import reboots
 from pytest_pveha.record.kinds import EarlierProof, HistoryLine
 from pytest_pveha.terms.pytest_ids import without_target
 from pytest_pveha.terms.updates import CLEAN
-from pytest_pveha.terms.verdicts import WORST_FIRST
+from pytest_pveha.terms.verdicts import WORST_FIRST, worst
 
 ROLES: Final = ("crm-master", "other")
 """The roles that change what a fault does; any other is nobody's in particular."""
@@ -61,7 +61,7 @@ class CoverageCell:
     """The worst verdict of this run's tests of the cell; None if there was none."""
 
     def to_json(self) -> dict[str, Any]:
-        """As verdict.json has it."""
+        """Return the cell's object in verdict.json."""
         return {
             "fault": self.cell.fault,
             "role": self.cell.role,
@@ -82,7 +82,7 @@ class Coverage:
     """Earlier runs that don't count, each with the reason."""
 
     def to_json(self) -> dict[str, Any]:
-        """As verdict.json has it."""
+        """Return the map's object in verdict.json."""
         return {
             "proven": sum(square.proof is not None for square in self.squares),
             "of": len(self.squares),
@@ -104,19 +104,19 @@ def coverage(tests: Sequence[CoveringTest], facts: RunFacts) -> Coverage:
     """Return the map as it is after this run."""
     history = facts.history or HistoryLine()
     wanted = _wanted(history, facts)
-    at = facts.finished or ""
-    known, tried = [*earlier_proofs(facts), *proofs(tests, facts)], _tried(tests, facts)
+    all_proofs = [*earlier_proofs(facts), *proofs(tests, facts)]
+    unlisted = {proof.cell for proof in all_proofs if not _is_listed(proof.cell, wanted)}
+    tried = [(cell, test.verdict) for cell, test in _tried(tests, facts) if test.verdict in WORST_FIRST]
+
     squares = []
-    for cell in sorted({*wanted, *(proof.cell for proof in known if not _is_listed(proof.cell, wanted))}):
-        proof = max(
-            (candidate for candidate in known if _fits(candidate.cell, cell)),
-            key=lambda candidate: candidate.at,
-            default=None,
-        )
-        here = [test.verdict for of, test in tried if _fits(of, cell) and test.verdict in WORST_FIRST]
-        age = None if proof is None else _age(proof.at, at)
-        squares.append(CoverageCell(cell, proof, age, min(here, key=WORST_FIRST.index, default=None)))
-    return Coverage(tuple(squares), tuple((row.run, row.reason) for row in history.earlier.uncounted))
+    for cell in sorted(wanted | unlisted):
+        fitting_proofs = [proof for proof in all_proofs if _fits(proof.cell, cell)]
+        newest = max(fitting_proofs, key=lambda proof: proof.at, default=None)
+        age = None if newest is None else _age(newest.at, facts.finished or "")
+        verdicts = [verdict for tried_cell, verdict in tried if _fits(tried_cell, cell)]
+        squares.append(CoverageCell(cell, newest, age, worst(verdicts) if verdicts else None))
+    uncounted = [(row.run, row.reason) for row in history.earlier.uncounted]
+    return Coverage(tuple(squares), tuple(uncounted))
 
 
 def proofs(tests: Sequence[CoveringTest], facts: RunFacts) -> list[Proof]:
@@ -129,21 +129,18 @@ def proofs(tests: Sequence[CoveringTest], facts: RunFacts) -> list[Proof]:
 
 def _tried(tests: Sequence[CoveringTest], facts: RunFacts) -> list[tuple[Cell, CoveringTest]]:
     """Return the cells of the injected faults, and of the clean reboots that were seen during an update."""
-    rebooted = [
-        (Cell("clean-reboot", reboot.role, reboot.node), test)
-        for test in tests
-        if test.id in facts.tests
-        for reboot in reboots(facts.tests[test.id])
-        if reboot.shutdown == CLEAN
-    ]
-    return rebooted + [
-        (cell, test)
-        for test in tests
-        if test.id in facts.tests
-        for fault in facts.tests[test.id].faults
-        if "fault.inject" in fault.kinds and not fault.trial
-        for cell in _cells(facts.tests[test.id], fault)
-    ]
+    tried = []
+    for test in tests:
+        record = facts.tests.get(test.id)
+        if record is None:
+            continue
+        for reboot in reboots(record):
+            if reboot.shutdown == CLEAN:
+                tried.append((Cell("clean-reboot", reboot.role, reboot.node), test))
+        for fault in record.faults:
+            if fault.was_injected and not fault.trial:
+                tried += [(cell, test) for cell in _cells(record, fault)]
+    return tried
 
 
 def _cells(test: TestFacts, fault: FaultRecord) -> Iterator[Cell]:
@@ -162,14 +159,14 @@ def plain_role(role: str) -> str:
 def _wanted(history: HistoryLine, facts: RunFacts) -> set[Cell]:
     """Return the cells that can be proven: those that the run named, and those for everything else on the site."""
     site = facts.found or {}
-    present = {"nodes": sorted(mapping(site.get("nodes"))), "guests": sorted(mapping(site.get("services")))}
-    cells = {
-        Cell(row.fault, row.role, subject)
-        for row in history.wanted
-        for subject in {*row.subjects, *present.get(row.of, [])}
-    }
-    particular = {(cell.fault, cell.subject) for cell in cells if cell.role}
-    return {cell for cell in cells if cell.role or (cell.fault, cell.subject) not in particular}
+    present = {"nodes": mapping(site.get("nodes")), "guests": mapping(site.get("services"))}
+    cells = set()
+    for row in history.wanted:
+        for subject in {*row.subjects, *present.get(row.of, ())}:
+            cells.add(Cell(row.fault, row.role, subject))
+    # a cell for any role is redundant beside one for a particular role
+    redundant = {Cell(cell.fault, "", cell.subject) for cell in cells if cell.role}
+    return cells - redundant
 
 
 def _fits(proof: Cell, cell: Cell) -> bool:
@@ -183,14 +180,17 @@ def _is_listed(cell: Cell, wanted: Iterable[Cell]) -> bool:
 
 def earlier_proofs(facts: RunFacts) -> list[Proof]:
     """Return the proofs of earlier runs. One without its moment or its run doesn't count."""
-    return [
-        Proof(Cell(row.fault, row.role, row.subject), row.at, row.run, row.test or "")
-        for row in (facts.history or HistoryLine()).earlier.proofs
-        if row.fault and row.subject and row.run and _age(row.at, _SOME_DAY) is not None
-    ]
+    history = facts.history or HistoryLine()
+    valid = []
+    for row in history.earlier.proofs:
+        has_valid_time = _age(row.at, _SOME_DAY) is not None
+        if row.fault and row.subject and row.run and has_valid_time:
+            valid.append(Proof(Cell(row.fault, row.role, row.subject), row.at, row.run, row.test or ""))
+    return valid
 
 
 def _age(at: str, now: str) -> float | None:
+    """Return the seconds from ``at`` to ``now``; None if one of them is no time with a zone."""
     try:
         return max(0.0, (datetime.fromisoformat(now) - datetime.fromisoformat(at)).total_seconds())
     except (ValueError, TypeError):

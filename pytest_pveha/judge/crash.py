@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -35,14 +35,18 @@ def lines_that_count(lines: Sequence[Line]) -> Sequence[Line]:
     A heal may come days later, and nobody has watched the site meanwhile. So only its results count, and they get the
     time of the crash.
     """
-    if not lines or lines[-1].kind != RunClose.KIND or not is_by_healer(lines[-1]):
+    was_closed_by_heal = lines and lines[-1].kind == RunClose.KIND and is_by_healer(lines[-1])
+    if not was_closed_by_heal:
         return lines
-    own = [line for line in lines if not is_by_healer(line)]
-    if not own:
+    of_the_run = [line for line in lines if not is_by_healer(line)]
+    if not of_the_run:
         return lines
-    counting = _without_unfinished_passes(own, RunClose.from_json(lines[-1].data).unchecked or ())
+    crash = of_the_run[-1]
+    unchecked_tests = RunClose.from_json(lines[-1].data).unchecked or ()
+
+    counting = _without_unfinished_passes(of_the_run, unchecked_tests)
     for line in filter(is_by_healer, lines):
-        at_the_crash = replace(line, mono=own[-1].mono, utc=own[-1].utc, test=None)
+        at_the_crash = replace(line, mono=crash.mono, utc=crash.utc, test=None)
         if line.kind in _RESULTS_OF_A_HEAL:
             counting.append(at_the_crash)
         elif line.kind == AuditLine.KIND:
@@ -63,11 +67,12 @@ def _without_unfinished_passes(own: Sequence[Line], unchecked: Collection[str]) 
     return kept
 
 
-def _as_return(audit: Line) -> Iterator[Line]:
-    """Count the harm that a guest has suffered on the heal's way home against the return to that node."""
-    for finding in AuditLine.from_json(audit.data).findings[:1]:
-        node = finding.fields.get("target")
-        step = f"return[{node}]"
-        opening = TestOpen(step, f"The production guests return to {node}, and work there.", {}, None, moves=True)
-        yield replace(audit, kind=TestOpen.KIND, data=opening.to_json(), test=step)
-        yield replace(audit, test=step)
+def _as_return(audit: Line) -> list[Line]:
+    """Return the audit as a step of its own, so that harm on the heal's way home counts against that return."""
+    findings = AuditLine.from_json(audit.data).findings
+    if not findings:
+        return []
+    node = findings[0].fields.get("target")
+    step = f"return[{node}]"
+    opening = TestOpen(step, f"The production guests return to {node}, and work there.", {}, None, moves=True)
+    return [replace(audit, kind=TestOpen.KIND, data=opening.to_json(), test=step), replace(audit, test=step)]

@@ -6,7 +6,7 @@ Method: docs/explanation/method.md, "Deaths".
 from __future__ import annotations
 
 import sys
-from itertools import groupby
+from itertools import groupby, zip_longest
 from typing import NamedTuple
 
 from pytest_pveha.errors import Inconclusive
@@ -50,19 +50,22 @@ def death_of(test: TestFacts, node: str, *, by_api: bool = True) -> Death:
         Inconclusive: no new boot id was seen, or nobody asked the node around its death.
     """
     begin = begin_of(test)
-    boots = [seen for seen in test.told(f"boot_id/{node}") if seen.old not in (None, seen.new) and seen.high >= begin]
+    boots = [seen for seen in test.told(f"boot_id/{node}") if seen.is_change and seen.high >= begin]
     if not boots:
         raise Inconclusive(f"{node} was not seen to be reset: no new boot id was read there")
     boot = min(boots, key=lambda seen: seen.high)
-    lived = max(begin, boot.low)
-    silences = [*_silences(test, node), *(_api_silences(test, f"node:{node}", begin) if by_api else ())]
-    silences = [silence for silence in silences if lived <= silence.high <= boot.high]
+    lived_until, booted_by = max(begin, boot.low), boot.high
+
+    silences = _silences(test, node)
+    if by_api:
+        silences += _api_silences(test, f"node:{node}", begin)
+    silences = [silence for silence in silences if lived_until <= silence.high <= booted_by]
     if not silences:
-        return Death(lived, boot.high)
-    longest = max(silences, key=lambda silence: (min(silence.end, boot.high) - silence.high, silence.high))
+        return Death(lived_until, booted_by)
+    longest = max(silences, key=lambda silence: (min(silence.end, booted_by) - silence.high, silence.high))
     if longest.unasked:
         raise Inconclusive(f"{node} was not asked for {seconds_up(longest.unasked):.1f} s around its death")
-    return Death(max(longest.low, lived), longest.high)
+    return Death(max(longest.low, lived_until), longest.high)
 
 
 def death_if_seen(test: TestFacts, node: str, *, by_api: bool = True) -> Death | None:
@@ -79,26 +82,27 @@ def death_if_seen(test: TestFacts, node: str, *, by_api: bool = True) -> Death |
 
 def _silences(test: TestFacts, node: str) -> list[_Silence]:
     """Return when the node fell silent at all its addresses, as far as somebody asked there while it still answered."""
+    silences = []
     answering = changes(test, f"answering/{node}")
-    ends = [*(seen.high for seen in answering[1:]), sys.maxsize]
-    return [
-        _Silence(seen.low, seen.high, end)
-        for seen, end in zip(answering, ends, strict=False)
-        if (seen.old, seen.new) == ("yes", "no")
-    ]
+    for seen, following in zip_longest(answering, answering[1:]):
+        if (seen.old, seen.new) == ("yes", "no"):
+            end = sys.maxsize if following is None else following.high
+            silences.append(_Silence(seen.low, seen.high, end))
+    return silences
 
 
 def _api_silences(test: TestFacts, probe: str, begin: int) -> list[_Silence]:
+    """Return each time in which the probe of a node's API got only bad answers."""
+    has_patience = test.watch(probe).patience_ms is not None  # older journals keep the verdict that they had
     silences = []
     before: Samples | None = None
     for answer, group in groupby(known(test.sampled(probe)), key=lambda streak: streak.answer):
         streaks = list(group)
+        first, last = streaks[0], streaks[-1]
         if answer == "bad":
-            first = streaks[0]
             low = begin if before is None else before.last
-            # journals that name no patience keep the verdict that they had
-            high = away_by(before, first) if test.watch(probe).patience_ms is not None else first.first_end
-            unasked = first.first - low
-            silences.append(_Silence(low, high, streaks[-1].last_end, unasked if unasked > test.limit(probe) else 0))
-        before = streaks[-1]
+            high = away_by(before, first) if has_patience else first.first_end
+            gap = first.first - low
+            silences.append(_Silence(low, high, last.last_end, unasked=gap if gap > test.limit(probe) else 0))
+        before = last
     return silences

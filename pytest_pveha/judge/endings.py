@@ -87,11 +87,15 @@ def _skipped_as(verdict: str, close: TestClose) -> str | None:
 
 def out_of_scope(test: TestFacts) -> Finding | None:
     """Return why the test doesn't apply to the live site, if it said so before it broke anything; else None."""
-    reasons = [_skipped_as("not applicable", close) if close.outcome == "skipped" else None for close in test.closes]
-    if not reasons or None in reasons or test.faults:
+    if not test.closes or test.faults:
         return None
-    ruled_out = any(found.code == left_out.RULED_OUT.name for found in test.closes[0].findings)
-    return (left_out.RULED_OUT if ruled_out else left_out.NOT_APPLICABLE)(why=reasons[0])
+    for close in test.closes:
+        if close.outcome != "skipped" or _skipped_as("not applicable", close) is None:
+            return None
+    first = test.closes[0]
+    is_ruled_out = any(finding.code == left_out.RULED_OUT.name for finding in first.findings)
+    code = left_out.RULED_OUT if is_ruled_out else left_out.NOT_APPLICABLE
+    return code(why=_skipped_as("not applicable", first))
 
 
 def was_cut_short(test: TestFacts) -> bool:
@@ -109,15 +113,22 @@ def was_cut_short(test: TestFacts) -> bool:
 
 def findings(test: TestFacts) -> list[Finding]:
     """Return the findings about the test's beginning and end."""
-    found = [] if test.opened else [NOT_BEGUN()]
-    return found + ([one for close in test.closes for one in _of_close(test, close)] if test.closes else [CUT_OFF()])
+    found = []
+    if not test.opened:
+        found.append(NOT_BEGUN())
+    if not test.closes:
+        found.append(CUT_OFF())
+    for close in test.closes:
+        found += _of_close(test, close)
+    return found
 
 
 def _broke_something(test: TestFacts) -> bool:
-    return any("fault.inject" in fault.kinds for fault in test.faults)
+    return any(fault.was_injected for fault in test.faults)
 
 
 def _of_close(test: TestFacts, close: TestClose) -> list[Finding]:
+    """Return the findings of a test's end: those that its error carries, or else one for the error's class."""
     outcome, error = close.outcome, close.error or ""
     message = _skipped_as("not proven", close) or close.reason or "no reason was given"
     if error == "SiteDirty" and _broke_something(test):
@@ -126,14 +137,24 @@ def _of_close(test: TestFacts, close: TestClose) -> list[Finding]:
         return [INTERRUPTED(message=message)]
     if outcome == "passed" and not error:
         return []
+
     code = _BY_ERROR.get(error, SKIPPED if outcome == "skipped" else ERROR)
     general = _error(error or outcome or "it ended", message) if code is ERROR else code(message=message)
-    own = list(close.findings) or [
-        finding for row in test.expects if old_lines.is_about(close, row) for finding in recorded.of_expectation(row)
-    ]
+    carried = _carried_by(test, close)
+    if not carried:
+        return [general]
     # the error's class decides the verdict, whatever it carries
-    own = [replace(finding, level=general.level, verdict=general.verdict) for finding in own]
-    return own or [general]
+    return [replace(finding, level=general.level, verdict=general.verdict) for finding in carried]
+
+
+def _carried_by(test: TestFacts, close: TestClose) -> list[Finding]:
+    """Return the findings that the test's error carries. In older journals only the failed expectation has them."""
+    carried = list(close.findings)
+    if not carried:
+        for expectation in test.expects:
+            if old_lines.is_about(close, expectation):
+                carried += recorded.of_expectation(expectation)
+    return carried
 
 
 def _error(name: str, message: str) -> Finding:

@@ -7,7 +7,7 @@ from typing import Final
 
 from pytest_pveha.judge.endings import HEAL
 from pytest_pveha.judge.records import SECOND, FaultRecord, TestFacts
-from pytest_pveha.record.kinds import SWITCHED_POWER, FaultFired
+from pytest_pveha.record.kinds import SWITCHED_POWER, FaultFired, Seen
 from pytest_pveha.terms.finding import Finding, define
 
 _SELF_HEAL_TIME: Final = 300 * SECOND
@@ -77,30 +77,38 @@ def of_long_absence(test: TestFacts) -> list[Finding]:
     if not test.faults or not all(fault.means for fault in test.faults):  # another fault may mark OSDs out on purpose
         return []
     fault = test.faults[0]
+    if fault.before is None:
+        return []
     for seen in test.told("ceph/in"):
-        if fault.before is None or seen.high < fault.before:
-            continue
-        if seen.old and seen.old.isdecimal() and seen.new.isdecimal() and int(seen.new) < int(seen.old):
+        if seen.high >= fault.before and _has_fallen(seen):
             return [MARKED_OUT("", f"{seen.new} of {seen.old} OSDs stayed in", nodes=list(fault.of))]
     return []
+
+
+def _has_fallen(count: Seen) -> bool:
+    if not count.old or not count.old.isdecimal() or not count.new.isdecimal():
+        return False
+    return int(count.new) < int(count.old)
 
 
 def of_heal(fault: FaultRecord) -> list[Finding]:
     """Return the finding that the fault wasn't seen to be undone."""
     name = fault.fault or "a fault"
-    if fault.outcome == "not_injected" or (fault.outcome == "healed" and fault.healed == "yes"):
+    if fault.outcome == "not_injected":
         return []
-    return [HEAL_UNSEEN(fault=name) if fault.outcome == "healed" else NOT_HEALED("", fault.healed_saw, fault=name)]
+    if fault.outcome != "healed":
+        return [NOT_HEALED("", fault.healed_saw, fault=name)]
+    return [] if fault.healed == "yes" else [HEAL_UNSEEN(fault=name)]
 
 
 def of_dead_men(test: TestFacts) -> list[Finding]:
     """Return a finding for each time that nodes may have undone a fault too early."""
-    return [
-        UNDONE(nodes=list(fired.nodes), fault=fault.fault)
-        for fault in test.faults
-        for fired in fault.fired
-        if not _surely_after_heal(test, fault, fired)
-    ]
+    findings = []
+    for fault in test.faults:
+        for fired in fault.fired:
+            if not _surely_after_heal(test, fault, fired):
+                findings.append(UNDONE(nodes=list(fired.nodes), fault=fault.fault))
+    return findings
 
 
 def _surely_after_heal(test: TestFacts, fault: FaultRecord, fired: FaultFired) -> bool:
@@ -108,22 +116,23 @@ def _surely_after_heal(test: TestFacts, fault: FaultRecord, fired: FaultFired) -
 
     It may go on for a while, and could then undo a later fault too.
     """
-    low, high = fired.low, fired.high
-    if low is None or high is None or low > high or fault.healed_at is None:
+    if fired.low is None or fired.high is None or fired.low > fired.high or fault.healed_at is None:
         return False
-    undone = fault.healed_at
-    others = [other for other in test.faults if other is not fault and "fault.inject" in other.kinds]
+    undone_at = fault.healed_at
+    others = [other for other in test.faults if other is not fault and other.was_injected]
     if fault.means in SWITCHED_POWER and fault.heal_at is not None:
-        undone = fault.heal_at
+        undone_at = fault.heal_at
         # to an outer fault, a further "on" does no more than ours has done
-        others = [other for other in others if other.before is None or other.before > undone]
-    if low <= undone:
+        others = [other for other in others if other.before is None or other.before > undone_at]
+    if fired.low <= undone_at:
         return False
-    return all(
-        (other.healed_at is not None and other.healed_at < low)
-        or (other.before is not None and other.before > high + _SELF_HEAL_TIME)
-        for other in others
-    )
+
+    for other in others:
+        was_healed_before = other.healed_at is not None and other.healed_at < fired.low
+        began_long_after = other.before is not None and other.before > fired.high + _SELF_HEAL_TIME
+        if not was_healed_before and not began_long_after:
+            return False
+    return True
 
 
 def of_effect(test: TestFacts, fault: FaultRecord) -> list[Finding]:
@@ -131,7 +140,7 @@ def of_effect(test: TestFacts, fault: FaultRecord) -> list[Finding]:
     name = fault.fault or "a fault"
     if "fault.plan" not in fault.kinds:
         return [NO_PLAN(fault=name)]
-    if "fault.inject" not in fault.kinds or fault.outcome == "not_injected":
+    if not fault.was_injected or fault.outcome == "not_injected":
         if any(close.outcome != "passed" for close in test.closes):
             return []  # the test's own error says why
         return [NOT_INJECTED(fault=name)]

@@ -6,7 +6,7 @@ Method: docs/explanation/forecast.md.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from typing import Any, Final, Literal
 
 from pytest_pveha.errors import Inconclusive
@@ -47,25 +47,31 @@ class GuestCheck:
 
     @property
     def _results(self) -> dict[str, Result]:
-        """What was seen, in words → whether the forecast contains it."""
+        """Each observation, in the words for a miss → whether the forecast contains it."""
         results: dict[str, Result] = {}
         if self.node:
             expected = " or ".join(self.nodes) or "no node"
             results[f"HA chose {self.node}, not {expected}"] = "held" if self.node in self.nodes else "missed"
         for verb, forecast, seen in (("start", self.starts, self.started), ("respond", self.responds, self.responded)):
-            if forecast is not None and seen is not None:
-                low, high = seen
-                what = f"didn't {verb} for {duration(low)}" if high is None else f"{verb}ed after {duration(high)}"
-                results[f"it {what}, not within {span(*forecast)}"] = _compared(forecast, seen)
+            if forecast is None or seen is None:
+                continue
+            low, high = seen
+            what = f"didn't {verb} for {duration(low)}" if high is None else f"{verb}ed after {duration(high)}"
+            results[f"it {what}, not within {span(*forecast)}"] = _compared(forecast, seen)
         return results
 
     @property
     def result(self) -> Result:
-        """It held only if the node and at least one time were seen, and all that was seen fits."""
+        """The forecast held only if the node and at least one time were seen, and all that was seen fits."""
         results = list(self._results.values())
         if "missed" in results:
             return "missed"
         return "held" if self.node and results.count("held") > 1 else "not checked"
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the guest's row in verdict.json."""
+        row = {key: list(value) if isinstance(value, tuple) else value for key, value in asdict(self).items()}
+        return {**row, "result": self.result}
 
     @property
     def misses(self) -> list[str]:
@@ -83,7 +89,9 @@ class ForecastCheck:
     @property
     def result(self) -> Result:
         results = {guest.result for guest in self.guests}
-        return "missed" if "missed" in results else "held" if "held" in results else "not checked"
+        if "missed" in results:
+            return "missed"
+        return "held" if "held" in results else "not checked"
 
     @property
     def findings(self) -> list[Finding]:
@@ -91,22 +99,22 @@ class ForecastCheck:
 
     def to_json(self) -> dict[str, Any]:
         """Return its object in verdict.json."""
-        guests = [
-            {key: list(value) if isinstance(value, tuple) else value for key, value in asdict(guest).items()}
-            | {"result": guest.result}
-            for guest in self.guests
-        ]
+        guests = [guest.to_json() for guest in self.guests]
         return {"fault": self.fault, "lost": list(self.lost), "result": self.result, "guests": guests}
 
 
 def _compared(forecast: tuple[float, float], seen: Bounds) -> Result:
-    """A measurement that reaches over an end of the forecast holds if most of it lies inside."""
-    (earliest, latest), (low, high) = forecast, seen
-    if low > latest or (high is not None and high < earliest):
+    """Return whether the forecast held. A measurement that reaches over its end holds if most of it lies inside."""
+    earliest, latest = forecast
+    low, high = seen
+    if low > latest:
         return "missed"
-    if high is None or 2 * (min(high, latest) - max(low, earliest)) < high - low:
+    if high is None:
         return "not checked"
-    return "held"
+    if high < earliest:
+        return "missed"
+    inside = min(high, latest) - max(low, earliest)
+    return "not checked" if 2 * inside < high - low else "held"
 
 
 def checked(test: TestFacts) -> list[ForecastCheck]:
@@ -123,12 +131,15 @@ def checked(test: TestFacts) -> list[ForecastCheck]:
 
 
 class _Loss:
-    """What was seen after one fault."""
+    """Compares the forecast for one fault with what was seen after that fault."""
 
     def __init__(self, test: TestFacts, line: ForecastLine, fault: FaultRecord, bounds: tuple[int, int]) -> None:
-        self._test, self._lost, self._fault, self._bounds = test, line.lost, fault, bounds
-        self._begin = bounds[0] if fault.before is None else fault.before
-        self._upset, self._why = min(self._upsets(), default=(1 << 63, ""))
+        self._test = test
+        self._lost = line.lost
+        self._fault = fault
+        self._effect_low, self._effect_high = bounds
+        self._begin = self._effect_low if fault.before is None else fault.before
+        self._valid_until, self._why_invalid = min(self._upsets(), default=(1 << 63, ""))
 
     def _upsets(self) -> Iterable[tuple[int, str]]:
         """Yield the moments from which on the cluster is no longer the one of the forecast.
@@ -149,42 +160,51 @@ class _Loss:
         return [seen for seen in self._test.told(what) if seen.high >= self._begin]
 
     def check(self, sid: str, forecast: ForecastGuest) -> GuestCheck:
-        expected = (sid, tuple(forecast.nodes), forecast.starts, forecast.responds)
+        """Return the guest's forecast beside what was seen. Without a recovery, only a start that is overdue counts."""
+        expected = GuestCheck(sid, tuple(forecast.nodes), forecast.starts, forecast.responds)
         changes = self._since(f"service/{sid}")
         placed = next((seen for seen in changes if Placement.of(seen.new).node not in ("", *self._lost)), None)
-        if placed is None or placed.high > self._upset:
-            # the last look that still found it on its lost node
-            waited = self._waited() if placed is None else placed.low if placed.old is not None else None
-            if waited is not None and changes and forecast.starts is not None:
-                still = GuestCheck(*expected, started=self._seconds(min(waited, self._upset), None))
-                if still.misses:
-                    return still
-            return GuestCheck(*expected, why_unchecked=self._why or "HA wasn't seen to recover it")
-        node = Placement.of(placed.new).node
-        return GuestCheck(*expected, node, self._started(sid), self._responded(sid))
+        if placed is not None and placed.high <= self._valid_until:
+            node = Placement.of(placed.new).node
+            return replace(expected, node=node, started=self._started(sid), responded=self._responded(sid))
 
-    def _waited(self) -> int | None:
-        """Return until when the run watched HA in vain: it heals the fault right after such a wait."""
-        in_vain = any(row.outcome == "not_met" for row in self._test.expects)
-        return self._fault.heal_at if in_vain else None
+        waited_until = self._still_on_lost_node(placed)
+        if waited_until is not None and changes:
+            overdue = replace(expected, started=self._seconds(min(waited_until, self._valid_until), None))
+            if overdue.misses:
+                return overdue
+        return replace(expected, why_unchecked=self._why_invalid or "HA wasn't seen to recover it")
+
+    def _still_on_lost_node(self, placed: Seen | None) -> int | None:
+        """Return the last moment at which HA surely hadn't given the guest another node; None if that is unknown."""
+        if placed is not None:
+            return None if placed.old is None else placed.low
+        # the run heals the fault right after it has watched HA in vain
+        waited_in_vain = any(expectation.outcome == "not_met" for expectation in self._test.expects)
+        return self._fault.heal_at if waited_in_vain else None
 
     def _started(self, sid: str) -> Bounds | None:
         start = first_start(self._test, sid, self._begin, *self._lost)
-        if start is None or start[0] is None or start[1] > self._upset:
+        if start is None or start.low is None or start.high > self._valid_until:
             return None
-        return self._seconds(start[0], start[1])
+        return self._seconds(start.low, start.high)
 
     def _responded(self, sid: str) -> Bounds | None:
-        if self._fault is not self._test.fault():
+        """Return when the guest responded again; None if that wasn't seen while the forecast was valid."""
+        if self._fault is not self._test.fault():  # recoveries are only measured from the main fault
             return None
         try:
             recovered = recovery(self._test, sid)
         except Inconclusive:
             return None
-        if (recovered.low if recovered.high is None else recovered.high) > self._upset:
+        last_look = recovered.low if recovered.high is None else recovered.high
+        if last_look > self._valid_until:
             return None
         return self._seconds(recovered.low, recovered.high)
 
     def _seconds(self, low: int, high: int | None) -> Bounds:
-        first, last = self._bounds
-        return round((low - last) / SECOND, 3), None if high is None else round((high - first) / SECOND, 3)
+        """Return the bounds of a moment (mono ns) as seconds since the fault took effect."""
+        least = round((low - self._effect_high) / SECOND, 3)
+        if high is None:
+            return least, None
+        return least, round((high - self._effect_low) / SECOND, 3)

@@ -112,7 +112,7 @@ def judge_end(facts: RunFacts, earlier: Sequence[TestVerdict], levels: Levels) -
 
 
 def _against_acceptance(facts: RunFacts, warnings: Sequence[Finding]) -> list[Finding]:
-    """A run with faults is accepted only if its last look found no difference but those that it warns of.
+    """Return why a run with faults can't be accepted: its last look is missing, or found an unreported difference.
 
     Earlier versions recorded such differences without a finding.
     """

@@ -65,13 +65,7 @@ def gather(lines: Sequence[Line]) -> RunFacts:
     if lines:
         facts.first = lines[0]
         facts.last = lines[-1]
-    facts.changes = open_changes(lines)
-    for line, change in of_kind(lines, kinds.ChangeLine):
-        if change.guest:
-            facts.changed_guests.setdefault(change.guest, []).append(line.mono)
-    for line in lines:
-        if line.kind == kinds.Note.KIND and (note := kinds.Note.from_json(line.data)).unhealed:
-            facts.unhealed.append(note.text)
+    _add_changes(facts, lines)
     faults_by_name: dict[str, FaultRecord] = {}
     moves: dict[str, tuple[str, str]] = {}
     for line in lines:
@@ -95,6 +89,17 @@ def gather(lines: Sequence[Line]) -> RunFacts:
         test.runs.sort(key=lambda streak: (streak.first, streak.last, streak.probe))
     _share_events(facts)
     return facts
+
+
+def _add_changes(facts: RunFacts, lines: Sequence[Line]) -> None:
+    """Store when the run changed each guest, and what it has failed to undo or to heal."""
+    facts.changes = open_changes(lines)
+    for line, change in of_kind(lines, kinds.ChangeLine):
+        if change.guest:
+            facts.changed_guests.setdefault(change.guest, []).append(line.mono)
+    for _, note in of_kind(lines, kinds.Note):
+        if note.unhealed:
+            facts.unhealed.append(note.text)
 
 
 def _track_move(moves: dict[str, tuple[str, str]], change: kinds.ChangeLine) -> None:

@@ -1,4 +1,4 @@
-"""What happened to a guest during a test, and what of that was asked for. The rules in ``always`` judge it."""
+"""What happened to a guest during a test, and what of that was asked for. ``judge.rules`` judges it."""
 
 from __future__ import annotations
 
@@ -6,10 +6,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from pytest_pveha.judge.intervals import Span, ValuePeriod, changes, spells_of
-from pytest_pveha.judge.intervals import touches as touches
+from pytest_pveha.judge.intervals import Span, ValuePeriod, changes, spells_of, touches
 from pytest_pveha.judge.measured import seconds_down
-from pytest_pveha.judge.outages import LASTING, NOTICED, asked_by, outages, readdressed, seen_down, timing_probes
+from pytest_pveha.judge.outages import LASTING, NOTICED, asked_by, outages_of, readdressed, seen_down, timing_probes
 from pytest_pveha.judge.records import SECOND, TestFacts
 from pytest_pveha.record.kinds import NEVER, Seen
 from pytest_pveha.terms.changes import OTHERS, Change, ChangeAuthor, ChangeClues, who_did
@@ -43,7 +42,7 @@ class Interruption:
 
 def starts(test: TestFacts, sid: str) -> list[Span]:
     """Return when a new process of the guest began, on any node."""
-    return [(seen.low, seen.high) for seen in test.told(seen_name("runs", sid)) if seen.old == "gone"]
+    return [seen.span for seen in test.told(seen_name("runs", sid)) if seen.old == "gone"]
 
 
 def ends(test: TestFacts, sid: str) -> list[Seen]:
@@ -53,12 +52,12 @@ def ends(test: TestFacts, sid: str) -> list[Seen]:
 
 def unseen_ends(test: TestFacts, sid: str) -> list[Seen]:
     """Return the ends that a node's journal tells of, though no process of the guest was seen there at that time."""
-    return [
-        end
-        for end in test.told(seen_name("ended", sid))
-        for stays in [spells_of(test, seen_name("runs", sid, node_of(end)), "running", NEVER)]
-        if not touches((end.low - SOON, end.high), [stay.possibly for stay in stays])
-    ]
+    unseen = []
+    for end in test.told(seen_name("ended", sid)):
+        stays = spells_of(test, seen_name("runs", sid, node_of(end)), "running", NEVER)
+        if not touches((end.low - SOON, end.high), [stay.possibly for stay in stays]):
+            unseen.append(end)
+    return unseen
 
 
 def node_of(seen: Seen) -> str:
@@ -73,58 +72,80 @@ def places(test: TestFacts, sid: str, until: int) -> set[str]:
 
 
 def moves(test: TestFacts, sid: str, states: Sequence[str] = MOVING) -> list[Span]:
-    """Return when HA may have been moving the guest: in these states, or between two looks at its places.
-
-    A container is stopped for that, and its start on the new node, up to two minutes later, belongs to the move.
-    """
+    """Return when HA may have been moving the guest: in these states, or between two looks at its places."""
     spans: list[Span] = []
-    since: int | None = None
+    moving_since: int | None = None
     for seen in changes(test, f"service/{sid}"):
-        (old, home), (new, place) = Placement.of(seen.old), Placement.of(seen.new)
-        if new in states:
-            since = seen.low if since is None else since
+        old, new = Placement.of(seen.old), Placement.of(seen.new)
+        if new.state in states:
+            if moving_since is None:
+                moving_since = seen.low
             continue
-        if since is not None or old in states or (old == new == "started" and home != place):
-            begin = seen.low if since is None else since
-            there = [
-                run.high for run in test.told(seen_name("runs", sid, place)) if run.old == "gone" and run.low >= begin
-            ]
-            spans.append((begin, max([seen.high, *(start for start in there[:1] if start <= seen.high + SOON)])))
-        since = None
-    return spans if since is None else [*spans, (since, NEVER)]
+        moved_between_looks = old.state == new.state == "started" and old.node != new.node
+        if moving_since is not None or old.state in states or moved_between_looks:
+            begin = seen.low if moving_since is None else moving_since
+            spans.append((begin, _end_of_move(test, sid, begin, seen)))
+        moving_since = None
+    if moving_since is not None:
+        spans.append((moving_since, NEVER))
+    return spans
+
+
+def _end_of_move(test: TestFacts, sid: str, begin: int, arrival: Seen) -> int:
+    """Return when a move ended: when HA reported the ``arrival``, or when the guest then started on its new node.
+
+    A container is stopped for a move, and its start up to two minutes later belongs to the move.
+    """
+    for process in test.told(seen_name("runs", sid, Placement.of(arrival.new).node)):
+        if process.old == "gone" and process.low >= begin:
+            return max(arrival.high, process.high) if process.high <= arrival.high + SOON else arrival.high
+    return arrival.high
 
 
 def failback_spans(test: TestFacts, sid: str) -> list[Span]:
     """Return the moves after HA recovered the guest from a fenced node."""
-    left = (seen for seen in changes(test, f"service/{sid}") if Placement.of(seen.old).state in ("fence", "recovery"))
-    recovered = min((seen.high for seen in left), default=NEVER)
-    return [span for span in moves(test, sid) if span[0] >= recovered]
+    recovered = NEVER
+    for seen in test.told(f"service/{sid}"):
+        if Placement.of(seen.old).state in ("fence", "recovery"):
+            recovered = min(recovered, seen.high)
+    return [(begin, end) for begin, end in moves(test, sid) if begin >= recovered]
 
 
 def outsiders(test: TestFacts, sid: str) -> Iterator[tuple[str, set[str]]]:
-    """Yield each node that ran the VM while it was migrated alive between two other nodes, with those two.
+    """Yield each node that ran the VM during a live migration between two other nodes, with those two.
 
-    Not if there were several migrations: HA doesn't show the target of one that failed.
+    Several migrations in a row yield nothing, because HA doesn't show the target of one that failed.
     """
     for move in live_migrations(test, sid):
-        changed = [seen for seen in test.told(f"service/{sid}") if touches((seen.low, seen.high), [move])]
-        parties = {Placement.of(state).node for seen in changed for state in (seen.old, seen.new) if state}
-        if (
-            len(parties) != 2
-            or sum(touches(task, [(move[0] - SOON, move[1])]) for task in tasks(test, sid, ChangeKind.MOVED)) > 1
-        ):
+        begin, end = move
+        parties = _nodes_during(test, sid, move)
+        migrations = [task for task in tasks(test, sid, ChangeKind.MOVED) if touches(task, [(begin - SOON, end)])]
+        if len(parties) != 2 or len(migrations) > 1:
             continue
-        signs = [*(seen for seen in test.told(seen_name("runs", sid)) if seen.old == "gone"), *unseen_ends(test, sid)]
-        for node in sorted({node_of(seen) for seen in signs if touches((seen.low, seen.high), [move])} - parties):
+        process_starts = [seen for seen in test.told(seen_name("runs", sid)) if seen.old == "gone"]
+        signs_of_life = [*process_starts, *unseen_ends(test, sid)]
+        nodes = {node_of(seen) for seen in signs_of_life if touches(seen.span, [move])}
+        for node in sorted(nodes - parties):
             yield node, parties
+
+
+def _nodes_during(test: TestFacts, sid: str, span: Span) -> set[str]:
+    """Return the nodes that HA's changes of the service name in that time."""
+    nodes: set[str] = set()
+    for seen in test.told(f"service/{sid}"):
+        if touches(seen.span, [span]):
+            nodes.update(Placement.of(placement).node for placement in (seen.old, seen.new) if placement)
+    return nodes
 
 
 def departures(test: TestFacts, sid: str) -> int:
     """Return how often HA took the guest off a node on which it had run."""
-    steps = [
-        (Placement.of(seen.old).node, Placement.of(seen.new).node) for seen in test.told(f"service/{sid}") if seen.old
-    ]
-    return sum(old != new and bool(test.told(seen_name("runs", sid, old))) for old, new in steps)
+    count = 0
+    for seen in test.told(f"service/{sid}"):
+        source, target = Placement.of(seen.old).node, Placement.of(seen.new).node
+        if seen.old and source != target and test.told(seen_name("runs", sid, source)):
+            count += 1
+    return count
 
 
 def causes(test: TestFacts, sid: str, what: ChangeKind) -> list[tuple[ChangeAuthor, PveTask]]:
@@ -158,25 +179,30 @@ def requested_moves(test: TestFacts, sid: str) -> list[Span]:
 
 
 def _of_others(test: TestFacts, sid: str) -> list[PveTask]:
-    return [
-        task for cause, task in causes(test, sid, ChangeKind.INTERRUPTED) if cause.by in OTHERS and not cause.asked_ha
-    ]
+    """Return the tasks that ended or held up the guest's process, and that aren't HA's or requests to HA."""
+    interrupting = causes(test, sid, ChangeKind.INTERRUPTED)
+    return [task for cause, task in interrupting if cause.by in OTHERS and not cause.asked_ha]
 
 
-def _spans(test: TestFacts, sid: str, some: Sequence[PveTask]) -> list[Span]:
+def _spans(test: TestFacts, sid: str, guest_tasks: Sequence[PveTask]) -> list[Span]:
     """Return the periods in which the tasks affected the guest.
 
     If a task stopped the guest, its period lasts until the guest starts again.
     A task for several guests, such as a backup job, names none. It works on the guests of its own node.
     """
     spans = []
-    for task in some:
-        span, here = (task.begin, task.end), seen_name("runs", sid, task.node)
-        stays = spells_of(test, here, "running", NEVER)
-        if task.id or not task.node or touches(span, [stay.possibly for stay in stays]):
-            again = min((high for _, high in starts(test, sid) if high >= task.begin), default=NEVER)
-            ended = touches(span, [stay.end for stay in stays if stay.end[0] < NEVER])
-            spans.append((task.begin, max(task.end, again) if ended else task.end))
+    for task in guest_tasks:
+        task_span = task.begin, task.end
+        stays = spells_of(test, seen_name("runs", sid, task.node), "running", NEVER)
+        is_for_whole_node = not task.id and task.node
+        if is_for_whole_node and not touches(task_span, [stay.possibly for stay in stays]):
+            continue
+        end = task.end
+        stopped_guest = touches(task_span, [stay.end for stay in stays if stay.has_ended])
+        if stopped_guest:
+            next_start = min((high for _, high in starts(test, sid) if high >= task.begin), default=NEVER)
+            end = max(end, next_start)
+        spans.append((task.begin, end))
     return spans
 
 
@@ -186,15 +212,16 @@ def asked_for(test: TestFacts, sid: str) -> list[Span]:
 
 
 def live_migrations(test: TestFacts, sid: str) -> list[Span]:
-    """Return when HA was surely migrating the VM alive, and not for a colleague."""
+    """Return when HA was surely live-migrating the VM, and not for a colleague."""
+    if not GuestId.of(sid).is_vm:
+        return []
     by_people = [*requested_moves(test, sid), *held_up_by_others(test, sid)]
-    states = [((seen.low, seen.high), Placement.of(seen.new).state) for seen in test.told(f"service/{sid}")]
-    return [
-        move
-        for move in (moves(test, sid, ASKED_FOR) if GuestId.of(sid).is_vm else ())
-        if {state for span, state in states if touches(span, [move])}.intersection(ASKED_FOR) == {"migrate"}
-        and not touches(move, by_people)
-    ]
+    migrations = []
+    for move in moves(test, sid, ASKED_FOR):
+        states = {Placement.of(seen.new).state for seen in test.told(f"service/{sid}") if touches(seen.span, [move])}
+        if states.intersection(ASKED_FOR) == {"migrate"} and not touches(move, by_people):
+            migrations.append(move)
+    return migrations
 
 
 def reboots(test: TestFacts, sid: str) -> int:
@@ -203,8 +230,9 @@ def reboots(test: TestFacts, sid: str) -> int:
         return len(test.told(f"reboots/{sid}"))
     if test.tasks is None:
         return 0
-    started = tasks(test, sid, ChangeKind.STARTED)
-    return sum(not touches(start, started) for start in starts(test, sid))
+    # a container that reboots gets a new process, which no task has started
+    start_tasks = tasks(test, sid, ChangeKind.STARTED)
+    return len([start for start in starts(test, sid) if not touches(start, start_tasks)])
 
 
 def silences(test: TestFacts, probe: str) -> list[ValuePeriod]:
@@ -213,12 +241,13 @@ def silences(test: TestFacts, probe: str) -> list[ValuePeriod]:
     The first bound is 0 if the first answer was bad already, and the last one is ``NEVER`` if no good answer came.
     """
     spells: list[ValuePeriod] = []
-    for outage in outages(test.sampled(probe), test.limit(probe)):
-        begin = outage.start_low or 0, outage.start_high
-        end = outage.end_low, outage.end_high or NEVER
-        if spells and begin[1] - spells[-1].end[0] < LASTING:
-            begin = spells.pop().begin
-        spells.append(ValuePeriod(begin, end))
+    for outage in outages_of(test, probe):
+        spell = outage.period
+        if spells:
+            _, back_since = spells[-1].surely
+            if outage.start_high - back_since < LASTING:
+                spell = ValuePeriod(spells.pop().begin, spell.end)
+        spells.append(spell)
     return spells
 
 
@@ -230,61 +259,79 @@ def surely_down(test: TestFacts, probe: str, silence: ValuePeriod) -> int:
 def interruptions(test: TestFacts, sid: str) -> Iterator[list[Interruption]]:
     """Yield, for each probe that times the guest, its outages since the first fault that nobody asked for.
 
-    Outages under five seconds count only if there are three, or if they add up to ten seconds. Then the first is one
-    interruption, and all later ones together are a second. A live migration explains only outages under ten seconds.
-    A new address explains the time in which the probe asked the old one (see ``readdressed``).
+    An outage counts by itself if it lasted five seconds without a break, or ten seconds in all.
     """
-    first = min((fault.before for fault in test.faults if fault.before is not None), default=NEVER)
-    wanted, live = asked_for(test, sid), live_migrations(test, sid)
-    # A task's times are less exact than HA's states, so the migration's task may reach beyond them.
-    live += [task for task in tasks(test, sid, ChangeKind.MOVED) if touches(task, live)]
-
-    def explained(probe: str, spell: ValuePeriod) -> bool:
-        is_long = surely_down(test, probe, spell) >= LASTING
-        return touches(spell.begin, wanted) and not (is_long and touches(spell.begin, live))
-
-    stall = test.scene.guest(sid).stall or 0
     for probe in timing_probes(test, sid):
-        kind = asked_by(test, probe)
-        least = stall * SECOND if kind in NEED_DISKS else 0
-        away = [spell for spell in silences(test, probe) if spell.begin[1] >= first]
-        away = [spell for spell in away if not explained(probe, spell) and surely_down(test, probe, spell) >= least]
-        if kind != "agent":
-            away = [spell for spell in away if not readdressed(test, sid, spell.surely)]
-        if any(streak.saw == "no answer" for streak in test.sampled(probe)) and kind == "tcp":
-            kind = "tcp: silent, or too slow to count"
-        unbroken = [
-            (one.start_high, one.end_low)
-            for one in outages(test.sampled(probe), test.limit(probe))
-            if one.low >= NOTICED
-        ]
-        long = [
-            spell.surely
-            for spell in away
-            if surely_down(test, probe, spell) >= LASTING or touches(spell.surely, unbroken)
-        ]
-        found = [Interruption(span, f"{_how_long(test, probe, span)} ({kind})") for span in long]
-        brief = [spell.surely for spell in away if spell.surely not in long]
-        short = [
-            outage
-            for outage in outages(test.sampled(probe), test.limit(probe))
-            if outage.low >= SECOND and touches((outage.start_high, outage.end_low), brief)
-        ]
-        total = sum(outage.low for outage in short)
-        if len(short) >= OFTEN or total >= LASTING:
-            words = f"{len(short)} times, for at least {seconds_down(total):.0f} s in all ({kind})"
-            spans = [span for span in brief if touches(span, [(one.start_high, one.end_low) for one in short])]
-            earliest, *later = spans
-            found.append(Interruption(earliest, words))
-            found += [Interruption((later[0][0], later[-1][1]), words)] if later else []
-        yield found
+        kind = _kind_in_words(test, probe)
+        unbroken = [outage.surely for outage in outages_of(test, probe) if outage.low >= NOTICED]
+        long, brief = [], []
+        for silence in _unexplained_silences(test, sid, probe):
+            span = silence.surely
+            if surely_down(test, probe, silence) >= LASTING or touches(span, unbroken):
+                long.append(Interruption(span, f"{_how_long(test, probe, span)} ({kind})"))
+            else:
+                brief.append(span)
+        yield long + _repeated_brief_outages(test, probe, brief)
+
+
+def _unexplained_silences(test: TestFacts, sid: str, probe: str) -> list[ValuePeriod]:
+    """Return the probe's silences since the first fault, except those that a request or a new address explains.
+
+    A live migration explains only silences under ten seconds. A probe that needs the guest's disk may wait for as long
+    as the guest's writes may stall.
+    """
+    first_fault = min(test.injection_times(), default=NEVER)
+    since_fault = [silence for silence in silences(test, probe) if silence.begin[1] >= first_fault]
+    if not since_fault:
+        return []
+    requests = asked_for(test, sid)
+    migrations = live_migrations(test, sid)
+    # A task's times are less exact than HA's states, so the migration's task may reach beyond them.
+    migrations += [task for task in tasks(test, sid, ChangeKind.MOVED) if touches(task, migrations)]
+    kind = asked_by(test, probe)
+    allowed_stall = (test.scene.guest(sid).stall or 0) * SECOND if kind in NEED_DISKS else 0
+
+    unexplained = []
+    for silence in since_fault:
+        length = surely_down(test, probe, silence)
+        is_slow_migration = length >= LASTING and touches(silence.begin, migrations)
+        was_requested = touches(silence.begin, requests) and not is_slow_migration
+        asked_old_address = kind != "agent" and readdressed(test, sid, silence.surely)
+        if length >= allowed_stall and not was_requested and not asked_old_address:
+            unexplained.append(silence)
+    return unexplained
+
+
+def _repeated_brief_outages(test: TestFacts, probe: str, brief: Sequence[Span]) -> list[Interruption]:
+    """Return what the ``brief`` silences amount to: nothing, unless they have three outages or ten seconds in all.
+
+    Then the first silence is one interruption, and all later ones together are a second.
+    """
+    counted = [outage for outage in outages_of(test, probe) if outage.low >= SECOND and touches(outage.surely, brief)]
+    total = sum(outage.low for outage in counted)
+    if len(counted) < OFTEN and total < LASTING:
+        return []
+    words = f"{len(counted)} times, for at least {seconds_down(total):.0f} s in all ({_kind_in_words(test, probe)})"
+    counted_spans = [outage.surely for outage in counted]
+    first, *later = (span for span in brief if touches(span, counted_spans))
+    if not later:
+        return [Interruption(first, words)]
+    (begin, _), (_, end) = later[0], later[-1]
+    return [Interruption(first, words), Interruption((begin, end), words)]
+
+
+def _kind_in_words(test: TestFacts, probe: str) -> str:
+    kind = asked_by(test, probe)
+    if kind == "tcp" and any(streak.saw == "no answer" for streak in test.sampled(probe)):
+        return "tcp: silent, or too slow to count"
+    return kind
 
 
 def _how_long(test: TestFacts, probe: str, span: Span) -> str:
     """Return for how long the probe was silent in that time, in words. It may have answered in between."""
-    every = outages(test.sampled(probe), test.limit(probe))
-    parts = [one.low for one in every if touches((one.start_high, one.end_low), [span])]
+    parts = [outage.low for outage in outages_of(test, probe) if touches(outage.surely, [span])]
     if len(parts) < 2:
         return f"for at least {seconds_down(seen_down(test.sampled(probe), span)):.0f} s"
-    whole = f"{seconds_down(span[1] - span[0]):.0f} s"
+    begin, end = span
+    whole = f"{seconds_down(end - begin):.0f} s"
     return f"for at least {seconds_down(sum(parts)):.0f} s in all, in {len(parts)} parts within {whole}"

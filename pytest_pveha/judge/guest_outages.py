@@ -8,13 +8,22 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
+from itertools import chain, zip_longest
 from typing import Any
 
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge import production, scene
-from pytest_pveha.judge.intervals import Span, ValuePeriod, changes, spells_of, touches
+from pytest_pveha.judge.intervals import Span, ValuePeriod, spells_of, touches
 from pytest_pveha.judge.measured import seconds_down, seconds_up
-from pytest_pveha.judge.outages import asked_by, downtime_probes, hidden, longest_gap, observed, outages, timing_probes
+from pytest_pveha.judge.outages import (
+    asked_by,
+    downtime_probes,
+    hidden,
+    longest_gap,
+    observed,
+    outages_of,
+    timing_probes,
+)
 from pytest_pveha.judge.records import RunFacts, TestFacts
 from pytest_pveha.judge.stops_by_others import stopped_by_others
 from pytest_pveha.record.journal import Line
@@ -38,6 +47,10 @@ class Downtime:
     """The most that was watched: ``application``, ``port`` or ``process``; ``migration`` if no probe saw its pause,
     and ``move`` if only the watch on its move saw it."""
 
+    @property
+    def began_by(self) -> int:
+        return self.spell.begin[1]
+
 
 def guest_outages(facts: RunFacts) -> list[dict[str, Any]]:
     """Return the rows of verdict.json, in the order of time. An event's outages are listed once, under its id."""
@@ -46,14 +59,17 @@ def guest_outages(facts: RunFacts) -> list[dict[str, Any]]:
         for sid in scene.running(test).keys() - production.own(facts):
             for seen in _of_guest(test, sid):
                 outage = _until_started(facts, sid, seen) if test.moves else seen
-                rows.append((outage.spell.begin[1], {"guest": sid, "test": name, **_row(facts, test, sid, outage)}))
-    return [row for _, row in sorted(rows, key=lambda row: (row[0], row[1]["guest"]))]
+                row = {"guest": sid, "test": name, **_row(facts, test, sid, outage)}
+                rows.append((outage.began_by, sid, row))
+    rows.sort(key=lambda entry: entry[:2])
+    return [row for _, _, row in rows]
 
 
 def _row(facts: RunFacts, test: TestFacts, sid: str, outage: Downtime) -> dict[str, Any]:
+    """Return an outage's keys in verdict.json, except for its guest and its test."""
     row: dict[str, Any] = {
         "cause": _cause(test, sid, scene.running(test)[sid], outage.spell),
-        "began": utc_of(facts.first, outage.spell.begin[1]),
+        "began": utc_of(facts.first, outage.began_by),
         "low": seconds_down(outage.low),
         "high": None if outage.high is None else seconds_up(outage.high),
         "observed": outage.observed,
@@ -70,89 +86,102 @@ def broken_tests(facts: RunFacts) -> dict[str, TestFacts]:
 
 def _until_started(facts: RunFacts, sid: str, outage: Downtime) -> Downtime:
     """Return the whole outage of a guest that was shut down to empty its node. It lasts beyond that step."""
-    begin, tests = outage.spell.begin, broken_tests(facts).values()
-    starts = [stay.begin for test in tests for _, stay in stays_of(test, sid) if stay.begin[0] > begin[1]]
-    left_down = any(change.guest == sid and change.down_since for change in facts.changes)
-    if outage.spell.end[1] == NEVER and left_down and facts.last is not None:
-        return replace(outage, low=max(outage.low, facts.last.mono - begin[1]))
-    if outage.spell.end[1] < NEVER or not starts:
+    _, ended_by = outage.spell.end
+    if ended_by < NEVER:
         return outage
-    end = min(starts)
-    return Downtime(ValuePeriod(begin, end), end[0] - begin[1], end[1] - begin[0], "process")
+    is_left_down = any(change.guest == sid and change.down_since for change in facts.changes)
+    if is_left_down and facts.last is not None:
+        return replace(outage, low=max(outage.low, facts.last.mono - outage.began_by))
+
+    later_starts = []
+    for test in broken_tests(facts).values():
+        later_starts += [stay.begin for _, stay in stays_of(test, sid) if stay.begin[0] > outage.began_by]
+    if not later_starts:
+        return outage
+    spell = ValuePeriod(outage.spell.begin, min(later_starts))
+    return Downtime(spell, spell.shortest, spell.longest, "process")
 
 
 def _of_guest(test: TestFacts, sid: str) -> Iterator[Downtime]:
-    """Yield what its probes saw, and the changes of its process that they didn't see. A lost probe is no outage."""
+    """Yield the outages that the guest's probes saw, and then the gaps between its processes that they didn't see."""
     gaps = list(_without_process(test, sid))
-    suspect = [*(gap.possibly for gap in gaps), *history.moves(test, sid)]
-    probed = [one for one in probed_outages(test, sid) if one.low or touches(one.spell.possibly, suspect)]
-    if not any(one.low for one in probed):
-        probed = _seen_in_move(test, sid) or probed
+    probed = _confirmed_outages(test, sid, gaps)
     yield from probed
+
     migrations = live_migrations(test, sid)
     for gap in gaps:
-        tasks = [task for task in migrations if gap.end[1] < NEVER and touches(gap.end, [task])]
-        if any(touches(one.spell.possibly, [gap.possibly, *tasks]) for one in probed):
+        has_restarted = gap.end[1] < NEVER
+        its_migrations = [task for task in migrations if has_restarted and touches(gap.end, [task])]
+        if any(touches(outage.spell.possibly, [gap.possibly, *its_migrations]) for outage in probed):
             continue
-        if tasks:
-            yield Downtime(gap, 0, _longest_unseen(test, sid, tasks[0]), "migration")
+        if its_migrations:
+            yield Downtime(gap, 0, _longest_unseen(test, sid, its_migrations[0]), "migration")
         else:
-            high = None if gap.end[1] == NEVER else max(0, gap.end[1] - gap.begin[0])
-            yield Downtime(gap, max(0, gap.end[0] - gap.begin[1]), high, "process")
+            yield Downtime(gap, max(0, gap.shortest), max(0, gap.longest) if has_restarted else None, "process")
+
+
+def _confirmed_outages(test: TestFacts, sid: str, gaps: Sequence[ValuePeriod]) -> list[Downtime]:
+    """Return the probes' outages. A single lost probe counts only during a move, or a gap between two processes."""
+    suspect = [gap.possibly for gap in gaps] + history.moves(test, sid)
+    probed = [outage for outage in probed_outages(test, sid) if outage.low or touches(outage.spell.possibly, suspect)]
+    if any(outage.low for outage in probed):
+        return probed
+    return _seen_in_move(test, sid) or probed
 
 
 def probed_outages(test: TestFacts, sid: str) -> list[Downtime]:
     """Return the outages of the probes that time the guest. Those of several probes at one time are one."""
-    seen = [
-        (ValuePeriod((one.start_low or 0, one.start_high), (one.end_low, one.end_high or NEVER)), one.low)
-        for away in downtime_probes(test, timing_probes(test, sid)).values()
-        for one in away
-    ]
+    outages_by_probe = downtime_probes(test, timing_probes(test, sid))
     merged: list[Downtime] = []
-    for part, least in sorted(seen, key=lambda one: one[0].begin[1]):
-        spell, low = part, least
-        if merged and part.begin[1] < merged[-1].spell.end[1]:
-            last = merged.pop()
-            begin = min(last.spell.begin[0], part.begin[0]), last.spell.begin[1]
-            spell = ValuePeriod(begin, (max(last.spell.end[0], part.end[0]), max(last.spell.end[1], part.end[1])))
-            low = max(last.low, least)
-        high = spell.end[1] - spell.begin[0] if spell.begin[0] and spell.end[1] < NEVER else None
-        merged.append(Downtime(spell, low, high, observed(test, sid)))
+    for outage in sorted(chain(*outages_by_probe.values()), key=lambda outage: outage.start_high):
+        spell, low = outage.period, outage.low
+        if merged and outage.start_high < merged[-1].spell.end[1]:
+            earlier = merged.pop()
+            spell, low = earlier.spell.joined(spell), max(earlier.low, low)
+        first_moment, last_moment = spell.possibly
+        has_both_ends = first_moment and last_moment < NEVER
+        merged.append(Downtime(spell, low, spell.longest if has_both_ends else None, observed(test, sid)))
     return merged
 
 
 def _seen_in_move(test: TestFacts, sid: str) -> list[Downtime]:
     """Return what only the watch on the guest's move saw: a container's restart, and outages that counted as harm."""
-    codes = {one.code for audit in test.audits for one in audit.findings if one.subject == sid}
+    codes = {finding.code for finding in test.audit_findings() if finding.subject == sid}
     if GuestId.of(sid).is_vm and codes.isdisjoint((CRASHED.name, SILENCED.name)):
         return []
-    last_look, found = max((run.last for run in test.runs), default=0), []
+    last_look = max((streak.last for streak in test.runs), default=0)
+    downtimes = []
     for spell in spells_of(test, f"responds/{sid}", "no", NEVER):
-        if spell.end[1] == NEVER:
-            found.append(Downtime(spell, max(0, last_look - spell.begin[1]), None, "move"))
-        elif spell.end[0] > spell.begin[1]:
-            found.append(Downtime(spell, spell.end[0] - spell.begin[1], spell.end[1] - spell.begin[0], "move"))
-    return found
+        _, began_by = spell.begin
+        if not spell.has_ended:
+            downtimes.append(Downtime(spell, max(0, last_look - began_by), None, "move"))
+        elif spell.shortest > 0:
+            downtimes.append(Downtime(spell, spell.shortest, spell.longest, "move"))
+    return downtimes
 
 
 def _without_process(test: TestFacts, sid: str) -> Iterator[ValuePeriod]:
     """Yield the time between each of the guest's processes and the next one. In a live migration they overlap."""
     stays = [stay for _, stay in without_doubles(stays_of(test, sid))]
-    last_look = max((run.last for run in test.runs), default=0) if stays and stays[-1].end[0] < NEVER else 0
-    for stay, following in zip(stays, [*(stay.begin for stay in stays[1:]), (last_look, NEVER)], strict=False):
-        if stay.end[0] < NEVER:
-            yield ValuePeriod((min(stay.end[0], following[0]), min(stay.end[1], following[1])), following)
+    for stay, following in zip_longest(stays, stays[1:]):
+        if not stay.has_ended:
+            continue
+        if following is None:
+            start_low, start_high = max((streak.last for streak in test.runs), default=0), NEVER
+        else:
+            start_low, start_high = following.begin
+        end_low, end_high = stay.end
+        yield ValuePeriod((min(end_low, start_low), min(end_high, start_high)), (start_low, start_high))
 
 
 def stays_of(test: TestFacts, sid: str) -> list[tuple[str, ValuePeriod]]:
     """Return the node and the time of each of the guest's processes, in the order of their starts."""
     nodes = {history.node_of(seen) for seen in test.told(seen_name("runs", sid))}
-    stays = [
-        (node, replace(stay, end=_died_with_node(test, node, stay.end)))
-        for node in sorted(nodes)
-        for stay in spells_of(test, seen_name("runs", sid, node), "running", NEVER)
-    ]
-    return sorted(stays, key=lambda stay: stay[1].begin[1])
+    stays = []
+    for node in sorted(nodes):
+        for stay in spells_of(test, seen_name("runs", sid, node), "running", NEVER):
+            stays.append((node, replace(stay, end=_died_with_node(test, node, stay.end))))
+    return sorted(stays, key=lambda placed: placed[1].begin[1])
 
 
 def without_doubles(stays: Sequence[tuple[str, ValuePeriod]]) -> list[tuple[str, ValuePeriod]]:
@@ -160,26 +189,24 @@ def without_doubles(stays: Sequence[tuple[str, ValuePeriod]]) -> list[tuple[str,
 
     Such a process is the target of a migration that failed, or the second one of a guest that runs twice.
     """
-
-    def is_double(place: int, stay: ValuePeriod) -> bool:
-        older = (other for _, other in stays[:place] if other.begin[1] <= stay.begin[0])
-        return stay.end[0] < NEVER and any(stay.end[1] <= other.end[0] for other in older)
-
-    return [(node, stay) for place, (node, stay) in enumerate(stays) if not is_double(place, stay)]
+    kept = []
+    for index, (node, stay) in enumerate(stays):
+        is_double = stay.has_ended and any(older.surely_contains(stay) for _, older in stays[:index])
+        if not is_double:
+            kept.append((node, stay))
+    return kept
 
 
 def _died_with_node(test: TestFacts, node: str, end: Span) -> Span:
     """Return closer bounds for the end of a process that was only missed after its node's boot."""
-    if not touches(end, [(seen.low, seen.high) for seen in test.told(f"boots/{node}")]):
+    if not touches(end, [boot.span for boot in test.told(f"boots/{node}")]):
         return end
-    silent = [
-        one.start_high
-        for subject in (f"node:{node}", f"node:{node}:processes")
-        for name, runs in test.probes(subject).items()
-        for one in outages(runs, test.limit(name))
-        if end[0] <= one.start_high <= end[1]
-    ]
-    return end[0], min(silent, default=end[1])
+    low, high = end
+    for probe in [*test.probes(f"node:{node}"), *test.probes(f"node:{node}:processes")]:
+        for outage in outages_of(test, probe):
+            if outage.start_high >= low:
+                high = min(high, outage.start_high)
+    return low, high
 
 
 def live_migrations(test: TestFacts, sid: str) -> list[Span]:
@@ -193,8 +220,11 @@ def live_migrations(test: TestFacts, sid: str) -> list[Span]:
 
 def _follows_a_shutdown(test: TestFacts, sid: str, migration: TaskRecord) -> bool:
     """Return whether the VM's last process on the migration's node had ended in a shutdown."""
-    there = [task for task in test.tasks or () if (task.id, task.node) == (migration.id, migration.node)]
-    earlier = [task for task in there if task.type in ("qmshutdown", "qmstart") and task.begin <= migration.begin]
+    earlier = []
+    for task in test.tasks or ():
+        is_same_vm_and_node = (task.id, task.node) == (migration.id, migration.node)
+        if is_same_vm_and_node and task.type in ("qmshutdown", "qmstart") and task.begin <= migration.begin:
+            earlier.append(task)
     last = max(earlier, key=lambda task: task.begin, default=None)
     if last is None or last.type != "qmshutdown":
         return False
@@ -208,28 +238,34 @@ def _longest_unseen(test: TestFacts, sid: str, span: Span) -> int | None:
     A paused VM keeps its process, so a probe of the process misses every pause.
     """
     probes = timing_probes(test, sid)
-    gaps = [
-        longest_gap(probes[name])
-        for name in downtime_probes(test, probes)
-        if asked_by(test, name) != "process" and not touches(span, hidden(probes[name], test.limit(name)))
-    ]
-    return max(gaps, default=0) or None
+    longest = 0
+    for name in downtime_probes(test, probes):
+        was_blind = touches(span, hidden(probes[name], test.limit(name)))
+        if asked_by(test, name) != "process" and not was_blind:
+            longest = max(longest, longest_gap(probes[name]))
+    return longest or None
 
 
 def _cause(test: TestFacts, sid: str, home: str, outage: ValuePeriod) -> str:
+    """Return which of ``CAUSES`` explains the outage, by what went on when it began."""
     if test.moves:
         return "evacuation"
-    arrivals = [
-        (seen.low, seen.high)
-        for seen in changes(test, f"service/{sid}")
-        if seen.old and Placement.of(seen.old).node != home == Placement.of(seen.new).node
-    ]
-    failback_spans = [move for move in history.moves(test, sid) if touches(move, arrivals)]
-    if touches(outage.begin, [*history.requested_moves(test, sid), *history.held_up_by_others(test, sid)]):
-        return "fault" if touches(outage.begin, _in_force(test)) and _is_aimed_at(test, sid, home) else "other"
-    if touches(outage.begin, failback_spans):
+    during_fault = touches(outage.begin, _in_force(test))
+    by_people = [*history.requested_moves(test, sid), *history.held_up_by_others(test, sid)]
+    if touches(outage.begin, by_people):
+        return "fault" if during_fault and _is_aimed_at(test, sid, home) else "other"
+    if touches(outage.begin, _moves_home(test, sid, home)):
         return "healing"
-    return "fault" if touches(outage.begin, _in_force(test)) else "other"
+    return "fault" if during_fault else "other"
+
+
+def _moves_home(test: TestFacts, sid: str, home: str) -> list[Span]:
+    """Return HA's moves that brought the guest from another node to its home."""
+    arrivals = []
+    for seen in test.told(f"service/{sid}"):
+        if seen.old and Placement.of(seen.old).node != home and Placement.of(seen.new).node == home:
+            arrivals.append(seen.span)
+    return [move for move in history.moves(test, sid) if touches(move, arrivals)]
 
 
 def _in_force(test: TestFacts) -> Sequence[Span]:

@@ -5,7 +5,7 @@ Method: docs/explanation/method.md, "Downtime of each guest".
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
@@ -15,7 +15,7 @@ from pytest_pveha.judge.guest_outages import broken_tests, live_migrations, stay
 from pytest_pveha.judge.intervals import Span, ValuePeriod, changes, touches
 from pytest_pveha.judge.records import PROCESSES, SECOND, FaultRecord, RunFacts, TestFacts
 from pytest_pveha.judge.stops_by_others import stopped_by_others
-from pytest_pveha.record.kinds import NEVER
+from pytest_pveha.record.kinds import NEVER, TaskRecord
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.move_harm import CRASHED, NOT_BACK, SILENCED, UNSEEN
@@ -40,45 +40,62 @@ def guest_stops(facts: RunFacts) -> list[dict[str, Any]]:
 
     A row isn't ``complete`` if the guest may have stopped more often than it says.
     """
-    tests = [one for one in broken_tests(facts).values() if one.moves or _tried(one)]
-    counts: dict[str, Counter[str]] = {}
-    by_others: defaultdict[str, Counter[str]] = defaultdict(Counter)
-    for test in tests:
-        for sid in _running(facts, test):
-            count = counts.setdefault(sid, Counter())
-            for how, moment in _stops(test, sid):
-                count[how] += 1
-                if how in (CRASH, RESTART) and stopped_by_others(facts, test, sid, moment):
-                    by_others[sid][how] += 1
-    for test in tests:  # somebody may start and stop a guest that was off when the test began
-        for sid in counts.keys() - _running(facts, test):
-            counts[sid][UNKNOWN] += len(history.ends(test, sid))
-    unwatched = counts.keys() & ((facts.left.unwatched_ends if facts.left else None) or ())
-    for sid in unwatched:
-        counts[sid][UNKNOWN] += 1
-    harm = [found for test in tests for audit in test.audits for found in audit.findings]
-    rows = []
-    for sid in sorted(counts.keys() - production.own(facts)):
-        row = _row(sid, counts[sid], harm)
-        if sid in unwatched:  # a later look may show that it crashed, but not how often, nor for how long
-            row["complete"] = False
-        if by_others[sid]:
-            row["by_others"] = dict(sorted(by_others[sid].items()))
-        rows.append(row)
-    return rows
+    tests = [test for test in broken_tests(facts).values() if test.moves or _tried(test)]
+    running = [(test, set(_running(facts, test))) for test in tests]
+    guests: set[str] = set()
+    harm: list[Finding] = []
+    for test, sids in running:
+        guests |= sids
+        harm += test.audit_findings()
+    return [_row(facts, sid, running, harm) for sid in sorted(guests - production.own(facts))]
 
 
 def _tried(test: TestFacts) -> list[FaultRecord]:
     return [fault for fault in test.faults if fault.tried_at is not None]
 
 
-def _row(sid: str, count: Counter[str], harm: Sequence[Finding]) -> dict[str, Any]:
-    """Return the guest's row. Process tables show that a process ended, and the watch on its move that it crashed."""
-    codes = Counter(found.code for found in harm if found.subject == sid)
-    explained = max(0, codes[CRASHED.name] - count[CRASH])
-    row = {"guest": sid, **{key: count[key] for key in STOPS}, "complete": count[UNKNOWN] <= explained}
-    row[CRASH] = count[CRASH] + explained
-    return row | {"silences": codes[SILENCED.name] + codes[NOT_BACK.name], "unseen": UNSEEN.name in codes}
+def _row(
+    facts: RunFacts, sid: str, running: Sequence[tuple[TestFacts, set[str]]], harm: Sequence[Finding]
+) -> dict[str, Any]:
+    """Return the guest's row. Process tables show that a process ended, and the watch on its move that it crashed.
+
+    Args:
+        running: each test, with the guests that ran when it began.
+        harm: the findings of all audits.
+    """
+    stops, by_others = _count_stops(facts, sid, running)
+    codes = Counter(finding.code for finding in harm if finding.subject == sid)
+    further_crashes = max(0, codes[CRASHED.name] - stops[CRASH])  # they explain as many of the unknown ends
+    # a later look may show that it crashed, but not how often, nor for how long
+    ended_unwatched = facts.left is not None and sid in (facts.left.unwatched_ends or ())
+    row = {
+        "guest": sid,
+        CRASH: stops[CRASH] + further_crashes,
+        RESTART: stops[RESTART],
+        MIGRATION: stops[MIGRATION],
+        "complete": stops[UNKNOWN] <= further_crashes and not ended_unwatched,
+        "silences": codes[SILENCED.name] + codes[NOT_BACK.name],
+        "unseen": UNSEEN.name in codes,
+    }
+    if by_others:
+        row["by_others"] = dict(sorted(by_others.items()))
+    return row
+
+
+def _count_stops(
+    facts: RunFacts, sid: str, running: Sequence[tuple[TestFacts, set[str]]]
+) -> tuple[Counter[str], Counter[str]]:
+    """Count the ends of the guest's processes by their kind: all of them, and those that other people caused."""
+    stops, by_others = Counter[str](), Counter[str]()
+    for test, sids in running:
+        if sid not in sids:  # somebody may start and stop a guest that was off when the test began
+            stops[UNKNOWN] += len(history.ends(test, sid))
+            continue
+        for how, moment in _stops(test, sid):
+            stops[how] += 1
+            if how in (CRASH, RESTART) and stopped_by_others(facts, test, sid, moment):
+                by_others[how] += 1
+    return stops, by_others
 
 
 def _running(facts: RunFacts, test: TestFacts) -> list[str]:
@@ -95,14 +112,15 @@ def _stops(test: TestFacts, sid: str) -> Iterator[tuple[str, Span]]:
     stays = without_doubles(stays_of(test, sid))
     if not stays or history.unseen_ends(test, sid) or _may_have_died_on_arrival(test, sid, stays):
         yield UNKNOWN, (0, NEVER)
-    for place, (node, stay) in enumerate(stays):
-        if stay.end[0] != NEVER:
-            following = next((later.begin for _, later in stays[place + 1 :]), None)
-            how = _how(test, sid, node, stay, following)
-            yield how, stay.end
-            if how == UNKNOWN and _was_leaving(test, sid, stay):  # it may have arrived, and died before we saw it
+    for index, (node, stay) in enumerate(stays):
+        if not stay.has_ended:
+            if not _watched_to_the_end(test, node):
                 yield UNKNOWN, stay.end
-        elif not _watched_to_the_end(test, node):
+            continue
+        next_start = next((later.begin for _, later in stays[index + 1 :]), None)
+        how = _how(test, sid, node, stay, next_start)
+        yield how, stay.end
+        if how == UNKNOWN and _was_leaving(test, sid, stay):  # it may have arrived, and died before we saw it
             yield UNKNOWN, stay.end
 
 
@@ -119,58 +137,76 @@ def _live_migrations(test: TestFacts, sid: str) -> list[Span]:
 def _may_have_died_on_arrival(test: TestFacts, sid: str, stays: Sequence[tuple[str, ValuePeriod]]) -> bool:
     """Return whether HA sent the guest to a node that was lost before we saw the guest's process there."""
     for move in changes(test, f"service/{sid}"):
-        node = Placement.of(move.new).node
-        if not move.old or Placement.of(move.old).node == node:
+        target = Placement.of(move.new).node
+        if not move.old or Placement.of(move.old).node == target:
             continue
-        losses = [seen.high for seen in test.told(f"membership/{node}") if seen.old and seen.new == "offline"]
-        lost = min((moment for moment in losses if moment >= move.low), default=None)
-        seen_there = [stay.possibly for place, stay in stays if place == node]
-        if lost is not None and not touches((move.low, lost), seen_there):
+        lost_at = _next_loss(test, target, move.low)
+        seen_there = [stay.possibly for node, stay in stays if node == target]
+        if lost_at is not None and not touches((move.low, lost_at), seen_there):
             return True
     return False
 
 
+def _next_loss(test: TestFacts, node: str, since: int) -> int | None:
+    """Return by when the node had left the cluster for the first time since that moment; None if it stayed."""
+    losses = [seen.high for seen in test.told(f"membership/{node}") if seen.old and seen.new == "offline"]
+    return min((moment for moment in losses if moment >= since), default=None)
+
+
 def _watched_to_the_end(test: TestFacts, node: str) -> bool:
     """Return whether the node's processes were read after all faults were healed, or all guests had moved."""
+    readings = test.sampled(PROCESSES + node)
     if test.moves:
-        return [run.answer for run in test.sampled(PROCESSES + node)][-1:] == ["good"]
+        return bool(readings) and readings[-1].answer == "good"
     healed = max((fault.healed_at or NEVER for fault in _tried(test)), default=0)
-    return any(run.answer == "good" and run.last_end >= healed for run in test.sampled(PROCESSES + node))
+    return any(streak.answer == "good" and streak.last_end >= healed for streak in readings)
 
 
-def _how(test: TestFacts, sid: str, node: str, stay: ValuePeriod, following: Span | None) -> str:
-    """Return how that process ended.
+def _how(test: TestFacts, sid: str, node: str, stay: ValuePeriod, next_start: Span | None) -> str:
+    """Return how that process ended: by a crash, a clean restart, a live migration, or in an unknown way.
 
     A node lists only its last tasks, so HA's states and the faults tell what the tasks don't.
-
-    Args:
-        following: when the guest's next process began.
     """
-    guest = GuestId.of(sid)
-    faults = [fault for fault in _tried(test) if not fault.trial]
-    hitting = [fault for fault in faults if touches(stay.end, [(fault.tried_at or 0, fault.healed_at or NEVER)])]
-    with_node = touches(stay.end, [(seen.low, seen.high) for seen in test.told(f"boots/{node}")])
-    shut_down = any(fault.proves in _SHUTDOWNS and node in fault.of for fault in hitting)
-    tasks = [
-        task.type
-        for task in test.tasks or ()
-        if (task.id, task.node) == (guest.number, node) and touches(stay.end, [(task.begin, task.end)])
-    ]
-    if any(fault.proves == "guest-killed" and sid in fault.of for fault in hitting):
+    faults = _faults_in_force(test, stay.end)
+    if any(fault.proves == "guest-killed" and sid in fault.of for fault in faults):
         return CRASH
-    if any(task in HARD_STOPS for task in tasks):
+    task_types = {task.type for task in _tasks_at(test, sid, stay.end) if task.node == node}
+    if not task_types.isdisjoint(HARD_STOPS):
         return CRASH
-    if any(_shuts_down(task) for task in tasks):
+    if any(_shuts_down(name) for name in task_types):
         return RESTART
-    migrating = _live_migrations(test, sid)
-    if following and any(touches(following, [span]) and touches(stay.end, [span]) for span in migrating):
-        was_without_process = following[0] > stay.end[1] + _AGE_ERROR
-        return UNKNOWN if was_without_process or _migrated_from_elsewhere(test, guest, node, stay) else MIGRATION
-    if with_node and shut_down:
-        return UNKNOWN if _was_reset(test, node) else RESTART
-    if with_node:
+
+    if next_start and _is_one_migration(test, sid, stay.end, next_start):
+        was_without_process = next_start[0] > stay.end[1] + _AGE_ERROR
+        return UNKNOWN if was_without_process or _migrated_from_elsewhere(test, sid, node, stay) else MIGRATION
+
+    node_was_shut_down = any(fault.proves in _SHUTDOWNS and node in fault.of for fault in faults)
+    ended_with_node = touches(stay.end, [boot.span for boot in test.told(f"boots/{node}")])
+    if node_was_shut_down:
+        return UNKNOWN if ended_with_node and _was_reset(test, node) else RESTART
+    if ended_with_node:
         return CRASH
-    return RESTART if shut_down or _was_stopped_by_ha(test, sid, stay.end) else UNKNOWN
+    return RESTART if _was_stopped_by_ha(test, sid, stay.end) else UNKNOWN
+
+
+def _faults_in_force(test: TestFacts, moment: Span) -> list[FaultRecord]:
+    """Return the faults that may have been in force at that moment, without short trials."""
+    faults = []
+    for fault in _tried(test):
+        if not fault.trial and touches(moment, [(fault.tried_at or 0, fault.healed_at or NEVER)]):
+            faults.append(fault)
+    return faults
+
+
+def _tasks_at(test: TestFacts, sid: str, moment: Span) -> list[TaskRecord]:
+    """Return the guest's tasks that may have been running at that moment, on any node."""
+    number = GuestId.of(sid).number
+    return [task for task in test.tasks or () if task.id == number and touches(moment, [(task.begin, task.end)])]
+
+
+def _is_one_migration(test: TestFacts, sid: str, end: Span, next_start: Span) -> bool:
+    """Return whether a process's end and the next one's start lie within the same live migration."""
+    return any(touches(end, [span]) and touches(next_start, [span]) for span in _live_migrations(test, sid))
 
 
 def _was_stopped_by_ha(test: TestFacts, sid: str, end: Span) -> bool:
@@ -180,26 +216,25 @@ def _was_stopped_by_ha(test: TestFacts, sid: str, end: Span) -> bool:
         return bool(requests)
     stopping = set(history.ASKED_FOR) - {"migrate"}
     for change in test.told(f"service/{sid}"):
-        if Placement.of(change.new).state in stopping and touches((change.low, change.high), requests):
+        if Placement.of(change.new).state in stopping and touches(change.span, requests):
             return True
     return False
 
 
 def _was_reset(test: TestFacts, node: str) -> bool:
     """Return whether a reset cut the node's shutdown short. Its guests may have been running still."""
-    found = {(finding.code, finding.subject) for audit in test.audits for finding in audit.findings}
-    return (_WATCHDOG_EXPIRED, node) in found or any(seen.new == RESET for seen in test.told(f"shutdown/{node}"))
+    for finding in test.audit_findings():
+        if finding.code == _WATCHDOG_EXPIRED and finding.subject == node:
+            return True
+    return any(seen.new == RESET for seen in test.told(f"shutdown/{node}"))
 
 
-def _migrated_from_elsewhere(test: TestFacts, guest: GuestId, node: str, stay: ValuePeriod) -> bool:
+def _migrated_from_elsewhere(test: TestFacts, sid: str, node: str, stay: ValuePeriod) -> bool:
     """Return whether the migration of that time left another node. A third node may have run the guest meanwhile."""
-    sources = {
-        task.node
-        for task in test.tasks or ()
-        if (task.type, task.id) == ("qmigrate", guest.number) and touches(stay.end, [(task.begin, task.end)])
-    }
+    sources = {task.node for task in _tasks_at(test, sid, stay.end) if task.type == "qmigrate"}
     return bool(sources) and node not in sources
 
 
 def _shuts_down(task: str) -> bool:
+    """Return whether a task of that type stops its guest cleanly. A VM's migration doesn't, but a container's does."""
     return task == POWER_OFF or (ChangeKind.ASKED_OFF in task_type(task).does and MIGRATIONS.get(task) != "vm")

@@ -1,12 +1,13 @@
-"""Spells: times in which a value lasted, with bounds for their begin and end."""
+"""Spells: times in which a value lasted, with bounds for their begin and end. A span is two moments (mono ns)."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
+from itertools import product
 
 from pytest_pveha.judge.records import TestFacts
-from pytest_pveha.record.kinds import Seen
+from pytest_pveha.record.kinds import NEVER, Seen
 
 Span = tuple[int, int]
 """The bounds of a moment, or a begin and an end (mono ns)."""
@@ -20,6 +21,11 @@ class ValuePeriod:
     end: Span
 
     @property
+    def has_ended(self) -> bool:
+        """Whether its end was seen, for a period that otherwise lasts until ``NEVER``."""
+        return self.end[0] < NEVER
+
+    @property
     def surely(self) -> Span:
         """The time in which the value surely lasted; none if the first moment is not before the second."""
         return self.begin[1], self.end[0]
@@ -28,6 +34,26 @@ class ValuePeriod:
     def possibly(self) -> Span:
         """The longest time in which the value can have lasted."""
         return self.begin[0], self.end[1]
+
+    @property
+    def shortest(self) -> int:
+        """Its least length (ns); negative if the bounds of its begin and end overlap."""
+        return self.end[0] - self.begin[1]
+
+    @property
+    def longest(self) -> int:
+        """Its greatest length (ns)."""
+        return self.end[1] - self.begin[0]
+
+    def surely_contains(self, other: ValuePeriod) -> bool:
+        """Return whether this period surely began before the other one, and surely ended after it."""
+        return self.begin[1] <= other.begin[0] and other.end[1] <= self.end[0]
+
+    def joined(self, other: ValuePeriod) -> ValuePeriod:
+        """Return the period from the earlier of both begins to the later of both ends."""
+        begin = min(self.begin[0], other.begin[0]), min(self.begin[1], other.begin[1])
+        end = max(self.end[0], other.end[0]), max(self.end[1], other.end[1])
+        return ValuePeriod(begin, end)
 
 
 def touches(span: Span, others: Sequence[Span]) -> bool:
@@ -62,16 +88,22 @@ def changes(test: TestFacts, what: str) -> list[Seen]:
 
 
 def shared(sides: Sequence[Sequence[ValuePeriod]], *, surely: bool) -> int:
-    """Return for how long (ns) both sides had a spell at the same time."""
-    spans = [_union([spell.surely if surely else spell.possibly for spell in side]) for side in sides]
-    return sum(max(0, min(a[1], b[1]) - max(a[0], b[0])) for a in spans[0] for b in spans[1])
+    """Return for how long (ns) both of two sides had a spell at the same time: at least if ``surely``, else at most."""
+    first, second = (_union(spell.surely if surely else spell.possibly for spell in side) for side in sides)
+    total = 0
+    for (begin, end), (other_begin, other_end) in product(first, second):
+        total += max(0, min(end, other_end) - max(begin, other_begin))
+    return total
 
 
 def _union(spans: Iterable[Span]) -> list[Span]:
+    """Return the spans in order, with those that touch each other merged and the empty ones left out."""
     merged: list[Span] = []
-    for begin, end in sorted(span for span in spans if span[0] < span[1]):
+    for begin, end in sorted(spans):
+        if begin >= end:
+            continue
         if merged and begin <= merged[-1][1]:
-            merged[-1] = (merged[-1][0], max(end, merged[-1][1]))
-        else:
-            merged.append((begin, end))
+            begin, earlier_end = merged.pop()
+            end = max(end, earlier_end)
+        merged.append((begin, end))
     return merged

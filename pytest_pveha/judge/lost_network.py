@@ -22,12 +22,13 @@ NETWORK_LOST: Final = define(
 
 def findings(test: TestFacts) -> list[Finding]:
     """Return the finding for a test with faults. It names the guests that may still be down."""
-    last_look = max((run.last_end for run in test.runs), default=0)
+    last_look = max((streak.last_end for streak in test.runs), default=0)
     lost = sum(min(end, last_look) - begin for begin, end in test.without_network)
-    if lost < NOTICED or all(fault.before is None for fault in test.faults):
+    if lost < NOTICED or not test.injection_times():
         return []
     seconds = int(seconds_down(lost))
     hit = sorted(scene.running(test).keys() - scene.bystanders(test).keys())
-    if test.without_network[-1][1] < NEVER or not hit:
+    _, network_back = test.without_network[-1]
+    if network_back < NEVER or not hit:
         return [NETWORK_LOST(seconds=seconds)]
     return [NETWORK_LOST("", f"the fault may have left {', '.join(hit)} down", seconds=seconds)]

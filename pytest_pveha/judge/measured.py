@@ -5,6 +5,7 @@ Method: docs/explanation/method.md, "Values and objectives".
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import Literal
 
@@ -37,9 +38,10 @@ class Measured:
             return f"more than {number(self.low)}{sign} (its end was not seen)"
         if self.high is None:
             return f"at least {number(self.low)}{sign}"
-        if self.value is None or self.low == self.high:
-            bounds = f"{number(self.low)} to {number(self.high)}{sign}"
-            return f"{number(self.low)}{sign}" if self.low == self.high else bounds
+        if self.low == self.high:
+            return f"{number(self.low)}{sign}"
+        if self.value is None:
+            return f"{number(self.low)} to {number(self.high)}{sign}"
         return f"{number(self.value)}{sign} ({number(self.low)} to {number(self.high)})"
 
 
@@ -55,7 +57,7 @@ def between(low_ns: int, high_ns: int) -> Measured:
 
 
 def outage_between(low_ns: int, high_ns: int) -> Measured:
-    """Return the same for an outage. It has no single value if we didn't see the guest for long."""
+    """Return an outage's duration like ``between``. It has no single value if we didn't see the guest for long."""
     measured = between(low_ns, high_ns)
     return replace(measured, value=None) if seconds_up(high_ns - low_ns) > VAGUE else measured
 
@@ -63,6 +65,25 @@ def outage_between(low_ns: int, high_ns: int) -> Measured:
 def at_least(low_ns: int) -> Measured:
     """Return a duration whose end was never seen."""
     return Measured(None, seconds_down(low_ns), None, "s", censored=True)
+
+
+def sum_of(parts: Sequence[Measured]) -> Measured:
+    """Return the sum of durations. Its end counts as unseen if one of them has no upper bound."""
+    low = sum(part.low for part in parts)
+    highs = [part.high for part in parts if part.high is not None]
+    if len(highs) < len(parts):
+        return Measured(None, low, None, "s", censored=True)
+    return Measured((low + sum(highs)) / 2, low, sum(highs), "s")
+
+
+def greatest(highs: Iterable[float | None]) -> float | None:
+    """Return the greatest of these upper bounds; None if one of them is unknown."""
+    known = []
+    for high in highs:
+        if high is None:
+            return None
+        known.append(high)
+    return max(known)
 
 
 def counted(least: int, most: int | None) -> Measured:

@@ -38,8 +38,10 @@ def why_left_out(listed: str, row: ListedTest) -> Finding:
         "not_applicable": left_out.NOT_APPLICABLE,
         "unprovable": left_out.UNPROVABLE,
     }
-    by_reason = (code for begin, code in _LEFT_OUT.items() if reason.startswith(begin))
-    finding = (whole_lists.get(listed) or next(by_reason, left_out.DESELECTED))()
+    code = whole_lists.get(listed)
+    if code is None:
+        code = next((known for begin, known in _LEFT_OUT.items() if reason.startswith(begin)), left_out.DESELECTED)
+    finding = code()
     return replace(finding, headline=reason) if reason else finding
 
 

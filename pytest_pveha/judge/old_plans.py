@@ -27,16 +27,17 @@ _NUMBERED: Final = re.compile(r"(.+?)(-trial)?-\d+(-trial)?")
 
 def about(plan: FaultPlan) -> AboutFault:
     """Return what today's plan line would have as ``about``."""
-    name, kind, params = plan.fault, plan.type, plan.params
-    match = _NUMBERED.fullmatch(name)
-    known = match[1] if match else name
-    hit = next((params[key] for key in HITS if params.get(key)), "the site")
-    # the parameters may hold anything
-    said = AboutFault.from_json({"of": [hit] if isinstance(hit, str) else hit, "restores": params.get("sid")})
+    match = _NUMBERED.fullmatch(plan.fault)
+    name = match[1] if match else plan.fault  # without its number, and without "-trial"
+    targets = next((plan.params[key] for key in HITS if plan.params.get(key)), "the site")
+    if isinstance(targets, str):
+        targets = [targets]
+    # the parameters may hold anything, and parsing them drops what is invalid
+    parsed = AboutFault.from_json({"of": targets, "restores": plan.params.get("sid")})
     return AboutFault(
-        proves=PROVES.get(known, known),
-        of=said.of,
-        bites_when_seen=kind in BITES_WHEN_SEEN,
-        ends_feeding=kind in ENDS_FEEDING,
-        restores=said.restores if kind == RESTORES else None,
+        proves=PROVES.get(name, name),
+        of=parsed.of,
+        bites_when_seen=plan.type in BITES_WHEN_SEEN,
+        ends_feeding=plan.type in ENDS_FEEDING,
+        restores=parsed.restores if plan.type == RESTORES else None,
     )

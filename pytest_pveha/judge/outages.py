@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import pairwise, zip_longest
+from itertools import chain, pairwise, zip_longest
 from typing import Final
 
 from pytest_pveha.judge.blind_spots import THROUGH_ITS_NODE
-from pytest_pveha.judge.intervals import Span, touches
+from pytest_pveha.judge.intervals import Span, ValuePeriod, touches
 from pytest_pveha.judge.records import SECOND, TestFacts, known
 from pytest_pveha.record.kinds import NEVER, Samples
 from pytest_pveha.terms.placement import seen_name
@@ -58,6 +58,16 @@ class Outage:
     noticed: int
 
     @property
+    def surely(self) -> Span:
+        """The time from its latest begin to its earliest end."""
+        return self.start_high, self.end_low
+
+    @property
+    def period(self) -> ValuePeriod:
+        """Its begin and end. An unseen begin is 0, and an unseen end is ``NEVER``."""
+        return ValuePeriod((self.start_low or 0, self.start_high), (self.end_low, self.end_high or NEVER))
+
+    @property
     def high(self) -> int | None:
         """Its greatest possible length (ns); None if an end was not seen."""
         if self.start_low is None or self.end_high is None:
@@ -88,6 +98,11 @@ def outages(runs: Sequence[Samples], limit: int) -> list[Outage]:
     return outages_seen
 
 
+def outages_of(test: TestFacts, probe: str) -> list[Outage]:
+    """Return the outages that this probe of the test saw."""
+    return outages(test.sampled(probe), test.limit(probe))
+
+
 def _outage(
     before: Samples | None,
     bad: list[Samples],
@@ -95,6 +110,7 @@ def _outage(
     runs: Sequence[Samples],
     limit: int,
 ) -> Outage:
+    """Return the outage that consists of the ``bad`` streaks, between the good streaks ``before`` and ``after`` it."""
     first, last = bad[0], bad[-1]
     return Outage(
         start_low=None if before is None else before.last,
@@ -117,21 +133,26 @@ def kept_asking(runs: Sequence[Samples], earlier: Samples, later: Samples, limit
 def unasked(runs: Sequence[Samples]) -> list[Span]:
     """Return the times (mono ns) in which the probe couldn't ask, each from one answer to the next or to the end."""
     spans: list[Span] = []
-    answered: int | None = None
-    for run, following in zip_longest(runs, runs[1:]):
-        if run.answer != "unknown":
-            answered = run.last
-        elif answered is not None and following is None:
-            spans.append((answered, run.last_end))
-        elif answered is not None and following.answer != "unknown":
-            spans.append((answered, following.first_end))
+    last_answer: int | None = None
+    for streak, following in zip_longest(runs, runs[1:]):
+        if streak.answer != "unknown":
+            last_answer = streak.last
+        elif last_answer is None:
+            continue
+        elif following is None:
+            spans.append((last_answer, streak.last_end))
+        elif following.answer != "unknown":
+            spans.append((last_answer, following.first_end))
     return spans
 
 
 def seen_down(runs: Sequence[Samples], span: Span) -> int:
     """Return the length (ns) of a time of bad answers, without the parts in which the probe couldn't ask."""
     begin, end = span
-    return end - begin - sum(max(0, min(end, until) - max(begin, since)) for since, until in unasked(runs))
+    length = end - begin
+    for since, until in unasked(runs):
+        length -= max(0, min(end, until) - max(begin, since))
+    return length
 
 
 def away_by(before: Samples | None, first: Samples) -> int:
@@ -146,27 +167,31 @@ def away_by(before: Samples | None, first: Samples) -> int:
 
 
 def _certain(bad: Sequence[Samples], runs: Sequence[Samples], limit: int, away_by: int) -> int:
-    """Return how long (ns) the subject was away for certain: the stretches of bad answers without a gap."""
-    unknown = [run for run in runs if run.answer == "unknown"]
-    total = 0
-    begin: int | None = None
+    """Return how long (ns) the subject was away for certain: the stretches of bad answers without a gap.
+
+    A streak with a gap inside doesn't count at all, since nobody knows where the gap was.
+    """
+    unknown = [streak.first for streak in runs if streak.answer == "unknown"]
+
+    def has_gap(earlier: Samples, later: Samples) -> bool:
+        return later.first - earlier.last > limit or any(earlier.last <= moment <= later.first for moment in unknown)
+
+    stretches: list[Span] = []
     previous: Samples | None = None
-    for run in bad:
-        broken = previous is not None and (
-            run.first - previous.last > limit or any(previous.last <= streak.first <= run.first for streak in unknown)
-        )
-        if begin is None or broken or _blind(run, limit):
-            total += _stretch(begin, previous)
-            begin = None if _blind(run, limit) else away_by if run is bad[0] else run.first_end
-        previous = run
-    return total + _stretch(begin, previous)
+    for streak in bad:
+        if _has_gap_inside(streak, limit):
+            previous = None
+            continue
+        if previous is not None and not has_gap(previous, streak):
+            begin, _ = stretches.pop()
+        else:
+            begin = away_by if streak is bad[0] else streak.first_end
+        stretches.append((begin, streak.last))
+        previous = streak
+    return sum(max(0, end - begin) for begin, end in stretches)
 
 
-def _stretch(begin: int | None, end: Samples | None) -> int:
-    return 0 if begin is None or end is None else max(0, end.last - begin)
-
-
-def _blind(run: Samples, limit: int) -> bool:
+def _has_gap_inside(run: Samples, limit: int) -> bool:
     return run.worst_gap > limit
 
 
@@ -180,7 +205,7 @@ def hidden(runs: Sequence[Samples], limit: int) -> list[tuple[int, int]]:
     spans = []
     good = known(runs)
     for run in good:
-        if run.answer == "good" and _blind(run, limit):
+        if run.answer == "good" and _has_gap_inside(run, limit):
             spans.append((run.first, run.last_end))
     for left, right in pairwise(good):
         if left.answer == right.answer == "good" and right.first - left.last_end > limit:
@@ -195,15 +220,19 @@ def asked_by(test: TestFacts, probe: str) -> str:
 
 def observed(test: TestFacts, subject: str) -> str:
     """Return the most that the subject's probes saw of it: ``process``, ``port`` or ``application``; else nothing."""
-    kinds = {asked_by(test, name) for name, runs in test.probes(subject).items() if known(runs)}
-    return next((level for kind, level in reversed(OBSERVES.items()) if kind in kinds), "")
+    kinds = {asked_by(test, name) for name, streaks in test.probes(subject).items() if known(streaks)}
+    for kind, level in reversed(OBSERVES.items()):
+        if kind in kinds:
+            return level
+    return ""
 
 
 def only_its_process_returned(test: TestFacts, subject: str) -> bool:
     """Return whether the subject was away, and no probe could see more of its return than its process."""
     probes = test.probes(subject)
-    away = any(run.answer == "bad" for runs in probes.values() for run in runs)
-    return away and all(asked_by(test, name) == "process" for name in probes)
+    if any(asked_by(test, name) != "process" for name in probes):
+        return False
+    return any(streak.answer == "bad" for streak in chain(*probes.values()))
 
 
 def timing_probes(test: TestFacts, sid: str) -> dict[str, list[Samples]]:
@@ -213,12 +242,17 @@ def timing_probes(test: TestFacts, sid: str) -> dict[str, list[Samples]]:
     on while the guest was gone.
     """
     probes = test.probes(sid)
-    served = [runs for name, runs in probes.items() if OBSERVES.get(asked_by(test, name), "process") != "process"]
-    return {
-        name: runs
-        for name, runs in probes.items()
-        if not served or asked_by(test, name) != "agent" or _gone_unnoticed(test, sid, name, served)
-    }
+    of_services = []
+    for name, streaks in probes.items():
+        if OBSERVES.get(asked_by(test, name)) in ("port", "application"):
+            of_services.append(streaks)
+
+    timing = {}
+    for name, streaks in probes.items():
+        is_redundant_agent = of_services and asked_by(test, name) == "agent"
+        if not is_redundant_agent or _gone_unnoticed(test, sid, name, of_services):
+            timing[name] = streaks
+    return timing
 
 
 def downtime_probes(test: TestFacts, probes: Mapping[str, Sequence[Samples]]) -> dict[str, list[Outage]]:
@@ -248,24 +282,22 @@ def longest_gap(runs: Sequence[Samples]) -> int:
 
 def _gone_unnoticed(test: TestFacts, sid: str, agent: str, served: Sequence[Sequence[Samples]]) -> bool:
     """Return whether the guest's process ended and its agent was silent for long, but no other probe failed."""
-    ends = [(seen.low, seen.high) for seen in test.told(seen_name("runs", sid)) if seen.new == "gone"]
-    failed = [(run.first, run.last_end) for runs in served for run in runs if run.answer == "bad"]
-    silent = [
-        (outage.start_low or 0, outage.end_high or NEVER)
-        for outage in outages(test.sampled(agent), test.limit(agent))
-        if outage.low >= LASTING
-    ]
-    return any(touches(span, ends) and not touches(span, failed) for span in silent)
+    silences = [outage.period.possibly for outage in outages_of(test, agent) if outage.low >= LASTING]
+    ends = [seen.span for seen in test.told(seen_name("runs", sid)) if seen.new == "gone"]
+    failures = [(streak.first, streak.last_end) for streak in chain(*served) if streak.answer == "bad"]
+    return any(touches(silence, ends) and not touches(silence, failures) for silence in silences)
 
 
 def readdressed(test: TestFacts, sid: str, outage: tuple[int, int]) -> bool:
     """Return whether a new address explains the outage (mono ns), except for less than five seconds."""
     begin, end = outage
-    return any(
-        end - begin - (min(end, seen.high) - max(begin, seen.low)) < NOTICED
-        for seen in test.told(f"address/{sid}")
-        if seen.low <= end and begin <= seen.high
-    )
+    for change in test.told(f"address/{sid}"):
+        if not touches(change.span, [outage]):
+            continue
+        explained = min(end, change.high) - max(begin, change.low)
+        if end - begin - explained < NOTICED:
+            return True
+    return False
 
 
 def covered_time(spans: Sequence[tuple[int, int]]) -> int:

@@ -13,10 +13,12 @@ from pytest_pveha.record.kinds import ClaimLine
 def origin(measure: str) -> dict[str, str]:
     """Return the fields by which a claim says where its measure is defined; none for one of ours."""
     module = MODULES.get(measure, __name__)
-    top = module.partition(".")[0]
-    if top == __name__.partition(".")[0]:
+    top_level = module.partition(".")[0]
+    is_ours = top_level == __name__.partition(".")[0]
+    if is_ours:
         return {}
-    return {"package": package} if (package := usable().get(top)) else {"module": module}
+    package = usable().get(top_level)
+    return {"package": package} if package else {"module": module}
 
 
 def lacking(lines: Iterable[Line]) -> str:
@@ -29,6 +31,7 @@ def lacking(lines: Iterable[Line]) -> str:
 
 
 def _lacks(measure: str, package: str, module: str) -> str:
+    """Return why the measure of a claim isn't available here in the claim's version; empty if it is."""
     here = origin(measure).get("package", "")
     if measure in MEASURES and package in ("", here):
         return ""

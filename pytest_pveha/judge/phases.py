@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge import old_lines
 from pytest_pveha.judge.incident import begin_of, effect_of
+from pytest_pveha.judge.measured import seconds_down
 from pytest_pveha.judge.measures.durations import recovery
 from pytest_pveha.judge.records import FaultRecord, TestFacts, strings
 from pytest_pveha.record.kinds import Seen
@@ -43,6 +44,21 @@ class _Moment:
     source: str
 
 
+class ProcessStart(NamedTuple):
+    """A guest's process began between ``low`` and ``high`` (mono ns). ``low`` is None without a lower bound."""
+
+    low: int | None
+    high: int
+    source: str
+
+
+class Reassignment(NamedTuple):
+    """HA had given a guest of ``lost_node`` another node by the moment ``by`` (mono ns)."""
+
+    lost_node: str
+    by: int
+
+
 def zero_of(test: TestFacts) -> int | None:
     """Return the moment (mono ns) from which phases count: the middle of the bounds of the fault's effect."""
     try:
@@ -61,62 +77,67 @@ def phases(test: TestFacts) -> list[Phase]:
     if zero is None:
         return []
     moments = _moments(test)
-    return [
-        Phase(
-            name=name,
-            start=_seconds((moments[name].low + moments[name].high) // 2 - zero),
-            low=_seconds(moments[name].low - zero),
-            high=_seconds(moments[name].high - zero),
-            source=moments[name].source,
-        )
-        for name in NAMES
-        if name in moments
-    ]
+    observed = []
+    for name in NAMES:
+        if moment := moments.get(name):
+            low, high = moment.low - zero, moment.high - zero
+            start = seconds_down((low + high) // 2)
+            observed.append(Phase(name, start, seconds_down(low), seconds_down(high), moment.source))
+    return observed
 
 
-def _seconds(nanoseconds: int) -> float:
-    return nanoseconds // 1000 / 1_000_000
-
-
-def _moments(test: TestFacts) -> dict[str, _Moment]:
+def _moments(test: TestFacts) -> dict[str, _Moment | None]:
+    """Return when each phase had begun for the last node or guest; None if it wasn't seen."""
     fault, low, high = effect_of(test)
     begin = begin_of(test)
     victims = _victims(test, fault, begin)
-    services = [
-        what for what in _names(test, "service/") if any(_was_on(seen, victims) for seen in _since(test, what, begin))
-    ]
-    moments: dict[str, _Moment | None] = {"fault": _Moment(low, high, f"{fault.type} took effect")}
+    memberships = [f"membership/{node}" for node in victims]
+    node_states = [f"node_status/{node}" for node in victims]
+    services = _services_of(test, victims, begin)
+    managed = [service for service in services if not _was_left_to_people(test, service, begin)]
 
-    def last(kind: str, names: Iterable[str], fits: Callable[[Seen], bool]) -> _Moment | None:
-        return _latest(_first(_since(test, f"{kind}{name}", begin), fits) for name in names)
+    def last_to_change(names: Iterable[str], fits: Callable[[Seen], bool]) -> _Moment | None:
+        return _latest(_first(_since(test, name, begin), fits) for name in names)
 
-    moments["membership lost"] = last("membership/", victims, lambda seen: seen.new == "offline")
-    moments["node unknown"] = last(
-        "node_status/", victims, lambda seen: seen.new == "unknown" and seen.old not in (None, "fence")
-    )
-    moments["fence"] = last("node_status/", victims, lambda seen: seen.new == "fence")
-    moments["acknowledged"] = _latest(_acknowledged(test, node, begin) for node in victims)
-    moments["recovery"] = last("", services, lambda seen: _state(seen.new) == "recovery")
-    managed = [what for what in services if not _was_left_to_people(test, what, begin)]
-    moments["start"] = last("", managed, lambda seen: _placed(seen, victims))
-    moments["running"] = _latest(_started(test, what.partition("/")[2], begin, victims) for what in services)
-    moments["agent"] = last("", _names(test, "agent/"), lambda seen: seen.new in ("yes", "up", "good"))
-    moments["application"] = _application(test)
-    moments["node back"] = _latest(_back(_since(test, f"membership/{node}", begin)) for node in victims)
-    moments["quorum whole"] = _quorum_whole(test, begin)
-    return {name: moment for name, moment in moments.items() if moment is not None}
+    return {
+        "fault": _Moment(low, high, f"{fault.type} took effect"),
+        "membership lost": last_to_change(memberships, lambda seen: seen.new == "offline"),
+        "node unknown": last_to_change(node_states, lambda seen: seen.new == "unknown" and seen.old != "fence"),
+        "fence": last_to_change(node_states, lambda seen: seen.new == "fence"),
+        "acknowledged": _latest(_acknowledged(test, node, begin) for node in victims),
+        "recovery": last_to_change(services, lambda seen: _state(seen.new) == "recovery"),
+        "start": last_to_change(managed, lambda seen: _placed(seen, victims)),
+        "running": _latest(_started(test, name.removeprefix("service/"), begin, victims) for name in services),
+        "agent": last_to_change(_names(test, "agent/"), lambda seen: seen.new in ("yes", "up", "good")),
+        "application": _application(test),
+        "node back": _latest(_back(_since(test, name, begin)) for name in memberships),
+        "quorum whole": _quorum_whole(test, begin),
+    }
+
+
+def _services_of(test: TestFacts, victims: Sequence[str], begin: int) -> list[str]:
+    """Return the names, such as ``service/vm:101``, of the services that changed on a victim since the fault."""
+    services = []
+    for name in _names(test, "service/"):
+        if any(_was_on(seen, victims) for seen in _since(test, name, begin)):
+            services.append(name)
+    return services
 
 
 def _victims(test: TestFacts, fault: FaultRecord, begin: int) -> list[str]:
     """Return the nodes that the cluster missed, of those that the fault was aimed at; else the fault's own node."""
-    aimed = {fault.node or "", *(name for key in AIMED_AT for name in strings(fault.params.get(key)))} - {""}
-    missed = [
-        node
-        for node in sorted(aimed)
-        if any(seen.new == "offline" for seen in _since(test, f"membership/{node}", begin))
-        or any(seen.new in ("unknown", "fence") for seen in _since(test, f"node_status/{node}", begin))
-    ]
-    return missed or ([fault.node] if fault.node else [])
+    aimed_at = {fault.node or ""}
+    for key in AIMED_AT:
+        aimed_at.update(strings(fault.params.get(key)))
+    missed = []
+    for node in sorted(aimed_at - {""}):
+        left_corosync = any(seen.new == "offline" for seen in _since(test, f"membership/{node}", begin))
+        missed_by_ha = any(seen.new in ("unknown", "fence") for seen in _since(test, f"node_status/{node}", begin))
+        if left_corosync or missed_by_ha:
+            missed.append(node)
+    if not missed and fault.node:
+        return [fault.node]
+    return missed
 
 
 def _names(test: TestFacts, kind: str) -> list[str]:
@@ -126,7 +147,7 @@ def _names(test: TestFacts, kind: str) -> list[str]:
 
 def _since(test: TestFacts, what: str, begin: int) -> list[Seen]:
     """Return the changes of ``what`` since the fault, without the first look at it."""
-    return [seen for seen in test.told(what) if seen.high >= begin and seen.old not in (None, seen.new)]
+    return [seen for seen in test.told(what) if seen.high >= begin and seen.is_change]
 
 
 def _first(seen: Iterable[Seen], fits: Callable[[Seen], bool]) -> _Moment | None:
@@ -146,12 +167,11 @@ def _latest(moments: Iterable[_Moment | None]) -> _Moment | None:
 
 def _acknowledged(test: TestFacts, node: str, begin: int) -> _Moment | None:
     """Return when the HA manager called the node fenced: in its own log, or else by the node's state."""
-    lines = [
-        change for change in test.told(f"acknowledged/{node}") if change.high >= begin and change.old != change.new
-    ]
-    return _first(lines, lambda change: True) or _first(
-        _since(test, f"node_status/{node}", begin), lambda change: (change.old, change.new) == ("fence", "unknown")
-    )
+    logged = _first(test.told(f"acknowledged/{node}"), lambda line: line.high >= begin and line.old != line.new)
+    if logged is not None:
+        return logged
+    states = _since(test, f"node_status/{node}", begin)
+    return _first(states, lambda change: (change.old, change.new) == ("fence", "unknown"))
 
 
 def _moment(seen: Seen) -> _Moment:
@@ -175,52 +195,61 @@ def _placed(seen: Seen, victims: Sequence[str]) -> bool:
 
 def _was_left_to_people(test: TestFacts, service: str, begin: int) -> bool:
     """Return whether HA ignored the service during the fault: the manager's status was read, and didn't list it."""
-    looks = [seen.low for what in _names(test, "node_status/") for seen in test.told(what) if seen.source == "api"]
-    gaps = [seen for seen in _since(test, service, begin) if seen.low < begin]
-    return any(gap.low < look < gap.high for gap in gaps for look in looks)
+    looks = []
+    for name in _names(test, "node_status/"):
+        looks += [seen.low for seen in test.told(name) if seen.source == "api"]
+    for change in _since(test, service, begin):
+        was_unseen_since_before_fault = change.low < begin
+        if was_unseen_since_before_fault and any(change.low < look < change.high for look in looks):
+            return True
+    return False
 
 
-def reassigned(test: TestFacts, subject: str) -> tuple[str, int] | None:
-    """Return the lost node of a guest, and by when (mono ns) HA had given it another; None if it didn't fail over."""
+def reassigned(test: TestFacts, subject: str) -> Reassignment | None:
+    """Return the lost node of a guest, and by when HA had given it another; None if it didn't fail over."""
+    fault, _, _ = effect_of(test)
     begin = begin_of(test)
-    victims = _victims(test, effect_of(test)[0], begin)
+    victims = _victims(test, fault, begin)
     changes = _since(test, f"service/{subject}", begin)
-    lost = next((Placement.of(seen.old).node for seen in changes if _was_on(seen, victims)), None)
+    lost_node = next((Placement.of(seen.old).node for seen in changes if _was_on(seen, victims)), None)
     placed = _first(changes, lambda seen: _placed(seen, victims))
-    if not lost or placed is None or _was_left_to_people(test, f"service/{subject}", begin):
+    if not lost_node or placed is None or _was_left_to_people(test, f"service/{subject}", begin):
         return None
-    moved = any(_state(seen.new) in ("migrate", "relocate") for seen in changes if seen.high <= placed.high)
-    return None if moved else (lost, placed.high)
+    was_moved = any(_state(seen.new) in ("migrate", "relocate") for seen in changes if seen.high <= placed.high)
+    return None if was_moved else Reassignment(lost_node, placed.high)
 
 
 def _started(test: TestFacts, subject: str, begin: int, victims: Sequence[str]) -> _Moment | None:
     start = first_start(test, subject, begin, *victims)
-    return None if start is None or start[0] is None else _Moment(start[0], start[1], start[2])
+    if start is None or start.low is None:
+        return None
+    return _Moment(start.low, start.high, start.source)
 
 
-def first_start(test: TestFacts, subject: str, begin: int, *victims: str) -> tuple[int | None, int, str] | None:
-    """Return between which moments the guest's process first began on a node that is no victim, and the source.
+def first_start(test: TestFacts, subject: str, begin: int, *victims: str) -> ProcessStart | None:
+    """Return when the guest's process first began since ``begin`` on a node that is no victim; None if it didn't.
 
-    The first moment is None if there is no lower bound. ``process_start/SID@NODE`` lines have bounds from the process's
-    own age. ``process/SID@NODE`` lines bound a start only if the process was seen to be absent before.
+    ``process_start/SID@NODE`` lines have bounds from the process's own age. ``process/SID@NODE`` lines give a lower
+    bound only if the process was seen to be absent before.
     """
-    aged: dict[str, Seen] = {}
-    looked: dict[str, Seen] = {}
-    lines = [*test.told(seen_name("process_start", subject)), *test.told(seen_name("process", subject))]
-    for line in sorted(lines, key=lambda seen: (seen.high, seen.low)):
-        kind, node = line.what.partition("/")[0], node_in(line.what)
-        if node in ("", *victims) or line.high < begin:
-            continue
-        if kind == "process_start":
-            aged.setdefault(node, line)
-        elif line.new == "running":
-            looked.setdefault(node, line)
-    starts = [aged.get(node) or looked[node] for node in sorted(aged.keys() | looked.keys())]
+    by_age = _first_on_each_node(test.told(seen_name("process_start", subject)), begin)
+    sightings = [seen for seen in test.told(seen_name("process", subject)) if seen.new == "running"]
+    by_node = _first_on_each_node(sightings, begin) | by_age
+    starts = [by_node[node] for node in sorted(by_node) if node not in ("", *victims)]
     if not starts:
         return None
-    blind = any(line.old is None and line.what.startswith("process/") for line in starts)
-    earliest = min(starts, key=lambda line: (line.high, line.low))
-    return None if blind else min(line.low for line in starts), earliest.high, earliest.source
+    earliest = min(starts, key=lambda seen: (seen.high, seen.low))
+    ran_at_first_look = any(seen.old is None and seen.what.startswith("process/") for seen in starts)
+    low = None if ran_at_first_look else min(seen.low for seen in starts)
+    return ProcessStart(low, earliest.high, earliest.source)
+
+
+def _first_on_each_node(lines: Iterable[Seen], begin: int) -> dict[str, Seen]:
+    first: dict[str, Seen] = {}
+    for seen in sorted(lines, key=lambda seen: (seen.high, seen.low)):
+        if seen.high >= begin:
+            first.setdefault(node_in(seen.what), seen)
+    return first
 
 
 def _application(test: TestFacts) -> _Moment | None:
@@ -238,6 +267,7 @@ def _application(test: TestFacts) -> _Moment | None:
 
 
 def _back(seen: Sequence[Seen]) -> _Moment | None:
+    """Return when a node was online again after its first loss, by the changes of its membership."""
     lost = _first(seen, lambda change: change.new == "offline")
     if lost is None:
         return None
@@ -246,16 +276,20 @@ def _back(seen: Sequence[Seen]) -> _Moment | None:
 
 
 def _quorum_whole(test: TestFacts, begin: int) -> _Moment | None:
-    seen = _since(test, "quorate", begin)
-    lost = _first(seen, lambda row: row.new != "yes")
+    """Return when quorum was regained; if it was never lost, when the test saw every node quorate with all others."""
+    changes = _since(test, "quorate", begin)
+    lost = _first(changes, lambda seen: seen.new != "yes")
     if lost is not None:
-        regained = _first([row for row in seen if row.low >= lost.low], lambda row: row.new == "yes")
+        regained = _first(changes, lambda seen: seen.low >= lost.low and seen.new == "yes")
         if regained is not None:
             return regained
-    for row in test.expects:
-        low, high = row.low, row.high
-        if low is None or high is None or low > high or high < begin or row.outcome != "met":
+    for expectation in test.expects:
+        low, high = expectation.low, expectation.high
+        if low is None or high is None or low > high or high < begin:
             continue
-        if row.code == WHOLE_QUORUM if row.code else old_lines.is_whole_quorum(row):
+        is_about_quorum = (
+            expectation.code == WHOLE_QUORUM if expectation.code else old_lines.is_whole_quorum(expectation)
+        )
+        if is_about_quorum and expectation.outcome == "met":
             return _Moment(low, high, "every node's view")
     return None

@@ -39,7 +39,7 @@ def findings(facts: RunFacts) -> list[Finding]:
         end = datetime.fromisoformat(facts.last.utc).timestamp()
     except (ValueError, OverflowError):
         end = 0.0
-    return [LEFT(one.guest, what=one.told(end)).advising(one.by_hand or HEAL) for one in facts.changes]
+    return [LEFT(change.guest, what=change.told(end)).advising(change.by_hand or HEAL) for change in facts.changes]
 
 
 def as_json(facts: RunFacts) -> dict[str, Any] | None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -28,28 +29,29 @@ class RebuildTimeline:
 
 
 def rebuild_timeline(test: TestFacts, zero: int) -> RebuildTimeline | None:
-    """Return the test's rebuild; None if it asked for no load."""
+    """Return the test's rebuild; None if it asked for no load. What wasn't measured is left out."""
     if test.load is None:
         return None
-    phases, span = [], None
+    windows = []
+    for window in test.load_windows:
+        middle = (window.since + window.until) / 2
+        windows.append(((middle - zero) / SECOND, Writes.of([window], test.load.block)))
+    phases = []
     for phase in (BEFORE, DEGRADED, REBUILDING):
         with suppress(Inconclusive):
             phases.append((phase, writes_in(test, phase)))
+    rebuilding = None
     with suppress(Inconclusive):
         rebuild = rebuild_of(test)
+        begin = sum(rebuild.begin) / 2
         end = sum(rebuild.end) / 2 if rebuild.end else rebuild.healed
-        span = (sum(rebuild.begin) / 2 - zero) / SECOND, (end - zero) / SECOND
-    judged = [evaluate(test, claim) for claim in test.claims if MODULES.get(claim.measure) == rebuilds.__name__]
-    return RebuildTimeline(
-        test.load,
-        tuple(
-            (((window.since + window.until) / 2 - zero) / SECOND, Writes.of([window], test.load.block))
-            for window in test.load_windows
-        ),
-        tuple(phases),
-        span,
-        tuple(
-            (claim.measure, claim.subject, claim.measured.about if claim.measured else claim.findings[0].text)
-            for claim in judged
-        ),
-    )
+        rebuilding = (begin - zero) / SECOND, (end - zero) / SECOND
+    return RebuildTimeline(test.load, tuple(windows), tuple(phases), rebuilding, tuple(_remarks(test)))
+
+
+def _remarks(test: TestFacts) -> Iterator[tuple[str, str, str]]:
+    for claim in test.claims:
+        if MODULES.get(claim.measure) == rebuilds.__name__:
+            result = evaluate(test, claim)
+            remark = result.measured.about if result.measured else result.findings[0].text
+            yield result.measure, result.subject, remark

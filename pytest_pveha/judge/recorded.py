@@ -43,16 +43,21 @@ def of_expectation(row: ExpectLine) -> list[Finding]:
     """Return the finding of an expectation that wasn't seen to be met."""
     if row.outcome in ("met", NOT_THERE):
         return []
-    missed = row.outcome == "not_met"
-    make = expectations.not_met if missed else expectations.not_seen
-    said = row.condition or "an expectation", row.within, row.saw
-    return _at_worst(row.findings, missed) or [make(expectations.NOT_MET, *said)]
+    was_missed = row.outcome == "not_met"
+    if row.findings:
+        return _at_worst(row.findings, was_missed)
+    make_finding = expectations.not_met if was_missed else expectations.not_seen
+    return [make_finding(expectations.NOT_MET, row.condition or "an expectation", row.within, row.saw)]
 
 
-def _at_worst(findings: Iterable[Finding], seen: bool) -> list[Finding]:
+def _at_worst(findings: Iterable[Finding], failure_was_seen: bool) -> list[Finding]:
     """Return the findings with a verdict that fits the line's answer, whatever a damaged line says."""
-    fitting = ("rejected", "inconclusive") if seen else ("inconclusive",)
-    return [one if one.verdict in fitting else replace(one, verdict=fitting[0]).at("fail") for one in findings]
+    expected = "rejected" if failure_was_seen else "inconclusive"
+    corrected = []
+    for finding in findings:
+        fits = finding.verdict in (expected, "inconclusive")
+        corrected.append(finding if fits else replace(finding, verdict=expected).at("fail"))
+    return corrected
 
 
 def left_out(opened: RunOpen, listed: str) -> list[tuple[str, str, Finding]]:

@@ -36,6 +36,7 @@ from pytest_pveha.record.kinds import (
     Took,
     WatchLine,
 )
+from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.placement import on_any_node
 
 T = TypeVar("T")
@@ -105,6 +106,11 @@ class FaultRecord:
         """The node that the fault was aimed at."""
         node = self.params.get("node")
         return node if isinstance(node, str) else None
+
+    @property
+    def was_injected(self) -> bool:
+        """Whether the journal has the line of its injection."""
+        return "fault.inject" in self.kinds
 
     @property
     def tried_at(self) -> int | None:
@@ -310,6 +316,21 @@ class TestFacts:
         if main_faults:
             return main_faults[0]
         return self.faults[0] if self.faults else None
+
+    def injected_faults(self) -> list[FaultRecord]:
+        """Return the faults whose injection has a recorded time, without short trials."""
+        return [fault for fault in self.faults if fault.before is not None and not fault.trial]
+
+    def injection_times(self) -> list[int]:
+        """Return when the injection of each fault began (mono ns), also of short trials."""
+        return [fault.before for fault in self.faults if fault.before is not None]
+
+    def audit_findings(self) -> list[Finding]:
+        """Return the findings of all audits, as the journal has them."""
+        findings: list[Finding] = []
+        for audit in self.audits:
+            findings += audit.findings
+        return findings
 
     def trial_began_at(self) -> int | None:
         """Return when the short trial of the main fault was injected (mono ns), so that outages count from there.

@@ -5,7 +5,7 @@ Method: docs/explanation/come-back.md.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -32,30 +32,35 @@ _RESTARTS: Final = SUDDEN_LOSSES | {"guest-killed", "guest-moved", "clean-reboot
 
 def measured(facts: RunFacts) -> RecoveryTimes:
     """Return what this run measured. Several measurements of one thing become one range."""
-    failovers: dict[str, list[Timed]] = {}
-    boots: dict[str, list[Timed]] = {}
-    copies: dict[str, list[Timed]] = {}
     guests = facts.outlook.guests if facts.outlook else {}
     serving = {sid for sid, guest in guests.items() if guest.serves}
+    failovers = _timings(facts, _failovers)
+    restarts = _timings(facts, lambda test: _boots(test, serving))
+
+    boots = {sid: _range_of(timings) for sid, timings in restarts.items()}
+    for sid, timings in _timings(facts, _boots_of_copies).items():
+        not_live = [timed for timed in timings if timed.by == Timed.COPY]
+        copy = _range_of(not_live or timings)
+        if sid not in boots:
+            boots[sid] = copy
+        elif copy.ended and not boots[sid].ended:
+            boots[sid] = _completed(boots[sid], copy)
+    for sid in production.own(facts):
+        boots.pop(sid, None)
+    return RecoveryTimes({lost: _range_of(timings) for lost, timings in failovers.items()}, boots)
+
+
+def _timings(facts: RunFacts, measure: Callable[[TestFacts], Iterator[tuple[str, Timed]]]) -> dict[str, list[Timed]]:
+    """Return by subject what ``measure`` finds in the intact tests, each with this run and its guest's settings."""
+    guests = facts.outlook.guests if facts.outlook else {}
+    timings: dict[str, list[Timed]] = {}
     for test in undamaged(facts):
-        restarts = _boots(test, serving)
-        for found, into in ((_failovers(test), failovers), (restarts, boots), (_boots_of_copies(test), copies)):
-            for subject, timed in found:
-                present = guests[subject].settings if subject in guests else None
-                if changed_settings(timed.settings, present):  # the backup has the guest's former hardware
-                    continue
-                into.setdefault(subject, []).append(replace(timed, run=facts.opened.run, settings=present))
-    ranges = {sid: _range_of(timings) for sid, timings in boots.items()}
-    for sid, timings in copies.items():
-        copy = _range_of([timed for timed in timings if timed.by == Timed.COPY] or timings)
-        if sid not in ranges:
-            ranges[sid] = copy
-        elif copy.ended and not ranges[sid].ended:
-            ranges[sid] = _completed(ranges[sid], copy)
-    return RecoveryTimes(
-        {lost: _range_of(timings) for lost, timings in failovers.items()},
-        {sid: boot for sid, boot in ranges.items() if sid not in production.own(facts)},
-    )
+        for subject, timed in measure(test):
+            settings = guests[subject].settings if subject in guests else None
+            if changed_settings(timed.settings, settings):  # the backup has the guest's former hardware
+                continue
+            timings.setdefault(subject, []).append(replace(timed, run=facts.opened.run, settings=settings))
+    return timings
 
 
 def updated(old: RecoveryTimes, new: RecoveryTimes) -> RecoveryTimes:
@@ -79,14 +84,19 @@ def _newest_boot(old: Timed | None, new: Timed) -> Timed:
     """
     if old is None or changed_settings(old.settings, new.settings):
         return new
-    if old.by != Timed.RESTART or new.by == Timed.RESTART:
-        return replace(new, high=max(old.high, new.high)) if old.ended and not new.ended else new
+    is_copy_after_restart = old.by == Timed.RESTART and new.by != Timed.RESTART
+    if not is_copy_after_restart:
+        if old.ended and not new.ended:
+            return replace(new, high=max(old.high, new.high))
+        return new
     if new.ended and not old.ended:
         return _completed(old, new)
+
     old = replace(old, settings=old.settings or new.settings)
-    agrees = new.low <= old.high and old.low <= new.high
     both = _range_of([old, new])
-    if agrees and not (new.ended and new.high > old.high):
+    ranges_overlap = new.low <= old.high and old.low <= new.high
+    copy_ended_later = new.ended and new.high > old.high
+    if ranges_overlap and not copy_ended_later:
         return replace(old, nodes=both.nodes)
     return both
 
@@ -97,6 +107,7 @@ def _completed(restart: Timed, copy: Timed) -> Timed:
 
 
 def _range_of(timings: Sequence[Timed]) -> Timed:
+    """Return one timing that covers all of these. Its run, method and settings are those of the first."""
     return replace(
         timings[0],
         low=min(timed.low for timed in timings),
@@ -113,18 +124,28 @@ def _between(start: Span, end: Span) -> Timed:
 def _failovers(test: TestFacts) -> Iterator[tuple[str, Timed]]:
     """Yield the time from a single node's sudden loss until HA had started the first of its guests elsewhere."""
     faults = [fault for fault in test.faults if not fault.trial]
-    if len(faults) != 1 or faults[0].proves not in SUDDEN_LOSSES or (lost := faults[0].bounds) is None:
+    if len(faults) != 1 or faults[0].proves not in SUDDEN_LOSSES:
         return
-    homes = {sid: moved[0] for sid in test.scene.guests if (moved := reassigned(test, sid))}
-    found = (first_start(test, sid, lost[0], home) for sid, home in homes.items())
-    starts = [(start[0], start[1]) for start in found if start is not None and start[0] is not None]
-    if starts and len({*homes.values()}) == 1:
-        had_master = any(seen.old in homes.values() and seen.high >= lost[0] for seen in test.told("master"))
-        yield RecoveryTimes.MASTER if had_master else RecoveryTimes.OTHER, _between(lost, min(starts))
+    effect = faults[0].bounds
+    if effect is None:
+        return
+    lost_since, _ = effect
+
+    lost_nodes, starts = set(), []
+    for sid in test.scene.guests:
+        if failover := reassigned(test, sid):
+            lost_nodes.add(failover.lost_node)
+            start = first_start(test, sid, lost_since, failover.lost_node)
+            if start is not None and start.low is not None:
+                starts.append((start.low, start.high))
+    if starts and len(lost_nodes) == 1:
+        was_master = any(seen.old in lost_nodes and seen.high >= lost_since for seen in test.told("master"))
+        role = RecoveryTimes.MASTER if was_master else RecoveryTimes.OTHER
+        yield role, _between(effect, min(starts))
 
 
 def _boots(test: TestFacts, serving: Collection[str]) -> Iterator[tuple[str, Timed]]:
-    """Yield the time from each cold start of a guest until it responded, or until its system told that it had started.
+    """Yield the boot of each cold start of a guest.
 
     Args:
         serving: the guests with a probe of a port or an application. A move watches them by that probe.
@@ -133,13 +154,26 @@ def _boots(test: TestFacts, serving: Collection[str]) -> Iterator[tuple[str, Tim
         return
     for sid in test.scene.guests:
         for node, stay in stays_of(test, sid):
-            if _is_cold_start(test, sid, stay) and (responded := _first_response(test, sid, stay)):
-                levels = {OBSERVES.get(asked_by(test, name), "process") for name in _boot_probes(test, sid)}
-                ended = levels != {"process"} if levels else sid in serving
-                states = [state for state in test.told(system_state(sid)) if stay.begin[0] <= state.low < stay.end[0]]
-                if states and not ended:  # also if it was still booting when we gave up
-                    responded, ended = (responded[0], max(responded[1], states[-1].high)), states[-1].new == BOOTED
-                yield sid, replace(_between(stay.begin, responded), by=Timed.RESTART, nodes=[node], ended=ended)
+            if _is_cold_start(test, sid, stay) and (boot := _boot(test, sid, stay, is_serving=sid in serving)):
+                yield sid, replace(boot, by=Timed.RESTART, nodes=[node])
+
+
+def _boot(test: TestFacts, sid: str, stay: ValuePeriod, *, is_serving: bool) -> Timed | None:
+    """Return the time from a process's start until the guest responded, or until its system told that it had started.
+
+    A port or an application that responds shows the end of the boot. An agent or a ping doesn't.
+    """
+    responded = _first_response(test, sid, stay)
+    if responded is None:
+        return None
+    low, high = responded
+    levels = {OBSERVES.get(asked_by(test, name), "process") for name in _boot_probes(test, sid)}
+    has_ended = levels != {"process"} if levels else is_serving
+    states = [state for state in test.told(system_state(sid)) if stay.begin[0] <= state.low < stay.end[0]]
+    if states and not has_ended:
+        high = max(high, states[-1].high)  # also if it was still booting when we gave up
+        has_ended = states[-1].new == BOOTED
+    return replace(_between(stay.begin, (low, high)), ended=has_ended)
 
 
 def _is_cold_start(test: TestFacts, sid: str, stay: ValuePeriod) -> bool:
@@ -156,16 +190,23 @@ def _boot_probes(test: TestFacts, sid: str) -> list[str]:
 
 def _first_response(test: TestFacts, sid: str, stay: ValuePeriod) -> Span | None:
     """Return when all probes that need a booted guest got an answer from that process; None if that wasn't seen."""
+    (start_low, start_high), (_, ended_by) = stay.begin, stay.end
     probes = _boot_probes(test, sid)
-    ways = [guest_history.silences(test, name) for name in probes] or [spells_of(test, f"responds/{sid}", "no", NEVER)]
-    ends = []
-    for silences in ways:
-        booting = next((one for one in silences if one.begin[0] <= stay.begin[0] < one.end[1] < stay.end[1]), None)
+    if probes:
+        silences_by_probe = [guest_history.silences(test, name) for name in probes]
+    else:
+        silences_by_probe = [spells_of(test, f"responds/{sid}", "no", NEVER)]
+
+    responses = []
+    for silences in silences_by_probe:
+        # the silence that began before the process, and ended while it ran
+        booting = next((spell for spell in silences if spell.begin[0] <= start_low < spell.end[1] < ended_by), None)
         if booting is None or readdressed(test, sid, booting.surely):
             return None
-        ends.append(booting.end)
-    low, high = max(low for low, _ in ends), max(high for _, high in ends)
-    may_be_its_shell = not probes and GuestId.of(sid).is_container and low <= stay.begin[1]
+        responses.append(booting.end)
+    low = max(low for low, _ in responses)
+    high = max(high for _, high in responses)
+    may_be_its_shell = not probes and GuestId.of(sid).is_container and low <= start_high
     return None if may_be_its_shell else (low, high)
 
 
@@ -174,26 +215,42 @@ def _boots_of_copies(test: TestFacts) -> Iterator[tuple[str, Timed]]:
 
     Services may wait long for the network that a copy lacks. So the lower bound rests on the first response alone.
     """
-    met = [row for row in test.expects if row.outcome == "met"]
     for fault in test.faults:
         sid = fault.restores
-        marks = [mark for claim in test.claims if claim.subject == sid for mark in strings(claim.params.get("marks"))]
-        reached = {row.code: (row.low, row.high) for row in met if row.condition in marks and row.low and row.high}
+        marks = _marks_reached(test, sid)
         states = test.told(copy_state(sid))
         has_only_a_shell = GuestId.of(sid).is_container and not states
-        if has_only_a_shell or not reached.keys() >= {COPY_RUNS, COPY_BOOTS}:
+        if has_only_a_shell or COPY_RUNS not in marks or COPY_BOOTS not in marks:
             continue
-        responded_from, latest = reached[COPY_BOOTS]
-        latest = max([latest, *(state.high for state in states)])  # also if it was still booting when we gave up
-        boot = replace(_between(reached[COPY_RUNS], (responded_from, latest)), nodes=[fault.node or ""])
-        boot = replace(boot, ended=any(state.new == BOOTED for state in states))
-        boot = replace(boot, settings=_pairs(fault.params.get("boot_settings")))
+        responded_from, latest = marks[COPY_BOOTS]
+        for state in states:  # also if it was still booting when we gave up
+            latest = max(latest, state.high)
+        boot = replace(
+            _between(marks[COPY_RUNS], (responded_from, latest)),
+            nodes=[fault.node or ""],
+            ended=any(state.new == BOOTED for state in states),
+            settings=_pairs(fault.params.get("boot_settings")),
+        )
         if fault.params.get("live"):
             yield sid, replace(boot, by=Timed.LIVE_COPY, low=0.0)
         else:
             yield sid, replace(boot, by=Timed.COPY, low=max(0.0, boot.low - NETWORK_WAIT))
 
 
+def _marks_reached(test: TestFacts, sid: str) -> dict[str, Span]:
+    """Return when the guest's restore reached each mark that a claim names, by the code of the mark."""
+    claimed = set()
+    for claim in test.claims:
+        if claim.subject == sid:
+            claimed.update(strings(claim.params.get("marks")))
+    reached = {}
+    for expectation in test.expects:
+        if expectation.outcome == "met" and expectation.condition in claimed and expectation.low and expectation.high:
+            reached[expectation.code] = expectation.low, expectation.high
+    return reached
+
+
 def _pairs(stored: object) -> dict[str, str]:
+    """Return a stored list of pairs as a dict, without what is damaged."""
     rows = stored if isinstance(stored, list | tuple) else ()
     return {str(row[0]): str(row[-1]) for row in rows if row and isinstance(row, list | tuple)}

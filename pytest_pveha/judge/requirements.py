@@ -7,10 +7,10 @@ result for each, from this run or an earlier one.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import lru_cache
-from itertools import product
+from itertools import chain, product
 from typing import Any, Final, Protocol
 
 from pytest_pveha.judge import recorded
@@ -332,20 +332,43 @@ def answers(
     tests: Sequence[Judged], facts: RunFacts, table: Sequence[Requirement] = REQUIREMENTS
 ) -> tuple[Answered, ...]:
     """Return the verdict on every requirement of the table, by these tests alone."""
-    left_out = {
-        name: why
-        for key in ("not_asked", "not_selected")
-        for name, _, why in recorded.left_out(facts.opened, key)
-        if why.code != COVERED.name
-    }
+    left_out = _left_out(facts)
+    asked = _asked(table, tests, left_out)
+    slow_phases: set[str] = set()
+    for requirement in asked:
+        slow_phases |= _failed_by(requirement, tests)
+
+    answered = []
+    for requirement in asked:
+        # a slow phase is excused here only if another requirement is rejected for it
+        excusing = replace(requirement, not_about=tuple(slow_phases.intersection(requirement.not_about)))
+        answered.append(_RequirementInRun(_with_stand_in(excusing, tests), tests, facts, left_out).answer())
+    return tuple(answered)
+
+
+def _left_out(facts: RunFacts) -> dict[str, Finding]:
+    """Return why each test wasn't in the run, except for tests that others cover."""
+    reasons = {}
+    for key in ("not_asked", "not_selected"):
+        for name, _, why in recorded.left_out(facts.opened, key):
+            if why.code != COVERED.name:
+                reasons[name] = why
+    return reasons
+
+
+def _asked(table: Sequence[Requirement], tests: Sequence[Judged], left_out: Collection[str]) -> list[Requirement]:
+    """Return the requirements that this run is asked, each without the added tests that its version lacked."""
     listed = [*left_out, *(test.id for test in tests)]
-    asked = [one for one in table if not one.newer or any(is_named(*pair) for pair in product(one.tests, listed))]
-    applying = [*left_out, *(test.id for test in tests if test.verdict != NOT_APPLICABLE)]
-    asked = [one for one in asked if not one.optional or any(is_named(*pair) for pair in product(one.tests, applying))]
-    asked = [_as_listed(requirement, listed) for requirement in asked]
-    charged = {phase for requirement in asked for phase in _failed_by(requirement, tests)}
-    asked = [replace(one, not_about=tuple(charged.intersection(one.not_about))) for one in asked]
-    return tuple(_answer(_with_stand_in(requirement, tests), tests, facts, left_out) for requirement in asked)
+    applicable = [*left_out, *(test.id for test in tests if test.verdict != NOT_APPLICABLE)]
+    asked = []
+    for requirement in table:
+        if requirement.newer and not any(_has_test(path, listed) for path in requirement.tests):
+            continue
+        if requirement.optional and not any(_has_test(path, applicable) for path in requirement.tests):
+            continue
+        unknown = [path for path in requirement.added if not _has_test(path, listed)]
+        asked.append(replace(requirement, tests=tuple(path for path in requirement.tests if path not in unknown)))
+    return asked
 
 
 @lru_cache(maxsize=1 << 16)
@@ -356,191 +379,238 @@ def is_named(path: str, test: str) -> bool:
     return f"/{file}".endswith(f"/suites/{wanted}") and only in ("", name)
 
 
-def _as_listed(requirement: Requirement, listed: Sequence[str]) -> Requirement:
-    unknown = [path for path in requirement.added if not any(is_named(path, test) for test in listed)]
-    return replace(requirement, tests=tuple(path for path in requirement.tests if path not in unknown))
+def _has_test(path: str, tests: Iterable[str]) -> bool:
+    """Return whether one of these test ids belongs to the path."""
+    return any(is_named(path, test) for test in tests)
+
+
+def _is_among(paths: Iterable[str], test: str) -> bool:
+    """Return whether the test id belongs to one of these paths."""
+    return any(is_named(path, test) for path in paths)
 
 
 def _with_stand_in(requirement: Requirement, tests: Sequence[Judged]) -> Requirement:
-    """Without BMCs the power loss cuts mains power itself. It then stands for the test that would repeat it."""
+    """Return the requirement with the power loss in place of the physical power cut, if that cut the mains itself.
+
+    A site without BMCs does so, and then leaves out the test that would repeat it.
+    """
     if _MAINS not in requirement.tests or any(is_named(_MAINS, test.id) for test in tests):
         return requirement
-    used = {means for test in tests if is_named(_POWER_LOSS, test.id) for means in test.means}
-    if not used or not used <= {"pdu", "operator"}:
+    means: set[str] = set()
+    for test in tests:
+        if is_named(_POWER_LOSS, test.id):
+            means.update(test.means)
+    if not means or not means <= {"pdu", "operator"}:
         return requirement
     return replace(requirement, tests=tuple(_POWER_LOSS if path == _MAINS else path for path in requirement.tests))
 
 
-def _answer(
-    requirement: Requirement,
-    tests: Sequence[Judged],
-    facts: RunFacts,
-    left_out: Mapping[str, Finding],
-) -> Answered:
-    def belongs(name: str) -> bool:
-        return not any(is_named(path, name) for path in requirement.but)
+class _RequirementInRun:
+    """The tests of one requirement in one run, and the verdict that they give."""
 
-    judged = {test.id: test for path in requirement.tests for test in tests if is_named(path, test.id)}
-    judged = {name: test for name, test in judged.items() if belongs(name)}
-    left_out = {name: why for name, why in left_out.items() if belongs(name)}
-    untold: list[Finding] = []
+    def __init__(
+        self, requirement: Requirement, tests: Sequence[Judged], facts: RunFacts, left_out: Mapping[str, Finding]
+    ) -> None:
+        self._requirement = requirement
+        self._all_tests = tests
+        self._facts = facts
+        self._rules = facts.opened.rules or UNNUMBERED
+        self._left_out = {name: why for name, why in left_out.items() if not _is_among(requirement.but, name)}
+        self._ran = _own_tests(requirement, tests)
+        self._gate_stands_in = requirement.by_gate and bool(facts.other_checks)
+        self._paths = () if self._gate_stands_in else requirement.tests
+        """The paths that need a test in this run."""
+
+    def answer(self) -> Answered:
+        """Return the verdict: the worst objection if there is one, else a warning if there is one, else accepted."""
+        tests = list(self._ran.values())
+        findings = list(chain.from_iterable(test.findings for test in tests))
+        limits = [finding for finding in findings if finding.code == RULED_OUT.name]
+        none_applies = {test.verdict for test in tests} == {NOT_APPLICABLE}
+        if none_applies and not limits and not self._absent_paths():
+            return self._answered(NOT_APPLICABLE, tests[0].reason)
+
+        if objections := self._objections():
+            return self._not_accepted(objections, limits)
+        if limits and not self._requirement.allows_limits:
+            return self._answered(NOT_PROVEN, in_words(limits))
+        for test in tests:
+            if _is_only_late(test, self._requirement):
+                return self._answered(WARNING, f"its own checks passed, but a guest was late: {test.reason}")
+        warnings = limits + [finding for finding in findings if not finding.counts]
+        if warnings:
+            return self._answered(WARNING, in_words(warnings))
+        accepted = sum(test.verdict == "accepted" for test in tests)
+        return self._answered("accepted", f"{accepted} test{'' if accepted == 1 else 's'} accepted, none worse")
+
+    def _answered(self, verdict: str, reason: str) -> Answered:
+        rows = tuple((test.id, test.verdict) for test in self._ran.values())
+        return Answered(self._requirement.id, self._requirement.question, verdict, reason, rows)
+
+    def _not_accepted(self, objections: Sequence[tuple[str, str]], limits: Sequence[Finding]) -> Answered:
+        """Return the worst verdict of the objections, with its reasons and the codes of the tests left out."""
+        worst = verdicts.worst(verdict for verdict, _ in objections)
+        reasons = [limit.text for limit in limits] if worst == NOT_PROVEN else []
+        reasons += [reason for verdict, reason in objections if verdict == worst]
+        codes = {why.code for name, why in self._left_out.items() if _is_among(self._paths, name)}
+        return replace(self._answered(worst, some(reasons)), left_out=tuple(sorted(codes)))
+
+    def _objections(self) -> list[tuple[str, str]]:
+        """Return a verdict and a reason for each test that didn't pass, and for each gap in the proof."""
+        objections = []
+        for test in self._ran.values():
+            has_failed = test.verdict not in ("accepted", NOT_APPLICABLE, "waived")
+            if has_failed and not _is_only_late(test, self._requirement):
+                objections.append((test.verdict, f"{_short(test.id)}: {test.reason}"))
+        return objections + [(NOT_PROVEN, reason) for reason in self._gaps()]
+
+    def _gaps(self) -> Iterator[str]:
+        """Yield each reason why the requirement isn't proven, even if all tests that ran have passed."""
+        for test in self._ran.values():
+            if test.verdict == "waived":
+                yield f"{_short(test.id)} is waived"
+        if self._gate_stands_in:
+            findings = recorded.of_checks(self._facts.other_checks, Levels.from_json(self._facts.opened.levels))
+            for finding in recorded.untold(findings):
+                yield finding.text
+        yield from self._without_failover()
+        for path in self._absent_paths():
+            yield self._why_absent(path)
+        yield from self._left_out_beside_others()
+        yield from self._without_result()
+        yield from self._without_speed()
+        yield from self._without_content_check()
+
+    def _absent_paths(self) -> list[str]:
+        """Return the paths that have no test in the run."""
+        return [path for path in self._paths if not _has_test(path, self._ran)]
+
+    def _why_absent(self, path: str) -> str:
+        why = next((why.text for name, why in self._left_out.items() if is_named(path, name)), "")
+        sentence = f"{path} was not part of this run"
+        return f"{sentence}: {why}" if why else sentence
+
+    def _left_out_beside_others(self) -> Iterator[str]:
+        """Yield why tests were left out of the run though others of the same path ran.
+
+        If the path needs a result for each node or guest, ``_without_result`` names those that a test left out.
+        """
+        ran_somewhere = {without_target(name) for name in self._ran}
+        for name, why in self._left_out.items():
+            paths = {path for path in self._paths if is_named(path, name)}
+            if name in self._ran or not any(_has_test(path, self._ran) for path in paths):
+                continue
+            only_lacks_a_target = without_target(name) in ran_somewhere and paths <= set(self._requirement.of_each)
+            if not only_lacks_a_target:
+                yield f"{_short(name)}: {why.text}"
+
+    def _without_result(self) -> Iterator[str]:
+        """Yield, for each test that needs them, the nodes or guests without a result in this run or an earlier one.
+
+        Journals under older rules are judged as before: only the guests of this run were looked for.
+        """
+        each = self._requirement.each
+        if not each or (each == "nodes" and self._rules < SINCE):
+            return
+        if not any(test.verdict == "accepted" for test in self._ran.values()):
+            return
+        everybody = set(mapping((self._facts.found or {}).get(each)))
+        if not everybody:
+            yield f"which {'nodes there are' if each == 'nodes' else 'guests HA has'} is not on record"
+        everybody -= self._nodes_shown_by_measure()
+        for path in self._requirement.of_each:
+            if not _has_test(path, self._ran):
+                continue
+            if lacking := sorted(everybody - self._with_result(path)):
+                yield f"{without_file(path)}: no result for {', '.join(lacking)}, in this run or an earlier one"
+
+    def _nodes_shown_by_measure(self) -> set[str]:
+        """Return the nodes of which any accepted test of the run claims the requirement's ``shown_by``."""
+        nodes = set()
+        for record in self._accepted_records(self._all_tests):
+            for claim in record.claims:
+                if claim.measure == self._requirement.shown_by:
+                    nodes.update(strings(claim.params.get("nodes")))
+        return nodes
+
+    def _with_result(self, path: str) -> set[str]:
+        """Return the nodes and guests that the path's tests have tried in this run, or proven in an earlier one."""
+        subjects = {proof.cell.subject for proof in earlier_proofs(self._facts) if is_named(path, proof.test)}
+        for name in self._ran:
+            if is_named(path, name) and name in self._facts.tests:
+                subjects |= _tried(self._facts.tests[name])
+        return subjects
+
+    def _without_speed(self) -> Iterator[str]:
+        """Yield why accepted tests measured no speed. Journals under older rules are judged as before."""
+        if self._rules < MEASURED_SINCE:
+            return
+        for test in self._ran.values():
+            claims = []
+            for measure in self._requirement.measured_by:
+                claims += [claim for claim in test.claims if claim.measure == measure]
+            if test.verdict == "accepted" and claims and all(claim.measured is None for claim in claims):
+                yield f"{_short(test.id)} measured no writes while Ceph recovered: {in_words(claims[0].findings)}"
+
+    def _without_failover(self) -> Iterator[str]:
+        """Yield a reason if the requirement needs a recovery, and every guest stayed down until its node was back."""
+        if not self._requirement.needs_recovery:
+            return
+        stayed_down = set()
+        for claim in chain.from_iterable(test.claims for test in self._ran.values()):
+            if claim.measure != "recovery_time":
+                continue
+            if not any(finding.code == LEFT_DOWN.name for finding in claim.findings):
+                return
+            stayed_down.add(claim.subject)
+        if stayed_down:
+            yield f"no guest failed over: {', '.join(sorted(stayed_down))} stayed down, as consent.stay_down allows"
+
+    def _without_content_check(self) -> Iterator[str]:
+        """Yield the accepted restores in which nothing read the copy's data."""
+        for record in self._accepted_records(self._ran.values()):
+            if any(claim.measure == "restore_time" for claim in record.claims) and not content_checked(record):
+                yield f"{_short(record.id)} didn't check the restored content; set backup.restore.checksum_file"
+
+    def _accepted_records(self, tests: Iterable[Judged]) -> list[TestFacts]:
+        """Return the journal's records of those of these tests that are accepted."""
+        records = self._facts.tests
+        return [records[test.id] for test in tests if test.verdict == "accepted" and test.id in records]
+
+
+def _own_tests(requirement: Requirement, tests: Sequence[Judged]) -> dict[str, Judged]:
+    """Return the run's tests that belong to the requirement by their ids, in the order of its paths."""
+    own = {}
+    for path, test in product(requirement.tests, tests):
+        if is_named(path, test.id) and not _is_among(requirement.but, test.id):
+            own[test.id] = test
     if requirement.by_gate:
-        judged |= {test.id: test for test in tests if test.id in (GATE, END)}
-        if facts.other_checks:
-            untold = recorded.untold(recorded.of_checks(facts.other_checks, Levels.from_json(facts.opened.levels)))
-            requirement = replace(requirement, tests=())
-    rows = tuple((test.id, test.verdict) for test in judged.values())
-    limits = [finding for test in judged.values() for finding in test.findings if finding.code == RULED_OUT.name]
-    applies = limits or any(test.verdict != NOT_APPLICABLE for test in judged.values())
-    if judged and not applies and not _absent(requirement, rows):
-        return Answered(requirement.id, requirement.question, NOT_APPLICABLE, next(iter(judged.values())).reason, rows)
-    late = [test for test in judged.values() if _is_only_late(test, requirement)]
-    failed = [test for test in judged.values() if _counts(test.verdict) and test not in late]
-    findings = [
-        *((test.verdict, f"{_short(test.id)}: {test.reason}") for test in failed),
-        *((NOT_PROVEN, f"{_short(test.id)} is waived") for test in judged.values() if test.verdict == "waived"),
-        *((NOT_PROVEN, finding.text) for finding in untold),
-        *((NOT_PROVEN, why) for why in _unrecovered(requirement, judged)),
-        *((NOT_PROVEN, _why_absent(path, left_out)) for path in _absent(requirement, rows)),
-        *((NOT_PROVEN, f"{_short(name)}: {why}") for name, why in _missed(requirement, left_out, judged)),
-        *((NOT_PROVEN, why) for why in _without_result(requirement, judged, tests, facts)),
-        *((NOT_PROVEN, why) for why in _unmeasured(requirement, judged, facts)),
-        *((NOT_PROVEN, why) for why in _unread(judged, facts)),
-    ]
-    if limits and not requirement.allows_limits and not findings:
-        return Answered(requirement.id, requirement.question, NOT_PROVEN, in_words(limits), rows)
-    if findings:
-        worst = verdicts.worst(verdict for verdict, _ in findings)
-        known = [limit.text for limit in limits if worst == NOT_PROVEN]
-        reason = some([*known, *(reason for verdict, reason in findings if verdict == worst)])
-        lacking = [
-            why.code for name, why in left_out.items() if any(is_named(path, name) for path in requirement.tests)
-        ]
-        return Answered(requirement.id, requirement.question, worst, reason, rows, tuple(sorted(set(lacking))))
-    if late:
-        reason = f"its own checks passed, but a guest was late: {late[0].reason}"
-        return Answered(requirement.id, requirement.question, WARNING, reason, rows)
-    if warnings := [*limits, *(found for test in judged.values() for found in test.findings if not found.counts)]:
-        return Answered(requirement.id, requirement.question, WARNING, in_words(warnings), rows)
-    accepted = sum(test.verdict == "accepted" for test in judged.values())
-    return Answered(
-        requirement.id,
-        requirement.question,
-        "accepted",
-        f"{accepted} test{'' if accepted == 1 else 's'} accepted, none worse",
-        rows,
-    )
+        own |= {test.id: test for test in tests if test.id in (GATE, END)}
+    return own
 
 
 def _failed_by(requirement: Requirement, tests: Sequence[Judged]) -> set[str]:
     """Return the slow phases for which this requirement is rejected."""
-    own = [
-        test
-        for test in tests
-        if test.verdict == "rejected" and any(is_named(path, test.id) for path in requirement.tests)
-    ]
-    found = [finding for test in own if not _is_only_late(test, requirement) for finding in test.findings]
-    return {str(finding.fields[FIELD]) for finding in found if finding.counts and FIELD in finding.fields}
+    phases = set()
+    for test in tests:
+        if test.verdict != "rejected" or not _is_among(requirement.tests, test.id) or _is_only_late(test, requirement):
+            continue
+        for finding in test.findings:
+            if finding.counts and FIELD in finding.fields:
+                phases.add(str(finding.fields[FIELD]))
+    return phases
 
 
 def _is_only_late(test: Judged, requirement: Requirement) -> bool:
+    """Return whether the test failed only because of slow phases that the requirement isn't about."""
     phases = only_late(test.findings)
     return bool(phases) and phases <= set(requirement.not_about)
 
 
-def _counts(verdict: str) -> bool:
-    return verdict not in ("accepted", NOT_APPLICABLE, "waived")
-
-
-def _absent(requirement: Requirement, rows: Sequence[tuple[str, str]]) -> list[str]:
-    """Return the paths in the table that have no test in the run."""
-    return [path for path in requirement.tests if not any(is_named(path, name) for name, _ in rows)]
-
-
-def _why_absent(path: str, left_out: Mapping[str, Finding]) -> str:
-    why = next((why.text for name, why in left_out.items() if is_named(path, name)), "")
-    return f"{path} was not part of this run{f': {why}' if why else ''}"
-
-
-def _missed(
-    requirement: Requirement, left_out: Mapping[str, Finding], ran: Mapping[str, Judged]
-) -> Iterator[tuple[str, str]]:
-    """Yield tests that were left out of the run though others of the same path ran, and why.
-
-    If the path needs a result for each node or guest, ``_without_result`` names those that a test left out.
-    """
-    began = {without_target(name) for name in ran}
-    for name, why in left_out.items():
-        named = [path for path in requirement.tests if is_named(path, name)]
-        if name in ran or not any(is_named(path, test) for path in named for test in ran):
-            continue
-        if without_target(name) not in began or not set(named) <= set(requirement.of_each):
-            yield name, why.text
-
-
-def _without_result(
-    requirement: Requirement, ran: Mapping[str, Judged], tests: Sequence[Judged], facts: RunFacts
-) -> Iterator[str]:
-    """Yield, for each test that needs them, the nodes or guests without a result in this run or an earlier one.
-
-    Journals under older rules are judged as before: only the guests of this run were looked for.
-    """
-    old = (facts.opened.rules or UNNUMBERED) < SINCE
-    if not requirement.each or (old and requirement.each == "nodes"):
-        return
-    if not any(test.verdict == "accepted" for test in ran.values()):
-        return
-    everybody = set(mapping((facts.found or {}).get(requirement.each)))
-    if not everybody:
-        yield f"which {'nodes there are' if requirement.each == 'nodes' else 'guests HA has'} is not on record"
-    earlier = earlier_proofs(facts)
-    everybody -= {
-        node
-        for test in tests
-        if test.verdict == "accepted" and test.id in facts.tests
-        for claim in facts.tests[test.id].claims
-        if claim.measure == requirement.shown_by
-        for node in strings(claim.params.get("nodes"))
-    }
-    for path in requirement.of_each:
-        here = [name for name in ran if is_named(path, name)]
-        known = {subject for name in here if name in facts.tests for subject in _tried(facts.tests[name])}
-        known |= {proof.cell.subject for proof in earlier if is_named(path, proof.test)}
-        if here and (lacking := sorted(everybody - known)):
-            yield f"{without_file(path)}: no result for {', '.join(lacking)}, in this run or an earlier one"
-
-
-def _unmeasured(requirement: Requirement, ran: Mapping[str, Judged], facts: RunFacts) -> Iterator[str]:
-    """Yield why accepted tests measured no speed. Journals under older rules are judged as before."""
-    if not requirement.measured_by or (facts.opened.rules or UNNUMBERED) < MEASURED_SINCE:
-        return
-    for test in ran.values():
-        claims = [claim for name in requirement.measured_by for claim in test.claims if claim.measure == name]
-        if test.verdict == "accepted" and claims and all(claim.measured is None for claim in claims):
-            yield f"{_short(test.id)} measured no writes while Ceph recovered: {in_words(claims[0].findings)}"
-
-
-def _unrecovered(requirement: Requirement, ran: Mapping[str, Judged]) -> Iterator[str]:
-    """Yield a reason if every guest stayed down until its node was back."""
-    if not requirement.needs_recovery:
-        return
-    claims = [claim for test in ran.values() for claim in test.claims if claim.measure == "recovery_time"]
-    waited = [claim.subject for claim in claims if any(found.code == LEFT_DOWN.name for found in claim.findings)]
-    if waited and len(waited) == len(claims):
-        yield f"no guest failed over: {', '.join(sorted(set(waited)))} stayed down, as consent.stay_down allows"
-
-
-def _unread(ran: Mapping[str, Judged], facts: RunFacts) -> Iterator[str]:
-    """Yield the accepted restores in which nothing read the copy's data."""
-    for test in (facts.tests[name] for name in ran if name in facts.tests and ran[name].verdict == "accepted"):
-        if any(claim.measure == "restore_time" for claim in test.claims) and not content_checked(test):
-            yield f"{_short(test.id)} didn't check the restored content; set backup.restore.checksum_file"
-
-
 def _tried(test: TestFacts) -> set[str]:
     """Return the nodes and guests that the test hit, or whose fence paths it tried."""
-    hit = {subject for fault in test.faults if fault.before is not None and not fault.trial for subject in fault.of}
-    return hit | ({path.peer for path in test.paths} & {path.bmc for path in test.paths})
+    peers_with_bmc = {path.peer for path in test.paths} & {path.bmc for path in test.paths}
+    return peers_with_bmc.union(*(fault.of for fault in test.injected_faults()))
 
 
 def _short(test: str) -> str:

@@ -11,42 +11,57 @@ from pytest_pveha.judge.measures.restores import restore_time, tier_restore, tie
 from pytest_pveha.judge.one_test import TestVerdict
 from pytest_pveha.judge.records import RunFacts, strings
 from pytest_pveha.record.kinds import LastRestore
-from pytest_pveha.terms.verdicts import WORST_FIRST
+from pytest_pveha.terms.verdicts import WORST_FIRST, worst
 
 
 def restores(tests: Sequence[TestVerdict], facts: RunFacts) -> dict[str, Any] | None:
     """Return the object ``restores`` of verdict.json; None if the journal lists no guests for it."""
     if facts.history is None or facts.history.restores is None:
         return None
-    last = {row.guest: row for row in facts.history.restores}
-    now = [
-        LastRestore(claim.subject, facts.finished or "", facts.opened.run, claim.measured.value)
-        for test in tests
-        for claim in test.claims
-        if test.verdict == "accepted" and claim.measure == restore_time.__name__ and claim.measured
-    ]
-    last |= {row.guest: row for row in sorted(now, key=lambda row: row.seconds or 0)}
-    here: dict[str, list[str]] = {}
-    for test in tests:
-        if test.id in facts.tests and test.verdict in WORST_FIRST:
-            for fault in facts.tests[test.id].faults:
-                here.setdefault(fault.restores, []).append(test.verdict)
-    guests = [
-        {
-            "guest": sid,
-            "proven": row.at or None,
-            "run": row.run or None,
-            "seconds": row.seconds,
-            "here": min(here.get(sid, ()), key=WORST_FIRST.index, default=None),
-        }
-        for sid, row in last.items()
-    ]
+    last_restores = {}
+    for restore in [*facts.history.restores, *_proven_now(tests, facts)]:
+        last_restores[restore.guest] = restore
+    verdicts = _verdicts_by_guest(tests, facts)
+    guests = []
+    for sid, restore in last_restores.items():
+        guests.append(
+            {
+                "guest": sid,
+                "proven": restore.at or None,
+                "run": restore.run or None,
+                "seconds": restore.seconds,
+                "here": worst(verdicts[sid]) if sid in verdicts else None,
+            }
+        )
     return {"guests": guests, "tiers": list(_tiers(tests, facts))}
 
 
-def _tiers(tests: Sequence[TestVerdict], facts: RunFacts) -> Iterator[dict[str, Any]]:
+def _proven_now(tests: Sequence[TestVerdict], facts: RunFacts) -> list[LastRestore]:
+    """Return the restores of this run's accepted tests, the slowest last."""
+    proven = []
     for test in tests:
-        for claim in facts.tests[test.id].claims if test.id in facts.tests else ():
+        for claim in test.claims:
+            if test.verdict == "accepted" and claim.measure == restore_time.__name__ and claim.measured:
+                proven.append(LastRestore(claim.subject, facts.finished or "", facts.opened.run, claim.measured.value))
+    return sorted(proven, key=lambda restore: restore.seconds or 0)
+
+
+def _verdicts_by_guest(tests: Sequence[TestVerdict], facts: RunFacts) -> dict[str, list[str]]:
+    """Return the verdicts of the tests that restored each guest."""
+    verdicts: dict[str, list[str]] = {}
+    for test in tests:
+        if test.id in facts.tests and test.verdict in WORST_FIRST:
+            for fault in facts.tests[test.id].faults:
+                verdicts.setdefault(fault.restores, []).append(test.verdict)
+    return verdicts
+
+
+def _tiers(tests: Sequence[TestVerdict], facts: RunFacts) -> Iterator[dict[str, Any]]:
+    """Yield a row for each tier whose guests were all restored and timed."""
+    for test in tests:
+        if test.id not in facts.tests:
+            continue
+        for claim in facts.tests[test.id].claims:
             if claim.measure != tier_restore_time.__name__:
                 continue
             with suppress(Inconclusive):  # the test's own findings say why

@@ -48,9 +48,18 @@ def reset(test: TestFacts) -> set[str]:
     return {node for node in nodes(test) if test.told(f"boots/{node}") or boots(test, node)}
 
 
+def reset_since(test: TestFacts, moment: int) -> set[str]:
+    """Return the nodes on which a new boot id was read at that moment (mono ns) or later."""
+    nodes = set()
+    for seen in test.seen:
+        if seen.what.startswith("boot_id/") and seen.is_change and seen.high >= moment:
+            nodes.add(seen.what.removeprefix("boot_id/"))
+    return nodes
+
+
 def boots(test: TestFacts, node: str) -> list[Seen]:
     """Return the changes of the node's boot id."""
-    return [seen for seen in changes(test, f"boot_id/{node}") if seen.old not in (None, seen.new)]
+    return [seen for seen in changes(test, f"boot_id/{node}") if seen.is_change]
 
 
 def reach_is_known(test: TestFacts) -> bool:
@@ -64,12 +73,16 @@ def bystanders(test: TestFacts) -> dict[str, str]:
     if not reach_is_known(test):
         return {}
     rebooted = reset(test)
-    # in an even split nobody knows beforehand which half goes on
-    down = rebooted.union(
-        *(fault.down for fault in test.faults if not (fault.params.get("halves") is True and rebooted))
-    )
-    return {
-        sid: home
-        for sid, home in running(test).items()
-        if down.isdisjoint({sid, home, *map(history.node_of, history.ends(test, sid))})
-    }
+    down = set(rebooted)
+    for fault in test.faults:
+        # in an even split nobody knows beforehand which half goes on, so the resets tell
+        is_decided_split = fault.params.get("halves") is True and rebooted
+        if not is_decided_split:
+            down.update(fault.down)
+
+    spared = {}
+    for sid, home in running(test).items():
+        ended_on = [history.node_of(end) for end in history.ends(test, sid)]
+        if down.isdisjoint({sid, home, *ended_on}):
+            spared[sid] = home
+    return spared

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from pytest_pveha.judge import scene
 from pytest_pveha.judge.guest_outages import stays_of
+from pytest_pveha.judge.intervals import ValuePeriod, touches
 from pytest_pveha.judge.outages import asked_by
 from pytest_pveha.judge.records import RunFacts, TestFacts
 from pytest_pveha.judge.recovery_times import undamaged
@@ -18,6 +19,12 @@ PASSED: Final = "passed"
 _WORST_FIRST: Final = (FAILED, UNSEEN, PASSED)
 
 _OVER_NETWORK: Final = ("icmp", "tcp", "connect", "http")
+
+
+def _only_node_at(stays: Sequence[tuple[str, ValuePeriod]], moment: int) -> str | None:
+    """Return the node that ran the guest at that moment; None during a live migration, when two did."""
+    nodes = {node for node, stay in stays if touches((moment, moment), [stay.possibly])}
+    return nodes.pop() if len(nodes) == 1 else None
 
 
 class ShownOnNodes:
@@ -48,21 +55,22 @@ class ShownOnNodes:
         needs = {"hardware": self._hardware, "network": self._network, "storage": self._storage}
         if not guest.has_nic:
             del needs["network"]
-        return {
-            need: min((outcome(sid, node) for node in guest.nodes), key=_WORST_FIRST.index)
-            for need, outcome in needs.items()
-        }
+        outcomes = {}
+        for need, outcome_on in needs.items():
+            outcomes[need] = min((outcome_on(sid, node) for node in guest.nodes), key=_WORST_FIRST.index)
+        return outcomes
 
     def _note_responses(self, test: TestFacts, sid: str) -> None:
+        """Note on which nodes the guest responded. Its storages work there, and its network if the probe used it."""
         stays = stays_of(test, sid)
-        for probe, runs in test.probes(sid).items():
+        for probe, streaks in test.probes(sid).items():
             kind = asked_by(test, probe)
-            for good in (run for run in runs if run.answer == "good" and kind != "process"):
-                # during a live migration it has two processes, and either may have answered
-                nodes = {node for node, stay in stays if stay.begin[0] <= good.last <= stay.end[1]}
-                if len(nodes) != 1:
+            if kind == "process":
+                continue
+            for streak in streaks:
+                node = _only_node_at(stays, streak.last) if streak.answer == "good" else None
+                if node is None:
                     continue
-                (node,) = nodes
                 self._in_use.update((storage, node) for storage in self._storages.get(sid, ()))
                 if kind in _OVER_NETWORK:
                     self._reached.add((sid, node))
@@ -79,9 +87,12 @@ class ShownOnNodes:
         return PASSED if needed and needed <= self._in_use else UNSEEN
 
     def _by_trials(self, what: str, sid: str, node: str, *, by_itself: bool) -> str:
-        """A trial without a node couldn't be made anywhere."""
-        there = (one for one in self._trials if one.what == what and one.node in (node, ""))
-        outcomes = {one.outcome for one in there if sid in one.guests}
+        """Return the outcome of the trials for that guest and node. ``by_itself``: the guest itself has shown it."""
+        outcomes = set()
+        for trial in self._trials:
+            is_about_node = trial.node in (node, "")  # a trial without a node couldn't be made anywhere
+            if trial.what == what and is_about_node and sid in trial.guests:
+                outcomes.add(trial.outcome)
         if FAILED in outcomes:
             return FAILED
         return PASSED if by_itself or outcomes == {PASSED} else UNSEEN

@@ -10,7 +10,7 @@ from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.claims import place_of_limit
 from pytest_pveha.judge.incident import begin_of, effect_of
 from pytest_pveha.judge.measures.durations import recovery
-from pytest_pveha.judge.phases import first_start, reassigned
+from pytest_pveha.judge.phases import Reassignment, first_start, reassigned
 from pytest_pveha.judge.records import SECOND, TestFacts
 from pytest_pveha.terms import durations
 from pytest_pveha.terms.finding import Finding
@@ -51,28 +51,49 @@ def explained(test: TestFacts, finding: Finding) -> Finding:
 
 def only_late(findings: Iterable[Finding]) -> set[str]:
     """Return the slow phases, if late guests and their services are all that counts against a test; else nothing."""
-    phases = {str(one.fields.get(FIELD, "")) for one in findings if one.counts and one.code != "service_downtime"}
-    return set() if "" in phases else phases
+    phases = set()
+    for finding in findings:
+        if finding.counts and finding.code != "service_downtime":
+            phases.add(str(finding.fields.get(FIELD, "")))
+    has_other_failure = "" in phases
+    return set() if has_other_failure else phases
 
 
 def _slowest(test: TestFacts, finding: Finding) -> tuple[str, float]:
-    """Return the phase that is furthest above its usual length, with its seconds."""
-    guest, (_, _, fault) = finding.subject, effect_of(test)
+    """Return the phase that is furthest above its usual length, with its seconds.
+
+    Raises:
+        Inconclusive: the journal doesn't show the phases of the outage that was too long.
+    """
+    guest = finding.subject
+    _, _, broken = effect_of(test)
+    failover = reassigned(test, guest)
+    started, responded = _start_and_response(test, guest, broken, failover)
     limit = finding.fields.get("objective") or test.scene.guest(guest).rto
-    responded, moved = recovery(test, guest).high, reassigned(test, guest)
-    started = first_start(test, guest, begin_of(test), *([moved[0]] if moved else []))
-    if responded is None or started is None or started[0] is None or not fault < started[1] < responded:
-        raise Inconclusive("its start or its response wasn't seen")
-    places = [seen for seen in test.told(f"service/{guest}") if started[1] < seen.low < responded and seen.old]
-    if any(Placement.of(seen.old).node != Placement.of(seen.new).node for seen in places):
-        raise Inconclusive("it responded only on yet another node")
-    outage, boot = (responded - fault) / SECOND, (responded - started[1]) / SECOND
+    outage, boot = (responded - broken) / SECOND, (responded - started) / SECOND
     if not isinstance(limit, int | float) or outage <= limit:
         raise Inconclusive("another outage was too long")
-    if moved is None:
+    if failover is None:
         if boot <= max(_USUAL[BOOT], limit / 2):
             raise Inconclusive("without a failover only the boot is known")
         return BOOT, boot
-    took = {FENCING: (moved[1] - fault) / SECOND, START: (started[1] - moved[1]) / SECOND, BOOT: boot}
+
+    took = {FENCING: (failover.by - broken) / SECOND, START: (started - failover.by) / SECOND, BOOT: boot}
     phase = max(took, key=lambda name: took[name] - _USUAL[name])
-    return (phase, took[phase]) if took[phase] > _USUAL[phase] else (NONE, took[FENCING])
+    if took[phase] > _USUAL[phase]:
+        return phase, took[phase]
+    return NONE, took[FENCING]
+
+
+def _start_and_response(test: TestFacts, guest: str, broken: int, failover: Reassignment | None) -> tuple[int, int]:
+    """Return by when the guest had started again, and by when it responded on that node (mono ns)."""
+    responded = recovery(test, guest).high
+    lost_nodes = [failover.lost_node] if failover else []
+    start = first_start(test, guest, begin_of(test), *lost_nodes)
+    if responded is None or start is None or start.low is None or not broken < start.high < responded:
+        raise Inconclusive("its start or its response wasn't seen")
+    for seen in test.told(f"service/{guest}"):
+        has_moved = seen.old and Placement.of(seen.old).node != Placement.of(seen.new).node
+        if has_moved and start.high < seen.low < responded:
+            raise Inconclusive("it responded only on yet another node")
+    return start.high, responded

@@ -99,6 +99,5 @@ def _why_not_hit(test: TestFacts, sid: str) -> str:
         return ""
     if any(fault.evacuated.get(sid) in hit for fault in test.faults):
         return MOVED_AWAY
-    if node and any(fault.node in (*fault.of, *fault.down) and not fault.restores for fault in test.faults):
-        return ELSEWHERE
-    return ""
+    a_node_failed = any(fault.node in (*fault.of, *fault.down) and not fault.restores for fault in test.faults)
+    return ELSEWHERE if node and a_node_failed else ""

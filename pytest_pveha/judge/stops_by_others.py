@@ -12,14 +12,16 @@ from pytest_pveha.terms.tasks import POWER_OFF, ChangeKind, task_type
 
 def stopped_by_others(facts: RunFacts, test: TestFacts, sid: str, moment: Span) -> bool:
     """Return whether a task of somebody else stopped the guest at that moment. In doubt, the stop counts as ours."""
-    changes = facts.changed_guests.get(sid)
-    if _may_have_touched(facts, test, sid) or (changes and not _was_left_alone(test, changes, moment)):
+    if _may_have_touched(facts, test, sid):
+        return False
+    our_changes = facts.changed_guests.get(sid)
+    if our_changes and not _was_left_alone(test, our_changes, moment):
         return False
     for author, task in history.causes(test, sid, ChangeKind.STOPPED | ChangeKind.ASKED_OFF):
         is_backup_or_move = task_type(task.type).busy  # a crash may happen meanwhile
         if author.by not in STAYS or not task.id or is_backup_or_move:
             continue
-        if changes and task.type == POWER_OFF:  # our move may have made it power off
+        if our_changes and task.type == POWER_OFF:  # our move may have made it power off
             continue
         end = task.end + history.SOON if author.asked_ha else task.end
         if touches(moment, [(task.begin, end)]):

@@ -23,19 +23,24 @@ def node_verdicts(tests: Sequence[CoveringTest], facts: RunFacts) -> dict[str, s
 
     An accepted test counts only if the node really went down, and not by a clean shutdown.
     """
-    found: dict[str, list[str]] = {node: [] for node in sorted(mapping((facts.found or {}).get("nodes")))}
+    nodes = mapping((facts.found or {}).get("nodes"))
+    verdicts: dict[str, list[str]] = {node: [] for node in sorted(nodes)}
     for test in tests:
         if test.id not in facts.tests or test.verdict in (UNTESTED, *UNCOUNTED):
             continue
-        for node in found.keys() & _concerned(facts.tests[test.id], test.verdict):
-            found[node].append(test.verdict)
-    return {node: worst(verdicts, default=UNTESTED) for node, verdicts in found.items()}
+        for node in verdicts.keys() & _concerned(facts.tests[test.id], test.verdict):
+            verdicts[node].append(test.verdict)
+    return {node: worst(of_node, default=UNTESTED) for node, of_node in verdicts.items()}
 
 
 def _concerned(test: TestFacts, verdict: str) -> set[str]:
-    injected = [fault for fault in test.faults if "fault.inject" in fault.kinds and not fault.trial]
+    """Return the nodes, and perhaps guests, for which the test's verdict counts."""
+    aimed_at, lost_suddenly = set[str](), set[str]()
+    for fault in test.faults:
+        if fault.was_injected and not fault.trial:
+            aimed_at.update(fault.down)
+            if fault.proves not in _PLANNED:
+                lost_suddenly.update(fault.down)
     if verdict != "accepted":
-        return {name for fault in injected for name in fault.down}
-    if not test.scene.nodes:
-        return set()
-    return scene.reset(test) & {name for fault in injected if fault.proves not in _PLANNED for name in fault.down}
+        return aimed_at
+    return scene.reset(test) & lost_suddenly if test.scene.nodes else set()

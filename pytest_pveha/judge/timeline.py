@@ -93,40 +93,37 @@ def timelines(lines: Sequence[Line]) -> list[TestTimeline]:
 
 
 def _timeline(test: TestFacts) -> TestTimeline:
-    fault = zero_of(test)
-    zero = fault if fault is not None else test.opened_at or 0
-    probes = {*test.watched, *(run.probe for run in test.runs)}
-    names = sorted(name for name in probes if not name.startswith(PROCESSES))  # its questions say nothing to readers
+    """Return one test's chart data, in seconds since its fault took effect, or else since it began."""
+    effect = zero_of(test)
+    zero = effect if effect is not None else test.opened_at or 0
+    probes = test.watched.keys() | {streak.probe for streak in test.runs}
+    charted = sorted(name for name in probes if not name.startswith(PROCESSES))  # those say nothing to readers
+    subjects = {watch.subject for watch in test.watched.values()}
+    expectations = [_expectation(row, zero) for row in test.expects]
+    faults = [fault for fault in test.faults if fault.proves and not fault.trial]
     return TestTimeline(
         test=test.id,
         title=test.title,
-        roles=tuple(sorted((role, node) for role, node in test.roles.items())),
-        has_fault=fault is not None,
-        probes=tuple(_probe(test, name, zero) for name in names),
+        roles=tuple(sorted(test.roles.items())),
+        has_fault=effect is not None,
+        probes=tuple(_probe(test, name, zero) for name in charted),
         marks=_marks(test, zero),
-        expectations=(*(_expectation(row, zero) for row in test.expects), *_audits(test)),
+        expectations=(*expectations, *_audits(test)),
         paths=tuple(test.paths),
         rebuild=rebuild_timeline(test, zero),
-        observed={subject: observed(test, subject) for subject in {watch.subject for watch in test.watched.values()}},
-        broken=tuple(
-            ChartedFault(fault.proves, fault.of, fault.node or "")
-            for fault in test.faults
-            if fault.proves and not fault.trial
-        ),
+        observed={subject: observed(test, subject) for subject in subjects},
+        broken=tuple(ChartedFault(fault.proves, fault.of, fault.node or "") for fault in faults),
     )
 
 
 def _probe(test: TestFacts, name: str, zero: int) -> ProbeTimeline:
-    runs = test.sampled(name)
-    watch = test.watch(name)
-    limit = test.limit(name)
-    followed = zip_longest(runs, runs[1:])
-    segments = tuple(
-        ChartedAnswers(_since(run.first, zero), _since(_end(run, following, limit), zero), run.answer, run.saw)
-        for run, following in followed
-        if run is not None
-    )
-    return ProbeTimeline(name, watch.subject or runs[0].subject, watch.what, segments)
+    """Return the probe's answers as segments of the chart, one for each series of equal answers."""
+    streaks, watch, limit = test.sampled(name), test.watch(name), test.limit(name)
+    segments = []
+    for streak, following in zip_longest(streaks, streaks[1:]):
+        end = _end(streak, following, limit)
+        segments.append(ChartedAnswers(_since(streak.first, zero), _since(end, zero), streak.answer, streak.saw))
+    return ProbeTimeline(name, watch.subject or streaks[0].subject, watch.what, tuple(segments))
 
 
 def _end(run: Samples, following: Samples | None, limit: int) -> int:
@@ -137,6 +134,7 @@ def _end(run: Samples, following: Samples | None, limit: int) -> int:
 
 
 def _marks(test: TestFacts, zero: int) -> tuple[ChartedMoment, ...]:
+    """Return the phases, and each fault's injection and heal, in the order of time."""
     marks = [ChartedMoment(phase.name, phase.start, phase.low, phase.high, phase.source) for phase in phases(test)]
     for fault in test.faults:
         if fault.before is not None:

@@ -19,20 +19,37 @@ UNEQUAL: Final = define(
 
 def findings(facts: RunFacts) -> list[Finding]:
     """Return a finding if the nodes differ, or if one doesn't tell its versions."""
-    goal, end, rows = facts.update_baseline, facts.updated_software, facts.updated_nodes
-    if goal is None or not all(node in rows and rows[node].state in FINISHED for node in goal.nodes):
+    if facts.update_baseline is None:
         return []
-    versions = {node: _versions(mapping(mapping(end.software if end else None).get(node))) for node in goal.nodes}
-    differences = [f"{node} doesn't tell them" for node, parts in versions.items() if not parts]
-    for part in sorted({part for parts in versions.values() for part in parts}):
-        having = {parts[part]: node for node, parts in reversed(versions.items()) if part in parts}
-        if len(having) > 1:
-            places = (f"{version} on {node}" for version, node in sorted(having.items()))
-            differences.append(f"{part} is {' and '.join(places)}")
+    nodes = facts.update_baseline.nodes
+    finished = {node for node, update in facts.updated_nodes.items() if update.state in FINISHED}
+    if not finished.issuperset(nodes):
+        return []
+    software = mapping(facts.updated_software.software) if facts.updated_software else {}
+    differences = _differences({node: _versions(mapping(software.get(node))) for node in nodes})
     return [UNEQUAL("", some(differences), differences=some(differences))] if differences else []
 
 
+def _differences(versions: dict[str, dict[str, str]]) -> list[str]:
+    """Return a sentence for each node without versions, and for each package that has several.
+
+    A package that only some nodes have, such as Ceph's monitor, is no difference.
+    """
+    differences = []
+    first_node_with: dict[str, dict[str, str]] = {}
+    for node, packages in versions.items():
+        if not packages:
+            differences.append(f"{node} doesn't tell them")
+        for package, version in packages.items():
+            first_node_with.setdefault(package, {}).setdefault(version, node)
+    for package, node_by_version in sorted(first_node_with.items()):
+        if len(node_by_version) > 1:
+            places = [f"{version} on {node}" for version, node in sorted(node_by_version.items())]
+            differences.append(f"{package} is {' and '.join(places)}")
+    return differences
+
+
 def _versions(software: dict[str, object]) -> dict[str, str]:
-    """A package that only some nodes have, such as Ceph's monitor, is no difference."""
+    """Return the version of each of a node's packages, and of its kernel."""
     parts = {**mapping(software.get("packages")), "kernel": software.get("kernel")}
     return {part: text(version) for part, version in parts.items() if text(version)}

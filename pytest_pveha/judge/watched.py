@@ -27,20 +27,28 @@ def watched_since(test: TestFacts, *names: str) -> int:
         Inconclusive: one of them gave no answer for longer than ``BLIND``.
     """
     fault, _, _ = effect_of(test)
-    begin, end = begin_of(test), fault.heal_at
+    begin = begin_of(test)
     if not names:
         raise Inconclusive("the claim names no nodes")
     for name in names:
-        good = sorted((streak for streak in inside(test, name) if streak.answer == "good"), key=lambda run: run.first)
-        if not good:
-            raise Inconclusive(f"{name} was not asked")
-        seen = min(begin, good[0].last_end) if good[0].first <= begin else begin
-        for streak in good:
-            unheard = (streak.first if end is None else min(streak.first, end)) - seen
-            gap = max(unheard, streak.worst_gap) if streak.last_end > begin else 0
-            if gap > BLIND and seen < (end or seen):
-                raise Inconclusive(f"{name} was not asked for {seconds_up(gap):.1f} s while the fault was in force")
-            seen = max(seen, streak.last_end)
-        if end is not None and end - seen > BLIND:
-            raise Inconclusive(f"{name} was not asked for {seconds_up(end - seen):.1f} s before the fault was healed")
+        _require_answers(test, name, begin, fault.heal_at)
     return begin
+
+
+def _require_answers(test: TestFacts, name: str, begin: int, heal: int | None) -> None:
+    """Raise Inconclusive if it never answered, or not for longer than ``BLIND`` between the fault and its heal."""
+    good = [streak for streak in inside(test, name) if streak.answer == "good"]
+    if not good:
+        raise Inconclusive(f"{name} was not asked")
+    if heal is None:
+        return
+    good.sort(key=lambda streak: streak.first)
+    answered_until = min(begin, good[0].last_end) if good[0].first <= begin else begin
+    for streak in good:
+        gap = max(min(streak.first, heal) - answered_until, streak.worst_gap)
+        if gap > BLIND and streak.last_end > begin and answered_until < heal:
+            raise Inconclusive(f"{name} was not asked for {seconds_up(gap):.1f} s while the fault was in force")
+        answered_until = max(answered_until, streak.last_end)
+    last_gap = heal - answered_until
+    if last_gap > BLIND:
+        raise Inconclusive(f"{name} was not asked for {seconds_up(last_gap):.1f} s before the fault was healed")

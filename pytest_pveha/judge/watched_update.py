@@ -13,7 +13,7 @@ from typing import Any, Final
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge.intervals import Span, changes, touches
 from pytest_pveha.judge.measured import Measured, between
-from pytest_pveha.judge.outages import outages
+from pytest_pveha.judge.outages import outages_of
 from pytest_pveha.judge.records import SECOND, RunFacts, TestFacts
 from pytest_pveha.record.kinds import NEVER, Seen, TaskRecord
 from pytest_pveha.terms.changes import SLACK
@@ -72,72 +72,89 @@ class GuestMove:
 
 def reboots(test: TestFacts) -> list[Reboot]:
     """Return the reboots in their order; none if the test watched no update."""
-    nodes = test.scene.nodes if test.update else ()
-    found = [_reboot(test, node, boot) for node in nodes for boot in test.told(f"boots/{node}")]
+    if not test.update:
+        return []
+    found = []
+    for node in test.scene.nodes:
+        found += [_reboot(test, node, boot) for boot in test.told(f"boots/{node}")]
     return sorted(found, key=lambda reboot: (reboot.at, reboot.node))
 
 
 def _reboot(test: TestFacts, node: str, boot: Seen) -> Reboot:
-    probe = f"node:{node}"
-    silences = [
-        (outage.low, outage.start_low, outage.end_high)
-        for outage in outages(test.sampled(probe), test.limit(probe))
-        if outage.start_low is not None and outage.end_high is not None
-        if touches((outage.start_low, outage.end_high), [(boot.low, boot.high)])
-    ]
-    least, begin, end = max(silences, default=(0, boot.low, boot.high))
+    """Return the reboot that led to a new boot id, timed by the longest silence of the node's API around it."""
+    silences = []
+    for outage in outages_of(test, f"node:{node}"):
+        if outage.start_low is None or outage.end_high is None:
+            continue
+        if touches((outage.start_low, outage.end_high), [boot.span]):
+            silences.append((outage.low, outage.start_low, outage.end_high))
+    surely_away, begin, end = max(silences, default=(0, boot.low, boot.high))
     how = next((seen.new for seen in test.told(f"shutdown/{node}") if seen.old == boot.old), UNKNOWN)
     shutdown = how if how in (CLEAN, RESET) else UNKNOWN
-    return Reboot(node, begin, between(least, end - begin), shutdown, _role(test, node, begin))
+    return Reboot(node, begin, between(surely_away, end - begin), shutdown, _role(test, node, begin))
 
 
 def _role(test: TestFacts, node: str, gone: int) -> str:
     """Return the node's role when its shutdown began: a CRM master hands over before its node is gone."""
-    booted = max((boot.high for boot in test.told(f"boots/{node}") if boot.high < gone), default=gone - GOING_DOWN)
-    stops = [task.begin for task in test.tasks or () if (task.type, task.node) == (STOP_ALL, node)]
-    began = max((stop for stop in stops if booted - SLACK <= stop <= gone), default=gone)
+    began = _shutdown_began(test, node, gone)
     masters = changes(test, "master")
-    known = [seen for seen in masters if seen.high <= began] or masters[:1]
-    return "crm-master" if known and known[-1].new == node else "other"
+    master = masters[0].new if masters else None
+    for seen in masters:
+        if seen.high <= began:
+            master = seen.new
+    return "crm-master" if master == node else "other"
+
+
+def _shutdown_began(test: TestFacts, node: str, gone: int) -> int:
+    """Return when the node last began to stop all its guests in the boot that ended at ``gone``; else ``gone``."""
+    earlier_boots = [boot.high for boot in test.told(f"boots/{node}") if boot.high < gone]
+    booted = max(earlier_boots, default=gone - GOING_DOWN)
+    stops = [task.begin for task in test.tasks or () if (task.type, task.node) == (STOP_ALL, node)]
+    return max((stop for stop in stops if booted - SLACK <= stop <= gone), default=gone)
 
 
 def moves(test: TestFacts) -> list[GuestMove]:
     """Return the moves of all guests in their order, also of those that aren't in the inventory."""
-    tasks: dict[str, list[TaskRecord]] = {sid: [] for sid in test.scene.guests}
+    migrations: dict[str, list[TaskRecord]] = {sid: [] for sid in test.scene.guests}
     for task in sorted(test.tasks or (), key=lambda task: task.begin):
         if task.type in MIGRATIONS:
-            tasks.setdefault(str(GuestId(MIGRATIONS[task.type], task.id)), []).append(task)
-    found = [move for sid in tasks for move in (*_migrations(test, sid, tasks[sid]), *_jumps(test, sid, tasks[sid]))]
+            migrations.setdefault(str(GuestId(MIGRATIONS[task.type], task.id)), []).append(task)
+    found: list[GuestMove] = []
+    for sid, tasks in migrations.items():
+        found += _migrations(test, sid, tasks)
+        found += _jumps(test, sid, tasks)
     return sorted(found, key=lambda move: (move.at, move.guest))
 
 
 def _migrations(test: TestFacts, sid: str, tasks: list[TaskRecord]) -> Iterator[GuestMove]:
-    sightings = [
-        *((seen.high, Placement.of(seen.new).node) for seen in test.told(f"service/{sid}")),
-        *((seen.high, history.node_of(seen)) for seen in _starts(test, sid)),
-        *((task.begin + SLACK, task.node) for task in tasks),
-    ]
+    """Yield a move for each migration task. Its target is the next other node on which the guest was seen."""
+    sightings = [(seen.high, Placement.of(seen.new).node) for seen in test.told(f"service/{sid}")]
+    sightings += [(start.high, history.node_of(start)) for start in _starts(test, sid)]
+    sightings += [(task.begin + SLACK, task.node) for task in tasks]
+    sightings.sort()
     for task in tasks:
-        began = task.begin + SLACK
+        began = task.begin + SLACK  # a task's stored times have that margin at both ends
         seconds = max(0, (task.end - SLACK - began) // SECOND) if task.end < NEVER else None
         if task in test.failed_migrations:
             yield GuestMove(sid, began, task.node, "", "failed migration", seconds)
             continue
-        later = sorted((at, node) for at, node in sightings if at > began and node not in ("", task.node))
-        yield GuestMove(sid, began, task.node, later[0][1] if later else "", "migration", seconds)
+        target = next((node for at, node in sightings if at > began and node not in ("", task.node)), "")
+        yield GuestMove(sid, began, task.node, target, "migration", seconds)
 
 
 def _jumps(test: TestFacts, sid: str, tasks: list[TaskRecord]) -> Iterator[GuestMove]:
     """Yield the guest's starts on another node that no migration explains."""
-    here, since = Placement.of(test.scene.guest(sid).was).node, 0
+    failed = [task for task in tasks if task in test.failed_migrations]
+    succeeded = [task for task in tasks if task not in failed]
+    current_node, there_since = Placement.of(test.scene.guest(sid).was).node, 0
     for start in _starts(test, sid):
-        node, span = history.node_of(start), (start.low, start.high)
-        if touches(span, [_span(task) for task in tasks if task in test.failed_migrations and task.node != node]):
-            continue  # the process that waited for it
-        migrated = [task for task in tasks if task not in test.failed_migrations and since < task.end]
-        if here and node != here and not any(task.begin <= start.high for task in migrated):
-            yield GuestMove(sid, start.high, here, node, "no task")
-        here, since = node, max([start.high, *(task.end for task in migrated if task.begin <= start.high)])
+        node = history.node_of(start)
+        if touches(start.span, [_span(task) for task in failed if task.node != node]):
+            continue  # the process only waited for a migration that failed
+        migration_ends = [task.end for task in succeeded if there_since < task.end and task.begin <= start.high]
+        if current_node and node != current_node and not migration_ends:
+            yield GuestMove(sid, start.high, current_node, node, "no task")
+        current_node, there_since = node, max([start.high, *migration_ends])
 
 
 def _span(task: TaskRecord) -> Span:
@@ -152,9 +169,13 @@ def findings(test: TestFacts) -> list[Finding]:
     """Return a finding if the update's command failed, and one for each failed migration."""
     if test.update is None:
         return []
-    program, code = test.update.program, test.update.exit_code
-    aborted = [ABORTED(move.guest, node=move.source) for move in moves(test) if move.how == "failed migration"]
-    return [*([FAILED(program=program, exit_code=code)] if code else []), *aborted]
+    found = []
+    if test.update.exit_code:
+        found.append(FAILED(program=test.update.program, exit_code=test.update.exit_code))
+    for move in moves(test):
+        if move.how == "failed migration":
+            found.append(ABORTED(move.guest, node=move.source))
+    return found
 
 
 def as_json(facts: RunFacts) -> dict[str, Any] | None:

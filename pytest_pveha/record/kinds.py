@@ -845,6 +845,16 @@ class Seen(LineData):
     """One of api, ssh, bmc and journal NODE."""
 
     @property
+    def span(self) -> tuple[int, int]:
+        """The moments between which the value changed (mono ns)."""
+        return self.low, self.high
+
+    @property
+    def is_change(self) -> bool:
+        """Whether the value differs from an earlier look, and this isn't the first look."""
+        return self.old not in (None, self.new)
+
+    @property
     def is_sound(self) -> bool:
         return bool(self.what) and self.low <= self.high
 

@@ -5,15 +5,16 @@ This goes by the states of placement groups, not by Ceph's health. Method: docs/
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, Protocol
 
 from pytest_pveha.errors import Inconclusive
-from pytest_pveha.judge.intervals import ValuePeriod, spells_among, spells_of
+from pytest_pveha.judge.intervals import Span, ValuePeriod, spells_among, spells_of
 from pytest_pveha.judge.measured import Measured, between, counted
-from pytest_pveha.judge.records import SECOND, TestFacts, integer, strings
+from pytest_pveha.judge.records import SECOND, TestFacts, strings
 from pytest_pveha.judge.registry import UNWATCHED, Definition, Measure
+from pytest_pveha.judge.scene import begin_of_faults
 from pytest_pveha.judge.watched import inside
 from pytest_pveha.record.kinds import INACTIVE_GROUPS, NOT_LISTED, Samples, Seen
 from pytest_pveha.terms.finding import Premise
@@ -47,12 +48,16 @@ def judge_unserved(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
         spells = [spell for spell in spells if spell.begin[1] <= (last_fault.heal_at or until)]
     if any(seen.new != NOT_LISTED for seen in test.told(INACTIVE_GROUPS)):
         return _longest_of_one_group(test, spells, begin, until)
-    worst = max(spells, key=lambda spell: spell.possibly[1] - max(begin, spell.possibly[0]), default=None)
-    if worst is None:
+    if not spells:
         return between(0, 0)
-    surely, possibly = worst.surely, worst.possibly
-    least = max(0, surely[1] - max(begin, surely[0]))
-    return between(least, max(least, possibly[1] - max(begin, possibly[0])))
+    worst = max(spells, key=lambda spell: _length_since(begin, spell.possibly))
+    least = max(0, _length_since(begin, worst.surely))
+    return between(least, max(least, _length_since(begin, worst.possibly)))
+
+
+def _length_since(moment: int, span: Span) -> int:
+    begin, end = span
+    return end - max(moment, begin)
 
 
 def _longest_of_one_group(test: TestFacts, outages: list[ValuePeriod], begin: int, until: int) -> Measured:
@@ -64,12 +69,10 @@ def _longest_of_one_group(test: TestFacts, outages: list[ValuePeriod], begin: in
 
     unlisted = spells_of(test, INACTIVE_GROUPS, NOT_LISTED, until)
     sure, possible = list(unlisted), list(unlisted)
-    for lists in set(map(frozenset, lists_with_group.values())):
+    for lists in {frozenset(lists) for lists in lists_with_group.values()}:  # groups in the same lists are timed once
         sure += spells_among(test, INACTIVE_GROUPS, lists, until)
         possible += spells_among(test, INACTIVE_GROUPS, lists | {NOT_LISTED}, until)
-    least = max((overlap(spell.surely, outage.surely, begin) for spell in sure for outage in outages), default=0)
-    most = max((overlap(spell.possibly, outage.possibly, begin) for spell in possible for outage in outages), default=0)
-    return between(least, max(least, most))
+    return _longest_overlap(sure, possible, outages, begin)
 
 
 @Definition(
@@ -107,12 +110,9 @@ def judge_silent_health(test: TestFacts, subject: str, params: Mapping[str, Any]
     if not health or health[0].high > begin:
         raise Inconclusive("what Ceph's health said before the fault was not seen")
     usual = _complaints(health[0].new)
-    silent = {seen.new for seen in test.seen if seen.what == "ceph/health" and _complaints(seen.new) <= usual}
-    fine = spells_among(test, "ceph/health", silent, until)
-    hurt = spells_of(test, "ceph/hurt", "yes", until)
-    least = max((overlap(quiet.surely, outage.surely, begin) for quiet in fine for outage in hurt), default=0)
-    most = max((overlap(quiet.possibly, outage.possibly, begin) for quiet in fine for outage in hurt), default=0)
-    return between(least, max(least, most))
+    without_news = {seen.new for seen in test.told("ceph/health") if _complaints(seen.new) <= usual}
+    silent = spells_among(test, "ceph/health", without_news, until)
+    return _longest_overlap(silent, silent, spells_of(test, "ceph/hurt", "yes", until), begin)
 
 
 @Definition(
@@ -132,19 +132,33 @@ def _complaints(health: str) -> set[str]:
     return {word for word in health.split() if not word.startswith("(") and word not in ("HEALTH_OK", "HEALTH_WARN")}
 
 
-def overlap(one: tuple[int, int], other: tuple[int, int], begin: int) -> int:
+def _longest_overlap(
+    sure: list[ValuePeriod], possible: list[ValuePeriod], outages: list[ValuePeriod], begin: int
+) -> Measured:
+    """Return the longest time since ``begin`` that a spell shares with an outage.
+
+    The ``sure`` spells give the lower bound, and the ``possible`` ones the upper bound.
+    """
+    least = most = 0
+    for outage in outages:
+        for spell in sure:
+            least = max(least, overlap(spell.surely, outage.surely, begin))
+        for spell in possible:
+            most = max(most, overlap(spell.possibly, outage.possibly, begin))
+    return between(least, max(least, most))
+
+
+def overlap(first: Span, second: Span, begin: int) -> int:
     """Return for how long (ns) both spans last at the same time after ``begin``."""
-    return max(0, min(one[1], other[1]) - max(one[0], other[0], begin))
+    return max(0, min(first[1], second[1]) - max(first[0], second[0], begin))
 
 
 def judge_unreadable_data(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return the greatest number of placement groups that were seen at once in a state in which data is lost."""
     del subject, params
     begin, _ = _watched(test)
-    numbers = [number for seen in _since(test, "ceph/lost", begin) if (number := _whole(seen.new)) is not None]
-    if not numbers:
-        raise Inconclusive("Ceph gave no answer about its placement groups")
-    return counted(max(numbers), max(numbers))
+    most = max(_group_counts(_since(test, "ceph/lost", begin)))
+    return counted(most, most)
 
 
 @Definition(
@@ -162,7 +176,10 @@ def judge_full_ratios(test: TestFacts, subject: str, params: Mapping[str, Any]) 
     """Return how many ratios of fullness were exceeded."""
     del subject, params
     begin, _ = _watched(test)
-    ratios = {word for change in _since(test, "ceph/full", begin) if change.new != "no" for word in change.new.split()}
+    ratios = set()
+    for change in _since(test, "ceph/full", begin):
+        if change.new != "no":
+            ratios.update(change.new.split())
     return counted(len(ratios), len(ratios))
 
 
@@ -182,17 +199,15 @@ def judge_flaps(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Mea
     del subject
     begin, _ = _watched(test)
     meant = set(strings(params.get("osds")))
-    names = sorted({seen.what for seen in test.seen if seen.what.startswith("osd/")})
-    if not names:
+    osd_changes = [seen for seen in test.seen if seen.what.startswith("osd/")]
+    if not osd_changes:
         raise Inconclusive("the OSD map was not seen")
-    count = 0
-    for name in names:
-        losses = sum(
-            1
-            for seen in test.seen
-            if seen.what == name and seen.old is not None and seen.high >= begin and seen.old.startswith("up since")
-        )
-        count += max(0, losses - 1) if name.removeprefix("osd/") in meant else losses
+    losses: Counter[str] = Counter()
+    for seen in osd_changes:
+        was_up = seen.old is not None and seen.old.startswith("up since")
+        if was_up and seen.high >= begin:
+            losses[seen.what.removeprefix("osd/")] += 1
+    count = losses.total() - len(meant & losses.keys())  # the fault explains one loss of each OSD that it took
     return counted(count, count)
 
 
@@ -211,10 +226,7 @@ def judge_rebuilt(test: TestFacts, subject: str, params: Mapping[str, Any]) -> M
     """Return how many placement groups were not active+clean when they were last seen."""
     del subject, params
     _watched(test)
-    changes = sorted((seen for seen in test.seen if seen.what == "ceph/unclean"), key=lambda seen: seen.high)
-    last = next((number for seen in reversed(changes) if (number := _whole(seen.new)) is not None), None)
-    if last is None:
-        raise Inconclusive("Ceph gave no answer about its placement groups")
+    last = _group_counts(sorted(test.told("ceph/unclean"), key=lambda seen: seen.high))[-1]
     return counted(last, last)
 
 
@@ -229,13 +241,17 @@ def rebuilt(why_not: str) -> Measure:
     return Measure(params={UNWATCHED: why_not} if why_not else {}, subject="Ceph")
 
 
-def _whole(value: str) -> int | None:
-    return integer(int(value)) if value.isdigit() and len(value) < 10 else None
+def _group_counts(changes: Iterable[Seen]) -> list[int]:
+    """Return the numbers of placement groups that these changes report. Raises Inconclusive if none is a number."""
+    counts = [int(seen.new) for seen in changes if seen.new.isdigit() and len(seen.new) < 10]
+    if not counts:
+        raise Inconclusive("Ceph gave no answer about its placement groups")
+    return counts
 
 
 def _since(test: TestFacts, what: str, begin: int) -> list[Seen]:
     """Return the last change of ``what`` before the fault, and all later ones."""
-    changes = sorted((seen for seen in test.seen if seen.what == what), key=lambda seen: seen.high)
+    changes = sorted(test.told(what), key=lambda seen: seen.high)
     before = [seen for seen in changes if seen.high < begin]
     return [*before[-1:], *(seen for seen in changes if seen.high >= begin)]
 
@@ -246,10 +262,9 @@ def _watched(test: TestFacts) -> tuple[int, int]:
     Raises:
         Inconclusive: Ceph gave no answer before the fault, or for longer than ``BLIND``.
     """
-    meant = [fault.before for fault in test.faults if fault.before is not None and not fault.trial]
-    if not meant:
+    begin = begin_of_faults(test)
+    if begin is None:
         raise Inconclusive("nothing was broken")
-    begin = min(meant)
     good = sorted((run for run in inside(test, "ceph") if run.answer == "good"), key=lambda run: run.first)
     if not good or good[0].first > begin:
         raise Inconclusive("Ceph was not asked before the fault")
@@ -258,6 +273,7 @@ def _watched(test: TestFacts) -> tuple[int, int]:
 
 
 def _check_gaps(good: list[Samples], begin: int, until: int) -> None:
+    """Raise Inconclusive if Ceph's good answers have a gap longer than ``BLIND`` between those moments."""
     last = begin
     for run in good:
         if run.last < begin:

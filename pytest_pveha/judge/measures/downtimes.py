@@ -10,7 +10,7 @@ from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.blind_spots import THROUGH_ITS_NODE
 from pytest_pveha.judge.guest_history import causes, failback_spans
 from pytest_pveha.judge.intervals import Span, touches
-from pytest_pveha.judge.measured import Measured, at_least, outage_between, seconds_down, seconds_up
+from pytest_pveha.judge.measured import Measured, at_least, greatest, outage_between, seconds_down, seconds_up
 from pytest_pveha.judge.measures.durations import gap_before_claim, usable_probes
 from pytest_pveha.judge.outages import (
     LASTING,
@@ -100,10 +100,8 @@ def _longer_of(first: Measured, second: Measured) -> Measured:
         has_no_upper_bound = measured.high is None
         return never_ended, has_no_upper_bound, measured.low
 
-    high = None
-    if first.high is not None and second.high is not None:
-        high = max(first.high, second.high)
-    return replace(max(first, second, key=severity), low=max(first.low, second.low), high=high)
+    worse = max(first, second, key=severity)
+    return replace(worse, low=max(first.low, second.low), high=greatest([first.high, second.high]))
 
 
 def _sum_outages(test: TestFacts, subject: str, include: Callable[[Outage], bool]) -> Measured:
@@ -130,7 +128,7 @@ def _sum_outages(test: TestFacts, subject: str, include: Callable[[Outage], bool
         for outage in outages_by_probe.get(probe, ()):
             if _counts_against_site(test, subject, probe, outage, period) and include(outage):
                 counted.append(outage)
-        if not counted and asked_by(test, probe) in THROUGH_ITS_NODE and is_secondary(test, probe, probes):
+        if not counted and is_secondary(test, probe, probes):
             continue  # the gaps of a secondary probe without an outage don't widen the bounds
         if counted and test.told(f"reboots/{subject}") and not test.update:
             raise Inconclusive("the guest rebooted from inside meanwhile, so nobody knows which outage was its own")
@@ -236,7 +234,7 @@ def _counts_against_site(test: TestFacts, sid: str, probe: str, outage: Outage, 
         return False
     if asked_by(test, probe) in THROUGH_ITS_NODE:  # such a probe doesn't use the guest's address
         return True
-    return not readdressed(test, sid, (outage.start_high, outage.end_low))
+    return not readdressed(test, sid, outage.surely)
 
 
 def _by_people(test: TestFacts, sid: str, outage: Outage) -> bool:

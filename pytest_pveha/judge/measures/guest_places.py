@@ -5,8 +5,7 @@ Method: docs/explanation/method.md.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from itertools import pairwise
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Protocol
 
 from pytest_pveha.errors import Inconclusive
@@ -37,16 +36,20 @@ def judge_not_moved(test: TestFacts, subject: str, params: Params) -> Measured:
     and it must have started there later.
     """
     victim = _node(params)
-    left = _left(test, victim)
+    node_left = _left(test, victim)
     if not _seen_of(test, f"service/{subject}"):
-        if {node_in(seen.what) for seen in test.told(seen_name("runs", subject))} == {victim}:
+        nodes = {node_in(seen.what) for seen in test.told(seen_name("runs", subject))}
+        if nodes == {victim}:
             return counted(1, 1)  # its node was back before HA noticed anything
         raise Inconclusive(f"where {subject} was nobody asked")
-    reached = _handed_over if GuestId.of(subject).is_container else _came
-    came = reached(test, subject, _begin(test), lambda node: node != victim)
-    if came is None or came[0] >= left.high:
+    find_arrival = _handed_over if GuestId.of(subject).is_container else _came
+    arrival = find_arrival(test, subject, _begin(test), lambda node: node != victim)
+    if arrival is None:
         return counted(1, 1)
-    return counted(0, 0) if came[1] <= left.low else counted(0, 1)
+    earliest, latest = arrival
+    if earliest >= node_left.high:
+        return counted(1, 1)
+    return counted(0, 0) if latest <= node_left.low else counted(0, 1)
 
 
 @Definition(
@@ -91,10 +94,11 @@ def judge_time_away(test: TestFacts, subject: str, params: Params) -> Measured:
     """Return the seconds from the request to empty the node to the guest running elsewhere."""
     _, low, high = effect_of(test)
     victim = _node(params)
-    came = _came(test, subject, low, lambda node: node != victim)
-    if came is None:
+    arrival = _came(test, subject, low, lambda node: node != victim)
+    if arrival is None:
         raise Inconclusive(f"{subject} was not seen to run elsewhere")
-    return between(max(0, came[0] - high), max(0, came[1] - low))
+    earliest, latest = arrival
+    return between(max(0, earliest - high), max(0, latest - low))
 
 
 @Definition(
@@ -113,10 +117,11 @@ def time_away(guests: Iterable[HasSid], node: HasName) -> Measure:
 def judge_time_home(test: TestFacts, subject: str, params: Params) -> Measured:
     """Return the seconds from the heal to the guest running on that node again."""
     home, heal = _node(params), _heal(test)
-    came = _came(test, subject, heal, lambda node: node == home)
-    if came is None:
+    arrival = _came(test, subject, heal, lambda node: node == home)
+    if arrival is None:
         raise Inconclusive(f"{subject} was not seen to run on {home} after the heal")
-    return between(max(0, came[0] - heal), max(0, came[1] - heal))
+    earliest, latest = arrival
+    return between(max(0, earliest - heal), max(0, latest - heal))
 
 
 @Definition(
@@ -168,14 +173,14 @@ def judge_moves(test: TestFacts, subject: str, params: Params) -> Measured:
     heal = _heal(test)
     if not _asked_since(test, heal):
         raise Inconclusive(f"where {subject} was after the heal nobody asked")
-    seen = _seen_of(test, f"service/{subject}")
-    later = [change for change in seen if change.high >= heal]
-    # a service that didn't move before the heal has no earlier line: ``old`` in its first line says where it was
-    places = [change.new for change in seen if change.high < heal][-1:] or [
-        change.old for change in later[:1] if change.old
-    ]
-    nodes = [Placement.of(place).node for place in [*places, *(change.new for change in later)]]
-    count = sum(before != after for before, after in pairwise(nodes))
+    count = 0
+    place: str | None = None
+    for change in _seen_of(test, f"service/{subject}"):
+        if place is None:  # a service has no line before its first change, whose ``old`` says where it was
+            place = change.old or change.new
+        if change.high >= heal and Placement.of(change.new).node != Placement.of(place).node:
+            count += 1
+        place = change.new
     return counted(count, count)
 
 
@@ -219,26 +224,35 @@ def misplaced(guests: Iterable[HasSid], homes: Mapping[str, Sequence[str]]) -> M
 
 
 def judge_parted(test: TestFacts, subject: str, params: Params) -> Measured:
-    """Return how many groups of guests that an HA rule keeps on one node ended on several.
-
-    A guest that never moved has no line of its own: it is still where the others of its group came from.
-    """
+    """Return how many groups of guests that an HA rule keeps on one node ended on several."""
     del subject
     groups = [strings(group) for group in params.get("together") or ()]
     if not groups:
         return counted(0, 0)
-    heal, count = _heal(test), 0
-    if not _asked_since(test, heal):
+    if not _asked_since(test, _heal(test)):
         raise Inconclusive("where the guests were after the heal nobody asked")
-    for group in groups:
-        rows = [seen for sid in group if (seen := _seen_of(test, f"service/{sid}"))]
-        places = {Placement.of(seen[-1].new).node for seen in rows}
-        if rows and len(rows) < len(group):
-            places |= {Placement.of(seen[0].old).node for seen in rows}
-            if "" in places:
-                raise Inconclusive(f"where {' and '.join(group)} were nobody asked")
-        count += len(places) > 1
+    count = sum(len(_final_nodes(test, group)) > 1 for group in groups)
     return counted(count, count)
+
+
+def _final_nodes(test: TestFacts, group: Sequence[str]) -> set[str]:
+    """Return the nodes on which the group's guests ended; none if no guest moved.
+
+    A guest that never moved has no line of its own: it is still where the others of its group came from.
+    """
+    origins, destinations = set(), set()
+    has_unmoved_guest = False
+    for sid in group:
+        if changes := _seen_of(test, f"service/{sid}"):
+            origins.add(Placement.of(changes[0].old).node)
+            destinations.add(Placement.of(changes[-1].new).node)
+        else:
+            has_unmoved_guest = True
+    if not has_unmoved_guest:
+        return destinations
+    if "" in origins | destinations:
+        raise Inconclusive(f"where {' and '.join(group)} were nobody asked")
+    return origins | destinations
 
 
 @Definition(
@@ -258,26 +272,29 @@ def _came(test: TestFacts, subject: str, begin: int, fits: Callable[[str], bool]
 
     A process alone is not enough: while a VM moves live, another process waits on the target.
     """
-    for row in _seen_of(test, f"service/{subject}"):
-        state, node = Placement.of(row.new)
-        if row.old is None or row.high < begin or state != "started" or not fits(node):
-            continue
-        there = [start for start in _seen_of(test, seen_name("process_start", subject, node)) if start.high >= begin]
-        if there:
-            first = there[0]
-            return max(row.low, first.low), max(row.high, first.high)
+    for change, process_starts in _started_by_ha(test, subject, begin, fits):
+        for start in process_starts:
+            if start.high >= begin:
+                return max(change.low, start.low), max(change.high, start.high)
     return None
 
 
 def _handed_over(test: TestFacts, subject: str, begin: int, fits: Callable[[str], bool]) -> tuple[int, int] | None:
     """Return when HA first called the guest started on such a node, if its process was seen there since."""
-    for row in _seen_of(test, f"service/{subject}"):
-        state, node = Placement.of(row.new)
-        if row.old is None or row.high < begin or state != "started" or not fits(node):
-            continue
-        if any(start.high >= row.low for start in _seen_of(test, seen_name("process_start", subject, node))):
-            return row.low, row.high
+    for change, process_starts in _started_by_ha(test, subject, begin, fits):
+        if any(start.high >= change.low for start in process_starts):
+            return change.span
     return None
+
+
+def _started_by_ha(
+    test: TestFacts, subject: str, begin: int, fits: Callable[[str], bool]
+) -> Iterator[tuple[Seen, list[Seen]]]:
+    """Yield each change since ``begin`` to "started" on a node that fits, with the guest's process starts there."""
+    for change in _seen_of(test, f"service/{subject}"):
+        state, node = Placement.of(change.new)
+        if change.old is not None and change.high >= begin and state == "started" and fits(node):
+            yield change, _seen_of(test, seen_name("process_start", subject, node))
 
 
 def _node(params: Params) -> str:
@@ -330,6 +347,7 @@ def _changes(test: TestFacts, what: str, new: str) -> list[Seen]:
 
 
 def _left(test: TestFacts, node: str) -> Seen:
+    """Return when the node first left the membership since the fault. Raises Inconclusive if it didn't."""
     begin = _begin(test)
     left = next((change for change in _changes(test, f"membership/{node}", "offline") if change.high >= begin), None)
     if left is None:

@@ -12,6 +12,7 @@ from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.measured import Measured, counted
 from pytest_pveha.judge.records import TestFacts, strings
 from pytest_pveha.judge.registry import Definition, HasName, Measure, names
+from pytest_pveha.judge.scene import reset_since
 
 RESET_AUDITS: Final = ("boot_ids", "collateral_resets")
 """Audits that compare every other node's boot_id with the one at the beginning of the run."""
@@ -20,21 +21,18 @@ RESET_AUDITS: Final = ("boot_ids", "collateral_resets")
 def judge_collateral_resets(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return how many nodes besides the victims have another boot_id than before the first fault."""
     del subject
-    begin = min((fault.before for fault in test.faults if fault.before is not None), default=0)
-    victims = {node for fault in test.faults if (node := fault.node)} | set(strings(params.get("except")))
-    reset = {
-        name
-        for seen in test.seen
-        for kind, _, name in [seen.what.partition("/")]
-        if kind == "boot_id" and name not in victims and seen.old not in (None, seen.new) and seen.high >= begin
-    }
+    victims = {fault.node for fault in test.faults if fault.node}
+    victims.update(strings(params.get("except")))
+    reset = reset_since(test, min(test.injection_times(), default=0)) - victims
     answers = {audit.answer for audit in test.audits if audit.audit in RESET_AUDITS}
-    if not reset and not answers:
+    if reset:
+        audits_agree = answers in ({"yes"}, {"no"})
+        return counted(len(reset), len(reset) if audits_agree else None)
+    if not answers:
         raise Inconclusive("nobody compared the other nodes' boot_ids with those they had before")
-    if not reset and "no" in answers:
+    if "no" in answers:
         return counted(1, None)
-    complete = answers == {"yes"} or (reset and answers == {"no"})
-    return counted(len(reset), len(reset) if complete else None)
+    return counted(0, 0 if answers == {"yes"} else None)
 
 
 @Definition(
@@ -55,12 +53,12 @@ def judge_violations(test: TestFacts, subject: str, params: Mapping[str, Any]) -
     del subject
     wanted = strings(params.get("audits"))
     audits = [audit for audit in test.audits if not wanted or audit.audit in wanted]
-    names = {audit.audit for audit in audits}
     if not audits:
         raise Inconclusive("no audit was made")
-    harm = sum(audit.answer == "no" for audit in audits)
-    open_questions = sum(audit.answer not in ("yes", "no") for audit in audits) + len(set(wanted) - names)
-    return counted(harm, harm + open_questions)
+    failed = sum(audit.answer == "no" for audit in audits)
+    undecided = sum(audit.answer not in ("yes", "no") for audit in audits)
+    missing = set(wanted) - {audit.audit for audit in audits}
+    return counted(failed, failed + undecided + len(missing))
 
 
 @Definition(

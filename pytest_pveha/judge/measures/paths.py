@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
+from itertools import product
 from typing import Any
 
 from pytest_pveha.errors import Inconclusive
@@ -24,17 +26,19 @@ def judge_fence_path_time(test: TestFacts, subject: str, params: Mapping[str, An
     broken.
     """
     del subject
-    there, absent = _all(test, params)
-    timed = [path for path in there if path.answer == "yes" or (path.answer == "no" and path.seconds[0] > 0)]
+    asked, unasked = _all(test, params)
+    timed = [path for path in asked if path.answer == "yes" or (path.answer == "no" and _least(path) > 0)]
     if not timed:
-        raise Inconclusive(_why([*absent, *(f"{_name(path)}: {path.saw}" for path in there)]))
-    worst = max(timed, key=lambda path: (path.answer == "no", path.seconds[0]))
-    low = max(path.seconds[0] for path in timed)
-    if worst.answer == "no":
-        return Measured(None, low, None, "s", censored=True, about=_why([f"{_name(worst)}: {worst.saw}"]))
-    untold = [*absent, *(f"{_name(path)}: {path.saw}" for path in there if path.answer == "cant_tell")]
-    high = None if untold else max(path.seconds[1] for path in timed)
-    return Measured(low if high is not None else None, low, high, "s", about=_why(untold) or _name(worst))
+        raise Inconclusive(_why(unasked + [_with_answer(path) for path in asked]))
+    low = max(_least(path) for path in timed)
+    unanswered = [path for path in timed if path.answer == "no"]
+    if unanswered:
+        return Measured(None, low, None, "s", censored=True, about=_why([_with_answer(max(unanswered, key=_least))]))
+    unknown = unasked + [_with_answer(path) for path in asked if path.answer == "cant_tell"]
+    if unknown:
+        return Measured(None, low, None, "s", about=_why(unknown))
+    high = max(path.seconds[1] for path in timed)
+    return Measured(low, low, high, "s", about=_name(max(timed, key=_least)))
 
 
 @Definition(
@@ -53,12 +57,7 @@ def fence_path_time(nodes: Iterable[HasName]) -> Measure:
 def judge_broken_paths(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return how many paths are broken: no answer, a refusal, or a user that may not switch power."""
     del subject
-    return _count(
-        test,
-        params,
-        lambda path: "no" if "no" in (path.answer, path.may) else "cant_tell" if _open(path) else "yes",
-        lambda path: path.saw if path.answer != "yes" else path.may_saw,
-    )
+    return _count(test, params, _can_fence, lambda path: path.may_saw if path.answer == "yes" else path.saw)
 
 
 @Definition(
@@ -91,8 +90,21 @@ def wrong_machines(nodes: Iterable[HasName]) -> Measure:
     return Measure(params={"nodes": [node.name for node in nodes]})
 
 
-def _open(path: PathLine) -> bool:
-    return "cant_tell" in (path.answer, path.may)
+def _can_fence(path: PathLine) -> str:
+    """Return whether the BMC answers and lets its user switch power: ``yes``, ``no`` or ``cant_tell``."""
+    answers = path.answer, path.may
+    if "no" in answers:
+        return "no"
+    return "cant_tell" if "cant_tell" in answers else "yes"
+
+
+def _least(path: PathLine) -> float:
+    """Return the seconds that the path took by the asking node's clock."""
+    return path.seconds[0]
+
+
+def _with_answer(path: PathLine) -> str:
+    return f"{_name(path)}: {path.saw}"
 
 
 def _count(
@@ -101,22 +113,32 @@ def _count(
     answer: Callable[[PathLine], str],
     reason: Callable[[PathLine], str],
 ) -> Measured:
-    there, absent = _all(test, params)
-    harm = [f"{_name(path)}: {reason(path)}" for path in there if answer(path) == "no"]
-    untold = [*absent, *(f"{_name(path)}: {reason(path)}" for path in there if answer(path) not in ("yes", "no"))]
-    count = counted(len(harm), len(harm) + len(untold))
-    return Measured(count.value, count.low, count.high, count.unit, about=_why(harm or untold))
+    """Return how many paths have the ``answer`` "no". Those that weren't asked or can't tell raise the upper bound."""
+    asked, unknown = _all(test, params)
+    failed = []
+    for path in asked:
+        if answer(path) == "no":
+            failed.append(f"{_name(path)}: {reason(path)}")
+        elif answer(path) != "yes":
+            unknown.append(f"{_name(path)}: {reason(path)}")
+    return replace(counted(len(failed), len(failed) + len(unknown)), about=_why(failed or unknown))
 
 
 def _all(test: TestFacts, params: Mapping[str, Any]) -> tuple[list[PathLine], list[str]]:
-    """Return the last answer on each path that was asked, and the paths that weren't."""
+    """Return the last answer on each path that was asked, and a sentence for each path that wasn't."""
     nodes = strings(params.get("nodes"))
     if len(set(nodes)) < 2:
         raise Inconclusive("the claim names no two nodes, so there is no path between any")
-    asked = {(path.peer, path.bmc): path for path in test.paths}
-    wanted = [(peer, bmc) for peer in nodes for bmc in nodes if peer != bmc]
-    there = [asked[pair] for pair in wanted if pair in asked]
-    return there, [f"{peer} → {bmc}: was not asked" for peer, bmc in wanted if (peer, bmc) not in asked]
+    last_answers = {(path.peer, path.bmc): path for path in test.paths}
+    asked, unasked = [], []
+    for peer, bmc in product(nodes, nodes):
+        if peer == bmc:
+            continue
+        if (peer, bmc) in last_answers:
+            asked.append(last_answers[peer, bmc])
+        else:
+            unasked.append(f"{peer} → {bmc}: was not asked")
+    return asked, unasked
 
 
 def _name(path: PathLine) -> str:

@@ -39,19 +39,26 @@ def judge_overlaps(test: TestFacts, subject: str, params: Mapping[str, Any]) -> 
     for node in nodes:
         if not test.once(("asked", node), partial(answered_since, test, node, begin)):
             raise Inconclusive(f"nobody looked at the processes of {node}")
-    spells = [ran for node in nodes if (ran := ran_on(test, subject, node, begin, heal))]
-    if not spells:
+    stays_by_node = [ran_on(test, subject, node, begin, heal) for node in nodes]
+    if not any(stays_by_node):
         raise Inconclusive(f"{subject} was not seen running anywhere")
     surely = maybe = 0
-    for here, there in combinations(spells, 2):
-        if any(_meet(one.surely, other.surely) for one, other in product(here, there)):
+    for here, there in combinations(stays_by_node, 2):
+        if any(_meet(first.surely, second.surely) for first, second in product(here, there)):
             surely += 1
-        elif any(_meet(one.possibly, other.possibly) for one, other in product(here, there)):
+        elif any(_meet(first.possibly, second.possibly) for first, second in product(here, there)):
             maybe += 1
-    for node in nodes if not surely else ():
-        if (unseen := test.once(("unseen", node), partial(_unseen, test, node, begin, heal))) > BLIND:
-            raise Inconclusive(f"nobody looked at the processes of {node} for {seconds_up(unseen):.1f} s of the cut")
+    if not surely:
+        _require_watched(test, nodes, begin, heal)
     return counted(surely, surely + maybe)
+
+
+def _require_watched(test: TestFacts, nodes: Iterable[str], begin: int, heal: int) -> None:
+    """Raise Inconclusive if a node that may have lived gave no answer for longer than ``BLIND``."""
+    for node in nodes:
+        unseen = test.once(("unseen", node), partial(_unseen, test, node, begin, heal))
+        if unseen > BLIND:
+            raise Inconclusive(f"nobody looked at the processes of {node} for {seconds_up(unseen):.1f} s of the cut")
 
 
 @Definition(
@@ -73,37 +80,39 @@ def _unseen(test: TestFacts, node: str, begin: int, end: int) -> int:
     A node that died counts as dead until it answers again.
     """
     death = death_if_seen(test, node)
-    answered = sorted((streak.first, streak.last_end) for streak in inside(test, node) if streak.answer == "good")
-    longest, last = 0, begin
-    for first, until in [*answered, (end, end)]:
-        back = min(first, end)
-        if death is not None and last <= death.high <= back:
-            back = death.high
-        longest, last = max(longest, back - last), max(last, until)
+    answers = sorted((streak.first, streak.last_end) for streak in inside(test, node) if streak.answer == "good")
+    longest, silent_since = 0, begin
+    for answered_from, answered_until in [*answers, (end, end)]:
+        silent_until = min(answered_from, end)
+        if death is not None and silent_since <= death.high <= silent_until:
+            silent_until = death.high
+        longest = max(longest, silent_until - silent_since)
+        silent_since = max(silent_since, answered_until)
     return longest
 
 
 def ran_on(test: TestFacts, subject: str, node: str, begin: int, end: int) -> list[ValuePeriod]:
     """Return when the guest's process ran on that node between those moments; a node's death ends it."""
-    starts = test.told(seen_name("process_start", subject, node))
-    spells = []
+    starts_by_age = [seen.span for seen in test.told(seen_name("process_start", subject, node))]
+    stays = []
     for spell in spells_of(test, seen_name("process", subject, node), "running", end):
-        if spell.end[1] < begin or spell.begin[0] >= end:
+        (start_low, start_high), (end_low, end_high) = spell.begin, spell.end
+        if end_high < begin or start_low >= end:
             continue
-        births = [(seen.low, seen.high) for seen in starts if _touch((seen.low, seen.high), spell.begin)]
-        first = max(births, default=spell.begin)
-        last = spell.end
+        # the process's age narrows the bounds of its start
+        age_low, age_high = max((span for span in starts_by_age if _touch(span, spell.begin)), default=spell.begin)
+        start = max(start_low, age_low), min(start_high, age_high)
         death = death_if_seen(test, node)
-        if death is not None and last[0] <= death.high <= last[1]:
-            last = last[0], death.high
-        last = min(end, last[0]), min(end, last[1])
-        spells.append(ValuePeriod((max(first[0], spell.begin[0]), min(first[1], spell.begin[1])), last))
-    return spells
+        if death is not None and end_low <= death.high <= end_high:
+            end_high = death.high
+        stays.append(ValuePeriod(start, (min(end, end_low), min(end, end_high))))
+    return stays
 
 
-def _meet(one: Span, other: Span) -> bool:
-    return max(one[0], other[0]) < min(one[1], other[1])
+def _meet(first: Span, second: Span) -> bool:
+    """Return whether the spans share more than a moment."""
+    return max(first[0], second[0]) < min(first[1], second[1])
 
 
-def _touch(one: Span, other: Span) -> bool:
-    return max(one[0], other[0]) <= min(one[1], other[1])
+def _touch(first: Span, second: Span) -> bool:
+    return max(first[0], second[0]) <= min(first[1], second[1])

@@ -5,14 +5,15 @@ Method: docs/explanation/method.md, "The two sides of a cut".
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.deaths import death_if_seen
 from pytest_pveha.judge.incident import cut_of
-from pytest_pveha.judge.intervals import Span, ValuePeriod, changes, shared, spells_of
+from pytest_pveha.judge.intervals import ValuePeriod, changes, shared, spells_of
 from pytest_pveha.judge.measured import Measured, between, counted
 from pytest_pveha.judge.records import FaultRecord, TestFacts, strings
 from pytest_pveha.judge.registry import Definition, HasName, Measure, names
@@ -34,7 +35,7 @@ def judge_both_quorate(test: TestFacts, subject: str, params: Mapping[str, Any])
     sides = [strings(params.get("one")), strings(params.get("other"))]
     if not all(sides):
         raise Inconclusive("the claim names no two sides")
-    spells = [[spell for node in side for spell in _quorate(test, node, fault, heal)] for side in sides]
+    spells = [list(_side_quorate(test, side, fault, heal)) for side in sides]
     return between(shared(spells, surely=True), shared(spells, surely=False))
 
 
@@ -51,6 +52,12 @@ def both_quorate(one: Iterable[HasName], other: Iterable[HasName]) -> Measure:
     return Measure(params={"one": names(one), "other": names(other)})
 
 
+def _side_quorate(test: TestFacts, side: Iterable[str], fault: FaultRecord, heal: int) -> Iterator[ValuePeriod]:
+    """Yield when each node of one side of the cut called itself quorate."""
+    for node in side:
+        yield from _quorate(test, node, fault, heal)
+
+
 def _quorate(test: TestFacts, node: str, fault: FaultRecord, heal: int) -> list[ValuePeriod]:
     """Return when the node called itself quorate between the fault and its heal."""
     begin = 0 if fault.before is None else fault.before
@@ -58,13 +65,15 @@ def _quorate(test: TestFacts, node: str, fault: FaultRecord, heal: int) -> list[
         raise Inconclusive(f"{node} was not asked whether it is quorate")
     clipped = []
     for spell in spells_of(test, seen_name("quorate", node=node), "yes", heal):
-        last = max(spell.begin[0], _silent_until(test, node, spell.begin[1]))
-        if spell.begin[0] <= heal <= spell.begin[1] and heal - last <= BLIND:
+        (start_low, start_high), (end_low, end_high) = spell.begin, spell.end
+        last_without_quorum = max(start_low, _silent_until(test, node, start_high))
+        if start_low <= heal <= start_high and heal - last_without_quorum <= BLIND:
             continue  # it was not quorate at the last look before the heal, or it was still booting then
-        starts = max(begin, spell.begin[0]), max(begin, spell.begin[1])
-        ends = min(heal, spell.end[0]), min(heal, spell.end[1])
-        if ends[1] > starts[0]:
-            clipped.append(ValuePeriod(starts, ends))
+        start = max(begin, start_low), max(begin, start_high)
+        end = min(heal, end_low), min(heal, end_high)
+        during_cut = ValuePeriod(start, end)
+        if during_cut.longest > 0:
+            clipped.append(during_cut)
     return clipped
 
 
@@ -94,8 +103,10 @@ def judge_time_to_quorum(test: TestFacts, subject: str, params: Mapping[str, Any
     deaths = [death for node in nodes if (death := death_if_seen(test, node)) is not None]
     begin_low = max((death.low for death in deaths), default=heal)
     begin_high = max((death.high for death in deaths), default=heal)
-    back = [_quorate_again(test, node, begin_low) for node in nodes]
-    return between(max(0, max(low for low, _ in back) - begin_high), max(high for _, high in back) - begin_low)
+    returns = [_quorate_again(test, node, begin_low) for node in nodes]
+    back_low = max(seen.low for seen in returns)
+    back_high = max(seen.high for seen in returns)
+    return between(max(0, back_low - begin_high), back_high - begin_low)
 
 
 @Definition(
@@ -110,13 +121,15 @@ def time_to_quorum(nodes: Iterable[HasName]) -> Measure:
     return Measure(params={"nodes": names(nodes)})
 
 
-def _quorate_again(test: TestFacts, node: str, begin: int) -> Span:
-    seen = changes(test, seen_name("quorate", node=node))[-1:]
-    if not seen or (seen[0].old, seen[0].new) != ("no", "yes"):
+def _quorate_again(test: TestFacts, node: str, begin: int) -> Seen:
+    """Return the node's last change, if that regained quorum and held until ``begin``. Otherwise raise Inconclusive."""
+    states = changes(test, seen_name("quorate", node=node))
+    if not states or (states[-1].old, states[-1].new) != ("no", "yes"):
         raise Inconclusive(f"{node} was not seen to be quorate again")
-    if seen[0].high < begin and not answered_since(test, node, begin):  # it found others before the last of them died
+    regained = states[-1]
+    if regained.high < begin and not answered_since(test, node, begin):  # it found others before the last of them died
         raise Inconclusive(f"{node} was not asked whether it stayed quorate")
-    return seen[0].low, seen[0].high
+    return regained
 
 
 def judge_membership_changes(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
@@ -125,12 +138,12 @@ def judge_membership_changes(test: TestFacts, subject: str, params: Mapping[str,
     nodes = strings(params.get("nodes"))
     begin = watched_since(test, *nodes)
     begin = test.trial_began_at() or begin
-    changed = {
-        node
-        for seen in test.seen
-        for kind, node in (("members", node_in(seen.what)), ("membership", seen.what.partition("/")[2]))
-        if seen.high >= begin and seen.what.startswith(kind) and node in nodes and seen.old not in (None, seen.new)
-    }
+    changed = set()
+    for node in nodes:
+        own_view = test.told(seen_name("members", node=node))
+        clusters_view = test.told(f"membership/{node}")
+        if any(seen.is_change and seen.high >= begin for seen in (*own_view, *clusters_view)):
+            changed.add(node)
     return counted(len(changed), len(changed))
 
 
@@ -178,8 +191,8 @@ def judge_rejoins(test: TestFacts, subject: str, params: Mapping[str, Any]) -> M
     nodes = strings(params.get("nodes"))
     begin = watched_since(test, *nodes)
     # a node that was last seen without quorum before this fault returned from an earlier, short cut
-    regained = [seen for seen in test.seen if seen.low >= begin and (seen.old, seen.new) == ("no", "yes")]
-    most = max(sum(seen.what == seen_name("quorate", node=node) for seen in regained) for node in nodes)
+    regained = Counter(seen.what for seen in test.seen if seen.low >= begin and (seen.old, seen.new) == ("no", "yes"))
+    most = max(regained[seen_name("quorate", node=node)] for node in nodes)
     return counted(most, most)
 
 
@@ -205,23 +218,26 @@ def judge_arbiters_apart(test: TestFacts, subject: str, params: Mapping[str, Any
     """
     del subject
     fault, begin, heal = cut_of(test)
-    sides = [strings(params.get("one")), strings(params.get("other"))]
-    quorate = [
-        side
-        for side in sides
-        if any(heal in spell.possibly for node in side for spell in _quorate(test, node, fault, heal))
-    ]
-    if len(quorate) != 1:
-        raise Inconclusive(f"{'both sides were' if quorate else 'neither side was'} seen to go on until the heal")
-    mons = [node for node in strings(params.get("mons")) if node in quorate[0]]
+    winners = []
+    for side in (strings(params.get("one")), strings(params.get("other"))):
+        if any(heal in spell.possibly for spell in _side_quorate(test, side, fault, heal)):
+            winners.append(side)
+    if len(winners) != 1:
+        raise Inconclusive(f"{'both sides were' if winners else 'neither side was'} seen to go on until the heal")
+    (winner,) = winners
+    mons = [node for node in strings(params.get("mons")) if node in winner]
     if not mons:
-        raise Inconclusive(f"no mon stands on the side that went on ({', '.join(quorate[0])})")
+        raise Inconclusive(f"no mon stands on the side that went on ({', '.join(winner)})")
     watched_since(test, *(f"mon:{node}" for node in mons))
-    spells = [spell for node in mons for spell in spells_of(test, seen_name("mon", node=node), "in quorum", heal)]
-    whole = [ValuePeriod((begin, begin), (heal, heal))]
-    surely, possibly = shared([spells, whole], surely=True), shared([spells, whole], surely=False)
-    measured = between(max(0, heal - begin - possibly), heal - begin - surely)
-    return replace(measured, about=f"{', '.join(quorate[0])} went on; its mons: {', '.join(mons)}")
+
+    in_quorum = []
+    for node in mons:
+        in_quorum += spells_of(test, seen_name("mon", node=node), "in quorum", heal)
+    cut = ValuePeriod((begin, begin), (heal, heal))
+    least_with_mon = shared([in_quorum, [cut]], surely=True)
+    most_with_mon = shared([in_quorum, [cut]], surely=False)
+    without_mon = between(max(0, cut.longest - most_with_mon), cut.longest - least_with_mon)
+    return replace(without_mon, about=f"{', '.join(winner)} went on; its mons: {', '.join(mons)}")
 
 
 @Definition(

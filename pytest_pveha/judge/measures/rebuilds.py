@@ -56,7 +56,7 @@ class RebuildWork(Protocol):
 
 
 class HostWork(RebuildWork, Protocol):
-    """The same for a whole host."""
+    """What the rebuild of a whole host has to copy."""
 
     @property
     def name(self) -> str: ...
@@ -109,17 +109,22 @@ def rebuild_of(test: TestFacts) -> Rebuild:
     if fault is None or fault.before is None or fault.heal_at is None:
         raise Inconclusive("no fault was injected and healed")
     broken, healed = fault.before, fault.heal_at
-    outs = (seen for seen in changes(test, "ceph/in") if _number(seen.new) < _number(seen.old))
-    out = next((seen for seen in outs if broken < seen.high <= healed), None)
-    if out is None:
-        raise Inconclusive("Ceph was not seen to mark an OSD out")
-    states = [seen for seen in changes(test, "ceph/unclean") if out.high <= seen.high <= healed]
-    ends = [(seen.low, seen.high) for seen in states[-1:] if seen.new == "0"]
-    # the test may see the end first, and then heals at once
-    met = (row for row in test.expects if (row.code, row.outcome) == (_CLEAN, "met"))
-    ends += [(row.low or out.low, row.high) for row in met if row.high and out.high <= row.high <= healed]
-    end = next(((max(out.low, low - LAG), high) for low, high in ends), None)
-    return Rebuild(broken, (out.low, out.high), end, healed)
+    for osds_in in changes(test, "ceph/in"):
+        if broken < osds_in.high <= healed and _number(osds_in.new) < _number(osds_in.old):
+            return Rebuild(broken, osds_in.span, _clean_again(test, osds_in, healed), healed)
+    raise Inconclusive("Ceph was not seen to mark an OSD out")
+
+
+def _clean_again(test: TestFacts, marked_out: Seen, healed: int) -> Span | None:
+    """Return when all placement groups were active+clean again; None if that wasn't seen before the heal."""
+    unclean = [seen for seen in changes(test, "ceph/unclean") if marked_out.high <= seen.high <= healed]
+    if unclean and unclean[-1].new == "0":
+        return max(marked_out.low, unclean[-1].low - LAG), unclean[-1].high
+    for expectation in test.expects:  # the test may see the end first, and then heals at once
+        saw_clean = (expectation.code, expectation.outcome) == (_CLEAN, "met")
+        if saw_clean and expectation.high and marked_out.high <= expectation.high <= healed:
+            return max(marked_out.low, (expectation.low or 0) - LAG), expectation.high
+    return None
 
 
 def _number(text: str | None) -> float:
@@ -176,30 +181,43 @@ def _whole_rebuild(test: TestFacts, size: int) -> float:
 
 def _extrapolated(counts: Sequence[Seen], begin: float) -> tuple[float, float]:
     """Return for how long the number of missing copies was seen to fall, and when it would be zero since ``begin``."""
-    first = max(counts, key=lambda seen: _number(seen.new), default=None)  # it grows while groups still peer
-    if first is None or (made := _number(first.new) - _number(counts[-1].new)) <= 0:
+    peak = max(counts, key=lambda seen: _number(seen.new), default=None)  # it grows while groups still peer
+    if peak is None or _number(peak.new) <= _number(counts[-1].new):
         raise Inconclusive("the rebuild was not seen to make progress")
     last = counts[-1]
-    seen_for = last.high - first.high
-    return seen_for, last.high - begin + _number(last.new) * seen_for / made
+    still_missing = _number(last.new)
+    copies_made = _number(peak.new) - still_missing
+    seen_for = last.high - peak.high
+    time_left = still_missing * seen_for / copies_made
+    return seen_for, last.high - begin + time_left
 
 
 def judge_estimate(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return the seconds for the claim's ``work``, if each receiving OSD is as fast as in the test's rebuild."""
     del subject
-    size, receivers, work, sharers = (
-        integer(params.get(key)) or 0 for key in ("bytes", "receivers", "work_bytes", "work_receivers")
-    )
-    if min(receivers, sharers) <= 0:
+    test_bytes = integer(params.get("bytes")) or 0
+    test_receivers = integer(params.get("receivers")) or 0
+    work_bytes = integer(params.get("work_bytes")) or 0
+    work_receivers = integer(params.get("work_receivers")) or 0
+    if test_receivers <= 0 or work_receivers <= 0:
         raise Inconclusive("no OSD is known that would receive the copies")
-    rate = size / _whole_rebuild(test, size) / receivers
-    seconds = work / (rate * sharers)
-    step = 10 if seconds < 600 else 60 if seconds < 7200 else 600  # more digits would feign precision
-    seconds = math.ceil(seconds / step) * step
-    about = f"an estimate: {gib(work)} to {sharers} OSD{'s' * (sharers > 1)}, at {rate / _MIB:.1f} MiB/s per OSD"
+    rate_per_osd = test_bytes / _whole_rebuild(test, test_bytes) / test_receivers
+    seconds = _rounded_up(work_bytes / (rate_per_osd * work_receivers))
+    osds = "OSDs" if work_receivers > 1 else "OSD"
+    about = f"an estimate: {gib(work_bytes)} to {work_receivers} {osds}, at {rate_per_osd / _MIB:.1f} MiB/s per OSD"
     if params.get("waits"):
         about += "; Ceph can't rebuild this host elsewhere, so the time begins when the host is replaced"
     return Measured(seconds, seconds, seconds, "s", about=about)
+
+
+def _rounded_up(seconds: float) -> int:
+    """Round an estimate up to ten seconds, a minute or ten minutes. More digits would feign precision."""
+    step = 600
+    if seconds < 600:
+        step = 10
+    elif seconds < 7200:
+        step = 60
+    return math.ceil(seconds / step) * step
 
 
 def _estimate(loss: PredictedLoss, work: RebuildWork, subject: str, **more: bool) -> Measure:
@@ -268,19 +286,24 @@ class Writes:
 
         The slowest 1 % are left out, because a few writes wait for peering in every rebuild.
         """
-        middles, left = Counter[int](), self.took.total() - self.took.total() // 100
+        fastest: Counter[int] = Counter()
+        wanted = self.took.total() - self.took.total() // 100
         for step, count in sorted(self.took.items()):
-            middles[sum(latency.span(step)) // latency.STEP] = min(count, left)
-            left -= min(count, left)
-        mean, error = mean_of(middles)  # it takes these twentieths of a millisecond for hundredths of a second
+            middle = sum(latency.span(step)) // latency.STEP  # in twentieths of a millisecond
+            fastest[middle] = min(count, wanted)
+            wanted -= fastest[middle]
+        mean, error = mean_of(fastest)  # it takes them for hundredths of a second, which are 200 times as long
         return mean / 200, error / 200
 
     def percentile(self, percent: int) -> Measured:
         """Return the milliseconds within which that share of the writes returned, by the nearest rank."""
-        rank = -(-(self.took.total() + self.hung) * percent // 100)
-        spans = [(latency.span(step), count) for step, count in self.took.items()]
-        low = _ranked([*((span[0], count) for span, count in spans), (SECOND, self.hung)], rank)
-        high = _ranked([(span[1], count) for span, count in spans], rank) if spans else None
+        rank = -(-(self.took.total() + self.hung) * percent // 100)  # rounded up
+        lower_bounds, upper_bounds = [(SECOND, self.hung)], []
+        for step, count in self.took.items():
+            shortest, longest = latency.span(step)
+            lower_bounds.append((shortest, count))
+            upper_bounds.append((longest, count))
+        low, high = _ranked(lower_bounds, rank), _ranked(upper_bounds, rank)
         if low is None or high is None:
             return Measured(None, (low or 0) / 1e6, None, "ms", censored=True)
         return Measured((low + high) / 2e6, low / 1e6, high / 1e6, "ms")
@@ -288,8 +311,10 @@ class Writes:
 
 def _ranked(counts: Sequence[tuple[int, int]], rank: int) -> int | None:
     """Return the value at that rank, counted from 1; None if there are fewer."""
+    passed = 0
     for value, count in sorted(counts):
-        if count and (rank := rank - count) <= 0:
+        passed += count
+        if count and passed >= rank:
             return value
     return None
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
+from itertools import chain
 from typing import Any, Final
 
 from pytest_pveha.errors import Inconclusive
@@ -16,6 +17,7 @@ from pytest_pveha.judge.intervals import Span
 from pytest_pveha.judge.measured import Measured, between, counted
 from pytest_pveha.judge.records import SECOND, TestFacts, strings, text
 from pytest_pveha.judge.registry import Definition, HasName, Measure, names
+from pytest_pveha.judge.scene import reset_since
 from pytest_pveha.judge.watched import answered_since
 from pytest_pveha.record.kinds import Seen
 
@@ -51,9 +53,12 @@ def which_watchdog(test: TestFacts, params: Mapping[str, Any]) -> str:
 
 def _bmc_logs(test: TestFacts, nodes: Sequence[str]) -> str:
     """Return what the BMCs' own logs say of the nodes, as the end of a sentence. It decides nothing."""
-    events = {node: [seen.new for seen in test.told(f"bmc_log/{node}")] for node in nodes}
-    words = [f"{node} {', '.join(dict.fromkeys(entries))}" for node, entries in events.items() if entries]
-    return f"; in its BMC's log: {'; '.join(words)}" if words else ""
+    logs = []
+    for node in dict.fromkeys(nodes):
+        events = dict.fromkeys(seen.new for seen in test.told(f"bmc_log/{node}"))
+        if events:
+            logs.append(f"{node} {', '.join(events)}")
+    return f"; in its BMC's log: {'; '.join(logs)}" if logs else ""
 
 
 def victim_of(test: TestFacts, params: Mapping[str, Any]) -> str:
@@ -139,11 +144,12 @@ def judge_starved_for(test: TestFacts, subject: str, params: Mapping[str, Any]) 
     spans = {}
     for node in nodes_to_die(params):
         death = death_of(test, node)
-        fed = _last_feed(test, node, begin, death.low)
-        if fed is None:
+        feed = _last_feed(test, node, begin, death.low)
+        if feed is None:
             spans[node] = 0, death.high - (begin - LRM_ROUND)
         else:
-            spans[node] = death.low - fed[1], death.high - fed[0]
+            fed_low, fed_high = feed
+            spans[node] = death.low - fed_high, death.high - fed_low
     measured = least_of(spans)
     return replace(measured, about=measured.about + _bmc_logs(test, sorted(spans)))
 
@@ -166,13 +172,14 @@ def _last_feed(test: TestFacts, node: str, begin: int, died: int) -> Span | None
     def logged(word: str) -> list[Seen]:
         return [seen for seen in test.told(f"{word}/{node}") if begin <= seen.low <= died]
 
-    unfed = [
-        warning
-        for warning in logged("starving")
-        if not any(fed.new == warning.new and fed.high >= warning.high for fed in logged("fed"))
-    ]
-    lines, (least, most) = (unfed, WARNS_AFTER) if unfed else (logged("expired"), EXPIRES_AFTER)
-    return min(((seen.low - most, seen.high - least) for seen in lines), default=None)
+    warnings = []
+    for warning in logged("starving"):
+        was_fed_again = any(feed.new == warning.new and feed.high >= warning.high for feed in logged("fed"))
+        if not was_fed_again:
+            warnings.append(warning)
+    lines = warnings or logged("expired")
+    least_delay, most_delay = WARNS_AFTER if warnings else EXPIRES_AFTER
+    return min(((line.low - most_delay, line.high - least_delay) for line in lines), default=None)
 
 
 def nodes_to_die(params: Mapping[str, Any]) -> list[str]:
@@ -198,10 +205,10 @@ def judge_last_reset(test: TestFacts, subject: str, params: Mapping[str, Any]) -
     del subject
     fault, _, high = effect_of(test)
     deaths = [death_of(test, node) for node in nodes_to_die(params)]
-    end = high if fault.after is None else fault.after
-    return between(
-        max(0, max(death.low for death in deaths) - end), max(death.high for death in deaths) - begin_of(test)
-    )
+    cut_by = high if fault.after is None else fault.after
+    last_lived = max(death.low for death in deaths)
+    all_dead = max(death.high for death in deaths)
+    return between(max(0, last_lived - cut_by), all_dead - begin_of(test))
 
 
 @Definition(
@@ -220,15 +227,11 @@ def judge_sides_reset(test: TestFacts, subject: str, params: Mapping[str, Any]) 
     del subject
     begin = begin_of(test)
     sides = [strings(params.get("one")), strings(params.get("other"))]
-    for node in [node for side in sides for node in side]:
+    for node in chain(*sides):
         if not answered_since(test, node, begin):
             raise Inconclusive(f"{node} was not asked for its boot id")
-    reset = {
-        seen.what.partition("/")[2]
-        for seen in test.seen
-        if seen.what.startswith("boot_id/") and seen.high >= begin and seen.old not in (None, seen.new)
-    }
-    count = sum(bool(reset & set(side)) for side in sides)
+    reset = reset_since(test, begin)
+    count = sum(not reset.isdisjoint(side) for side in sides)
     return counted(count, count)
 
 
@@ -246,29 +249,29 @@ def sides_reset(one: Iterable[HasName], other: Iterable[HasName]) -> Measure:
 def judge_power_spread(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return the seconds from the first to the last of the nodes losing power.
 
-    A node's silence times its loss if that was seen, because BMCs may be late, and each by another time.
-
     Raises:
         Inconclusive: the claim names no node, or the BMC of one was not seen to say off.
     """
     del subject
-    nodes = strings(params.get("nodes"))
     begin = begin_of(test)
-    spans = []
-    for node in nodes:
-        off = [seen for seen in test.told(f"chassis/{node}") if seen.new == "off" and seen.high >= begin]
-        if not off:
-            raise Inconclusive(f"the BMC of {node} was not seen to say off")
-        first = min(off, key=lambda seen: seen.high)
-        confirmed = first.high
-        for seen in test.told(f"answering/{node}"):
-            if (seen.old, seen.new) == ("yes", "no") and begin <= seen.high and seen.low <= confirmed:
-                first = seen
-        spans.append((max(begin, first.low), first.high))
-    if not spans:
+    losses = [_power_loss(test, node, begin) for node in strings(params.get("nodes"))]
+    if not losses:
         raise Inconclusive("the claim names no node that was to lose power")
-    least = max(0, max(low for low, _ in spans) - min(high for _, high in spans))
-    return between(least, max(high for _, high in spans) - min(low for low, _ in spans))
+    lows = [max(begin, loss.low) for loss in losses]
+    highs = [loss.high for loss in losses]
+    return between(max(0, max(lows) - min(highs)), max(highs) - min(lows))
+
+
+def _power_loss(test: TestFacts, node: str, begin: int) -> Seen:
+    """Return when the node lost power: when it fell silent if that was seen, because its BMC may be late."""
+    off = [seen for seen in test.told(f"chassis/{node}") if seen.new == "off" and seen.high >= begin]
+    if not off:
+        raise Inconclusive(f"the BMC of {node} was not seen to say off")
+    by_bmc = min(off, key=lambda seen: seen.high)
+    for seen in reversed(test.told(f"answering/{node}")):
+        if (seen.old, seen.new) == ("yes", "no") and begin <= seen.high and seen.low <= by_bmc.high:
+            return seen
+    return by_bmc
 
 
 @Definition(

@@ -7,9 +7,10 @@ from dataclasses import dataclass, replace
 from typing import Any, Final, Protocol
 
 from pytest_pveha.errors import Inconclusive
-from pytest_pveha.judge.measured import Measured, at_least, between, seconds_up
+from pytest_pveha.judge.measured import Measured, at_least, between, seconds_up, sum_of
 from pytest_pveha.judge.records import SECOND, TestFacts, integer, real, strings
 from pytest_pveha.judge.registry import Definition, HasName, HasSid, Measure
+from pytest_pveha.record.kinds import ExpectLine
 from pytest_pveha.terms.durations import length
 
 MIB: Final = 1 << 20
@@ -24,27 +25,29 @@ def judge_restore_time(test: TestFacts, subject: str, params: Mapping[str, Any])
     fault = next((fault for fault in test.faults if fault.restores == subject), None)
     if fault is None or fault.before is None:
         raise Inconclusive(f"no restore of {subject} was asked for")
-    asked_low, asked_high = fault.before, fault.before if fault.after is None else fault.after
+    asked_low = fault.before
+    asked_high = fault.before if fault.after is None else fault.after
     marks = strings(params.get("marks"))
     if not marks:
         raise Inconclusive("the claim names no mark")
-    reached = []
-    measured: Measured | None = None
+
+    times: list[Measured] = []
+    remarks = []
     for mark in marks:
-        row = next((expect for expect in reversed(test.expects) if expect.condition == mark), None)
-        if row is None:
-            raise Inconclusive(f"it was not looked whether {mark}")
-        low, high = row.low, row.high
-        if row.outcome == "not_met":
-            waited = row.within or 0.0
-            return at_least(round(waited * SECOND)) if measured is None else at_least(round(measured.low * SECOND))
-        if row.outcome != "met" or low is None or high is None:
+        wait = _last_wait_for(test, mark)
+        if wait.outcome == "not_met":
+            seconds = times[-1].low if times else wait.within or 0.0
+            return at_least(round(seconds * SECOND))
+        if wait.outcome != "met" or wait.low is None or wait.high is None:
             raise Inconclusive(f"whether {mark} could not be told")
-        measured = between(max(0, low - asked_high), max(0, high - asked_low))
-        reached.append(f"{mark} after {seconds_up(max(0, high - asked_low)):.1f} s")
-    assert measured is not None
-    about = "; ".join([*reached, *_speed(fault.params, reached, test, asked_low, marks[0])])
-    return Measured(measured.value, measured.low, measured.high, measured.unit, about=about)
+        longest = max(0, wait.high - asked_low)
+        times.append(between(max(0, wait.low - asked_high), longest))
+        remarks.append(f"{mark} after {seconds_up(longest):.1f} s")
+
+    size, restored_by = real(fault.params.get("size")), _last_wait_for(test, marks[0]).high
+    if size and restored_by is not None and restored_by > asked_low:
+        remarks.append(f"{size / MIB / ((restored_by - asked_low) / SECOND):.0f} MiB/s")
+    return replace(times[-1], about="; ".join(remarks))
 
 
 @Definition(
@@ -58,14 +61,11 @@ def restore_time(guest: HasSid, until: Iterable[HasName]) -> Measure:
     return Measure(guests=(guest,), params={"marks": [mark.name for mark in until]})
 
 
-def _speed(params: Mapping[str, Any], reached: list[str], test: TestFacts, asked: int, first: str) -> list[str]:
-    """Return how much the restore read in a second, as words; nothing if that is unknown."""
-    size = real(params.get("size"))
-    row = next((expect for expect in reversed(test.expects) if expect.condition == first), None)
-    high = row.high if row is not None else None
-    if not size or not reached or high is None or high <= asked:
-        return []
-    return [f"{size / MIB / ((high - asked) / SECOND):.0f} MiB/s"]
+def _last_wait_for(test: TestFacts, mark: str) -> ExpectLine:
+    for expectation in reversed(test.expects):
+        if expectation.condition == mark:
+            return expectation
+    raise Inconclusive(f"it was not looked whether {mark}")
 
 
 class WholeTier(Protocol):
@@ -131,20 +131,24 @@ def tier_restore(test: TestFacts, params: Mapping[str, Any]) -> TierRestore:
     sids = strings(params.get("guests"))
     if not sids:
         raise Inconclusive("the claim names no guest")
-    whole = [judge_restore_time(test, sid, {"marks": list(marks.get(sid, ()))}) for sid in sids]
-    copying = [judge_restore_time(test, sid, {"marks": list(marks[sid][:1])}) for sid in sids]
-    low, highs = sum(one.low for one in whole), [one.high for one in whole if one.high is not None]
-    took = Measured(None, low, None, "s", censored=True)
-    if len(highs) == len(whole):
-        took = Measured((low + sum(highs)) / 2, low, sum(highs), "s")
+    whole_times, copying = [], []
+    for sid in sids:
+        whole_times.append(judge_restore_time(test, sid, {"marks": marks.get(sid, [])}))
+        until_first_mark = judge_restore_time(test, sid, {"marks": marks[sid][:1]})
+        copying.append(until_first_mark.value or 0)
+    sizes = [integer(fault.params.get("size")) or 0 for fault in test.faults if fault.restores in sids]
+
+    def count(key: str) -> int:
+        return max(0, integer(params.get(key)) or 0)
+
     return TierRestore(
-        took,
-        len(sids),
-        size=sum(integer(fault.params.get("size")) or 0 for fault in test.faults if fault.restores in sids),
-        copying=sum(one.value or 0 for one in copying),
-        others=max(0, integer(params.get("others")) or 0),
-        others_size=max(0, integer(params.get("others_size")) or 0),
-        unsaved=max(0, integer(params.get("unsaved")) or 0),
+        took=sum_of(whole_times),
+        guests=len(sids),
+        size=sum(sizes),
+        copying=sum(copying),
+        others=count("others"),
+        others_size=count("others_size"),
+        unsaved=count("unsaved"),
     )
 
 

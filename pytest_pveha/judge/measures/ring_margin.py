@@ -21,11 +21,13 @@ _OWN_LINK = "Give corosync a link without other traffic"
 def judge_worst_latency(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return the highest round trip in ms that any of the nodes measured between two readings."""
     del subject
-    timed = [(line.least, line.most, line) for line in _lines(test, params) if line.least is not None and line.most]
-    if lacking := sorted(set(strings(params.get("nodes"))) - {line.node for _, _, line in timed}):
-        raise Inconclusive(f"corosync on {', '.join(lacking)} measured no round trip during the fault")
-    _, high, worst = max(timed, key=lambda row: row[1])
-    low = max(least for least, _, _ in timed)
+    timed = [line for line in _lines(test, params) if line.least is not None and line.most]
+    lacking = set(strings(params.get("nodes"))) - {line.node for line in timed}
+    if lacking:
+        raise Inconclusive(f"corosync on {', '.join(sorted(lacking))} measured no round trip during the fault")
+    worst = max(timed, key=lambda line: line.most or 0)
+    low = max(line.least for line in timed if line.least is not None)
+    high = worst.most or 0
     about = f"{worst.node} → {worst.peer} on link {worst.link}, {_share(high, worst)}"
     return Measured((low + high) / 2, low, high, "ms", about=about)
 

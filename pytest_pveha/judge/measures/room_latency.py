@@ -6,11 +6,12 @@ Method: docs/explanation/method.md, "The ways between rooms".
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Final
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from itertools import pairwise
+from typing import Any, Final, NamedTuple
 
 from pytest_pveha.errors import Inconclusive
-from pytest_pveha.judge.measured import Measured, number
+from pytest_pveha.judge.measured import Measured, greatest, number
 from pytest_pveha.judge.records import TestFacts, strings, text
 from pytest_pveha.judge.registry import Definition, Measure
 from pytest_pveha.record.kinds import Echo
@@ -27,6 +28,21 @@ Way = tuple[str, str]
 """The names of a node and of another machine."""
 
 
+class _Estimate(NamedTuple):
+    """A figure of one way in ms, with its bounds. ``high`` is None if the sample is too small."""
+
+    low: float
+    value: float
+    high: float | None
+
+
+def _worst_of(estimates: Collection[_Estimate], about: str) -> Measured:
+    """Return the greatest value and the greatest bounds, which may be those of different ways."""
+    high = greatest(estimate.high for estimate in estimates)
+    value = None if high is None else max(estimate.value for estimate in estimates)
+    return Measured(value, max(estimate.low for estimate in estimates), high, "ms", about=about)
+
+
 def _ways(ways: Iterable[Way]) -> dict[str, Any]:
     return {"ways": [list(way) for way in ways]}
 
@@ -38,18 +54,15 @@ def judge_round_trip(test: TestFacts, subject: str, params: Mapping[str, Any]) -
         Inconclusive: a way was not measured, or nothing came back on it.
     """
     del subject
-    percentiles = {}
+    percentiles, medians = {}, {}
     for echo in _all(test, params):
         if not echo.times:
             raise _unanswered(echo)
-        percentiles[_name(echo)] = _percentile(sorted(echo.times), 0.99), _middle(echo.times)
-    name = max(percentiles, key=lambda way: percentiles[way][0][1])
-    low = max(bounds[0] for bounds, _ in percentiles.values())
-    value = max(bounds[1] for bounds, _ in percentiles.values())
-    highs = [bounds[2] for bounds, _ in percentiles.values()]
-    high = None if None in highs else max(bound for bound in highs if bound is not None)
-    about = f"{name}, half of them within {number(percentiles[name][1])} ms; the slowest of {len(percentiles)} ways"
-    return Measured(value if high is not None else None, low, high, "ms", about=about)
+        percentiles[_name(echo)] = _percentile(sorted(echo.times), 0.99)
+        medians[_name(echo)] = _middle(echo.times)
+    slowest = max(percentiles, key=lambda way: percentiles[way].value)
+    about = f"{slowest}, half of them within {number(medians[slowest])} ms; the slowest of {len(percentiles)} ways"
+    return _worst_of(percentiles.values(), about)
 
 
 @Definition(
@@ -70,19 +83,22 @@ def judge_jitter(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Me
         Inconclusive: a way was not measured, or too little came back on it.
     """
     del subject
-    jitters = {}
-    for echo in _all(test, params):
-        if not echo.times:
-            raise _unanswered(echo)
-        steps = [abs(time - next_time) for time, next_time in zip(echo.times, echo.times[1:], strict=False)]
-        if len(steps) < 2:
-            raise Inconclusive(f"{_name(echo)}: {len(echo.times)} of {echo.sent} echoes came back, too few to compare")
-        mean = sum(steps) / len(steps)
-        error = 2 * math.sqrt(sum((step - mean) ** 2 for step in steps) / (len(steps) - 1) / len(steps))
-        jitters[_name(echo)] = max(0.0, mean - error), mean, mean + error
-    name = max(jitters, key=lambda way: jitters[way][1])
-    low, value, high = (max(bounds[at] for bounds in jitters.values()) for at in range(3))
-    return Measured(value, low, high, "ms", about=f"{name}, the most uneven of {len(jitters)} ways")
+    jitters = {_name(echo): _jitter_of(echo) for echo in _all(test, params)}
+    most_uneven = max(jitters, key=lambda way: jitters[way].value)
+    return _worst_of(jitters.values(), f"{most_uneven}, the most uneven of {len(jitters)} ways")
+
+
+def _jitter_of(echo: Echo) -> _Estimate:
+    """Return the mean difference between one way's successive round trips, ± two standard errors."""
+    if not echo.times:
+        raise _unanswered(echo)
+    steps = [abs(earlier - later) for earlier, later in pairwise(echo.times)]
+    if len(steps) < 2:
+        raise Inconclusive(f"{_name(echo)}: {len(echo.times)} of {echo.sent} echoes came back, too few to compare")
+    mean = sum(steps) / len(steps)
+    variance = sum((step - mean) ** 2 for step in steps) / (len(steps) - 1)
+    error = 2 * math.sqrt(variance / len(steps))
+    return _Estimate(max(0.0, mean - error), mean, mean + error)
 
 
 @Definition(
@@ -106,14 +122,17 @@ def judge_packet_loss(test: TestFacts, subject: str, params: Mapping[str, Any]) 
         Inconclusive: a way was not measured, or pings may be blocked and no other way lost any.
     """
     del subject
-    every = _all(test, params)
-    blocked = [echo for echo in every if not echo.times and not echo.link_down]
-    measured = [echo for echo in every if echo not in blocked]
-    if blocked and all(len(echo.times) == echo.sent for echo in measured):
+    blocked, measured = [], []
+    for echo in _all(test, params):
+        if echo.times or echo.link_down:
+            measured.append(echo)
+        else:
+            blocked.append(echo)
+    if blocked and not any(_lost(echo) for echo in measured):
         raise _unanswered(blocked[0])
-    worst = max(measured, key=lambda echo: (echo.sent - len(echo.times)) / echo.sent)
-    percent = 100 * (worst.sent - len(worst.times)) / worst.sent
-    about = f"{_name(worst)}, {worst.sent - len(worst.times)} of {worst.sent}; the worst of {len(measured)} ways"
+    worst = max(measured, key=lambda echo: _lost(echo) / echo.sent)
+    percent = 100 * _lost(worst) / worst.sent
+    about = f"{_name(worst)}, {_lost(worst)} of {worst.sent}; the worst of {len(measured)} ways"
     if blocked:
         return Measured(None, percent, None, "%", about=f"{about}; {_unanswered(blocked[0])}")
     return Measured(percent, percent, percent, "%", about=about)
@@ -167,14 +186,18 @@ def _all(test: TestFacts, params: Mapping[str, Any]) -> list[Echo]:
     ways = [(text(way[0]), text(way[1])) for way in pairs if len(strings(way)) == 2]
     if not ways:
         raise Inconclusive("the claim names no way between rooms")
-    asked: dict[tuple[str, str], list[Echo]] = {}
-    for echo in test.echoes:
-        asked.setdefault((echo.source, echo.target), []).append(echo)
-    absent = [f"{source} → {target}: was not asked" for source, target in ways if (source, target) not in asked]
-    echoes = [echo for way in ways for echo in asked.get(way, ())]
-    absent += [f"{_name(echo)}: {echo.saw or 'nothing was sent'}" for echo in echoes if not echo.sent]
-    if absent:
-        raise Inconclusive(abridged(absent, NAMED, clauses=True))
+
+    echoes, unmeasured = [], []
+    for source, target in ways:
+        on_way = [echo for echo in test.echoes if (echo.source, echo.target) == (source, target)]
+        if not on_way:
+            unmeasured.append(f"{source} → {target}: was not asked")
+        echoes += on_way
+    for echo in echoes:
+        if not echo.sent:
+            unmeasured.append(f"{_name(echo)}: {echo.saw or 'nothing was sent'}")
+    if unmeasured:
+        raise Inconclusive(abridged(unmeasured, NAMED, clauses=True))
     return echoes
 
 
@@ -192,26 +215,30 @@ def _name(echo: Echo) -> str:
     return f"{echo.source} → {echo.target} ({echo.address})"
 
 
+def _lost(echo: Echo) -> int:
+    return echo.sent - len(echo.times)
+
+
 def _middle(values: Sequence[float]) -> float:
     return sorted(values)[len(values) // 2]
 
 
-def _percentile(ordered: Sequence[float], share: float) -> tuple[float, float, float | None]:
+def _percentile(ordered: Sequence[float], share: float) -> _Estimate:
     """Return the value that this share doesn't exceed, between bounds that hold in 95 of 100 samples.
 
     If the sample is too small, there is no upper bound. For a share of 99 % it needs 368 values.
     """
-    count, outside = len(ordered), (1 - SURE) / 2
-    low, high, below = 0, None, 0.0
-    for rank in range(count):
-        # the chance that exactly so many of them lie below it
-        below += _binomial(count, rank, share)
-        if below <= outside:
-            low = rank
-        if high is None and below >= 1 - outside:
-            high = rank
-    value = ordered[min(count - 1, math.ceil(share * count) - 1)]
-    return ordered[min(low, count - 1)], value, None if high is None else ordered[min(high, count - 1)]
+    count, risk_per_side = len(ordered), (1 - SURE) / 2
+    low, high = ordered[0], None
+    chance = 0.0  # that at most ``rank`` of the values lie below the true percentile
+    for rank, value in enumerate(ordered):
+        chance += _binomial(count, rank, share)
+        if chance <= risk_per_side:
+            low = value
+        if chance >= 1 - risk_per_side:
+            high = value
+            break
+    return _Estimate(low, ordered[math.ceil(share * count) - 1], high)
 
 
 def _binomial(count: int, hits: int, share: float) -> float:

@@ -15,7 +15,7 @@ from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge import scene
 from pytest_pveha.judge.intervals import Span, touches
 from pytest_pveha.judge.measured import Measured, at_least, outage_between, seconds_down, seconds_up
-from pytest_pveha.judge.outages import covered_time, hidden, outages
+from pytest_pveha.judge.outages import covered_time, hidden, outages, outages_of
 from pytest_pveha.judge.records import SECOND, TestFacts, known
 from pytest_pveha.judge.registry import Definition, Measure
 from pytest_pveha.record.kinds import NEVER, Samples
@@ -36,21 +36,22 @@ def judge_service_downtime(test: TestFacts, subject: str, params: Mapping[str, A
     Raises:
         Inconclusive: it wasn't watched, or didn't respond before the first period.
     """
-    every = _between_outages(test, subject) if test.update else periods(test)
+    all_periods = _between_outages(test, subject) if test.update else periods(test)
     probes = test.probes(subject)
     if not probes:
         raise Inconclusive(f"{subject} was not watched")
-    for name, runs in probes.items():
-        _responded_before(test, name, runs, every[0][0])
+    first_begin, _ = all_periods[0]
+    for name, streaks in probes.items():
+        _responded_before(test, name, streaks, first_begin)
+
     wanted = params.get(OVERWHELMED)
-    chosen = [period for period in every if wanted in (None, overwhelmed(test, subject, period[0]))]
-    if not chosen:
+    downtimes = []
+    for since, until in all_periods:
+        if wanted in (None, overwhelmed(test, subject, since)):
+            downtimes.append(_downtime(test, subject, since, until))
+    if not downtimes:
         raise Inconclusive("the test has no such period")
-    times = [_downtime(test, subject, period) for period in chosen]
-    worst = max(times, key=lambda time: (time.low, time.high or 0))
-    if endless := [time for time in times if time.high is None]:
-        return replace(max(endless, key=lambda time: time.censored), low=worst.low)
-    return replace(worst, high=max(time.high or 0 for time in times))
+    return _worst_of(downtimes)
 
 
 @Definition(
@@ -66,23 +67,38 @@ def service_downtime(name: str) -> Measure:
     return Measure(subject=f"service:{name}")
 
 
+def _worst_of(downtimes: Sequence[Measured]) -> Measured:
+    """Return the worst downtime, with the greatest bounds of all. One whose end wasn't seen is the worst."""
+    longest = max(downtimes, key=lambda downtime: (downtime.low, downtime.high or 0))
+    unbounded = [downtime for downtime in downtimes if downtime.high is None]
+    if unbounded:
+        return replace(max(unbounded, key=lambda downtime: downtime.censored), low=longest.low)
+    return replace(longest, high=max(downtime.high or 0 for downtime in downtimes))
+
+
 def periods(test: TestFacts) -> list[Span]:
     """Return the times from each fault's injection or heal to the next (mono ns); all the time if there is no fault."""
-    # A run makes another node CRM master before it watches anything. That touches no guest.
-    faults = [fault for fault in test.faults if not (fault.trial and fault.proves == "service-stopped")]
-    injected = [(fault.before, fault.heal_at or 0) for fault in faults if fault.before is not None]
-    acts = {moment for before, heal in injected for moment in (before, max(before, heal))}
-    return list(pairwise([*(sorted(acts) or [0]), NEVER]))
+    moments = set()
+    for fault in test.faults:
+        # A run makes another node CRM master before it watches anything. That touches no guest.
+        only_moves_master = fault.trial and fault.proves == "service-stopped"
+        if fault.before is not None and not only_moves_master:
+            moments.add(fault.before)
+            moments.add(max(fault.before, fault.heal_at or 0))
+    begins = sorted(moments) or [0]
+    return list(pairwise([*begins, NEVER]))
 
 
 def _between_outages(test: TestFacts, subject: str) -> list[Span]:
     """Return a period for each outage of an update: one takeover at each node's reboot isn't one long outage."""
-    found = [outage for name, runs in test.probes(subject).items() for outage in outages(runs, test.limit(name))]
-    begins, ended = [0], None
-    for outage in sorted(found, key=lambda outage: outage.start_high):
-        if ended is not None and outage.start_high - ended >= APART:
+    all_outages = []
+    for probe in test.probes(subject):
+        all_outages += outages_of(test, probe)
+    begins, last_end = [0], None
+    for outage in sorted(all_outages, key=lambda outage: outage.start_high):
+        if last_end is not None and outage.start_high - last_end >= APART:
             begins.append(outage.start_high)
-        ended = max(ended or 0, outage.end_high or NEVER)
+        last_end = max(last_end or 0, outage.end_high or NEVER)
     return list(pairwise([*begins, NEVER]))
 
 
@@ -94,60 +110,111 @@ def overwhelmed(test: TestFacts, subject: str, moment: int) -> bool:
 
 def _lost(test: TestFacts, moment: int) -> set[str]:
     """Return the nodes and guests that the faults in force at that moment take down or hold up."""
-    faults = [fault for fault in test.faults if (fault.before or NEVER) <= moment < (fault.healed_at or NEVER)]
-    rebooted = scene.reset(test) if faults else set()
-    lost = rebooted.difference(*(fault.down for fault in test.faults))
-    for fault in faults:  # in an even split nobody knows beforehand which half goes on
-        lost |= rebooted if fault.params.get("halves") is True and rebooted else {*fault.down, *fault.hung}
+    in_force = [fault for fault in test.faults if (fault.before or NEVER) <= moment < (fault.healed_at or NEVER)]
+    if not in_force:
+        return set()
+    rebooted = scene.reset(test)
+    lost = rebooted.difference(*(fault.down for fault in test.faults))  # these were reset although no fault was to
+    for fault in in_force:
+        if fault.params.get("halves") is True and rebooted:  # in an even split only the resets tell which half lost
+            lost |= rebooted
+        else:
+            lost.update(fault.down, fault.hung)
     return lost
 
 
 def _spared(test: TestFacts, subject: str, moment: int) -> list[str]:
-    """Return the service's members that those faults don't reach."""
-    if (service := (test.scene.services or {}).get(subject)) is None:
+    """Return the service's members that the faults in force at that moment don't reach."""
+    service = (test.scene.services or {}).get(subject)
+    if service is None:
         return []
-    members, lost, homes = service.members, _lost(test, moment), scene.running(test)
-    return [sid for sid in members if lost.isdisjoint({sid, homes.get(sid), *history.places(test, sid, moment)})]
+    lost, homes = _lost(test, moment), scene.running(test)
+    spared = []
+    for sid in service.members:
+        guest_and_its_nodes = {sid, homes.get(sid), *history.places(test, sid, moment)}
+        if lost.isdisjoint(guest_and_its_nodes):
+            spared.append(sid)
+    return spared
 
 
 def _responded_before(test: TestFacts, probe: str, runs: Sequence[Samples], begin: int) -> None:
+    """Raise Inconclusive unless the probe had good answers at ``begin``; if that is 0, at its own start."""
     answers = known(runs)
     if not answers:
         raise Inconclusive(f"probe {probe} gave no usable response")
     if begin and answers[0].first >= begin:
         raise Inconclusive(f"probe {probe} was not asked before the fault")
     for outage in outages(runs, test.limit(probe)):
-        if (outage.start_low is None or outage.noticed < begin) and outage.end_low >= begin:
+        began_before = outage.start_low is None or outage.noticed < begin
+        if began_before and outage.end_low >= begin:
             raise Inconclusive(f"probe {probe} did not respond {'before the fault' if begin else 'at first'} already")
 
 
-def _downtime(test: TestFacts, subject: str, period: Span) -> Measured:
-    """Return the length of the outages that began in the period. One that people may have caused isn't certain."""
-    since, until = period
-    members = _spared(test, subject, since) if test.faults else ()  # a node's shutdown stops its own by tasks
-    work = [
-        span for sid in members for span in (*history.held_up_by_others(test, sid), *history.requested_moves(test, sid))
-    ]
-    low = gap = 0
-    spans: list[Span] = []
-    endless, blind = False, ""
-    for name, runs in test.probes(subject).items():
-        limit, answers = test.limit(name), known(runs)
-        away = [outage for outage in outages(runs, limit) if since <= outage.noticed < until]
-        low = max(low, sum(one.low for one in away if not touches((one.start_low or 0, one.start_high), work)))
-        endless = endless or any(outage.end_high is None for outage in away)
-        spans += [(outage.start_low or 0, outage.end_high) for outage in away if outage.end_high]
-        spans += [(max(a, since), b) for a, b in hidden(runs, limit) if a < until and b > since]
-        good = [run for run in answers if run.answer == "good" and run.first < until and run.last_end > since]
-        breaks = [(a.last, b.first) for a, b in pairwise(answers) if a.answer == b.answer == "good"]
-        gap = max([gap, *(run.worst_gap for run in good), *(b - a for a, b in breaks if a < until and b > since)])
-        end = max(runs[-1].last_end, test.claimed_until or 0, *(fault.healed_at or 0 for fault in test.faults))
-        if (silent := min(end, until) - answers[-1].last_end) > limit:
-            blind = f"probe {name} was not asked for the last {seconds_up(silent):.1f} s"
-    if endless:
-        return at_least(low)
-    if blind:
-        return Measured(None, seconds_down(low), None, "s", about=blind)
-    if not spans:  # an outage shorter than the gap between two answers would not have been seen
-        return Measured(0, 0, seconds_up(gap), "s")
-    return outage_between(low, max(covered_time(spans), gap))
+def _downtime(test: TestFacts, subject: str, since: int, until: int) -> Measured:
+    """Return the length of the outages that began in that period. One that people may have caused isn't certain.
+
+    The lower bound is the longest certain downtime of any one probe. The upper bound covers every moment at which any
+    probe may have been down.
+    """
+    peoples_work = _work_on_members(test, subject, since)
+    certainly_down = worst_gap = 0
+    possibly_down: list[Span] = []
+    is_still_down, why_unbounded = False, ""
+    for probe, streaks in test.probes(subject).items():
+        probe_downtime = 0
+        for outage in outages_of(test, probe):
+            if not since <= outage.noticed < until:
+                continue
+            if not touches(outage.period.begin, peoples_work):
+                probe_downtime += outage.low
+            is_still_down = is_still_down or outage.end_high is None
+            possibly_down.append(outage.period.possibly)
+        certainly_down = max(certainly_down, probe_downtime)
+        for begin, end in hidden(streaks, test.limit(probe)):
+            if begin < until and end > since:
+                possibly_down.append((max(begin, since), end))
+        worst_gap = max(worst_gap, _longest_gap(streaks, since, until))
+        why_unbounded = _stopped_early(test, probe, until) or why_unbounded
+
+    if is_still_down:
+        return at_least(certainly_down)
+    if why_unbounded:
+        return Measured(None, seconds_down(certainly_down), None, "s", about=why_unbounded)
+    if not possibly_down:  # an outage shorter than the gap between two answers would not have been seen
+        return Measured(0, 0, seconds_up(worst_gap), "s")
+    return outage_between(certainly_down, max(covered_time(possibly_down), worst_gap))
+
+
+def _work_on_members(test: TestFacts, subject: str, moment: int) -> list[Span]:
+    """Return when people stopped, held up or moved those members of the service that the faults have spared."""
+    if not test.faults:  # during an update, a node's shutdown stops its own guests by tasks
+        return []
+    spans = []
+    for sid in _spared(test, subject, moment):
+        spans += history.held_up_by_others(test, sid)
+        spans += history.requested_moves(test, sid)
+    return spans
+
+
+def _longest_gap(streaks: Sequence[Samples], since: int, until: int) -> int:
+    """Return the longest time (ns) between two good answers in that period."""
+    answers = known(streaks)
+    longest = 0
+    for streak in answers:
+        if streak.answer == "good" and streak.first < until and streak.last_end > since:
+            longest = max(longest, streak.worst_gap)
+    for earlier, later in pairwise(answers):
+        if earlier.answer == later.answer == "good" and earlier.last < until and later.first > since:
+            longest = max(longest, later.first - earlier.last)
+    return longest
+
+
+def _stopped_early(test: TestFacts, probe: str, until: int) -> str:
+    """Return a sentence if the probe's answers end before the period and the test do; otherwise nothing."""
+    streaks = test.sampled(probe)
+    heals = [fault.healed_at or 0 for fault in test.faults]
+    test_end = max(streaks[-1].last_end, test.claimed_until or 0, *heals)
+    unasked = min(test_end, until) - known(streaks)[-1].last_end
+    if unasked > test.limit(probe):
+        return f"probe {probe} was not asked for the last {seconds_up(unasked):.1f} s"
+    return ""

@@ -15,8 +15,12 @@ def judge_stopped_by_policy(test: TestFacts, subject: str, params: Mapping[str, 
     """Return how many of the guests did not leave their node before it left the membership."""
     del subject
     guests = params.get("guests")
-    each = [judge_not_moved(test, str(sid), params) for sid in (guests if isinstance(guests, list) else ())]
-    return counted(sum(one.low > 0 for one in each), sum(one.high != 0 for one in each))
+    if not isinstance(guests, list):
+        guests = []
+    results = [judge_not_moved(test, str(sid), params) for sid in guests]
+    surely_stayed = sum(stayed.low > 0 for stayed in results)
+    maybe_stayed = sum(stayed.high != 0 for stayed in results)
+    return counted(surely_stayed, maybe_stayed)
 
 
 @Definition(

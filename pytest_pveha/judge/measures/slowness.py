@@ -9,13 +9,13 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from math import ceil, floor, sqrt
-from typing import Any, Final, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.measured import Measured, number
 from pytest_pveha.judge.records import SECOND, TestFacts
 from pytest_pveha.judge.registry import UNWATCHED, Definition, HasSid, Measure
-from pytest_pveha.record.kinds import Took
+from pytest_pveha.record.kinds import NEVER, Took
 from pytest_pveha.record.latency import span
 from pytest_pveha.terms.finding import Premise
 
@@ -42,6 +42,14 @@ class HasProbes(HasSid, Protocol):
     def probes(self) -> Sequence[object]: ...
 
 
+class Median(NamedTuple):
+    """The median time of a probe's answers (ns), between its bounds."""
+
+    low: int
+    value: int
+    high: int
+
+
 def judge_answer_slowdown(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return how many times as long the median answer took after the last heal as before the first fault; worst probe.
 
@@ -54,31 +62,16 @@ def judge_answer_slowdown(test: TestFacts, subject: str, params: Mapping[str, An
     fault = test.fault()
     if fault is None or fault.before is None:
         raise Inconclusive("the test broke nothing, so there is no before and after")
-    begin = fault.before
-    healed = max((item.healed_at or begin for item in test.faults), default=begin)
-    end = test.claimed_at
-    probes = [
-        probe
-        for probe in test.probes(subject)
-        if (test.watch(probe).subject, test.watch(probe).what) == (subject, "tcp")
-    ]
-    if not probes:
-        raise Inconclusive(f"no probe of {subject} that tells how long its responses take was asked")
     ratios = []
-    for probe in probes:
-        mine = test.lengths(probe)
-        before = [item for item in mine if item.until <= begin + NEAR]
-        after = [item for item in mine if item.since >= healed and (end is None or item.until <= end + NEAR)]
-        if params.get("during"):
-            after = [item for item in mine if item.until > begin + NEAR and item.since < healed]
-        was, is_ = (
-            _middle(stretches, f"{probe} {when}", params.get("enough", ENOUGH))
-            for stretches, when in ((before, "before the fault"), (after, "after the heal"))
-        )
-        ratios.append(answer_ratio(was, is_))
-    worst = max(ratios, key=lambda item: (item.value or 0, item.low))
+    for probe in test.probes(subject):
+        watch = test.watch(probe)
+        if watch.subject == subject and watch.what == "tcp":
+            ratios.append(_slowdown_of(test, probe, fault.before, params))
+    if not ratios:
+        raise Inconclusive(f"no probe of {subject} that tells how long its responses take was asked")
+    worst = max(ratios, key=lambda ratio: (ratio.value or 0, ratio.low))
     # within its bounds another probe may be worse
-    return replace(worst, low=max(item.low for item in ratios), high=max(item.high or 0 for item in ratios))
+    return replace(worst, low=max(ratio.low for ratio in ratios), high=max(ratio.high or 0 for ratio in ratios))
 
 
 @Definition(
@@ -96,7 +89,23 @@ def answer_slowdown(guests: Iterable[HasProbes]) -> Measure:
     return Measure(params={UNWATCHED: "none of the guests it is about has a tcp probe"})
 
 
-def _middle(stretches: Iterable[Took], whose: str, enough: int) -> tuple[int, int, int]:
+def _slowdown_of(test: TestFacts, probe: str, begin: int, params: Mapping[str, Any]) -> Measured:
+    """Return how many times as long one probe's median answer took later as before the fault at ``begin``."""
+    healed = max((fault.healed_at or begin for fault in test.faults), default=begin)
+    claimed = NEVER if test.claimed_at is None else test.claimed_at
+    stretches = test.lengths(probe)
+    before = [stretch for stretch in stretches if stretch.until <= begin + NEAR]
+    if params.get("during"):
+        later = [stretch for stretch in stretches if stretch.until > begin + NEAR and stretch.since < healed]
+    else:
+        later = [stretch for stretch in stretches if stretch.since >= healed and stretch.until <= claimed + NEAR]
+    enough = params.get("enough", ENOUGH)
+    median_before = _median(before, f"{probe} before the fault", enough)
+    return answer_ratio(median_before, _median(later, f"{probe} after the heal", enough))
+
+
+def _median(stretches: Iterable[Took], whose: str, enough: int) -> Median:
+    """Return the median of these stretches of answers. Raises Inconclusive if they have fewer than ``enough``."""
     spread: Counter[int] = Counter()
     for stretch in stretches:
         spread.update(dict(stretch.took))
@@ -105,18 +114,18 @@ def _middle(stretches: Iterable[Took], whose: str, enough: int) -> tuple[int, in
     return median_of(spread)
 
 
-def median_of(spread: Counter[int]) -> tuple[int, int, int]:
-    """Return the median length of the answers (ns): least, most likely, greatest. ``spread`` counts them by step.
+def median_of(spread: Counter[int]) -> Median:
+    """Return the median length of the answers. ``spread`` counts them by the steps of ``record.latency``.
 
     Within three standard deviations the true median is between the answers with the ranks (n ∓ 3√n)/2, whatever the
     distribution is.
     """
     count = spread.total()
-    off = DEVIATIONS * sqrt(count) / 2
-    low, middle, high = (
-        _at(spread, rank) for rank in (floor(count / 2 - off), ceil(count / 2), min(count, ceil(count / 2 + off) + 1))
-    )
-    return span(low)[0], sum(span(middle)) // 2, span(high)[1]
+    margin = DEVIATIONS * sqrt(count) / 2
+    low, _ = span(_at(spread, floor(count / 2 - margin)))
+    middle = sum(span(_at(spread, ceil(count / 2)))) // 2
+    _, high = span(_at(spread, min(count, ceil(count / 2 + margin) + 1)))
+    return Median(low, middle, high)
 
 
 def _at(spread: Counter[int], rank: int) -> int:
@@ -131,9 +140,14 @@ def _at(spread: Counter[int], rank: int) -> int:
 
 def answer_ratio(before: tuple[int, int, int], after: tuple[int, int, int]) -> Measured:
     """Return how many times as long answers take, from two results of ``median_of``."""
-    medians = f"half of the responses within {_ms(before[1])} before, {_ms(after[1])} after"
-    was, is_ = ([max(QUICK, length) for length in lengths] for lengths in (before, after))
-    return Measured(is_[1] / was[1], is_[0] / was[2], is_[2] / was[0], "times", about=medians)
+    old, new = Median(*before), Median(*after)
+    medians = f"half of the responses within {_ms(old.value)} before, {_ms(new.value)} after"
+
+    def ratio(new_time: int, old_time: int) -> float:
+        return max(QUICK, new_time) / max(QUICK, old_time)
+
+    low, high = ratio(new.low, old.high), ratio(new.high, old.low)
+    return Measured(ratio(new.value, old.value), low, high, "times", about=medians)
 
 
 def _ms(nanoseconds: int) -> str:

@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import Any
 
 from pytest_pveha.errors import Inconclusive
-from pytest_pveha.judge.measured import Measured, between
+from pytest_pveha.judge.measured import Measured, between, sum_of
 from pytest_pveha.judge.measures.restores import judge_backup_age, judge_restore_time
 from pytest_pveha.judge.measures.steps import is_done, taken
 from pytest_pveha.judge.records import SECOND, TestFacts, real, strings
@@ -29,14 +29,14 @@ def judge_takeover_time(test: TestFacts, subject: str, params: Mapping[str, Any]
     by_people = [_step(test, step) for step in strings(params.get("steps"))]
     restores = _restores_of_tier(test, subject) if "marks" in params else _turns_until(test, subject)
     parts = [*by_people, *restores]
-    low, highs = sum(part.low for part in parts), [part.high for part in parts if part.high is not None]
-    if len(highs) < len(parts):
-        unknown = "; ".join(part.about for part in parts if part.high is None and part.about)
-        return Measured(None, low, None, "s", censored=not unknown, about=unknown)
-    about = f"its own restore took {length(highs[-1])}"
+    total = sum_of(parts)
+    if total.high is None:
+        why_untimed = "; ".join(part.about for part in parts if part.high is None and part.about)
+        return replace(total, censored=not why_untimed, about=why_untimed)
+    about = f"its own restore took {length(restores[-1].high or 0)}"
     if by_people:
-        about += f", and the operator's steps {length(sum(highs[: len(by_people)]))}"
-    return Measured((low + sum(highs)) / 2, low, sum(highs), "s", about=about)
+        about += f", and the operator's steps {length(sum_of(by_people).high or 0)}"
+    return replace(total, about=about)
 
 
 def _turns_until(test: TestFacts, subject: str) -> list[Measured]:
@@ -59,15 +59,19 @@ def _turn(test: TestFacts, turn: TakeoverTurn, delay: float) -> Measured:
     fault = next((fault for fault in reversed(test.faults) if fault.restores == turn.guest), None)
     if fault is None or fault.after is None or turn.began is None or turn.ended is None:
         return Measured(None, 0.0, None, "s", about=f"{turn.guest} comes before it, and wasn't timed")
-    delayed = fault.after if turn.started is None else turn.started + round(delay * SECOND)
-    latest = max(turn.ended, delayed)
-    worked = turn.back is not None and turn.back <= turn.ended
-    earliest = latest if worked else delayed
-    return between(max(0, earliest - fault.after), max(0, latest - turn.began))
+    restore_requested = fault.after
+    delay_over = restore_requested if turn.started is None else turn.started + round(delay * SECOND)
+    latest_end = max(turn.ended, delay_over)
+    worked_in_its_turn = turn.back is not None and turn.back <= turn.ended
+    earliest_end = latest_end if worked_in_its_turn else delay_over
+    return between(max(0, earliest_end - restore_requested), max(0, latest_end - turn.began))
 
 
 def _restores_of_tier(test: TestFacts, subject: str) -> list[Measured]:
-    """Return the same for a test that restores the guests itself, and claims the time of each with a mark."""
+    """Return the restore times of all earlier guests, and at last the guest's own.
+
+    This is for a test that restores the guests itself, and claims the time of each with a mark.
+    """
     claims = {claim.subject: claim.params for claim in test.claims if claim.measure == takeover_time.__name__}
     order = list(claims)
     if subject not in claims:
@@ -79,7 +83,8 @@ def _restores_of_tier(test: TestFacts, subject: str) -> list[Measured]:
 def _until_next(test: TestFacts, sid: str, params: Mapping[str, Any]) -> Measured:
     """Return the time from the request for the guest's restore until it works, and its delay is over."""
     works = judge_restore_time(test, sid, params)
-    if not (delay := real(params.get("delay"))) or works.high is None:
+    delay = real(params.get("delay"))
+    if not delay or works.high is None:
         return works
     started = judge_restore_time(test, sid, {"marks": params.get("delay_from")})
     if started.high is None:
@@ -141,7 +146,8 @@ def judge_worst_loss(test: TestFacts, subject: str, params: Mapping[str, Any]) -
         seen.append(f"its backups are up to {length(max(backup.interval, backup.gap))} apart")
     measured = Measured(high, low, high, "s", about=", and ".join(seen))
     for claim in test.claims:
-        if (claim.measure, claim.subject) == (worst_loss.__name__, subject) and low <= (claim.objective or 0):
+        is_this_claim = (claim.measure, claim.subject) == (worst_loss.__name__, subject)
+        if is_this_claim and low <= (claim.objective or 0):  # it may meet its RPO, so a miss is no certain failure
             return replace(measured, findings=(RPO_UNPROVEN(subject, rpo=claim.objective),))
     return measured
 

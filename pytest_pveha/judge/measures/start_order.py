@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
-from typing import Any
+from typing import Any, NamedTuple
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.incident import begin_of
@@ -18,8 +18,14 @@ from pytest_pveha.judge.registry import Definition, HasName, HasSid, Measure, na
 from pytest_pveha.terms.finding import Premise
 from pytest_pveha.terms.placement import node_in, seen_name
 
-Start = tuple[str, int, int]
-"""The node on which a guest was started, and the moments between which that was (mono ns)."""
+
+class Start(NamedTuple):
+    """A guest was started on that node between two moments (mono ns)."""
+
+    guest: str
+    node: str
+    low: int
+    high: int
 
 
 def judge_recovery_in_turn(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
@@ -37,8 +43,8 @@ def judge_recovery_in_turn(test: TestFacts, subject: str, params: Mapping[str, A
             raise Inconclusive(f"when and where {subject} was started was not seen on the nodes themselves")
         return replace(recovery, about="it was not seen to be started elsewhere")
     guests = frozenset(strings(params.get("guests")))
-    on = test.once(("starts", guests, frozenset(victims)), lambda: _starts(test, guests, begin, victims))
-    others = [start for sid, start in on.get(own[0], ()) if sid != subject]
+    starts_by_node = test.once(("starts", guests, frozenset(victims)), lambda: _starts(test, guests, begin, victims))
+    others = [start for start in starts_by_node.get(own.node, ()) if start.guest != subject]
     return replace(recovery, about=_turn(own, others))
 
 
@@ -57,15 +63,13 @@ def recovery_in_turn(guests: Iterable[HasSid], *victims: HasName) -> Measure:
     return Measure(guests=guests, params={"nodes": nodes, "guests": sorted(guest.sid for guest in guests)})
 
 
-def _starts(
-    test: TestFacts, guests: Iterable[str], begin: int, victims: set[str]
-) -> dict[str, list[tuple[str, Start]]]:
-    """Return node → the guests that were started there, each with its start."""
-    on: dict[str, list[tuple[str, Start]]] = {}
+def _starts(test: TestFacts, guests: Iterable[str], begin: int, victims: set[str]) -> dict[str, list[Start]]:
+    """Return the starts of these guests on each node."""
+    by_node: dict[str, list[Start]] = {}
     for sid in guests:
-        if (start := _start(test, sid, begin, victims)) is not None:
-            on.setdefault(start[0], []).append((sid, start))
-    return on
+        if start := _start(test, sid, begin, victims):
+            by_node.setdefault(start.node, []).append(start)
+    return by_node
 
 
 def _start(test: TestFacts, sid: str, begin: int, victims: set[str]) -> Start | None:
@@ -74,17 +78,17 @@ def _start(test: TestFacts, sid: str, begin: int, victims: set[str]) -> Start | 
     for seen in test.told(seen_name("process_start", sid)):
         node = node_in(seen.what)
         if node not in {"", *victims} and seen.high >= begin:
-            starts.append((node, seen.low, seen.high))
-    return min(starts, key=lambda seen: seen[2], default=None)
+            starts.append(Start(sid, node, seen.low, seen.high))
+    return min(starts, key=lambda start: start.high, default=None)
 
 
 def _turn(own: Start, others: list[Start]) -> str:
-    node, low, high = own
-    surely = sum(start[2] <= low for start in others)
-    maybe = surely + sum(start[1] < high and start[2] > low for start in others)
-    behind = f"{surely}" if surely == maybe else f"{surely} to {maybe}"
+    """Return in words behind how many of the others on its node a guest was started, and how long after the first."""
     if not others:
-        return f"started on {node}, alone"
-    first = min([*others, own], key=lambda start: start[2])
-    after = between(max(0, low - first[2]), max(0, high - first[1]))
-    return f"started on {node} behind {behind} of {len(others)} others, {after} after the first"
+        return f"started on {own.node}, alone"
+    surely_before = sum(start.high <= own.low for start in others)
+    unclear = sum(start.low < own.high and start.high > own.low for start in others)
+    behind = f"{surely_before} to {surely_before + unclear}" if unclear else f"{surely_before}"
+    first = min([*others, own], key=lambda start: start.high)
+    after = between(max(0, own.low - first.high), max(0, own.high - first.low))
+    return f"started on {own.node} behind {behind} of {len(others)} others, {after} after the first"

@@ -6,6 +6,7 @@ Method: docs/explanation/method.md, "Steps of people".
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from typing import Any
 
 from pytest_pveha.errors import Inconclusive
@@ -25,12 +26,13 @@ def judge_unconfirmed_steps(test: TestFacts, subject: str, params: Mapping[str, 
     steps = strings(params.get("steps"))
     if not steps:
         raise Inconclusive("the claim names no step")
-    done = [step for step in steps if is_done(test, step)]
-    durations = [f"{step} {between(*taken(test, step))}" for step in done]
-    missing = [step for step in steps if step not in done]
-    count = counted(len(missing), len(missing))
-    about = "; ".join([*(f"{step}: nobody said done" for step in missing), *durations])
-    return Measured(count.value, count.low, count.high, count.unit, about=about)
+    missing, durations = [], []
+    for step in steps:
+        if is_done(test, step):
+            durations.append(f"{step} {between(*taken(test, step))}")
+        else:
+            missing.append(f"{step}: nobody said done")
+    return replace(counted(len(missing), len(missing)), about="; ".join(missing + durations))
 
 
 @Definition(

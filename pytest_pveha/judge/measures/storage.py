@@ -9,7 +9,7 @@ import math
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.incident import effect_of
@@ -121,7 +121,8 @@ def judge_failed_requests(test: TestFacts, subject: str, params: Params) -> Meas
         raise Inconclusive(f"how many requests of {subject} had failed was not read before and after")
     if after[-1] < before[-1]:
         raise Inconclusive(f"the count of {subject} began anew: its process is another one")
-    return counted(after[-1] - before[-1], after[-1] - before[-1])
+    failed = after[-1] - before[-1]
+    return counted(failed, failed)
 
 
 @Definition(
@@ -163,20 +164,35 @@ def judge_storage_stall(test: TestFacts, subject: str, params: Params) -> Measur
 
     It has no upper bound if a node wasn't timed, or if the site had to end the stall and only our heal did.
     """
-    heals = [fault.heal_at for fault in test.faults if fault.heal_at is not None] if params.get("unaided") else []
-    stalls: list[tuple[float, float, str]] = []
-    for row in _of_nodes(test, "storage_stall", subject):
-        where = f"on {node_in(row.what)}"
-        if (bounds := re.fullmatch(r"([0-9]{1,9}\.[0-9]+) to ([0-9]{1,9}\.[0-9]+|inf)", row.new)) is None:
-            stalls.append((0.0, math.inf, row.source))
-        elif any(row.low + 2 * SECOND < heal < row.high for heal in heals):
-            stalls.append((float(bounds[1]), math.inf, f"{where} it lasted until the fault was undone"))
-        else:
-            stalls.append((float(bounds[1]), float(bounds[2]), where))
-    low, (_, high, about) = max(stalls)[0], max(stalls, key=lambda stall: stall[1])
-    if math.isinf(high):
-        return Measured(None, low, None, "s", about=about)
-    return Measured(round((low + high) / 2, 2) if high - low < 5 else None, low, high, "s", about=about)
+    heals = []
+    if params.get("unaided"):
+        heals = [fault.heal_at for fault in test.faults if fault.heal_at is not None]
+    stalls = [_stall_of(row, heals) for row in _of_nodes(test, "storage_stall", subject)]
+    low = max(stall.low for stall in stalls)
+    worst = max(stalls, key=lambda stall: stall.high)
+    if math.isinf(worst.high):
+        return Measured(None, low, None, "s", about=worst.about)
+    value = round((low + worst.high) / 2, 2) if worst.high - low < 5 else None
+    return Measured(value, low, worst.high, "s", about=worst.about)
+
+
+class _Stall(NamedTuple):
+    """The seconds for which one node's request hung. ``high`` is infinite if that is unknown."""
+
+    low: float
+    high: float
+    about: str
+
+
+def _stall_of(row: Seen, heals: Iterable[int]) -> _Stall:
+    """Read a node's longest wait, such as ``1.5 to 2.0``. It has no upper bound if one of ``heals`` ended it."""
+    bounds = re.fullmatch(r"(?P<low>[0-9]{1,9}\.[0-9]+) to (?P<high>[0-9]{1,9}\.[0-9]+|inf)", row.new)
+    if bounds is None:
+        return _Stall(0.0, math.inf, row.source)
+    where = f"on {node_in(row.what)}"
+    if any(row.low + 2 * SECOND < heal < row.high for heal in heals):
+        return _Stall(float(bounds["low"]), math.inf, f"{where} it lasted until the fault was undone")
+    return _Stall(float(bounds["low"]), float(bounds["high"]), where)
 
 
 @Definition(
@@ -201,9 +217,10 @@ def judge_failed_reads(test: TestFacts, subject: str, params: Params) -> Measure
     del params
     rows = _of_nodes(test, "failed_reads", subject)
     counts = [int(row.new) for row in rows if row.new.isdigit()]
-    where = ", ".join(sorted({node_in(row.what) for row in rows if row.new != "0"}))
-    found = counted(sum(counts), sum(counts) if len(counts) == len(rows) else None)
-    return replace(found, about=where and f"on {where}")
+    all_have_counted = len(counts) == len(rows)
+    failed = counted(sum(counts), sum(counts) if all_have_counted else None)
+    nodes = ", ".join(sorted({node_in(row.what) for row in rows if row.new != "0"}))
+    return replace(failed, about=f"on {nodes}" if nodes else "")
 
 
 @Definition(

@@ -24,6 +24,7 @@ from pytest_pveha.judge.phases import first_start
 from pytest_pveha.judge.records import SECOND, TestFacts, known, mapping, strings, text
 from pytest_pveha.judge.registry import Definition, HasName, HasSid, Measure
 from pytest_pveha.judge.watched import inside, watched_since
+from pytest_pveha.record.kinds import Seen
 from pytest_pveha.terms.finding import Premise
 from pytest_pveha.terms.placement import Placement
 
@@ -74,14 +75,23 @@ def not_before_death(guests: Iterable[HasSid], victim: HasName) -> Measure:
 
 
 def _new_start(test: TestFacts, subject: str, dead: int, victim: str) -> tuple[int | None, int]:
-    """Return between which moments the guest first ran elsewhere; an answer proves only that it ran by then."""
+    """Return between which moments the guest first ran elsewhere; the first is None if only an upper bound is known.
+
+    An answer proves only that the guest ran by then.
+
+    Raises:
+        Inconclusive: neither a new process nor an answer was seen.
+    """
     start = first_start(test, subject, begin_of(test), victim)
     answered = _first_answer(test, subject, dead)
-    if start is None and answered is None:
-        raise Inconclusive(f"{subject} was not seen running elsewhere")
-    low = None if start is None else start[0]
-    high = min(moment for moment in (None if start is None else start[1], answered) if moment is not None)
-    return (low if low is not None and low <= high else None), high
+    if start is None:
+        if answered is None:
+            raise Inconclusive(f"{subject} was not seen running elsewhere")
+        return None, answered
+    high = start.high if answered is None else min(start.high, answered)
+    if start.low is None or start.low > high:  # a guest that answered before that process began had an earlier one
+        return None, high
+    return start.low, high
 
 
 def _first_answer(test: TestFacts, subject: str, dead: int) -> int | None:
@@ -110,10 +120,10 @@ def judge_start_after_death(test: TestFacts, subject: str, params: Mapping[str, 
     if not home:
         raise Inconclusive(f"on which node {subject} ran before is not on record")
     start = first_start(test, subject, begin_of(test), home)
-    if start is None or start[0] is None:
+    if start is None or start.low is None:
         raise Inconclusive(f"where and since when {subject} runs was not seen on the nodes themselves")
     death = death_of(test, home)
-    return between(start[0] - death.high, start[1] - death.low)
+    return between(start.low - death.high, start.high - death.low)
 
 
 @Definition(
@@ -135,17 +145,20 @@ def judge_half_alive(test: TestFacts, subject: str, params: Mapping[str, Any]) -
     guests = strings(params.get("guests"))
     if not guests:
         raise Inconclusive("the claim names no guest")
-    death, lived = death_if_seen(test, node, by_api=False), _lived(test, node)
+    death = death_if_seen(test, node, by_api=False)
+    lived_until = max(_lived(test, node), death.low if death else 0)
     surely = maybe = 0
     for sid in guests:
         start = first_start(test, sid, begin, node)
         if start is None:
             continue  # it came back where it was
-        start_low = begin if start[0] is None else start[0]
-        if death is None and lived < start[1]:
+        if start.high <= lived_until:
+            surely += 1
+        elif death is None:
             raise Inconclusive(f"whether {node} was reset was not seen, and {sid} runs elsewhere")
-        surely += start[1] <= max(lived, death.low if death else 0)
-        maybe += death is None or start_low < death.high
+        earliest_start = begin if start.low is None else start.low
+        if death is None or earliest_start < death.high:
+            maybe += 1
     return counted(surely, max(surely, maybe))
 
 
@@ -212,16 +225,19 @@ def judge_fences(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Me
     begin = fault.before if fault is not None and fault.before is not None else 0
     if inside(test, "api"):  # a fault that excuses such lines in the journals is watched by a witness as well
         begin = watched_since(test, "api")
-    fenced: set[str] = set()
-    for seen in test.seen:
-        if seen.high < begin:
-            continue
-        if seen.what.startswith("acknowledged/") or (seen.what.startswith("node_status/") and seen.new == "fence"):
-            fenced.add(seen.what.partition("/")[2])
-        if seen.what.startswith("service/") and Placement.of(seen.new).state == "fence":
-            fenced.add(Placement.of(seen.new).node)
-    answers = {audit.answer for audit in test.audits if audit.audit == "bad_news"}
-    return counted(len(fenced), len(fenced) if answers == {"yes"} else None)
+    fenced = {_fenced_node(seen) for seen in test.seen if seen.high >= begin} - {None}
+    journals_are_clean = {audit.answer for audit in test.audits if audit.audit == "bad_news"} == {"yes"}
+    return counted(len(fenced), len(fenced) if journals_are_clean else None)
+
+
+def _fenced_node(seen: Seen) -> str | None:
+    """Return the node that HA has fenced or wants to fence by this observation; None if it is about no fence."""
+    kind, _, name = seen.what.partition("/")
+    if kind == "acknowledged" or (kind == "node_status" and seen.new == "fence"):
+        return name
+    if kind == "service" and Placement.of(seen.new).state == "fence":
+        return Placement.of(seen.new).node
+    return None
 
 
 @Definition(

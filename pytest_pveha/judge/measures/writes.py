@@ -1,25 +1,25 @@
 """What became of canaries' numbered writes: whether they were lost, hung, came from two lives at once, or got slower.
 
 Method: docs/explanation/method.md, "Writes". A guest's times are its own uptime. Each reading returned that uptime
-between two moments of our clock, which relates the two.
+between two moments of our clock, which relates the two. A *life*, or incarnation, is one boot of the guest.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from itertools import combinations
+from itertools import combinations, zip_longest
 from math import sqrt
 from typing import Any, Final, Protocol, TypeVar
 
 from pytest_pveha.errors import Inconclusive
-from pytest_pveha.judge.intervals import spells_of
-from pytest_pveha.judge.measured import Measured, at_least, counted, number, seconds_down, seconds_up
+from pytest_pveha.judge.intervals import ValuePeriod, shared, spells_of
+from pytest_pveha.judge.measured import Measured, at_least, counted, greatest, number, seconds_down, seconds_up
 from pytest_pveha.judge.measures.process_overlaps import ran_on
 from pytest_pveha.judge.records import SECOND, TestFacts, text
 from pytest_pveha.judge.registry import UNWATCHED, Definition, HasSid, Measure
-from pytest_pveha.record.kinds import MOST, LedgerCheck, LedgerLine, LedgerRead, LedgerSilent, LedgerStart
+from pytest_pveha.record.kinds import MOST, NEVER, LedgerCheck, LedgerLine, LedgerRead, LedgerSilent, LedgerStart
 from pytest_pveha.terms.finding import Premise
 from pytest_pveha.terms.placement import Placement, node_in, seen_name
 
@@ -80,12 +80,17 @@ class Life:
             if reading.uptime is not None
         ]
 
+    @property
+    def first_ack(self) -> int | None:
+        """Its uptime at its first acknowledged write; None if no write was read back."""
+        return min((reading.first_ack for reading in self.readings if reading.first_ack is not None), default=None)
+
     def ours(self, uptime: int) -> tuple[int, int]:
         """Return between which moments of our clock it had that uptime, by the reading nearest to it."""
-        near = min(self.seen, key=lambda reading: abs(reading.uptime - uptime))
-        astray = round(abs(near.uptime - uptime) * RATE)
-        offset = uptime - near.uptime
-        return near.asked + offset - STEP - astray, near.answered + offset + STEP + astray
+        nearest = min(self.seen, key=lambda reading: abs(reading.uptime - uptime))
+        offset = uptime - nearest.uptime
+        error = STEP + round(abs(offset) * RATE)
+        return nearest.asked + offset - error, nearest.answered + offset + error
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,8 +127,11 @@ def surely_lost(test: TestFacts, subject: str) -> int:
 def _within_rpo(test: TestFacts, subject: str) -> bool:
     """Return whether the canary is replicated, HA recovered it from its node, and it lost no more than its RPO."""
     rpo = test.scene.canary(subject).rpo
+    if not rpo:
+        return False
     home = Placement.of(test.scene.guest(subject).was).node
-    if not rpo or not (test.told(f"boots/{home}") or any(home in fault.down for fault in test.faults)):
+    lost_its_node = test.told(f"boots/{home}") or any(home in fault.down for fault in test.faults)
+    if not lost_its_node:
         return False
     try:
         most = judge_data_loss(test, subject, {}).high
@@ -133,20 +141,36 @@ def _within_rpo(test: TestFacts, subject: str) -> bool:
 
 
 def _span_of_lost_writes(test: TestFacts, subject: str) -> float | None:
-    """Return for how long the canary wrote at most. A node that is cut off goes on writing after the fault."""
-    started = {row.incarnation: row.asked for row in reversed(_events(test, subject, "start", LedgerStart))}
-    losses = [row for row in _checks(test, subject) if row.lost > 0]
-    if any(row.of not in started for row in losses):
+    """Return the most seconds for which a life that lost writes can have written; None if its start is unknown."""
+    started: dict[str, int] = {}
+    for start in _events(test, subject, "start", LedgerStart):
+        started.setdefault(start.incarnation, start.asked)
+    losses = [check for check in _checks(test, subject) if check.lost > 0]
+    if any(check.of not in started for check in losses):
         return None
-    lives, fault = {life.name: life for life in lives_of(test, subject)}, test.fault()
+    return seconds_up(max(_wrote_until(test, subject, check) - started[check.of] for check in losses))
 
-    def end(row: LedgerCheck) -> int:
-        life = lives.get(row.of)
-        if fault is None or fault.bounds is None or life is None or not life.seen or row.last_ack is None:
-            return row.answered
-        return min(row.answered, max(fault.bounds[1], life.ours(row.last_ack)[1]))
 
-    return seconds_up(max(end(row) - started[row.of] for row in losses))
+def _wrote_until(test: TestFacts, subject: str, check: LedgerCheck) -> int:
+    """Return by when the checked life had stopped writing. A node that is cut off goes on writing after the fault."""
+    fault, life = test.fault(), _life_named(test, subject, check.of)
+    if fault is None or fault.bounds is None or life is None or check.last_ack is None:
+        return check.answered
+    _, fault_by = fault.bounds
+    _, last_write_by = life.ours(check.last_ack)
+    return min(check.answered, max(fault_by, last_write_by))
+
+
+def _life_named(test: TestFacts, subject: str, name: str | None) -> Life | None:
+    """Return that life of the guest; None unless it was read while it lived, which relates its clock to ours."""
+    return next((life for life in lives_of(test, subject) if life.name == name and life.seen), None)
+
+
+def _all_readings(test: TestFacts, subject: str) -> list[WritesReading]:
+    readings = []
+    for life in lives_of(test, subject):
+        readings += life.readings
+    return readings
 
 
 def judge_lost_writes(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
@@ -156,25 +180,27 @@ def judge_lost_writes(test: TestFacts, subject: str, params: Mapping[str, Any]) 
     """
     del params
     begin = _begin(test)
-    lives = lives_of(test, subject)
-    before = [row.answered for life in lives for row in life.readings if row.answered <= begin and row.last_ack]
-    if not before:
+    readings = _all_readings(test, subject)
+    before_fault = [reading.answered for reading in readings if reading.answered <= begin and reading.last_ack]
+    if not before_fault:
         raise Inconclusive(f"no write of {subject} was read back before the fault{_why_unread(test, subject)}")
-    old = begin - max(before)
-    if old > FRESH:
+    age = begin - max(before_fault)
+    if age > FRESH:
         raise Inconclusive(
-            f"its writes were read back last {seconds_up(old):.1f} s before the fault, which is too early to tell"
+            f"its writes were read back last {seconds_up(age):.1f} s before the fault, which is too early to tell"
         )
+
     checks = _looked(test, subject, begin)
     lost = surely_lost(test, subject)
-    broken = sum(row.broken for life in lives for row in life.readings)
-    durable = max(row.durable for row in checks)
-    gone = _silent_later(test, subject)
-    count = counted(lost + broken, None if gone else lost + broken)
-    details = f"of {durable} that were durable" + (f", {broken} of them changed" if broken else "") + gone
+    changed = sum(reading.broken for reading in readings)
+    why_incomplete = _silent_later(test, subject)
+    details = f"of {max(check.durable for check in checks)} that were durable"
+    if changed:
+        details += f", {changed} of them changed"
+    details += why_incomplete
     if not lost and any(check.lost for check in checks):
         details += "; its replica lacked the last ones, within its RPO"
-    return Measured(count.value, count.low, count.high, "count", about=details)
+    return replace(counted(lost + changed, None if why_incomplete else lost + changed), about=details)
 
 
 @Definition(
@@ -196,31 +222,37 @@ def judge_data_loss(test: TestFacts, subject: str, params: Mapping[str, Any]) ->
     parameters they are those missing in that copy, until it was checked first.
     """
     copy = text(params.get("copy"))
-    begin = _begin(test) if not copy else 0
-    checks = [
-        row
-        for row in _events(test, subject, "copy" if copy else "check", LedgerCheck)
-        if row.asked >= begin and (not copy or row.copy == copy)
-    ]
+    check = _worst_check(test, subject, copy)
+    life = _life_named(test, subject, check.kept_of)
+    if life is None or check.kept_ack is None or check.last_ack is None:
+        raise Inconclusive(f"when the last write of {subject} that is left was made cannot be told")
+    kept_low, kept_high = life.ours(check.kept_ack)
+    if copy:
+        least, most = max(0, check.asked - kept_high), max(0, check.asked - kept_low)
+        return Measured(None, seconds_down(least), seconds_up(most), "s")
+
+    fault = test.fault()
+    if fault is None or fault.bounds is None:
+        raise Inconclusive("when the fault took effect was not seen")
+    _, fault_by = fault.bounds
+    least = 0
+    if not check.lost:
+        kept_low = _acks_after(life, check.kept_ack, fault_by)
+    elif check.of == life.name:  # only the times of one life can be compared
+        least = max(0, check.last_ack - check.kept_ack)
+    return Measured(None, seconds_down(least), seconds_up(max(least, fault_by - kept_low)), "s")
+
+
+def _worst_check(test: TestFacts, subject: str, copy: str) -> LedgerCheck:
+    """Return the check that missed the most writes: in that copy, or else in the guest itself since the fault."""
+    if copy:
+        checks = [check for check in _events(test, subject, "copy", LedgerCheck) if check.copy == copy]
+    else:
+        begin = _begin(test)
+        checks = [check for check in _checks(test, subject) if check.asked >= begin]
     if not checks:
         raise Inconclusive(f"its writes were not looked for{' in ' + copy if copy else ' after the fault'}")
-    worst = max(checks, key=lambda row: row.lost)
-    life = {row.name: row for row in lives_of(test, subject)}.get(worst.kept_of or "")
-    kept, last = worst.kept_ack, worst.last_ack
-    if life is None or kept is None or last is None or not life.seen:
-        raise Inconclusive(f"when the last write of {subject} that is left was made cannot be told")
-    if copy:
-        low, high = life.ours(kept)
-        end = worst.asked
-        return Measured(None, seconds_down(max(0, end - high)), seconds_up(max(0, end - low)), "s")
-    fault = test.fault()
-    bounds = None if fault is None else fault.bounds
-    if bounds is None:
-        raise Inconclusive("when the fault took effect was not seen")
-    surely = max(0, last - kept) if worst.of == life.name and worst.lost else 0
-    kept_low, _ = life.ours(kept)
-    rest = _acks_after(life, kept, bounds[1]) if not worst.lost else kept_low
-    return Measured(None, seconds_down(surely), seconds_up(max(surely, bounds[1] - rest)), "s")
+    return max(checks, key=lambda check: check.lost)
 
 
 @Definition(
@@ -254,33 +286,51 @@ def judge_write_stall(test: TestFacts, subject: str, params: Mapping[str, Any]) 
     del params
     fault = test.fault()
     begin = 0 if fault is None or fault.before is None else fault.before
-    stalls: list[Measured] = []
-    hung: list[Measured] = []
-    spread: Counter[int] = Counter()
-    lives = lives_of(test, subject)
-    for life, later in zip(lives, [*lives[1:], None], strict=False):
-        ended = None if later is None else _ended(test, subject, life, later)
-        fenced = life is lives[0] and ended is not None and _loses_ceph_with_its_node(test, subject)
-        for index, reading in enumerate(life.readings):
-            if reading.answered > begin:
-                spread.update(reading.gaps)
-                drift = _drift(life.readings, index)
-                stalls += _longest(reading, drift, life, begin)
-                if reading is life.readings[-1] and not fenced:
-                    hung += _unfinished(reading, drift, life, ended)
-    if not stalls and not hung:
+    finished = list(_finished_stalls(test, subject, begin))
+    unfinished = list(_unfinished_stalls(test, subject, begin))
+    if not finished and not unfinished:
         raise Inconclusive(f"no write of {subject} was read back since the fault{_why_unread(test, subject)}")
-    details = ""
-    if count := sum(spread.values()):
-        half, most = _share(spread, 0.5), _share(spread, 0.99)
-        details = f"of {count} writes half came within {half:.2f} s of the one before, 99 % within {most:.2f} s"
-    worst = max([*stalls, *hung], key=lambda reading: (reading.low, reading.high or 0))
-    if worst.censored or (_checked(test, subject) >= begin and not _silent_later(test, subject)):
-        # a shorter one that went on at the last look may have become the longest
-        ends = [reading.high for reading in (worst, *hung)]
-        high = None if None in ends else max(end for end in ends if end is not None)
-        return Measured(worst.value if high == worst.high else None, worst.low, high, "s", worst.censored, details)
-    return Measured(None, worst.low, None, "s", about=f"it was not read to the end{_why_unread(test, subject)}")
+
+    worst = max([*finished, *unfinished], key=lambda stall: (stall.low, stall.high or 0))
+    was_read_to_the_end = _checked(test, subject) >= begin and not _silent_later(test, subject)
+    if not was_read_to_the_end and not worst.censored:
+        return Measured(None, worst.low, None, "s", about=f"it was not read to the end{_why_unread(test, subject)}")
+    # a shorter one that went on at the last look may have become the longest
+    high = greatest(stall.high for stall in (worst, *unfinished))
+    value = worst.value if high == worst.high else None
+    return Measured(value, worst.low, high, "s", worst.censored, _gaps_in_words(test, subject, begin))
+
+
+def _finished_stalls(test: TestFacts, subject: str, begin: int) -> Iterator[Measured]:
+    """Yield the longest finished gap between two writes in each reading since ``begin``."""
+    for life in lives_of(test, subject):
+        for index, reading in enumerate(life.readings):
+            if reading.answered > begin and (reading.gaps or since_last_write(reading)):
+                yield _longest(reading, _drift(life.readings, index), life, begin)
+
+
+def _unfinished_stalls(test: TestFacts, subject: str, begin: int) -> Iterator[Measured]:
+    """Yield the gap that wasn't over at the last reading of each life, if that reading came after ``begin``."""
+    lives = lives_of(test, subject)
+    for life, later in zip_longest(lives, lives[1:]):
+        if life.readings[-1].answered <= begin:
+            continue
+        ended = None if later is None else _ended(test, subject, life, later)
+        was_fenced = life is lives[0] and ended is not None and _loses_ceph_with_its_node(test, subject)
+        if not was_fenced and (stall := _unfinished(life, ended)):
+            yield stall
+
+
+def _gaps_in_words(test: TestFacts, subject: str, begin: int) -> str:
+    """Return how closely the writes since ``begin`` followed each other; empty if there were none."""
+    gaps: Counter[int] = Counter()
+    for reading in _all_readings(test, subject):
+        if reading.answered > begin:
+            gaps.update(reading.gaps)
+    if not gaps.total():
+        return ""
+    half, most = _share(gaps, 0.5), _share(gaps, 0.99)
+    return f"of {gaps.total()} writes half came within {half:.2f} s of the one before, 99 % within {most:.2f} s"
 
 
 @Definition(
@@ -306,43 +356,50 @@ def _ended(test: TestFacts, subject: str, life: Life, later: Life) -> int | None
 
     None if that is unknown.
     """
-    acks = [item.first_ack for item in later.readings if item.first_ack is not None]
-    if not acks or not later.seen:
+    if later.first_ack is None or not later.seen:
         return None
-    last, until = life.readings[-1], later.ours(min(acks))[1]
-    if until <= last.answered:
+    last = life.readings[-1]
+    _, next_wrote_by = later.ours(later.first_ack)
+    if next_wrote_by <= last.answered:
         return None  # both lived at the same time
-    nodes = {node_in(item.what) for item in test.seen if item.what.startswith(seen_name("process", subject))}
-    spells = [spell for node in nodes for spell in ran_on(test, subject, node, last.asked, until)]
-    end = max((spell.end[1] for spell in spells if spell.begin[0] <= last.answered), default=until)
+    stays = []
+    for node in {node_in(seen.what) for seen in test.told(seen_name("process", subject))}:
+        stays += [stay.possibly for stay in ran_on(test, subject, node, last.asked, next_wrote_by)]
+    process_end = max((end for start, end in stays if start <= last.answered), default=next_wrote_by)
     # a process that began before the other's end may be the same life after a live migration
-    return until if any(last.answered < spell.begin[0] <= end for spell in spells) else end
+    may_have_migrated = any(last.answered < start <= process_end for start, _ in stays)
+    return next_wrote_by if may_have_migrated else process_end
 
 
-def _longest(reading: WritesReading, drift: tuple[int, int], life: Life, begin: int) -> list[Measured]:
-    """Return the longest finished gap in one reading; nothing if it has none since the fault."""
-    low_off, high_off = drift
-    gaps = [stop - start for start, stop in reading.long if life.seen and life.ours(stop)[1] >= begin]
-    short = max((gap for gap in reading.gaps if gap * STEP < SECOND), default=0) * STEP
-    gap = max([*gaps, short])
-    if not reading.gaps and not since_last_write(reading):
-        return []
-    if low_off > SECOND:  # the guest was frozen for so long, which its own clock didn't count
-        return [Measured(None, seconds_down(max(low_off, gap)), seconds_up(gap + high_off + STEP), "s")]
-    low, high = max(0, gap + min(0, low_off) - STEP), gap + max(0, high_off) + STEP
-    return [Measured(seconds_down((low + high) // 2), seconds_down(low), seconds_up(high), "s")]
+def _longest(reading: WritesReading, drift: tuple[int, int], life: Life, begin: int) -> Measured:
+    """Return the longest finished gap since ``begin`` in one reading, corrected by the ``drift`` of the guest's clock.
+
+    A reading counts gaps under a second by their length, and lists the longer ones with their times.
+    """
+    gap = max((steps * STEP for steps in reading.gaps if steps * STEP < SECOND), default=0)
+    for start, stop in reading.long:
+        if life.seen and life.ours(stop)[1] >= begin:
+            gap = max(gap, stop - start)
+    least_drift, most_drift = drift
+    if least_drift > SECOND:  # the guest was frozen for so long, which its own clock didn't count
+        return Measured(None, seconds_down(max(least_drift, gap)), seconds_up(gap + most_drift + STEP), "s")
+    low = max(0, gap + min(0, least_drift) - STEP)
+    high = gap + max(0, most_drift) + STEP
+    return Measured(seconds_down((low + high) // 2), seconds_down(low), seconds_up(high), "s")
 
 
-def _unfinished(last: WritesReading, drift: tuple[int, int], life: Life, ended: int | None) -> list[Measured]:
-    """Return the gap that was not over at the last reading of a life. Other gaps are in the next reading."""
-    since = since_last_write(last)
-    if since + min(0, drift[1]) <= SECOND or last.last_ack is None:  # time by which the guest's clock jumped is no gap
-        return []
-    least = max(0, since + min(0, drift[0]))
+def _unfinished(life: Life, ended: int | None) -> Measured | None:
+    """Return the gap that was not over at the last reading of a life that was over by ``ended``; None without one."""
+    last = life.readings[-1]
+    waiting = since_last_write(last)
+    least_drift, most_drift = _drift(life.readings, len(life.readings) - 1)
+    if last.last_ack is None or waiting + min(0, most_drift) <= SECOND:  # a jump of the guest's clock is no gap
+        return None
+    least = max(0, waiting + min(0, least_drift))
     if ended is None:
-        return [at_least(least)]
-    most = max(least, ended - life.ours(last.last_ack)[0])  # it was over with that life
-    return [Measured(None, seconds_down(least), seconds_up(most), "s")]
+        return at_least(least)
+    last_write, _ = life.ours(last.last_ack)
+    return Measured(None, seconds_down(least), seconds_up(max(least, ended - last_write)), "s")
 
 
 def since_last_write(reading: WritesReading) -> int:
@@ -352,13 +409,15 @@ def since_last_write(reading: WritesReading) -> int:
 
 def _drift(readings: list[WritesReading], index: int) -> tuple[int, int]:
     """Return by how much our clock advanced more than the guest's since the last reading: least and greatest (ns)."""
-    before = [reading for reading in readings[:index] if reading.uptime is not None][::-1]
-    after = [reading for reading in readings[index:] if reading.uptime is not None]
-    if not before or not after or after[0] is not readings[index]:
+    if readings[index].uptime is None:
         return 0, 0
-    was_low, was_high = _ahead(before)
-    is_low, is_high = _ahead(after)
-    return is_low - was_high, is_high - was_low
+    before = [reading for reading in reversed(readings[:index]) if reading.uptime is not None]
+    after = [reading for reading in readings[index:] if reading.uptime is not None]
+    if not before:
+        return 0, 0
+    old_low, old_high = _ahead(before)
+    new_low, new_high = _ahead(after)
+    return new_low - old_high, new_high - old_low
 
 
 def _ahead(readings: list[WritesReading]) -> tuple[int, int]:
@@ -366,25 +425,23 @@ def _ahead(readings: list[WritesReading]) -> tuple[int, int]:
 
     The other readings narrow the bounds as long as they agree. Those with a quick answer are the most exact.
     """
-    first = readings[0]
-    low, high = -(1 << 62), 1 << 62
+    first_uptime = readings[0].uptime or 0
+    low, high = -NEVER, NEVER
     for reading in readings[:NEAR]:
-        assert reading.uptime is not None
-        assert first.uptime is not None
-        astray = round(abs(reading.uptime - first.uptime) * RATE)
-        least, most = reading.asked - reading.uptime - STEP - astray, reading.answered - reading.uptime + astray
-        if max(low, least) > min(high, most):
+        uptime = reading.uptime or 0
+        slew = round(abs(uptime - first_uptime) * RATE)
+        narrower_low = max(low, reading.asked - uptime - STEP - slew)
+        narrower_high = min(high, reading.answered - uptime + slew)
+        if narrower_low > narrower_high:
             break
-        low, high = max(low, least), min(high, most)
+        low, high = narrower_low, narrower_high
     return low, high
 
 
 def judge_double_runs(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
     """Return how many pairs of the guest's lives overlapped: the earlier still wrote after the later had begun."""
     del params
-    lives = [
-        life for life in lives_of(test, subject) if any(reading.first_ack is not None for reading in life.readings)
-    ]
+    lives = [life for life in lives_of(test, subject) if life.first_ack is not None]
     if not lives:
         raise Inconclusive(f"no write of {subject} was read back{_why_unread(test, subject)}")
     _looked(test, subject, _begin(test))
@@ -393,11 +450,14 @@ def judge_double_runs(test: TestFacts, subject: str, params: Mapping[str, Any]) 
         if not first.seen or not second.seen:
             perhaps += 1  # one of them was never read while it lived
             continue
-        (one_from, one_to), (other_from, other_to) = _span(first), _span(second)
-        surely += max(one_from[1], other_from[1]) < min(one_to[0], other_to[0])
-        perhaps += max(one_from[0], other_from[0]) < min(one_to[1], other_to[1])
-    gone = _silent_later(test, subject)
-    return replace(counted(surely, None if gone else max(surely, perhaps)), about=gone.removeprefix("; "))
+        both = [[_writing_time(first)], [_writing_time(second)]]
+        if shared(both, surely=True):
+            surely += 1
+        if shared(both, surely=False):
+            perhaps += 1
+    why_incomplete = _silent_later(test, subject)
+    most = None if why_incomplete else max(surely, perhaps)
+    return replace(counted(surely, most), about=why_incomplete.removeprefix("; "))
 
 
 @Definition(
@@ -412,11 +472,10 @@ def double_runs(guests: Iterable[HasCanary]) -> Measure:
     return _of_canaries(guests)
 
 
-def _span(life: Life) -> tuple[tuple[int, int], tuple[int, int]]:
-    """Return the bounds (mono ns) of its first and of its last acknowledged write."""
-    firsts = [reading.first_ack for reading in life.readings if reading.first_ack is not None]
-    lasts = [reading.last_ack for reading in life.readings if reading.last_ack is not None]
-    return life.ours(min(firsts)), life.ours(max(lasts))
+def _writing_time(life: Life) -> ValuePeriod:
+    """Return the time from the life's first to its last acknowledged write, by our clock."""
+    last_ack = max(reading.last_ack for reading in life.readings if reading.last_ack is not None)
+    return ValuePeriod(life.ours(life.first_ack or 0), life.ours(last_ack))
 
 
 def judge_write_slowdown(test: TestFacts, subject: str, params: Mapping[str, Any]) -> Measured:
@@ -429,14 +488,11 @@ def judge_write_slowdown(test: TestFacts, subject: str, params: Mapping[str, Any
     begin = _begin(test)
     healed = max((fault.healed_at or begin for fault in test.faults), default=begin)
     enough = params.get("enough", ENOUGH)
+    readings = _readings_with_spans(test, subject)
     if params.get("during"):
-        during = [one for one, span in _readings_with_spans(test, subject) if begin < one.answered and span[0] < healed]
+        during = [reading for reading, (since, until) in readings if begin < until and since < healed]
         return _slower(test, subject, during, "during the fault", "during it", enough)
-    after = [
-        reading
-        for reading, span in _readings_with_spans(test, subject)
-        if reading.answered > healed and not _rebuilt(test, span)
-    ]
+    after = [reading for reading, span in readings if reading.answered > healed and not _may_have_rebuilt(test, span)]
     return _slower(test, subject, after, "after the heal", "after", enough)
 
 
@@ -460,13 +516,13 @@ def judge_rebuild_slowdown(test: TestFacts, subject: str, params: Mapping[str, A
     """
     del params
     begin = _begin(test)
-    if not any(surely[1] > max(begin, surely[0]) for surely, _ in _rebuilds(test)):
+    rebuilds = [rebuild.surely for rebuild in _rebuilds(test)]
+    if not any(end > max(begin, start) for start, end in rebuilds):
         raise Inconclusive("Ceph was not seen to make copies since the fault")
-    meanwhile = [
-        reading
-        for reading, span in _readings_with_spans(test, subject)
-        if span[0] >= begin and _rebuilt(test, span, all_=True)
-    ]
+    meanwhile = []
+    for reading, (since, until) in _readings_with_spans(test, subject):
+        if since >= begin and any(start <= since and until <= end for start, end in rebuilds):
+            meanwhile.append(reading)
     return _slower(test, subject, meanwhile, "while Ceph made copies", "meanwhile")
 
 
@@ -491,19 +547,25 @@ def rebuild_slowdown(guests: Iterable[HasCanary], why_not: str = "") -> Measure:
 def _slower(
     test: TestFacts, subject: str, readings: list[WritesReading], when: str, word: str, enough: int = ENOUGH
 ) -> Measured:
+    """Return how many times as long the writes of these readings took as those before the fault.
+
+    Args:
+        when: names their time in the error for too few writes; ``word`` does so beside their mean.
+    """
     begin = _begin(test)
-    first = [reading for life in lives_of(test, subject) for reading in life.readings if reading.answered <= begin]
-    before = _mean(first, subject, "before the fault", enough)
-    return write_ratio(before, _mean(readings, subject, when, enough), word)
+    before_fault = [reading for reading in _all_readings(test, subject) if reading.answered <= begin]
+    mean_before = _mean(before_fault, subject, "before the fault", enough)
+    return write_ratio(mean_before, _mean(readings, subject, when, enough), word)
 
 
 def write_ratio(before: tuple[float, float], after: tuple[float, float], word: str = "after") -> Measured:
     """Return how many times as long writes take, from two results of ``mean_of``."""
-    low = max(0.0, after[0] - after[1]) / (before[0] + before[1])
-    least = before[0] - before[1]
-    high = None if least <= 0 else (after[0] + after[1]) / least
-    means = f"{number(before[0] * 1000)} ms before, {number(after[0] * 1000)} ms {word}"
-    return Measured(after[0] / before[0] if before[0] else None, low, high, "times", about=means)
+    (old, old_error), (new, new_error) = before, after
+    value = new / old if old else None
+    low = max(0.0, new - new_error) / (old + old_error)
+    high = (new + new_error) / (old - old_error) if old > old_error else None
+    means = f"{number(old * 1000)} ms before, {number(new * 1000)} ms {word}"
+    return Measured(value, low, high, "times", about=means)
 
 
 def _readings_with_spans(test: TestFacts, subject: str) -> list[tuple[WritesReading, tuple[int, int]]]:
@@ -511,33 +573,34 @@ def _readings_with_spans(test: TestFacts, subject: str) -> list[tuple[WritesRead
 
     For an incarnation's first reading the first moment is unknown, and therefore 0.
     """
-    return [
-        (reading, (readings[index - 1].asked if index else 0, reading.answered))
-        for life in lives_of(test, subject)
-        for readings in [life.readings]
-        for index, reading in enumerate(readings)
-    ]
+    readings = []
+    for life in lives_of(test, subject):
+        since = 0
+        for reading in life.readings:
+            readings.append((reading, (since, reading.answered)))
+            since = reading.asked
+    return readings
 
 
-def _rebuilds(test: TestFacts) -> list[tuple[tuple[int, int], tuple[int, int]]]:
-    """Return when Ceph surely made copies, and when it possibly did."""
+def _rebuilds(test: TestFacts) -> list[ValuePeriod]:
+    """Return when Ceph made copies."""
     return test.once(("rebuilds",), lambda: _read_rebuilds(test))
 
 
-def _read_rebuilds(test: TestFacts) -> list[tuple[tuple[int, int], tuple[int, int]]]:
-    until = max((seen.high for seen in test.seen), default=0)
-    last = max((run.last_end for run in test.runs if run.subject == "node:ceph:inside"), default=until)
-    return [(spell.surely, spell.possibly) for spell in spells_of(test, "ceph/rebuilding", "yes", max(until, last))]
+def _read_rebuilds(test: TestFacts) -> list[ValuePeriod]:
+    last_change = max((seen.high for seen in test.seen), default=0)
+    last_answer = max((streak.last_end for streak in test.runs if streak.subject == "node:ceph:inside"), default=0)
+    return spells_of(test, "ceph/rebuilding", "yes", max(last_change, last_answer))
 
 
-def _rebuilt(test: TestFacts, span: tuple[int, int], *, all_: bool = False) -> bool:
-    """Return whether Ceph possibly made copies in some of that time or, with ``all_``, surely in all of it."""
-    if all_:
-        return any(surely[0] <= span[0] and span[1] <= surely[1] for surely, _ in _rebuilds(test))
-    return any(possibly[0] < span[1] and span[0] < possibly[1] for _, possibly in _rebuilds(test))
+def _may_have_rebuilt(test: TestFacts, span: tuple[int, int]) -> bool:
+    """Return whether Ceph possibly made copies in some of that time."""
+    since, until = span
+    return any(rebuild.begin[0] < until and since < rebuild.end[1] for rebuild in _rebuilds(test))
 
 
 def _mean(readings: list[WritesReading], subject: str, when: str, enough: int) -> tuple[float, float]:
+    """Return ``mean_of`` the readings' write times. Raises Inconclusive if they have fewer than ``enough`` writes."""
     spread: Counter[int] = Counter()
     for reading in readings:  # a write that hung counts as a stall
         spread.update({size: times for size, times in reading.took.items() if size * STEP < SECOND})
@@ -589,6 +652,7 @@ def _silent_later(test: TestFacts, subject: str) -> str:
 
 
 def _begin(test: TestFacts) -> int:
+    """Return when the fault was injected, or when the watched update began (mono ns)."""
     fault = test.fault()
     if test.update is not None and test.opened_at is not None:
         return test.opened_at

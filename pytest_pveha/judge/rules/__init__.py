@@ -39,10 +39,15 @@ def judged(test: TestFacts, version: int) -> list[ClaimVerdict]:
     An update is judged by the rules that need no fault.
     """
     if test.update is not None and test.update.ended:
-        return [verdict for rule in RULES.values() if rule.in_updates for verdict in _judged_by(rule.name, test)]
-    if begin_of_faults(test) is None:
+        names = [rule.name for rule in RULES.values() if rule.in_updates]
+    elif begin_of_faults(test) is not None:
+        names = [rule.name for rule in RULES.values() if rule.since <= version]
+    else:
         return []
-    return [verdict for rule in RULES.values() if rule.since <= version for verdict in _judged_by(rule.name, test)]
+    results = []
+    for name in names:
+        results += _judged_by(name, test)
+    return results
 
 
 def _judged_by(name: str, test: TestFacts) -> list[ClaimVerdict]:

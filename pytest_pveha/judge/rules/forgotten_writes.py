@@ -21,7 +21,7 @@ from pytest_pveha.terms.finding import Premise
 )
 def forgotten_writes(test: TestFacts) -> Iterator[Breach]:
     """No canary loses a write that was read back as durable, unless the test judges its writes itself."""
-    scene.nodes(test)
+    scene.nodes(test)  # raises Inconclusive if the site before the fault isn't on record
     canaries = test.scene.canaries
     if not canaries:
         raise NoSubject

@@ -13,13 +13,15 @@ from pytest_pveha.judge.rules.rule import Breach, rule
 @rule("checks after the test failed", "Read what each check found in the test's details", since=3, rank=5)
 def harm_found_by_audits(test: TestFacts) -> Iterator[Breach]:
     """Every audit was made, and none found harm, such as the reset of a node that no fault was aimed at."""
-    answers = [(row.audit, row.answer) for row in test.audits]
-    if harm := sorted({name for name, answer in answers if answer == "no"}):
-        yield Breach(EVERYBODY, len(harm), ", ".join(harm))
+    failed = {audit.audit for audit in test.audits if audit.answer == "no"}
+    if failed:
+        yield Breach(EVERYBODY, len(failed), ", ".join(sorted(failed)))
         return
-    if not answers:
+    if not test.audits:
         raise Inconclusive("no audit was made, so nobody looked for harm that no claim is about")
-    if left_out := set(test.scene.audits) - {name for name, _ in answers}:
+    left_out = set(test.scene.audits) - {audit.audit for audit in test.audits}
+    if left_out:
         raise Inconclusive(f"these audits were not made: {', '.join(sorted(left_out))}")
-    if unknown := sorted({name for name, answer in answers if answer not in ("yes", "no")}):
-        raise Inconclusive(f"these audits could not tell: {', '.join(unknown)}")
+    undecided = {audit.audit for audit in test.audits if audit.answer != "yes"}
+    if undecided:
+        raise Inconclusive(f"these audits could not tell: {', '.join(sorted(undecided))}")

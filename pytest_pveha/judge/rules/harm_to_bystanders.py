@@ -10,7 +10,7 @@ from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge import scene
 from pytest_pveha.judge.claims import UNMEASURED
-from pytest_pveha.judge.guest_history import touches
+from pytest_pveha.judge.intervals import Span, touches
 from pytest_pveha.judge.measures.slowness import FEW, judge_answer_slowdown
 from pytest_pveha.judge.measures.writes import judge_write_slowdown, judge_write_stall
 from pytest_pveha.judge.outages import timing_probes
@@ -78,13 +78,25 @@ def harm_to_bystanders(test: TestFacts) -> Iterator[Finding]:
         raise NoSubject
     hung = {name for fault in test.faults if not fault.trial for name in fault.hung}
     for sid, home in scene.bystanders(test).items():
-        reached = hung.isdisjoint({sid, home})
-        down = _restarted(test, sid) or ((unsteady(test, sid) or _outage(test, sid)) if reached else None)
-        found = [down]
-        # a node that is cut off from the others still has its disks
-        if not (down and down.counts) and sid not in hung:
-            found += [_stalled(test, sid), *((_slower(test, sid), _crawls(test, sid)) if reached else ())]
-        yield from (one if test.tasks is not None else _unsure(one) for one in found if one)
+        for finding in _harm_to(test, sid, home, hung):
+            if finding is not None:
+                yield _unsure(finding) if test.tasks is None else finding
+
+
+def _harm_to(test: TestFacts, sid: str, home: str, hung: set[str]) -> Iterator[Finding | None]:
+    """Yield the result of each check that applies to the guest. The ``hung`` nodes and guests need not respond."""
+    must_respond = sid not in hung and home not in hung
+    down = _restarted(test, sid)
+    if down is None and must_respond:
+        down = unsteady(test, sid) or _outage(test, sid)
+    yield down
+    if down is not None and down.counts:
+        return
+    if sid not in hung:  # a node that is cut off from the others still has its disks
+        yield _stalled(test, sid)
+    if must_respond:
+        yield _responds_slower(test, sid)
+        yield _writes_slower(test, sid)
 
 
 def _unsure(found: Finding) -> Finding:
@@ -93,58 +105,82 @@ def _unsure(found: Finding) -> Finding:
 
 
 def _slowdown(test: TestFacts, found: Finding) -> Finding:
-    """Return it as a warning if the inventory sets no objective for slowdowns."""
+    """Return the finding, as a warning if the inventory sets no objective for slowdowns."""
     return found.at("warning") if test.scene.slowdown_is_default else found
 
 
 def _restarted(test: TestFacts, sid: str) -> Finding | None:
-    wanted = history.asked_for(test, sid)
-    ends = [seen for seen in history.ends(test, sid) if not touches((seen.low, seen.high), wanted)]
-    own = history.reboots(test, sid) if GuestId.of(sid).is_container else 0
-    return RESTARTED(sid, node=history.node_of(ends[-1])) if len(ends) > own else None
+    """Return a finding if the guest's process ended unasked. Each reboot from inside a container explains one end."""
+    requests = history.asked_for(test, sid)
+    ends = [seen for seen in history.ends(test, sid) if not touches(seen.span, requests)]
+    own_reboots = history.reboots(test, sid) if GuestId.of(sid).is_container else 0
+    return RESTARTED(sid, node=history.node_of(ends[-1])) if len(ends) > own_reboots else None
 
 
 def _outage(test: TestFacts, sid: str) -> Finding | None:
     """Return the finding of the worst probe. Each reboot from inside explains one outage."""
-    reboots, brief = history.reboots(test, sid), None
-    for probe, away in zip(timing_probes(test, sid), history.interruptions(test, sid), strict=True):
-        if len(away) <= reboots:
+    reboots = history.reboots(test, sid)
+    warning = None
+    for probe, interruptions in zip(timing_probes(test, sid), history.interruptions(test, sid), strict=True):
+        if len(interruptions) <= reboots:
             continue
-        saw = f"it didn't respond {away[-1].words}{_meanwhile(test, away[-1].span[0])}"
-        spells = [spell for spell in history.silences(test, probe) if touches(spell.surely, [one.span for one in away])]
-        stays_down = test.sampled(probe)[-1].answer == "bad"
-        lengths = [
-            NEVER if stays_down and spell.end[1] >= NEVER else history.surely_down(test, probe, spell)
-            for spell in spells
-        ]
-        if sum(sorted(lengths, reverse=True)[reboots:]) >= BRIEF or NEVER in lengths:
+        last = interruptions[-1]
+        saw = f"it didn't respond {last.words}{_meanwhile(test, last.span[0])}"
+        if not _was_brief(test, probe, [interruption.span for interruption in interruptions], reboots):
             return OUTAGE(sid, saw)
-        brief = brief or BRIEF_OUTAGE(sid, saw)
-    return brief
+        warning = warning or BRIEF_OUTAGE(sid, saw)
+    return warning
+
+
+def _was_brief(test: TestFacts, probe: str, spans: list[Span], reboots: int) -> bool:
+    """Return whether the probe's silences in these spans are over, and brief in all. Reboots explain the longest."""
+    is_still_down = test.sampled(probe)[-1].answer == "bad"
+    lengths = []
+    for silence in history.silences(test, probe):
+        if not touches(silence.surely, spans):
+            continue
+        if is_still_down and silence.end[1] >= NEVER:
+            return False
+        lengths.append(history.surely_down(test, probe, silence))
+    unexplained = sorted(lengths, reverse=True)[reboots:]
+    return sum(unexplained) < BRIEF
 
 
 def _meanwhile(test: TestFacts, moment: int) -> str:
     """Return which of a test's several faults was in force at that moment, by its effect; empty if none was."""
-    faults = [fault for fault in test.faults if fault.before is not None and not fault.trial]
-    saw = [fault.effect_saw for fault in faults if (fault.before or 0) <= moment <= (fault.heal_at or NEVER)]
-    return f" ({saw[-1]})" if len(faults) > 1 and saw and saw[-1] else ""
+    faults = test.injected_faults()
+    if len(faults) < 2:
+        return ""
+    for fault in reversed(faults):
+        if (fault.before or 0) <= moment <= (fault.heal_at or NEVER):
+            return f" ({fault.effect_saw})" if fault.effect_saw else ""
+    return ""
 
 
-def _slower(test: TestFacts, sid: str) -> Finding | None:
-    objective, wanted = test.scene.slowdown, history.asked_for(test, sid)
+def _responds_slower(test: TestFacts, sid: str) -> Finding | None:
+    """Return a finding if the guest responded more slowly after the heal, or else during the fault.
+
+    Anything that was asked of the guest in that time, such as a move or a backup, explains it.
+    """
+    objective = test.scene.slowdown
+    if objective is None:
+        return None
     healed = max(fault.healed_at or 0 for fault in test.faults)
-    for during, span, takes in ((False, (healed, NEVER), "it takes"), (True, (0, healed), "during the fault it took")):
+    for during in (False, True):
         try:
             times = judge_answer_slowdown(test, sid, {"during": during, "enough": FEW})
         except Inconclusive:
             continue  # it has no probe, or was asked too seldom
-        if objective is not None and times.low > objective and not touches(span, wanted):
+        period = (0, healed) if during else (healed, NEVER)
+        if times.low > objective and not touches(period, history.asked_for(test, sid)):
+            takes = "during the fault it took" if during else "it takes"
             saw = f"{takes} {times} as long ({times.about}; allowed slowdown: {objective:g})"
             return _slowdown(test, RESPONDS_SLOWER(sid, saw, during=during))
     return None
 
 
 def _stalled(test: TestFacts, sid: str) -> Finding | None:
+    """Return a finding if a canary's writes stalled for too long, unless the test claims that itself."""
     objective = test.scene.canary(sid).stall
     if objective is None or sid in scene.claimed(test, "write_stall") or history.held_up_by_others(test, sid):
         return None
@@ -155,14 +191,15 @@ def _stalled(test: TestFacts, sid: str) -> Finding | None:
     return STALLED(sid, seconds=int(stall), objective=objective) if stall > objective else None
 
 
-def _crawls(test: TestFacts, sid: str) -> Finding | None:
+def _writes_slower(test: TestFacts, sid: str) -> Finding | None:
     """Return how much slower a canary writes since the fault. People's tasks explain that.
 
     So does Ceph's recovery, unless the canary's disks are known to lie elsewhere.
     """
     objective = test.scene.slowdown
-    has_ceph = test.scene.guest(sid).stall is not None
-    on_ceph = has_ceph if (known := test.scene.canary(sid).ceph) is None else known
+    on_ceph = test.scene.canary(sid).ceph
+    if on_ceph is None:
+        on_ceph = test.scene.guest(sid).stall is not None  # only a site with Ceph sets that
     if objective is None or on_ceph or history.others_at_work(test):
         return None
     for during, take in ((False, "its writes take"), (True, "during the fault its writes took")):

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final
+from typing import Final, NamedTuple
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge import scene
-from pytest_pveha.judge.guest_history import silences, touches
-from pytest_pveha.judge.intervals import ValuePeriod
+from pytest_pveha.judge.guest_history import silences
+from pytest_pveha.judge.intervals import ValuePeriod, touches
 from pytest_pveha.judge.measured import seconds_down, seconds_up
 from pytest_pveha.judge.outages import OUTAGE_MEASURES, is_secondary, timing_probes, unasked
 from pytest_pveha.judge.records import TestFacts
@@ -36,43 +36,61 @@ def late_recoveries(test: TestFacts) -> Iterator[Breach]:
     A claim doesn't cover outages that begin after it and after the last heal, such as on the way home. The consent
     may let a guest stay down during a fault.
     """
-    scene.nodes(test)
-    limits = {sid: guest.rto for sid, guest in test.scene.guests.items() if guest.ha and guest.rto}
-    if not limits:
+    scene.nodes(test)  # raises Inconclusive if the site before the fault isn't on record
+    rtos = {sid: guest.rto for sid, guest in test.scene.guests.items() if guest.ha and guest.rto}
+    if not rtos:
         raise NoSubject
-    begin, unsure = scene.begin_of_faults(test) or 0, ""
     claimed = scene.claimed(test, *OUTAGE_MEASURES)
-    later = max([test.claimed_at or NEVER, *(fault.healed_at or 0 for fault in test.faults)])
-    for sid, rto in sorted(limits.items()):
-        stopped = [
-            (seen.low, seen.high) for seen in test.told(f"service/{sid}") if Placement.of(seen.new).state in STOPPED
-        ]
-        healed = max((fault.healed_at or NEVER for fault in test.faults if sid in fault.left_down), default=0)
-        since = max(healed, later if sid in claimed else 0)
-        away = [
-            (outage, least)
-            for outage, least in _possible_outages(test, sid)
-            if outage.end[1] > begin and outage.begin[0] > since and not touches(outage.possibly, stopped)
-        ]
-        if not away:
+    doubts = []
+    for sid, rto in sorted(rtos.items()):
+        outages = _counted_outages(test, sid, has_claim=sid in claimed)
+        if not outages:
             continue
-        longest, nanoseconds = max(away, key=lambda one: one[1])
-        least = seconds_down(nanoseconds)
-        most = seconds_up(max(outage.end[1] - outage.begin[0] for outage, _ in away))
-        if least > rto and not touches(longest.surely, history.held_up_by_others(test, sid)):
+        longest = max(outages, key=lambda outage: outage.surely_down)
+        least = seconds_down(longest.surely_down)
+        most = seconds_up(max(outage.period.longest for outage in outages))
+        if least > rto and not touches(longest.period.surely, history.held_up_by_others(test, sid)):
             yield Breach(sid, 1, f"it didn't respond for at least {least:.0f} s, and its RTO is {rto:g} s")
         elif most > rto:
-            unsure = unsure or f"{sid} may have been down for longer than its RTO of {rto:g} s"
-    if unsure:
-        raise Inconclusive(unsure)
+            doubts.append(f"{sid} may have been down for longer than its RTO of {rto:g} s")
+    if doubts:
+        raise Inconclusive(doubts[0])
 
 
-def _possible_outages(test: TestFacts, sid: str) -> Iterator[tuple[ValuePeriod, int]]:
-    """Yield the guest's outages and the times in which we couldn't ask it, each with its least downtime (ns)."""
+class _PossibleOutage(NamedTuple):
+    """A time in which a guest may have been down, and for how long it surely was (ns)."""
+
+    period: ValuePeriod
+    surely_down: int
+
+
+def _counted_outages(test: TestFacts, sid: str, *, has_claim: bool) -> list[_PossibleOutage]:
+    """Return the guest's possible outages since the fault that no claim, consent or request to stop it covers."""
+    begin = scene.begin_of_faults(test) or 0
+    covered_until = max((fault.healed_at or NEVER for fault in test.faults if sid in fault.left_down), default=0)
+    if has_claim:
+        heals = [fault.healed_at or 0 for fault in test.faults]
+        covered_until = max(covered_until, test.claimed_at or NEVER, *heals)
+    stop_requests = [seen.span for seen in test.told(f"service/{sid}") if Placement.of(seen.new).state in STOPPED]
+
+    counted = []
+    for outage in _possible_outages(test, sid):
+        since, until = outage.period.possibly
+        if until > begin and since > covered_until and not touches((since, until), stop_requests):
+            counted.append(outage)
+    return counted
+
+
+def _possible_outages(test: TestFacts, sid: str) -> Iterator[_PossibleOutage]:
+    """Yield the guest's outages, and the times in which we couldn't ask it."""
     probes = timing_probes(test, sid)
-    for probe, runs in probes.items():
+    for probe, streaks in probes.items():
         outages = silences(test, probe)
-        yield from ((outage, history.surely_down(test, probe, outage)) for outage in outages)
-        if not is_secondary(test, probe, probes):
-            known = [outage.possibly for outage in outages]
-            yield from ((ValuePeriod(span, span), 0) for span in unasked(runs) if not touches(span, known))
+        for outage in outages:
+            yield _PossibleOutage(outage, history.surely_down(test, probe, outage))
+        if is_secondary(test, probe, probes):
+            continue
+        known = [outage.possibly for outage in outages]
+        for span in unasked(streaks):
+            if not touches(span, known):
+                yield _PossibleOutage(ValuePeriod(span, span), 0)

@@ -30,18 +30,23 @@ def late_services(test: TestFacts) -> Iterator[ClaimVerdict]:
     No service is built to outlast the reset of all its members, so missing the RTO then is only a warning.
     """
     measure = service_downtime.__name__
-    services = {
-        subject: service
-        for subject, service in (test.scene.services or {}).items()
-        if subject not in scene.claimed(test, measure)
-    }
-    if not services:
+    services = test.scene.services or {}
+    unclaimed = services.keys() - scene.claimed(test, measure)
+    if not unclaimed:
         raise NoSubject
-    for subject, service in sorted(services.items()):
-        for too_few in sorted({overwhelmed(test, subject, since) for since, _ in periods(test)}):
-            result = evaluate(test, ClaimLine(measure, subject, {OVERWHELMED: too_few}, "at_most", service.rto, "s"))
-            if too_few and result.verdict != "accepted":
-                missed = TOO_FEW_LEFT(subject, f"its downtime is {figures.statement(result.to_json())}")
-                unsure = tuple(finding.at("warning") for finding in result.findings)
-                result = replace(result, findings=(missed,) if result.verdict == "rejected" else unsure)
-            yield result
+    for subject in sorted(unclaimed):
+        # the periods in which it had enough members and the others are judged apart
+        for has_too_few in sorted({overwhelmed(test, subject, since) for since, _ in periods(test)}):
+            claim = ClaimLine(measure, subject, {OVERWHELMED: has_too_few}, "at_most", services[subject].rto, "s")
+            result = evaluate(test, claim)
+            yield _as_warning(result) if has_too_few else result
+
+
+def _as_warning(result: ClaimVerdict) -> ClaimVerdict:
+    """Return the result for a service that had too few members left, with warnings in place of its findings."""
+    if result.verdict == "accepted":
+        return result
+    if result.verdict == "rejected":
+        missed = TOO_FEW_LEFT(result.subject, f"its downtime is {figures.statement(result.to_json())}")
+        return replace(result, findings=(missed,))
+    return replace(result, findings=tuple(finding.at("warning") for finding in result.findings))

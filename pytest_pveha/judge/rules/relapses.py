@@ -8,9 +8,8 @@ from typing import Final
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge import scene
 from pytest_pveha.judge.claims import UNMEASURED
-from pytest_pveha.judge.guest_history import touches
-from pytest_pveha.judge.intervals import Span
-from pytest_pveha.judge.records import SECOND, FaultRecord, TestFacts
+from pytest_pveha.judge.intervals import Span, touches
+from pytest_pveha.judge.records import SECOND, TestFacts
 from pytest_pveha.judge.rules.rule import Breach, rule
 from pytest_pveha.judge.rules.unsteady_vms import unsteady
 from pytest_pveha.record.kinds import NEVER
@@ -59,31 +58,38 @@ def relapses(test: TestFacts) -> Iterator[Breach | Finding]:
 
     HA may move a guest away and home again for each fault, and once more for each further node that returns.
     """
-    nodes, faults = scene.nodes(test), [fault.before for fault in test.faults if fault.before is not None]
-    bystanders, most = scene.bystanders(test), len(faults) + max(len(faults), len(scene.reset(test)))
-    for node in nodes:
-        aimed = [fault.before for fault in test.faults if fault.before is not None and node in fault.down] or faults
-        if again := _beyond([(seen.low, seen.high) for seen in test.told(f"boots/{node}")], aimed, min(faults)):
-            yield Breach(node, again, "", RESET_AGAIN)
+    injections = test.injection_times()
+    for node in scene.nodes(test):
+        aimed_at_node = [fault.before for fault in test.faults if fault.before is not None and node in fault.down]
+        boots = [boot.span for boot in test.told(f"boots/{node}")]
+        if extra := _beyond(test, boots, aimed_at_node or injections):
+            yield Breach(node, extra, "", RESET_AGAIN)
+
+    bystanders = scene.bystanders(test)
+    explained = len(injections) + max(len(injections), len(scene.reset(test)))
     for sid in scene.running(test):
         moved = history.departures(test, sid) - len(history.requested_moves(test, sid))
-        if moved > most:
-            yield Breach(sid, moved - most, f"it moved {moved} times, and the faults explain {most}", MOVED_TOO_OFTEN)
-        if moved > most or sid in bystanders:
-            continue
-        wanted, costly = history.asked_for(test, sid), _costly(test, sid)
-        starts = [start for start in history.starts(test, sid) if not touches(start, wanted)]
-        if again := _beyond(starts, costly, min(faults)):
-            yield Breach(sid, again, "", RESTARTED_AGAIN)
-            continue
-        if trouble := unsteady(test, sid):
-            yield trouble
-            continue
-        for away in history.interruptions(test, sid):
-            if again := _beyond([one.span for one in away], costly, min(faults)):
-                why = "it rebooted from inside and" if test.told(f"reboots/{sid}") else "it"
-                yield Breach(sid, again, f"{why} didn't respond {away[-1].words}", DOWN_AGAIN)
-                break
+        if moved > explained:
+            why = f"it moved {moved} times, and the faults explain {explained}"
+            yield Breach(sid, moved - explained, why, MOVED_TOO_OFTEN)
+        elif sid not in bystanders and (relapse := _relapse_of(test, sid)):
+            yield relapse
+
+
+def _relapse_of(test: TestFacts, sid: str) -> Breach | Finding | None:
+    """Return the first sign that a guest failed again: a further start, trouble inside its VM, or a further outage."""
+    costly_faults = _costly(test, sid)
+    requests = history.asked_for(test, sid)
+    starts = [start for start in history.starts(test, sid) if not touches(start, requests)]
+    if extra := _beyond(test, starts, costly_faults):
+        return Breach(sid, extra, "", RESTARTED_AGAIN)
+    if trouble := unsteady(test, sid):
+        return trouble
+    for interruptions in history.interruptions(test, sid):
+        if extra := _beyond(test, [interruption.span for interruption in interruptions], costly_faults):
+            why = "it rebooted from inside and" if test.told(f"reboots/{sid}") else "it"
+            return Breach(sid, extra, f"{why} didn't respond {interruptions[-1].words}", DOWN_AGAIN)
+    return None
 
 
 def _costly(test: TestFacts, sid: str) -> list[int]:
@@ -92,35 +98,44 @@ def _costly(test: TestFacts, sid: str) -> list[int]:
     Nor may a node's shutdown that stopped or moved the guest by a task: that task explains the outage and the start.
     Nor may the loss of nodes on which it never was, or the death of another guest.
     """
-    moves, nodes = history.moves(test, sid), set(scene.nodes(test))
     also_reset = scene.reset(test).difference(*(fault.down for fault in test.faults))
-
-    def costs(fault: FaultRecord, begin: int) -> bool:
+    injections = []
+    for fault in test.faults:
+        if fault.before is None or fault.trial or _left_on_request(test, sid, fault.before, fault.down):
+            continue
         end = fault.heal_at or NEVER
-        if nodes.intersection(fault.down):
+        if not set(fault.down).isdisjoint(scene.nodes(test)):
             places = {scene.running(test)[sid], *history.places(test, sid, until=end)}
-            return not places.isdisjoint({*fault.down, *also_reset})
-        return sid in fault.down if fault.proves == "guest-killed" else not touches((begin, end), moves)
-
-    return [
-        fault.before
-        for fault in test.faults
-        if fault.before is not None
-        and not fault.trial
-        and not _left_on_request(test, sid, fault.before, fault.down)
-        and costs(fault, fault.before)
-    ]
+            is_costly = not places.isdisjoint({*fault.down, *also_reset})
+        elif fault.proves == "guest-killed":
+            is_costly = sid in fault.down
+        else:
+            is_costly = not touches((fault.before, end), history.moves(test, sid))
+        if is_costly:
+            injections.append(fault.before)
+    return injections
 
 
 def _left_on_request(test: TestFacts, sid: str, since: int, nodes: Sequence[str]) -> bool:
     """Return whether the guest was stopped or moved in good order, before its node among these went down."""
-    end = min((end for end in history.ends(test, sid) if end.high >= since), key=lambda end: end.low, default=None)
-    if end is None or history.node_of(end) not in nodes or end.high - end.low > WHILE_ALIVE:
+    ends = [end for end in history.ends(test, sid) if end.high >= since]
+    if not ends:
         return False
-    return touches((end.low, end.high), history.tasks(test, sid, ChangeKind.INTERRUPTED))
+    end = min(ends, key=lambda end: end.low)
+    node_outlived_it = end.high - end.low <= WHILE_ALIVE
+    if history.node_of(end) not in nodes or not node_outlived_it:
+        return False
+    return touches(end.span, history.tasks(test, sid, ChangeKind.INTERRUPTED))
 
 
-def _beyond(events: Sequence[Span], faults: Sequence[int], first: int) -> int:
-    """Return how many events since ``first`` the faults before them don't account for, at one for each fault."""
-    late = sorted(event for event in events if event[1] >= first)
-    return max([0, *(number - sum(fault <= high for fault in faults) for number, (_, high) in enumerate(late, 1))])
+def _beyond(test: TestFacts, events: Sequence[Span], injections: Sequence[int]) -> int:
+    """Return how many events since the test's first fault are unexplained. Each injection explains one later event."""
+    first_fault = min(test.injection_times())
+    unexplained = happened = 0
+    for _, latest in sorted(events):
+        if latest < first_fault:
+            continue
+        happened += 1
+        explained = sum(injection <= latest for injection in injections)
+        unexplained = max(unexplained, happened - explained)
+    return unexplained

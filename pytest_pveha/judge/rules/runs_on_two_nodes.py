@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from itertools import combinations, pairwise
+from itertools import combinations, pairwise, product
 from typing import Final
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge import scene
-from pytest_pveha.judge.guest_history import SOON, touches
-from pytest_pveha.judge.intervals import Span, spells_of
+from pytest_pveha.judge.guest_history import SOON
+from pytest_pveha.judge.intervals import Span, spells_of, touches
 from pytest_pveha.judge.measured import seconds_down, seconds_up
 from pytest_pveha.judge.measures.writes import judge_double_runs
 from pytest_pveha.judge.records import PROCESSES, SECOND, TestFacts
@@ -54,27 +54,48 @@ def runs_on_two_nodes(test: TestFacts) -> Iterator[Breach]:
     for sid in sorted({line.guest for line in test.ledger}):
         if lives := _lives_at_once(test, sid):
             yield Breach(sid, lives, "", BOTH_WROTE)
-    begin = min((fault.before for fault in test.faults if fault.before is not None), default=0)  # a trial, too
-    seen_until = {node: _read_until(test, node, begin) for node in scene.nodes(test)}
-    for sid, guest in sorted(test.scene.guests.items()):
-        stays = {
-            node: spans for node, end in seen_until.items() if (spans := _surely_there(test, sid, node, begin, end))
-        }
-        managed = guest.ha and test.update is None  # an update may take guests out of HA for a while
-        moves = history.moves(test, sid) + ([] if managed else history.tasks(test, sid, ChangeKind.MOVED))
-        if test.tasks is not None:
-            yield from _unseen_duplicates(test, sid, stays, moves)
-            for node, parties in history.outsiders(test, sid):
-                yield Breach(
-                    sid, 1, f"{node} ran it while it migrated between {' and '.join(sorted(parties))}", THIRD_NODE
-                )
-        for (here, spans), (there, others) in combinations(sorted(stays.items()), 2):
-            both = [(max(one[0], other[0]), min(one[1], other[1])) for one in spans for other in others]
-            total = sum(end - start for span in both for start, end in _without(span, moves))
-            if total > 0 and not managed and test.tasks is None:
-                raise Inconclusive(f"{here} and {there} both ran {sid}, and whether a task moved it was not asked")
-            if total > 0:
-                yield Breach(sid, 1, f"{here} and {there} both ran it for at least {seconds_down(total):.0f} s")
+    begin = min(test.injection_times(), default=0)
+    read_until = {node: _read_until(test, node, begin) for node in scene.nodes(test)}
+    for sid in sorted(test.scene.guests):
+        stays = {}
+        for node, end in read_until.items():
+            if spans := _surely_there(test, sid, node, begin, end):
+                stays[node] = spans
+        yield from _double_runs_of(test, sid, stays)
+
+
+def _double_runs_of(test: TestFacts, sid: str, stays: Mapping[str, list[Span]]) -> Iterator[Breach]:
+    """Yield a breach for each second node that ran the guest outside a move.
+
+    Args:
+        stays: when its process surely ran on each node.
+    """
+    only_ha_moves_it = test.scene.guest(sid).ha and test.update is None  # an update may take guests out of HA
+    moves = history.moves(test, sid)
+    if not only_ha_moves_it:
+        moves += history.tasks(test, sid, ChangeKind.MOVED)
+    if test.tasks is not None:
+        yield from _unseen_duplicates(test, sid, stays, moves)
+        for node, parties in history.outsiders(test, sid):
+            why = f"{node} ran it while it migrated between {' and '.join(sorted(parties))}"
+            yield Breach(sid, 1, why, THIRD_NODE)
+
+    for here, there in combinations(sorted(stays), 2):
+        overlap = _time_on_both(stays[here], stays[there], moves)
+        if not overlap:
+            continue
+        if not only_ha_moves_it and test.tasks is None:
+            raise Inconclusive(f"{here} and {there} both ran {sid}, and whether a task moved it was not asked")
+        yield Breach(sid, 1, f"{here} and {there} both ran it for at least {seconds_down(overlap):.0f} s")
+
+
+def _time_on_both(here: Sequence[Span], there: Sequence[Span], moves: Sequence[Span]) -> int:
+    """Return for how long (ns) the stays on two nodes overlap outside the moves."""
+    total = 0
+    for (begin, end), (other_begin, other_end) in product(here, there):
+        on_both = max(begin, other_begin), min(end, other_end)
+        total += sum(stop - start for start, stop in _without(on_both, moves))
+    return total
 
 
 def _lives_at_once(test: TestFacts, sid: str) -> int:
@@ -99,10 +120,13 @@ def _unseen_duplicates(
 ) -> Iterator[Breach]:
     """Yield a breach for each second process of the guest that only a node's journal shows, outside any move."""
     for end in history.unseen_ends(test, sid):
+        if touches((end.low - SOON, end.high), moves):
+            continue
         here = history.node_of(end)
-        others = [node for node, spans in stays.items() if any(a <= end.low and end.high <= b for a, b in spans)]
-        if others and not touches((end.low - SOON, end.high), moves):
-            yield Breach(sid, 1, f"{here} and {others[0]} both ran it: by its journal, it ended on {here}")
+        for there, spans in stays.items():
+            if any(since <= end.low and end.high <= until for since, until in spans):
+                yield Breach(sid, 1, f"{here} and {there} both ran it: by its journal, it ended on {here}")
+                break
 
 
 def _read_until(test: TestFacts, node: str, begin: int) -> int:
@@ -111,30 +135,33 @@ def _read_until(test: TestFacts, node: str, begin: int) -> int:
     Raises:
         Inconclusive: they were not read since the fault, or for too long while the node lived.
     """
-    answers = sorted(
-        (streak.first, streak.last_end, streak.last)
-        for streak in test.sampled(f"{PROCESSES}{node}")
-        if streak.answer == "good"
-    )
-    if not answers or answers[-1][1] < begin:
+    readings = [streak for streak in test.sampled(f"{PROCESSES}{node}") if streak.answer == "good"]
+    readings.sort(key=lambda streak: (streak.first, streak.last_end, streak.last))
+    if not readings or readings[-1].last_end < begin:
         raise Inconclusive(f"the processes of {node} were not read after the fault")
-    boots = scene.boots(test, node)
-    for (_, last, _), (first, _, _) in pairwise(answers):
-        if first - last > UNREAD and not any(boot.low <= first and boot.high >= last for boot in boots):
-            raise Inconclusive(f"the processes of {node} were not read for {seconds_up(first - last):.0f} s")
-    return answers[-1][2]
+    boots = [boot.span for boot in scene.boots(test, node)]
+    for earlier, later in pairwise(readings):
+        gap = later.first - earlier.last_end
+        if gap > UNREAD and not touches((earlier.last_end, later.first), boots):
+            raise Inconclusive(f"the processes of {node} were not read for {seconds_up(gap):.0f} s")
+    return readings[-1].last
 
 
 def _surely_there(test: TestFacts, sid: str, node: str, begin: int, end: int) -> list[Span]:
     """Return from when to when the guest's process was surely on that node since the fault."""
-    spells = spells_of(test, seen_name("runs", sid, node), "running", end)
-    spans = [(max(begin, spell.begin[1]), spell.end[0]) for spell in spells]
-    return [span for span in spans if span[0] < span[1]]
+    spans = []
+    for spell in spells_of(test, seen_name("runs", sid, node), "running", end):
+        since, until = spell.surely
+        if max(begin, since) < until:
+            spans.append((max(begin, since), until))
+    return spans
 
 
 def _without(span: Span, others: Sequence[Span]) -> list[Span]:
     """Return what is left of the span without the others."""
-    left = [span]
+    parts = [span]
     for begin, end in others:
-        left = [part for start, stop in left for part in ((start, min(stop, begin)), (max(start, end), stop))]
-    return [(start, stop) for start, stop in left if start < stop]
+        before = [(start, min(stop, begin)) for start, stop in parts]
+        after = [(max(start, end), stop) for start, stop in parts]
+        parts = [(start, stop) for start, stop in before + after if start < stop]
+    return [(start, stop) for start, stop in parts if start < stop]

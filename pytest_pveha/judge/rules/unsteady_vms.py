@@ -27,9 +27,9 @@ KEEPS_REBOOTING: Final = define(
 
 def unsteady(test: TestFacts, sid: str) -> Finding | None:
     """Return the finding if the VM was halted, or rebooted more often than people would."""
-    wanted = history.asked_for(test, sid)
-    halts = [seen for seen in test.told(f"halts/{sid}") if not touches((seen.low, seen.high), wanted)]
+    requests = history.asked_for(test, sid)
+    halts = [seen for seen in test.told(f"halts/{sid}") if not touches(seen.span, requests)]
     if halts and not any(fault.hung for fault in test.faults):
         return PAUSED(sid, state=halts[0].new)
-    inside = [seen for seen in test.told(f"reboots/{sid}") if not touches((seen.low, seen.high), wanted)]
-    return KEEPS_REBOOTING(sid, count=len(inside)) if len(inside) > REBOOTS else None
+    reboots = [seen for seen in test.told(f"reboots/{sid}") if not touches(seen.span, requests)]
+    return KEEPS_REBOOTING(sid, count=len(reboots)) if len(reboots) > REBOOTS else None
