@@ -11,6 +11,7 @@ from typing import Final
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import NotMet
 from pytest_pveha.handles.guests.guest import Nodes
+from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.answer import Answer, cant_tell, no, together, yes
 from pytest_pveha.observe.condition import Condition, ask, wait_until
 from pytest_pveha.observe.observer import Observer
@@ -62,30 +63,46 @@ class RepeatedChecks:
         self._levels = levels
         self._checks: list[Check] = []
         self._known: set[tuple[str, str, str]] = set()
-        """Code, subject and level of those findings."""
-        site = observer.site
-        checks = [check for part, there in PARTS.items() if there(site) for check in REGISTERED[part].values()]
-        looking, answers = Pass(site.clock), {result.check.ask: result.answer for result in gate}
-        for check in (check for check in checks if check.again):
-            question = check.ask_again or check.ask
-            if recorded is None:
-                with looking.open():
-                    found = levels.of(_found(check, answers.get(question) or ask(question, observer)))
-            elif check.name in recorded:
-                found = levels.of(recorded[check.name])
-            else:
-                continue
-            if check.blocks or all(one.level in _TOLERATED for one in found):
-                self._checks.append(check)
-                if check.ask_last and recorded is None:
-                    found += levels.of(_found(check, ask(check.ask_last, observer)))
-                # a failure about one guest or node refuses only its own faults, so tests begin with it too
-                tolerated = (one for one in found if one.level in _TOLERATED or one.subject)
-                self._known |= {(one.code, one.subject, one.level) for one in tolerated}
+        """Code, subject and level of the findings from before the first fault."""
+        if recorded is None:
+            self._ask_for_baseline(gate)
+        else:
+            self._read_baseline(recorded)
         self._boots = self._boot_ids()
         self._failed: dict[Check, list[Finding]] = {}
         self._asked: tuple[int, Nodes] | None = None
         """When the last test's checks were over (mono ns), and which nodes had booted in that test."""
+
+    def _ask_for_baseline(self, gate: Iterable[CheckResult]) -> None:
+        """Ask each repeatable check that the gate hasn't just answered, and keep those that are worth repeating."""
+        observer = self._observer
+        looking = Pass(observer.site.clock)
+        answered = {result.check.ask: result.answer for result in gate}
+        for check in _repeatable(observer.site):
+            question = check.ask_again or check.ask
+            with looking.open():
+                findings = self._levels.of(_found(check, answered.get(question) or ask(question, observer)))
+            if not _is_worth_repeating(check, findings):
+                continue
+            if check.ask_last:
+                findings += self._levels.of(_found(check, ask(check.ask_last, observer)))
+            self._keep(check, findings)
+
+    def _read_baseline(self, recorded: Mapping[str, Sequence[Finding]]) -> None:
+        """Keep the checks that a crashed run had asked, and that are worth repeating."""
+        for check in _repeatable(self._observer.site):
+            if check.name in recorded:
+                findings = self._levels.of(recorded[check.name])
+                if _is_worth_repeating(check, findings):
+                    self._keep(check, findings)
+
+    def _keep(self, check: Check, findings: Iterable[Finding]) -> None:
+        """Repeat the check from now on, and don't hold against a test what it has found before the first one."""
+        self._checks.append(check)
+        for finding in findings:
+            # a failure about one guest or node refuses only its own faults, so tests begin with it too
+            if finding.level in _TOLERATED or finding.subject:
+                self._known.add(_identity(finding))
 
     def leave_out(self, name: str) -> None:
         """Stop asking a check that the run is meant to make false."""
@@ -96,18 +113,19 @@ class RepeatedChecks:
 
         A check that failed after an earlier test counts against this one only if it finds something else.
         """
-        site, before, self._boots = self._observer.site, self._boots, self._boot_ids()
-        booted = Nodes(node for node in site.nodes if before[node.name] != self._boots[node.name])
-        answers = self._ask(
-            {check: _question(check, booted) for check in self._checks if booted or not check.ask_nodes}
-        )
+        site = self._observer.site
+        old_boots, self._boots = self._boots, self._boot_ids()
+        booted = Nodes(node for node in site.nodes if old_boots[node.name] != self._boots[node.name])
+        questions = {check: _question(check, booted) for check in self._checks if booted or not check.ask_nodes}
+        answers = self._ask(questions)
         self._asked = site.clock.now().mono, booted
-        news = {
-            check: [one for one in found if one not in self._failed.get(check, ())] for check, found in answers.items()
-        }
-        for check, found in answers.items():
-            if found:
-                self._failed[check] = found
+
+        news = {}
+        for check, findings in answers.items():
+            earlier = self._failed.get(check, ())
+            news[check] = [finding for finding in findings if finding not in earlier]
+            if findings:
+                self._failed[check] = findings
             elif check.ask_nodes is None:  # a check of nodes may have failed on another node
                 self._failed.pop(check, None)
         return _together(news, self._since)
@@ -115,50 +133,64 @@ class RepeatedChecks:
     def at_the_end(self, *, patient: bool) -> tuple[Answer, Answer]:
         """Say whether all checks pass on all nodes, warnings aside; and what they find that no test has reported.
 
-        What has passed in the last minute isn't asked again.
-
         Args:
             patient: wait for the checks as after a test.
         """
-        site = self._observer.site
-        when, booted = self._asked or (None, Nodes(()))
-        fresh = when is not None and site.clock.now().mono - when < FRESH
-        questions = {}
-        for check in self._checks:
-            passed = fresh and check not in self._failed
-            nodes = site.nodes - booted if passed else site.nodes
-            if not passed or check.ask_last or (check.ask_nodes and nodes):
-                questions[check] = check.ask_last or _question(check, nodes)
-        answers = self._ask(questions, hopeless=self._failed if patient else self._checks)
-        failures = {check: [one for one in found if one.counts] for check, found in answers.items()}
-        news = {check: self._unreported(check, found) for check, found in answers.items()}
+        answers = self._ask(self._last_questions(), hopeless=self._failed if patient else self._checks)
+        failures, news = {}, {}
+        for check, findings in answers.items():
+            failures[check] = [finding for finding in findings if finding.counts]
+            news[check] = self._unreported(check, findings)
         return _together(failures, self._since), _together(news, self._since)
 
+    def _last_questions(self) -> dict[Check, Ask]:
+        """Return what to ask when the run ends. What has passed in the last minute isn't asked again."""
+        site = self._observer.site
+        asked_at, asked_nodes = self._asked or (None, Nodes(()))
+        is_fresh = asked_at is not None and site.clock.now().mono - asked_at < FRESH
+        other_nodes = site.nodes - asked_nodes
+        questions = {}
+        for check in self._checks:
+            has_just_passed = is_fresh and check not in self._failed
+            if check.ask_last:
+                questions[check] = check.ask_last
+            elif not has_just_passed:
+                questions[check] = _question(check, site.nodes)
+            elif check.ask_nodes and other_nodes:
+                questions[check] = _question(check, other_nodes)
+        return questions
+
     def _unreported(self, check: Check, found: list[Finding]) -> list[Finding]:
-        reported = {(one.code, one.subject, one.counts) for one in self._failed.get(check, ())}
-        return [one for one in found if (one.code, one.subject, one.counts) not in reported]
+        reported = {(finding.code, finding.subject, finding.counts) for finding in self._failed.get(check, ())}
+        return [finding for finding in found if (finding.code, finding.subject, finding.counts) not in reported]
 
     def _ask(self, questions: Mapping[Check, Ask], hopeless: Collection[Check] = ()) -> dict[Check, list[Finding]]:
         """Ask each check, and wait for it until its time is over; not if it is hopeless, or fails as it did before."""
-        observer = self._observer
-        deadlines = {check: observer.site.clock.deadline(check.again) for check in questions}
-        for_warnings = observer.site.clock.deadline(WARNS_AFTER)
+        observer, clock = self._observer, self._observer.site.clock
+        deadlines = {check: clock.deadline(check.again) for check in questions}
+        deadline_for_warnings = clock.deadline(WARNS_AFTER)
         answers: dict[Check, list[Finding]] = {}
-        first_look = Pass(observer.site.clock)
+        first_look = Pass(clock)
 
-        def settled(check: Check, observer: Observer, looking: Pass | None = None) -> Answer:
-            looking = looking or Pass(observer.site.clock)  # the site is still settling, so each repeat looks anew
+        def has_settled(check: Check, observer: Observer, looking: Pass | None = None) -> Answer:
+            """Ask the check and note its findings. Return yes if there is nothing left to wait for."""
+            looking = looking or Pass(clock)  # the site is still settling, so each repeat looks anew
             with looking.open():
-                found = answers[check] = self._new(_found(check, ask(questions[check], observer)))
-            waits = any(one.counts for one in found) or (found and not for_warnings.expired())
-            return no(in_words(found)) if waits else yes("")
+                findings = self._new(_found(check, ask(questions[check], observer)))
+            answers[check] = findings
+            has_failure = any(finding.counts for finding in findings)
+            if has_failure or (findings and not deadline_for_warnings.expired()):
+                return no(in_words(findings))
+            return yes("")
 
         for check, deadline in deadlines.items():
-            first = settled(check, observer, first_look)
-            if first.verdict != "yes" and answers[check] != self._failed.get(check) and check not in hopeless:
-                with suppress(NotMet):
-                    condition = Condition(check.title, partial(settled, check))
-                    wait_until(condition, deadline.remaining(), observer, every=EVERY)
+            if has_settled(check, observer, first_look).verdict == "yes":
+                continue
+            if check in hopeless or answers[check] == self._failed.get(check):
+                continue
+            with suppress(NotMet):
+                condition = Condition(check.title, partial(has_settled, check))
+                wait_until(condition, deadline.remaining(), observer, every=EVERY)
         return answers
 
     def _new(self, found: list[Finding]) -> list[Finding]:
@@ -166,19 +198,42 @@ class RepeatedChecks:
 
         A site that a test has made unsafe came back broken.
         """
-        new = [one for one in self._levels.of(found) if (one.code, one.subject, one.level) not in self._known]
-        return self._levels.of(
-            replace(one, level="fail", verdict="rejected") if one.level == "unsafe" else one for one in new
-        )
+        new = []
+        for finding in self._levels.of(found):
+            if _identity(finding) in self._known:
+                continue
+            new.append(replace(finding, level="fail", verdict="rejected") if finding.level == "unsafe" else finding)
+        return self._levels.of(new)
 
     def _boot_ids(self) -> dict[str, str | None]:
         """Return the nodes' boot ids as they were seen last. Every snapshot reads them."""
         return {name: self._observer.last(f"boot_id/{name}") for name in self._observer.site.nodes.names}
 
 
+def _repeatable(site: Site) -> list[Check]:
+    """Return the checks of the site's parts that a fault can affect."""
+    checks = []
+    for part, site_has_it in PARTS.items():
+        if site_has_it(site):
+            checks += [check for check in REGISTERED[part].values() if check.again]
+    return checks
+
+
+def _is_worth_repeating(check: Check, findings: Iterable[Finding]) -> bool:
+    """Return False for a check that fails already, although it refuses no fault."""
+    return check.blocks or all(finding.level in _TOLERATED for finding in findings)
+
+
+def _identity(finding: Finding) -> tuple[str, str, str]:
+    return finding.code, finding.subject, finding.level
+
+
 def _question(check: Check, nodes: Nodes) -> Ask:
-    of_nodes = check.ask_nodes
-    return (check.ask_again or check.ask) if of_nodes is None else lambda observer: of_nodes(observer, nodes)
+    """Return what the check asks after a test. A check of nodes asks only these."""
+    ask_nodes = check.ask_nodes
+    if ask_nodes is None:
+        return check.ask_again or check.ask
+    return lambda observer: ask_nodes(observer, nodes)
 
 
 def _found(check: Check, answer: Answer) -> list[Finding]:
@@ -186,11 +241,13 @@ def _found(check: Check, answer: Answer) -> list[Finding]:
 
 
 def _together(answers: Mapping[Check, list[Finding]], since: str) -> Answer:
-    titled = {}
+    """Return one answer with the findings of all these checks, each marked as new."""
+    by_title = {}
+    findings = []
     for check, found in answers.items():
-        if any(one.verdict == "rejected" for one in found):
-            titled[f"no longer true: {check.title}"] = no(in_words(found))
+        if any(finding.verdict == "rejected" for finding in found):
+            by_title[f"no longer true: {check.title}"] = no(in_words(found))
         elif found:
-            titled[check.title] = cant_tell(in_words(found))
-    findings = tuple(one.noting(f"new since {since}") for found in answers.values() for one in found)
-    return replace(together(titled, f"{len(answers)} readiness checks pass again"), findings=findings)
+            by_title[check.title] = cant_tell(in_words(found))
+        findings += [finding.noting(f"new since {since}") for finding in found]
+    return replace(together(by_title, f"{len(answers)} readiness checks pass again"), findings=tuple(findings))

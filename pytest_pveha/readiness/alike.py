@@ -16,7 +16,7 @@ from pytest_pveha.observe.site_facts import routes
 from pytest_pveha.observe.upkeep import same_version
 from pytest_pveha.passes import in_parallel
 from pytest_pveha.readiness.check import by_subject, check, check_of_nodes
-from pytest_pveha.readiness.placed import Places, moved_guests, wherever_allowed
+from pytest_pveha.readiness.placed import Places, allowed_nodes, moved_guests, wherever_allowed
 from pytest_pveha.terms.finding import define
 
 UNEXPECTED_VERSION = define(
@@ -38,11 +38,12 @@ UNEXPECTED_VERSION = define(
     about="nodes",
 )
 def _versions(observer: Observer, nodes: Nodes) -> Answer:
-    """Some nodes are compared with one of the others, which were alike before."""
+    """Compare the nodes with each other and with one more node, which stands for the rest: those were alike before."""
     site = observer.site
-    compared = site.nodes.only(*nodes, *list(site.nodes - nodes)[:1])
     if not site.cluster.proxmox:
         return not_there()
+    others = list(site.nodes - nodes)
+    compared = site.nodes.only(*nodes, *others[:1])
     alike = same_version(compared).ask(observer)
     if alike.verdict != "yes":
         return alike
@@ -50,11 +51,10 @@ def _versions(observer: Observer, nodes: Nodes) -> Answer:
         return no("; ".join(unequal))
     if not site.expected_version:
         return alike
-    unexpected = [
-        UNEXPECTED_VERSION(version=version, expected=site.expected_version)
-        for version in sorted({*site.versions().values()})
-        if not f"{version}.".startswith(f"{site.expected_version}.")
-    ]
+    unexpected = []
+    for version in sorted(set(site.versions().values())):
+        if not f"{version}.".startswith(f"{site.expected_version}."):  # 9.1 fits 9.1.4, but not 9.10
+            unexpected.append(UNEXPECTED_VERSION(version=version, expected=site.expected_version))
     return unless(unexpected, alike)
 
 
@@ -83,13 +83,12 @@ def _watchdogs(observer: Observer, nodes: Nodes) -> Answer:
     site = observer.site
     if not site.cluster.proxmox:
         return not_there()
-    found = nodes.each(watchdog.running_and_wanted)
-    wrong = [
-        _watchdogs.code(name, f"it is configured for {wanted}", driver=wanted)
-        for name, (runs, wanted) in found.items()
-        if runs == watchdog.SOFTWARE and wanted != "softdog"
-    ]
-    return unless(wrong, yes("; ".join(f"{name}: {runs}" for name, (runs, _) in found.items())))
+    findings, seen = [], []
+    for name, (running, configured) in nodes.each(watchdog.running_and_wanted).items():
+        seen.append(f"{name}: {running}")
+        if running == watchdog.SOFTWARE and configured != "softdog":
+            findings.append(_watchdogs.code(name, f"it is configured for {configured}", driver=configured))
+    return unless(findings, yes("; ".join(seen)))
 
 
 @check(
@@ -112,17 +111,19 @@ def _processors(observer: Observer) -> Answer:
 
 
 def _alike(observer: Observer, may: Places) -> Answer:
+    """Compare the CPU features of each guest's node with those of every other node that it ``may`` run on."""
     site = observer.site
     features = site.nodes.each(lambda node: site.cluster.processor(node.name)[1])
     if len(set(features.values())) == 1:
         return yes("the CPUs of all nodes have the same features")
     homes = {sid: row.node for sid, row in moved_guests(site).items() if row.node in features}
-    wrong = []
-    for sid, hardware in in_parallel(homes, lambda sid: site.cluster.running_hardware(sid, homes[sid])).items():
-        for node in sorted(may.get(sid, features.keys()) & features.keys() - {homes[sid]}):
-            pair = {name: features[name] for name in (homes[sid], node)}
-            wrong += [(sid, hindrance.why) for hindrance in unequal_processors(hardware, pair)]
-    return unless(by_subject(_processors.code, wrong), yes("no guest uses CPU features that another node lacks"))
+    hardware = in_parallel(homes, lambda sid: site.cluster.running_hardware(sid, homes[sid]))
+    troubles = []
+    for sid, home in homes.items():
+        for target in sorted(allowed_nodes(may, sid, features) - {home}):
+            pair = {home: features[home], target: features[target]}
+            troubles += [(sid, hindrance.why) for hindrance in unequal_processors(hardware[sid], pair)]
+    return unless(by_subject(_processors.code, troubles), yes("no guest uses CPU features that another node lacks"))
 
 
 # Copies of the first release's suites import this name.

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from ipaddress import ip_address
+from itertools import pairwise
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.backup.backups import NOT_OWNER, WRONG_KEY, Backups
 from pytest_pveha.handles.backup.pbs import AUDIT, may_restore
+from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.observe.answer import Answer, cant_tell, no, unless, wrong, yes
 from pytest_pveha.observe.observer import Observer
@@ -76,26 +79,28 @@ def protected(observer: Observer) -> list[Guest]:
     about="backups",
 )
 def _recent(observer: Observer) -> Answer:
-    seen = _of_protected(observer)
-    newest, now, limit = seen.newest, observer.site.clock.now().utc / SECOND, _own(observer).block.max_age
-    old = [
-        _recent.code(guest.sid, hours=round(age / HOUR, 1), limit=limit)
-        for guest in protected(observer)
-        if guest.sid in newest and (age := now - newest[guest.sid].taken) > limit
-    ]
-    absent, hidden = seen.missing(guest.sid for guest in protected(observer))
-    old = [
-        _recent.code.unknown(
-            f"we can't tell whether {one.subject} has a recent backup", one.subject, f"{one.text}; {why}"
-        )
-        if (why := seen.hiding([one.subject]))
-        else one
-        for one in old
-    ]
-    good = yes(f"{counted(len(protected(observer)), 'guest')}, none older than {limit / HOUR:g} h")
-    foreign = [FOREIGN(sid, backup.volume) for sid, backup in sorted(seen.foreign.items())]
-    doubt = hidden or min(seen.unsure.values(), default="")
-    return unless([*map(NO_BACKUP, absent), *old, *foreign], cant_tell(doubt) if doubt else good)
+    """A backup that is too old only can't tell if the storage may hide newer ones from us."""
+    listed, sids = _of_protected(observer), _protected_sids(observer)
+    now, limit = observer.site.clock.now().utc / SECOND, _own(observer).block.max_age
+    absent, why_hidden = listed.missing(sids)
+    findings = [NO_BACKUP(sid) for sid in absent]
+    for sid in sids:
+        if sid not in listed.newest:
+            continue
+        age = now - listed.newest[sid].taken
+        if age <= limit:
+            continue
+        finding = _recent.code(sid, hours=round(age / HOUR, 1), limit=limit)
+        if why := listed.hiding([sid]):
+            headline = f"we can't tell whether {sid} has a recent backup"
+            finding = _recent.code.unknown(headline, sid, f"{finding.text}; {why}")
+        findings.append(finding)
+    findings += [FOREIGN(sid, backup.volume) for sid, backup in sorted(listed.foreign.items())]
+    if findings:
+        return wrong(*findings)
+    if doubt := why_hidden or min(listed.unsure.values(), default=""):
+        return cant_tell(doubt)
+    return yes(f"{counted(len(sids), 'guest')}, none older than {limit / HOUR:g} h")
 
 
 @check(
@@ -116,10 +121,9 @@ def _whole(observer: Observer) -> Answer:
     for guest in protected(observer):
         if guest.sid not in rows:
             return cant_tell(f"{guest.sid} is not shown by the API")
-        drives = site.cluster.hardware(guest.sid, rows[guest.sid].node).drives
-        left_out += [
-            (guest.sid, f"{drive.key} ({drive.volume})") for drive in drives if not (drive.backed_up or drive.medium)
-        ]
+        for drive in site.cluster.hardware(guest.sid, rows[guest.sid].node).drives:
+            if not drive.backed_up and not drive.medium:
+                left_out.append((guest.sid, f"{drive.key} ({drive.volume})"))
     good = yes(f"every disk of {counted(len(protected(observer)), 'guest')} is included in the backups")
     return unless(by_subject(_whole.code, left_out), good)
 
@@ -135,20 +139,24 @@ def _whole(observer: Observer) -> Answer:
     about="backups",
 )
 def _verified(observer: Observer) -> Answer:
-    seen = _of_protected(observer)
-    mine = [seen.newest[guest.sid] for guest in protected(observer) if guest.sid in seen.newest]
-    found = [found for backup in mine if not backup.is_file for found in _verification(backup.sid, backup.verification)]
-    if found:
-        return wrong(*found)
-    if hidden := _hidden(observer, seen):
+    """Only a backup server verifies backups. A site that has nothing but vzdump files gets a warning."""
+    listed, sids = _of_protected(observer), _protected_sids(observer)
+    newest = [listed.newest[sid] for sid in sids if sid in listed.newest]
+    on_server = [backup for backup in newest if not backup.is_file]
+    findings = []
+    for backup in on_server:
+        findings += _verification(backup.sid, backup.verification)
+    if findings:
+        return wrong(*findings)
+    if hidden := _hidden(observer, listed):
         return cant_tell(hidden)
-    if not protected(observer):
+    if not sids:
         return yes("no guest must be backed up")
-    if not mine:
+    if not newest:
         return Answer("not_there", "there is no backup of a protected guest")
-    if all(backup.is_file for backup in mine):
+    if not on_server:
         return wrong(UNVERIFIABLE())
-    return yes(f"the newest backups of {counted(len(mine), 'guest')} were verified")
+    return yes(f"the newest backups of {counted(len(newest), 'guest')} were verified")
 
 
 def _verification(sid: str, state: str | None) -> list[Finding]:
@@ -167,21 +175,22 @@ def _verification(sid: str, state: str | None) -> list[Finding]:
     about="backups",
 )
 def _key(observer: Observer) -> Answer:
-    site, seen = observer.site, _of_protected(observer)
-    if not (encrypted := sorted({backup.storage for backup in seen.newest.values() if backup.key})):
-        if hidden := _hidden(observer, seen):
-            return cant_tell(hidden)
-        return yes("no backup is encrypted, so none needs a key")
-    without = [
-        f"{node.name} for {storage}"
-        for storage in encrypted
-        for node in site.nodes
-        if not site.storages.backups(storage).key_on(node)
-    ]
-    if without:
-        return no(f"there is no key on {', '.join(without)}")
-    if other := sorted(seen.newest[sid].volume for sid, why in seen.unsure.items() if WRONG_KEY in why):
-        return no(f"the cluster has another key than that of {', '.join(other)}")
+    site, listed = observer.site, _of_protected(observer)
+    encrypted_storages = {backup.storage for backup in listed.newest.values() if backup.key}
+    if not encrypted_storages:
+        hidden = _hidden(observer, listed)
+        return cant_tell(hidden) if hidden else yes("no backup is encrypted, so none needs a key")
+
+    without_key = []
+    for storage in sorted(encrypted_storages):
+        for node in site.nodes:
+            if not site.storages.backups(storage).key_on(node):
+                without_key.append(f"{node.name} for {storage}")
+    if without_key:
+        return no(f"there is no key on {', '.join(without_key)}")
+    with_other_key = [listed.newest[sid].volume for sid, why in listed.unsure.items() if WRONG_KEY in why]
+    if with_other_key:
+        return no(f"the cluster has another key than that of {', '.join(sorted(with_other_key))}")
     return yes("every node has the key; only the key's owner knows whether a copy exists elsewhere")
 
 
@@ -196,16 +205,16 @@ def _key(observer: Observer) -> Answer:
 )
 def covered(observer: Observer) -> Answer:
     """Every guest that HA manages, in the inventory or not, has a backup. This needs no block ``backup``."""
-    if not (managed := sorted(observer.site.cluster.wanted())):
+    managed = sorted(observer.site.cluster.wanted())
+    if not managed:
         return yes("no guest is under HA")
-    seen = newest_backups(observer.site, managed)
-    absent, hidden = seen.missing(managed)
-    doubt = hidden or min(seen.unsure.values(), default="")
-    good = yes(f"{len(managed)} HA guests, each backed up")
-    return unless(
-        (covered.code(sid, "no storage of the cluster has one") for sid in absent),
-        cant_tell(doubt) if doubt else good,
-    )
+    listed = newest_backups(observer.site, managed)
+    absent, why_hidden = listed.missing(managed)
+    if absent:
+        return wrong(*(covered.code(sid, "no storage of the cluster has one") for sid in absent))
+    if doubt := why_hidden or min(listed.unsure.values(), default=""):
+        return cant_tell(doubt)
+    return yes(f"{len(managed)} HA guests, each backed up")
 
 
 @check(
@@ -218,31 +227,39 @@ def covered(observer: Observer) -> Answer:
     about="backups",
 )
 def outside(observer: Observer) -> Answer:
-    """Identify the backup server by the MAC address that the nodes see for it on the network."""
-    site, deadline = observer.site, observer.site.clock.deadline
+    """Identify the backup server by its name, and by the MAC address that the nodes see for it on the network."""
+    site = observer.site
     assert site.backups is not None
     storage = site.backups.storage()
-    if not (server := storage.get("server", "")):
+    server = storage.get("server", "")
+    if not server:
         where = f"storage {site.backups.block.storage} (type {storage.get('type', 'unknown')})"
         return wrong(PLACE_UNKNOWN("", f"{where} names no server"))
+
     guests = site.cluster.guests()
-    named = sorted(sid for sid, row in guests.items() if row.name and row.name == server.partition(".")[0])
-    online = site.cluster.membership().online
-    # a removed node may have left its guests' files behind (/etc/pve/nodes), and no node answers for them
-    asked = {sid: row for sid, row in guests.items() if online.get(row.node)}
-    macs = site.cluster.guest_identities(lambda: deadline(READ), asked)
-    seen: set[str] = set()
+    guest_by_mac = _guests_by_mac(observer, guests)
+    server_macs: set[str] = set()
     for node in site.nodes:
-        seen |= _neighbour(observer, node.name, server)
-    inside = sorted({macs[mac] for mac in seen if mac in macs} | set(named))
+        server_macs |= _neighbour(observer, node.name, server)
+    host_name = server.partition(".")[0]
+    inside = {sid for sid, row in guests.items() if row.name and row.name == host_name}
+    inside |= {guest_by_mac[mac] for mac in server_macs if mac in guest_by_mac}
     if inside:
-        return no(f"{server} is {', '.join(inside)}")
-    if seen:
+        return no(f"{server} is {', '.join(sorted(inside))}")
+    if server_macs:
         return yes(f"the backup server ({server}) isn't a guest of this cluster")
     pbs = site.backups.block.pbs
     if pbs is not None and pbs.confirmed_outside:
         return yes(f"confirmed by {pbs.confirmed_outside}")
     return wrong(PLACE_UNKNOWN("", f"no node has {server} as a neighbour, so we can't identify it"))
+
+
+def _guests_by_mac(observer: Observer, guests: Mapping[str, GuestRow]) -> Mapping[str, str]:
+    site = observer.site
+    online = site.cluster.membership().online
+    # a removed node may have left its guests' files behind (/etc/pve/nodes), and no node answers for them
+    reachable = {sid: row for sid, row in guests.items() if online.get(row.node)}
+    return site.cluster.guest_identities(lambda: site.clock.deadline(READ), reachable)
 
 
 def _neighbour(observer: Observer, node: str, server: str) -> set[str]:
@@ -257,12 +274,15 @@ def _neighbour(observer: Observer, node: str, server: str) -> set[str]:
         )
     except SiteError:
         return set()
-    words = output.split()
-    return {words[at + 1].lower() for at, word in enumerate(words[:-1]) if word == "lladdr"}
+    return {value.lower() for key, value in pairwise(output.split()) if key == "lladdr"}
+
+
+def _protected_sids(observer: Observer) -> list[str]:
+    return [guest.sid for guest in protected(observer)]
 
 
 def _of_protected(observer: Observer) -> Listed:
-    return newest_backups(observer.site, (guest.sid for guest in protected(observer)))
+    return newest_backups(observer.site, _protected_sids(observer))
 
 
 def _own(observer: Observer) -> Backups:
@@ -273,7 +293,8 @@ def _own(observer: Observer) -> Backups:
 
 def _hidden(observer: Observer, seen: Listed) -> str:
     """Return why some protected guests may have backups that aren't listed; empty if none can."""
-    return seen.missing(guest.sid for guest in protected(observer))[1]
+    _, why = seen.missing(_protected_sids(observer))
+    return why
 
 
 @check(
@@ -292,44 +313,47 @@ def server_agrees(observer: Observer) -> Answer:
         return cant_tell("the inventory doesn't say how to reach the backup server; add backup.pbs")
     if AUDIT not in site.pbs.rights():
         return cant_tell(f"our token has no {AUDIT} there, so the server lists only the token's own backups")
-    backups = _own(observer)
-    seen = listed_on(site, backups, [guest.sid for guest in protected(observer)])
-    owner = backups.storage().get("username", "")
-    there = {(copy.sid, copy.taken): copy for copy in site.pbs.snapshots()}
-    absent, hidden = _of_protected(observer).missing(guest.sid for guest in protected(observer))
-    found = [NO_BACKUP(sid) for sid in absent]
-    for guest in protected(observer):
-        if (mine := seen.newest.get(guest.sid)) is None:
-            continue
-        snapshot = there.get((mine.sid, mine.taken))
+    backups, sids = _own(observer), _protected_sids(observer)
+    listed = listed_on(site, backups, sids)
+    our_user = backups.storage().get("username", "")
+    snapshots = {(snapshot.sid, snapshot.taken): snapshot for snapshot in site.pbs.snapshots()}
+    absent, why_hidden = _of_protected(observer).missing(sids)
+
+    findings = [NO_BACKUP(sid) for sid in absent]
+    for backup in (listed.newest[sid] for sid in sids if sid in listed.newest):
+        sid = backup.sid
+        snapshot = snapshots.get((sid, backup.taken))
         if snapshot is None:
-            found.append(server_agrees.code(mine.sid, f"{mine.volume} is not in datastore {site.pbs.datastore}"))
+            findings.append(server_agrees.code(sid, f"{backup.volume} is not in datastore {site.pbs.datastore}"))
             continue
-        found += _verification(mine.sid, snapshot.verification)
-        # a user with Datastore.Read opens the backups of every owner
-        if owner and not may_restore(owner, snapshot.owner) and NOT_OWNER in seen.unsure.get(mine.sid, ""):
-            found.append(server_agrees.code(mine.sid, f"it belongs to {snapshot.owner}, and the cluster uses {owner}"))
-    if hidden:
-        found.append(server_agrees.code.unknown(hidden))
-    return unless(found, yes(f"the newest backups of {counted(len(protected(observer)), 'guest')}"))
+        findings += _verification(sid, snapshot.verification)
+        # a user with Datastore.Read opens the backups of every owner, so only a refusal counts
+        was_refused = NOT_OWNER in listed.unsure.get(sid, "")
+        if was_refused and our_user and not may_restore(our_user, snapshot.owner):
+            findings.append(server_agrees.code(sid, f"it belongs to {snapshot.owner}, and the cluster uses {our_user}"))
+    if why_hidden:
+        findings.append(server_agrees.code.unknown(why_hidden))
+    return unless(findings, yes(f"the newest backups of {counted(len(sids), 'guest')}"))
 
 
 def verified(guest: Guest) -> Check:
     """Return the check that this guest's newest backup was verified."""
 
     def ask(observer: Observer) -> Answer:
-        seen = newest_backups(observer.site, [guest.sid])
-        if guest.sid not in (newest := seen.newest):
-            hidden = seen.hiding([guest.sid])
+        listed = newest_backups(observer.site, [guest.sid])
+        backup = listed.newest.get(guest.sid)
+        if backup is None:
+            hidden = listed.hiding([guest.sid])
             return cant_tell(hidden) if hidden else wrong(NO_BACKUP(guest.sid))
-        if newest[guest.sid].is_file:
+        if backup.is_file:
             return Answer("not_there", NOT_VERIFIED)
-        volume, state = newest[guest.sid].volume, newest[guest.sid].verification
-        if state == "ok":
-            return yes(f"{volume}: ok")
-        if state != "failed" and guest.content_file:
+        if backup.verification == "ok":
+            return yes(f"{backup.volume}: ok")
+        if backup.verification == "failed":
+            return wrong(DAMAGED(guest.sid, backup.volume))
+        if guest.content_file:
             return Answer("not_there", "the run has just made this backup, and compares its content itself")
-        return wrong((DAMAGED if state == "failed" else UNVERIFIED)(guest.sid, volume))
+        return wrong(UNVERIFIED(guest.sid, backup.volume))
 
     return Check.of(UNVERIFIED, "Backup verified", "The newest backup was verified", ask)
 

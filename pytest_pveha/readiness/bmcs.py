@@ -40,24 +40,21 @@ USUAL = 4.0
     about="nodes",
 )
 def bmcs_respond(observer: Observer, nodes: Nodes) -> Answer:
+    """Ask each BMC for its power state. Also warn of slow BMCs, and of fence agents that no other node has."""
     bmcs = {node.name: node.bmc for node in nodes if node.bmc is not None}
     if not bmcs:
         return Answer("not_there", "the inventory names no BMC")
     states = nodes.named(bmcs).tried(lambda node: bmcs[node.name].power_state(observer.site.clock.deadline(BMC)))
-    code = bmcs_respond.code
-    silent = [
-        # a refused login is a mistake in our inventory, and says nothing against the site
-        code.unknown(str(state), name) if isinstance(state, AuthRefused) else code(name, str(state))
-        for name, state in states.items()
-        if isinstance(state, SiteError)
-    ]
-    slow = []
+    silent, slow = [], []
     for name, state in states.items():
-        if isinstance(state, SiteError) or isinstance(bmcs[name], PowerOnly):
-            continue
-        seconds = (state.answered_at.mono - state.asked_at.mono) / SECOND
-        if seconds > USUAL:
-            slow.append(SLOW(name, f"one request took more than {USUAL:.0f} s"))
+        if isinstance(state, AuthRefused):  # that is a mistake in our inventory, and says nothing against the site
+            silent.append(bmcs_respond.code.unknown(str(state), name))
+        elif isinstance(state, SiteError):
+            silent.append(bmcs_respond.code(name, str(state)))
+        elif not isinstance(bmcs[name], PowerOnly):
+            seconds = (state.answered_at.mono - state.asked_at.mono) / SECOND
+            if seconds > USUAL:
+                slow.append(SLOW(name, f"one request took more than {USUAL:.0f} s"))
     return unless([*silent, *slow, *without_dead_man(observer, nodes)], yes(f"the BMCs of {', '.join(bmcs)} respond"))
 
 
@@ -66,9 +63,9 @@ def without_dead_man(observer: Observer, nodes: Nodes) -> list[Finding]:
 
     Their dead-man timers need the agent to switch the node on.
     """
-    site, alone = observer.site, dict[str, list[str]]()
+    nodes_by_agent: dict[str, list[str]] = {}
     for node in nodes:
-        others = site.nodes - {node}
-        if isinstance(node.bmc, PowerOnly) and all(lacks_agent(one, node) for one in others):
-            alone.setdefault(node.bmc.program, []).append(node.name)
-    return [NOT_ON_NODES(agent=agent, nodes=names) for agent, names in alone.items()]
+        others = observer.site.nodes - {node}
+        if isinstance(node.bmc, PowerOnly) and all(lacks_agent(other, node) for other in others):
+            nodes_by_agent.setdefault(node.bmc.program, []).append(node.name)
+    return [NOT_ON_NODES(agent=agent, nodes=names) for agent, names in nodes_by_agent.items()]

@@ -51,11 +51,9 @@ def _lost_links(observer: Observer) -> Answer:
                 unmonitored.append((node, f"the MII and ARP intervals of {bond.name} are 0"))
             if not bond.partner:
                 lost.append((node, f"{bond.name} uses LACP, but the switch doesn't respond"))
-            lost += [
-                (node, f"{member.name} of {bond.name} has {why}")
-                for member in bond.members
-                if (why := bond.idle(member))
-            ]
+            for member in bond.members:
+                if why := bond.idle(member):
+                    lost.append((node, f"{member.name} of {bond.name} has {why}"))
             if len(bond.members) < 2:
                 single.append((node, bond.name))
     found = by_subject(_lost_links.code, lost) + by_subject(UNMONITORED, unmonitored) + by_subject(SINGLE, single)
@@ -84,13 +82,11 @@ def _partners(observer: Observer, nodes: Nodes) -> Answer:
             elif noticed is None:
                 return cant_tell(f"{node}: {bond.name} asks at rate {bond.rate!r}, which we do not know")
             elif noticed >= limit:
-                late.append(
-                    (
-                        node,
-                        f"{bond.name} (rate {bond.rate}) needs {noticed:g} s, but corosync drops a node after "
-                        f"{limit:.1f} s, and a node without quorum resets itself after {FENCED:g} s",
-                    )
+                why = (
+                    f"{bond.name} (rate {bond.rate}) needs {noticed:g} s, but corosync drops a node after "
+                    f"{limit:.1f} s, and a node without quorum resets itself after {FENCED:g} s"
                 )
+                late.append((node, why))
             else:
                 negotiated.append(f"{node}: {bond.name}")
     if late:

@@ -70,6 +70,7 @@ OTHER_CYCLE = define(
     after="own-names",
 )
 def comes_back(observer: Observer, nodes: Nodes) -> Answer:
+    """No node has a pending network change, lacks a disk of its /etc/fstab, or needs a passphrase to boot."""
     site = observer.site
     if not site.cluster.proxmox:
         return not_there()
@@ -115,11 +116,14 @@ def starts_all(observer: Observer, nodes: Nodes) -> Answer:
 
     def dropped(node: Node, deadline: Deadline) -> Iterable[Finding]:
         cycles = boot.circles(node, deadline)
-        if cycles:
-            vital = [units for units in cycles if any(unit.startswith(_VITAL) for unit in units)]
-            more = f", and there are {len(cycles) - 1} more cycles" if cycles[1:] else ""
-            code = starts_all.code if vital else OTHER_CYCLE
-            yield code(node.name, f"systemd drops one of {', '.join((vital or cycles)[0])}{more}")
+        if not cycles:
+            return
+        vital = [units for units in cycles if any(unit.startswith(_VITAL) for unit in units)]
+        code, shown = (starts_all.code, vital[0]) if vital else (OTHER_CYCLE, cycles[0])
+        details = f"systemd drops one of {', '.join(shown)}"
+        if len(cycles) > 1:
+            details += f", and there are {len(cycles) - 1} more cycles"
+        yield code(node.name, details)
 
     return _of_each_node(observer, nodes, dropped, "no node has an ordering cycle")
 
@@ -163,11 +167,11 @@ def imports_pools(observer: Observer, nodes: Nodes) -> Answer:
     site = observer.site
     if not site.cluster.proxmox:
         return not_there()
-    defined = site.storages.defined().values()
+    on_zfs = [storage for storage in site.storages.defined().values() if storage.type == "zfspool"]
 
     def lost(node: Node, deadline: Deadline) -> Iterable[Finding]:
-        own = {one.pool.partition("/")[0] for one in defined if one.type == "zfspool" and one.on(node.name)}
-        pools = boot.lost_pools(node, own, deadline)
+        used_by_storages = {storage.pool.partition("/")[0] for storage in on_zfs if storage.on(node.name)}
+        pools = boot.lost_pools(node, used_by_storages, deadline)
         return by_subject(imports_pools.code, [(node.name, f"zpool.cache lacks {pool}") for pool in pools])
 
     return _of_each_node(observer, nodes, lost, "no ZFS pool is missing after a boot")
@@ -184,7 +188,7 @@ def imports_pools(observer: Observer, nodes: Nodes) -> Answer:
     about="nodes",
 )
 def same_kernel(observer: Observer, nodes: Nodes) -> Answer:
-    """What is installed and was never booted there is tried for the first time when the node is broken."""
+    """A kernel that is installed and was never booted would be tried for the first time when a test resets the node."""
 
     def other(node: Node, deadline: Deadline) -> Iterable[Finding]:
         running, coming = boot.kernels(node, deadline)
@@ -205,7 +209,7 @@ def same_kernel(observer: Observer, nodes: Nodes) -> Answer:
     about="nodes",
 )
 def hardware_clocks(observer: Observer, nodes: Nodes) -> Answer:
-    """A node that boots has its time from there, and after a power cut there may be no time server yet."""
+    """A booting node takes its time from that clock, and after a power cut there may be no time server yet."""
 
     def wrong(node: Node, deadline: Deadline) -> Iterable[Finding]:
         ahead = boot.hardware_clock(node, deadline)

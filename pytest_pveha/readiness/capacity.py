@@ -5,7 +5,7 @@ It doesn't block: the interlock asks the same model before each fault.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import replace
 
 from pytest_pveha.observe.answer import Answer, cant_tell, unless, yes
@@ -43,18 +43,26 @@ NO_FAILOVER = define(
 def capacity(observer: Observer) -> Answer:
     """Fails if the guests don't fit even at their smallest, and warns if they don't fit as configured."""
     cluster, nodes = ClusterState(observer.site), observer.site.nodes.names
-    if silent := [name for name in nodes if name not in cluster.loads]:
-        return cant_tell(f"the API doesn't report the memory of {', '.join(silent)}")
-    here = [row for row in cluster.guests.values() if row.node in nodes]  # a removed node leaves its guests' files
-    if unsized := [row.sid for row in here if row.status != "stopped" and not row.memory]:
-        return cant_tell(f"the API doesn't report the memory of {', '.join(unsized)}")
-    losses = [LostParts(frozenset({name})) for name in sorted(nodes)] if len(nodes) > 1 else []
-    findings = [found for loss in losses for one in cluster.failover(loss).values() for found in _findings(one)]
-    untold = cluster.ha.rules.untold()
-    for sid in sorted(untold.keys() & cluster.running.keys()):
-        findings.append(TIGHT.unknown(f"we can't tell whether {sid} fits on another node", sid, untold[sid]))
-    findings.sort(key=lambda finding: not finding.counts)
+    if unreported := _without_memory(cluster, nodes):
+        return cant_tell(f"the API doesn't report the memory of {', '.join(unreported)}")
+    findings: list[Finding] = []
+    if len(nodes) > 1:
+        for node in sorted(nodes):
+            for outcome in cluster.failover(LostParts(frozenset({node}))).values():
+                findings += _findings(outcome)
+    why_unknown = cluster.ha.rules.untold()
+    for sid in sorted(why_unknown.keys() & cluster.running.keys()):
+        findings.append(TIGHT.unknown(f"we can't tell whether {sid} fits on another node", sid, why_unknown[sid]))
+    findings.sort(key=lambda finding: not finding.counts)  # warnings come last
     return unless(findings, yes(f"the HA guests of each of {len(nodes)} nodes fit on the others"))
+
+
+def _without_memory(cluster: ClusterState, nodes: Collection[str]) -> list[str]:
+    """Return the nodes whose memory the API doesn't report; if it reports all, the running guests without a figure."""
+    if silent := [name for name in nodes if name not in cluster.loads]:
+        return silent
+    guests = [row for row in cluster.guests.values() if row.node in nodes]  # a removed node leaves its guests' files
+    return [row.sid for row in guests if row.status != "stopped" and not row.memory]
 
 
 def _findings(outcome: GuestOutcome) -> Iterator[Finding]:

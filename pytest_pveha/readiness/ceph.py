@@ -11,6 +11,8 @@ import re
 from collections.abc import Mapping
 from dataclasses import replace
 from ipaddress import ip_address, ip_network
+from itertools import chain, combinations
+from typing import NamedTuple
 
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ceph.maps import OsdMap, Pool
@@ -125,24 +127,27 @@ SHARED_SWITCH = define(
 )
 def _whole(observer: Observer) -> Answer:
     """All placement groups are active+clean, and all OSDs and mons are available."""
-    status, whole = ceph_map.settled(observer)
-    bad = []
-    if whole.verdict == "cant_tell":
-        return whole
-    if whole.verdict == "no":
-        bad.append(whole.saw)
+    status, settled = ceph_map.settled(observer)
+    if settled.verdict == "cant_tell":
+        return settled
+    problems = []
+    if settled.verdict == "no":
+        problems.append(settled.saw)
     if status.osds_up < status.osds or status.osds_in < status.osds:
-        bad.append(f"{status.osds_up} up and {status.osds_in} in of {status.osds} OSDs")
-    bad += _serious_problems(status)
-    if bad and only_rebalances(status):
-        saw = "; ".join(bad)
+        problems.append(f"{status.osds_up} up and {status.osds_in} in of {status.osds} OSDs")
+    problems += _serious_problems(status)
+    if not problems:
+        health = " ".join((status.health, *status.checks))
+        return yes(f"{health}; {status.in_words}; {status.osds} OSDs, {status.mons} mons")
+    saw = "; ".join(problems)
+    if only_rebalances(status):
         finding = replace(_whole.code("", saw), headline=_REBALANCES, fields={ONLY_REBALANCES: True})
         return Answer("no", saw, findings=(finding,))
-    health = " ".join((status.health, *status.checks))
-    return no("; ".join(bad)) if bad else yes(f"{health}; {status.in_words}; {status.osds} OSDs, {status.mons} mons")
+    return no(saw)
 
 
 def _serious_problems(status: CephStatus) -> list[str]:
+    """Return a sentence for each thing that puts data at risk now: missing mons, and serious health checks."""
     bad = []
     if len(status.quorum) < status.mons:
         bad.append(f"{len(status.quorum)} of {status.mons} mons in quorum")
@@ -226,17 +231,18 @@ def _promise(pool: Pool) -> str:
 )
 def _mon_hosts(observer: Observer) -> Answer:
     """If two mons share a host, its loss may stop Ceph, whatever the pools promise."""
-    placed = observer.site.ceph.daemons(observer.site.nodes.names).mons
-    if not placed:
+    mons_by_host = observer.site.ceph.daemons(observer.site.nodes.names).mons
+    if not mons_by_host:
         return cant_tell("Ceph lists no mon")
-    count = sum(len(mons) for mons in placed.values())
-    spread = "mons: " + ", ".join(f"{len(mons)} on {host}" for host, mons in sorted(placed.items()))
-    most = max(len(mons) for mons in placed.values())
-    if count - most <= count // 2:
+    counts = {host: len(mons) for host, mons in sorted(mons_by_host.items())}
+    total, most_on_one_host = sum(counts.values()), max(counts.values())
+    spread = "mons: " + ", ".join(f"{count} on {host}" for host, count in counts.items())
+    keeps_majority = total - most_on_one_host > total // 2
+    if not keeps_majority:
         return no(spread)
-    if most > 1:
+    if most_on_one_host > 1:
         return wrong(MONS_TOGETHER("", spread))
-    return yes(f"{count} mons, each on its own host: {', '.join(sorted(placed))}")
+    return yes(f"{total} mons, each on its own host: {', '.join(counts)}")
 
 
 @check(
@@ -319,20 +325,36 @@ def _mutes(observer: Observer) -> Answer:
 def _room(observer: Observer) -> Answer:
     """After the loss of the largest failure domain and the recovery from it, every OSD is below the nearfull ratio."""
     maps = ceph_map.read(observer)
-    now = max((room.used / room.total for room in maps.rooms.values() if room.total), default=None)
-    if now is None:
+    shares = [room.used / room.total for room in maps.rooms.values() if room.total]
+    if not shares:
         return cant_tell("Ceph doesn't report how full its OSDs are")
-    then = {name: without(maps, osds).fullest for _, name, osds in _largest(maps)}
-    worst = max(then, key=lambda name: then[name], default="")
-    words = f"the fullest OSD is at {now:.0%}" + (f", and at {then[worst]:.0%} without {worst}" if worst else "")
+    fullest = max(shares)
+    words = f"the fullest OSD is at {fullest:.0%}"
+    after_loss = {domain.name: without(maps, domain.osds).fullest for domain in _largest(maps)}
+    if after_loss:
+        worst = max(after_loss, key=lambda name: after_loss[name])
+        words += f", and at {after_loss[worst]:.0%} without {worst}"
+        fullest = max(fullest, after_loss[worst])
     limit = maps.osd_map.nearfull
-    return no(f"{words}: not below {limit:.0%}") if max([now, *then.values()]) >= limit else yes(words)
+    return no(f"{words}: not below {limit:.0%}") if fullest >= limit else yes(words)
 
 
-def _largest(maps: CephMap) -> list[tuple[str, str, frozenset[int]]]:
-    """Return each failure domain type of the rules, with the fullest one (``host pve1``) and its OSDs."""
-    kinds = sorted({rule.failure_domain for rule in maps.rules.values()} - {"osd"})
-    return [(kind, f"{kind} {domain[0]}", domain[1]) for kind in kinds if (domain := maps.largest(kind)) is not None]
+class _Domain(NamedTuple):
+    """A failure domain, such as the ``kind`` "host" with the ``name`` "host pve1"."""
+
+    kind: str
+    name: str
+    osds: frozenset[int]
+
+
+def _largest(maps: CephMap) -> list[_Domain]:
+    """Return the fullest failure domain of each kind that the CRUSH rules use, except single OSDs."""
+    domains = []
+    for kind in sorted({rule.failure_domain for rule in maps.rules.values()} - {"osd"}):
+        if largest := maps.largest(kind):
+            name, osds = largest
+            domains.append(_Domain(kind, f"{kind} {name}", osds))
+    return domains
 
 
 @check(
@@ -360,7 +382,7 @@ def _spare_place(observer: Observer) -> Answer:
             return wrong(STAYS_IN("", f"{len(loss.stays_in)} of its OSDs would not be marked out", domain=name))
     if not largest:
         return cant_tell("no rule's failure domain has OSDs")
-    return yes(f"without {', '.join(name for _, name, _ in largest)} Ceph has a place for all copies")
+    return yes(f"without {', '.join(domain.name for domain in largest)} Ceph has a place for all copies")
 
 
 def _undersized(loss: Prediction) -> str:
@@ -399,93 +421,133 @@ def _one_osd(observer: Observer) -> Answer:
     about="ceph",
 )
 def _even(observer: Observer) -> Answer:
+    """The CRUSH weight of the largest host is at most ``UNEVEN`` times that of the smallest."""
     maps = ceph_map.read(observer)
-    sizes = {host: sum(maps.places[osd].weight for osd in osds) for host, osds in maps.domains("host").items() if osds}
-    if not sizes:
+    weights = {}
+    for host, osds in maps.domains("host").items():
+        if osds:
+            weights[host] = sum(maps.places[osd].weight for osd in osds)
+    if not weights:
         return cant_tell("Ceph lists no host with OSDs")
-    counts = ", ".join(f"{host} {len(maps.osds_of('host', host))}" for host in sizes)
-    if max(sizes.values()) > UNEVEN * min(sizes.values()):
-        most, least = max(sizes, key=lambda host: sizes[host]), min(sizes, key=lambda host: sizes[host])
-        return no(f"{most} holds {sizes[most] / max(sizes[least], 1e-9):.1f} times as much as {least} (OSDs: {counts})")
+    counts = ", ".join(f"{host} {len(maps.osds_of('host', host))}" for host in weights)
+    largest = max(weights, key=lambda host: weights[host])
+    smallest = min(weights, key=lambda host: weights[host])
+    if weights[largest] > UNEVEN * weights[smallest]:
+        ratio = weights[largest] / max(weights[smallest], 1e-9)
+        return no(f"{largest} holds {ratio:.1f} times as much as {smallest} (OSDs: {counts})")
     return yes(f"OSDs: {counts}")
 
 
 def failure_domain(inventory: InventoryFile) -> Check:
     """Return the check that Ceph survives the loss of one failure domain as declared in the inventory."""
     promised = inventory.model.ceph.failure_domain if inventory.model.ceph is not None else "host"
-
-    def ask(observer: Observer) -> Answer:
-        maps = ceph_map.read(observer)
-        domains = maps.domains(promised)
-        if not domains and promised == "room":  # CRUSH may call the inventory's rooms datacenters
-            hosts = maps.domains("host")
-            for room, nodes in observer.site.layout.rooms.items():
-                domains[room] = frozenset(osd for node in nodes for osd in hosts.get(node, ()))
-            if set().union(*domains.values()) != set().union(*hosts.values()):
-                domains = {}
-        bad, rules, unsure = [], [], ""
-        for pool in maps.osd_map.pools.values():
-            rule = maps.rules.get(pool.rule)
-            if rule is None:
-                return cant_tell(f"pool {pool.name}: Ceph doesn't list its rule {pool.rule}")
-            together = _together(maps, pool, promised, domains)
-            short = any(pg.pool == pool.id and "undersized" in pg.state for pg in maps.pgs)
-            if together and short and rule.failure_domain == promised and maps.osd_map.osds.keys() - maps.up:
-                unsure = f"pool {pool.name} has a rule by {promised}, but lacks copies while OSDs are down"
-            elif together:
-                bad.append(f"pool {pool.name} (rule {rule.name}, by {rule.failure_domain}): {together}")
-            rules.append(f"{pool.name} by {rule.failure_domain}")
-        if unsure and not bad:
-            return cant_tell(unsure)
-        return no("; ".join(bad)) if bad else yes("; ".join(rules)) if rules else cant_tell("Ceph lists no pool")
-
     title = f"The loss of one {promised} leaves every placement group served, as the inventory promises"
-    return Check.of(DOMAIN, "Ceph failure domain", title, ask)
+    return Check.of(DOMAIN, "Ceph failure domain", title, lambda observer: _survives_loss_of(observer, promised))
 
 
-def _together(maps: CephMap, pool: Pool, kind: str, domains: Mapping[str, frozenset[int]]) -> str:
-    """Return whose loss alone would stop that pool; empty if no single loss would."""
+def _survives_loss_of(observer: Observer, kind: str) -> Answer:
+    """Return whether every pool serves on without any one failure domain of that kind, by where its copies are now."""
+    maps = ceph_map.read(observer)
+    domains = maps.domains(kind)
+    if not domains and kind == "room":  # CRUSH may call the inventory's rooms datacenters
+        domains = _rooms_by_inventory(observer, maps)
+    osds_are_down = bool(maps.osd_map.osds.keys() - maps.up)
+
+    problems, rules, doubt = [], [], ""
+    for pool in maps.osd_map.pools.values():
+        rule = maps.rules.get(pool.rule)
+        if rule is None:
+            return cant_tell(f"pool {pool.name}: Ceph doesn't list its rule {pool.rule}")
+        rules.append(f"{pool.name} by {rule.failure_domain}")
+        fatal_loss = _fatal_loss(maps, pool, kind, domains)
+        if not fatal_loss:
+            continue
+        lacks_copies = any(pg.pool == pool.id and "undersized" in pg.state for pg in maps.pgs)
+        if rule.failure_domain == kind and lacks_copies and osds_are_down:
+            doubt = f"pool {pool.name} has a rule by {kind}, but lacks copies while OSDs are down"
+        else:
+            problems.append(f"pool {pool.name} (rule {rule.name}, by {rule.failure_domain}): {fatal_loss}")
+    if problems:
+        return no("; ".join(problems))
+    if doubt:
+        return cant_tell(doubt)
+    return yes("; ".join(rules)) if rules else cant_tell("Ceph lists no pool")
+
+
+def _rooms_by_inventory(observer: Observer, maps: CephMap) -> dict[str, frozenset[int]]:
+    """Return the OSDs of each of the inventory's rooms; nothing if a host with OSDs is in none of them."""
+    hosts = maps.domains("host")
+    rooms = {}
+    for room, nodes in observer.site.layout.rooms.items():
+        rooms[room] = frozenset(chain.from_iterable(hosts.get(node, ()) for node in nodes))
+    has_all_osds = set(chain(*rooms.values())) == set(chain(*hosts.values()))
+    return rooms if has_all_osds else {}
+
+
+def _fatal_loss(maps: CephMap, pool: Pool, kind: str, domains: Mapping[str, frozenset[int]]) -> str:
+    """Return in words whose loss alone would stop that pool; empty if no single loss would."""
     if not domains:
         return f"no OSD stands in a {kind}"
     for name, osds in domains.items():
-        dead = [pg for pg in maps.pgs if pg.pool == pool.id and len(set(pg.acting) - osds) < pool.min_size]
-        if dead:
-            why = f", as under any rule: min_size is {pool.min_size} of {pool.size}" * (pool.min_size == pool.size)
-            return f"without {kind} {name} {len(dead)} placement groups would serve nothing{why}"
+        stopped = [pg for pg in maps.pgs if pg.pool == pool.id and len(set(pg.acting) - osds) < pool.min_size]
+        if not stopped:
+            continue
+        words = f"without {kind} {name} {len(stopped)} placement groups would serve nothing"
+        if pool.min_size == pool.size:
+            words += f", as under any rule: min_size is {pool.min_size} of {pool.size}"
+        return words
     return ""
 
 
 def networks(inventory: InventoryFile) -> Check:
     """Return the check that Ceph's two networks and the guests' are separate, including their switches if declared."""
+    title = "Ceph's networks and the guests' are separate"
+    return Check.of(ONE_NETWORK, "Ceph networks", title, lambda observer: _networks_apart(observer, inventory))
+
+
+def _networks_apart(observer: Observer, inventory: InventoryFile) -> Answer:
+    """Compare the OSDs' addresses with each other and with the inventory, and then the switches that it declares."""
+    osds = [osd for osd in _osd_map(observer).osds.values() if osd.public and osd.back]
+    if not osds:
+        return cant_tell("Ceph lists no addresses of OSDs")
+    findings = []
+    if with_one_address := sorted(f"osd.{osd.id}" for osd in osds if osd.public == osd.back):
+        details = f"{', '.join(with_one_address)} use one address for clients and for each other"
+        findings.append(ONE_NETWORK("", details))
+    outside = _outside_of(inventory, "ceph_public", {osd.id: osd.public for osd in osds})
+    outside += _outside_of(inventory, "ceph_cluster", {osd.id: osd.back for osd in osds})
+    if outside:
+        findings.append(OTHER_ADDRESSES("", "; ".join(outside)))
+
     declared = inventory.model.networks
+    switches = {name: set(declared[name].switch) for name in _APART if name in declared and declared[name].switch}
+    if shared := _shared_switches(switches):
+        findings.append(SHARED_SWITCH("", "; ".join(shared)))
+    undeclared = sorted(set(_APART) - switches.keys())
+    note = f"; which switch {', '.join(undeclared)} uses is not declared" if undeclared else ", and separate switches"
+    return unless(findings, yes(f"public and cluster network have separate addresses{note}"))
 
-    def ask(observer: Observer) -> Answer:
-        osds = [osd for osd in _osd_map(observer).osds.values() if osd.public and osd.back]
-        if not osds:
-            return cant_tell("Ceph lists no addresses of OSDs")
-        found, elsewhere = [], []
-        if same := sorted(f"osd.{osd.id}" for osd in osds if osd.public == osd.back):
-            found.append(ONE_NETWORK("", f"{', '.join(same)} use one address for clients and for each other"))
-        for kind, at in (("ceph_public", "public"), ("ceph_cluster", "back")):
-            block = declared.get(kind)
-            if block is not None and block.cidr is not None:
-                inside = ip_network(str(block.cidr), strict=False)
-                other = [osd for osd in osds if ip_address(getattr(osd, at)) not in inside]
-                elsewhere += [f"osd.{osd.id} is at {getattr(osd, at)}, and {kind} is {block.cidr}" for osd in other[:2]]
-        switches = {name: set(declared[name].switch) for name in _APART if name in declared and declared[name].switch}
-        shared = [
-            f"{network} and {other} go through {', '.join(sorted(switches[network] & switches[other]))}"
-            for number, network in enumerate(sorted(switches))
-            for other in sorted(switches)[number + 1 :]
-            if switches[network] & switches[other]
-        ]
-        silent = sorted(set(_APART) - switches.keys())
-        note = f"; which switch {', '.join(silent)} uses is not declared" if silent else ", and separate switches"
-        found += [OTHER_ADDRESSES("", "; ".join(elsewhere))] if elsewhere else []
-        found += [SHARED_SWITCH("", "; ".join(shared))] if shared else []
-        return unless(found, yes(f"public and cluster network have separate addresses{note}"))
 
-    return Check.of(ONE_NETWORK, "Ceph networks", "Ceph's networks and the guests' are separate", ask)
+def _outside_of(inventory: InventoryFile, network: str, addresses: Mapping[int, str]) -> list[str]:
+    """Return a sentence for each of the first two OSDs whose address isn't in that network of the inventory."""
+    declared = inventory.model.networks.get(network)
+    if declared is None or declared.cidr is None:
+        return []
+    subnet = ip_network(str(declared.cidr), strict=False)
+    sentences = []
+    for osd, address in addresses.items():
+        if ip_address(address) not in subnet:
+            sentences.append(f"osd.{osd} is at {address}, and {network} is {declared.cidr}")
+    return sentences[:2]
+
+
+def _shared_switches(switches: Mapping[str, set[str]]) -> list[str]:
+    """Return a sentence for each two networks that have a switch in common."""
+    sentences = []
+    for network, other in combinations(sorted(switches), 2):
+        if common := switches[network] & switches[other]:
+            sentences.append(f"{network} and {other} go through {', '.join(sorted(common))}")
+    return sentences
 
 
 _APART = ("ceph_public", "ceph_cluster", "guest")

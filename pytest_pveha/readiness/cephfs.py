@@ -20,20 +20,22 @@ _STANDBY, _FOLLOWING = "up:standby", "up:standby-replay"
     needs_every_node=True,
 )
 def standby_mds(observer: Observer) -> Answer:
-    """A standby can take over any rank; one in standby-replay only the rank that it follows (Ceph's documentation,
-    "CephFS: Terminology" and "Configuring standby-replay")."""
+    """If a host fails, each of its active metadata servers needs a standby on another host."""
     site = observer.site
-    servers = site.ceph.metadata_servers(site.nodes.names)
-    up = [mds for mds in servers if mds.state.startswith("up:")]
-    if homeless := [mds.name for mds in up if not mds.host]:
-        return cant_tell(f"Ceph doesn't report the host of MDS {', '.join(homeless)}")
+    up = [mds for mds in site.ceph.metadata_servers(site.nodes.names) if mds.state.startswith("up:")]
+    if without_host := [mds.name for mds in up if not mds.host]:
+        return cant_tell(f"Ceph doesn't report the host of MDS {', '.join(without_host)}")
     active = [mds for mds in up if mds.state not in (_STANDBY, _FOLLOWING)]
+    if not active:
+        return yes("no MDS is active")
     findings = []
     for host in sorted({mds.host for mds in active}):
-        others = [mds for mds in up if mds.host != host]
-        followed = {mds.serves for mds in others if mds.state == _FOLLOWING}
+        # A standby can take over any rank; one in standby-replay only the rank that it follows (Ceph's documentation,
+        # "CephFS: Terminology" and "Configuring standby-replay").
+        elsewhere = [mds for mds in up if mds.host != host]
+        followed = {mds.serves for mds in elsewhere if mds.state == _FOLLOWING}
+        standbys = sum(mds.state == _STANDBY for mds in elsewhere)
         lost = [mds.name for mds in active if mds.host == host and mds.serves not in followed]
-        if len(lost) > (standbys := sum(mds.state == _STANDBY for mds in others)):
+        if len(lost) > standbys:
             findings.append(standby_mds.code(host, f"active there: {', '.join(lost)}; standby elsewhere: {standbys}"))
-    counts = f"{len(active)} active, {len(up) - len(active)} standby" if active else "no MDS is active"
-    return unless(findings, yes(counts))
+    return unless(findings, yes(f"{len(active)} active, {len(up) - len(active)} standby"))

@@ -57,7 +57,12 @@ def run_checks(observer: Observer, *, after_faults: bool = False, looking: Pass 
 
 
 def blocking_checks(observer: Observer, *, after_faults: bool = False) -> list[CheckResult]:
-    """Run those checks in the caller's own ``each_node_asked``."""
-    parts = [part for part, there in PARTS.items() if there(observer.site)]
-    checks = [check for part in parts for check in checks_about(part) if check.blocks]
-    return [CheckResult(check, ask((after_faults and check.ask_again) or check.ask, observer)) for check in checks]
+    """Run the blocking checks like ``run_checks``, within the caller's own ``each_node_asked``."""
+    parts = [part for part, site_has_it in PARTS.items() if site_has_it(observer.site)]
+    results = []
+    for part in parts:
+        for check in checks_about(part):
+            if check.blocks:
+                question = check.ask_again if after_faults and check.ask_again else check.ask
+                results.append(CheckResult(check, ask(question, observer)))
+    return results

@@ -6,13 +6,14 @@ and refuse every fault.
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from ipaddress import ip_address
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.cluster import corosync
-from pytest_pveha.handles.cluster.cluster import FRESH, Manager
+from pytest_pveha.handles.cluster.cluster import FRESH, GuestRow, Manager
 from pytest_pveha.handles.cluster.ha_homes import kept_away, strangers
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, unless, wrong, yes
@@ -23,7 +24,7 @@ from pytest_pveha.observe.quorum import links_down
 from pytest_pveha.readiness.check import by_subject, check, check_of_nodes
 from pytest_pveha.readiness.responding import not_responding
 from pytest_pveha.terms.counts import counted
-from pytest_pveha.terms.finding import define
+from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.tasks import MIGRATIONS, ChangeKind, PveTask, task_type
 
@@ -130,11 +131,10 @@ def _cluster_is_named(observer: Observer) -> Answer:
 def _themselves(observer: Observer) -> Answer:
     """An address may lead to another machine by now: reassigned, forwarded elsewhere, or a clone."""
     nodes = observer.site.nodes
-    others = [
-        f"at the SSH address of {name} is a machine that calls itself {calls_itself[:60]}"
-        for name, calls_itself in nodes.each(lambda node: node.host_name()).items()
-        if calls_itself.lower() != name.lower()
-    ]
+    others = []
+    for name, host_name in nodes.each(lambda node: node.host_name()).items():
+        if host_name.lower() != name.lower():
+            others.append(f"at the SSH address of {name} is a machine that calls itself {host_name[:60]}")
     if others:  # the intended nodes didn't answer
         return cant_tell("; ".join(others))
     machines: dict[str, list[str]] = {}
@@ -199,19 +199,21 @@ def quorate(observer: Observer) -> Answer:
     needs_every_node=True,
 )
 def _master(observer: Observer) -> Answer:
+    """The CRM master is a member of the cluster, and has written its status recently."""
     view = observer.look()
-    if view.manager is None:
+    manager = view.manager
+    if manager is None:
         return view.unseen()
-    if _is_idle(observer, view.manager):
+    if _is_idle(observer, manager):
         return yes("HA has no resources, so the CRM is idle")
-    state = view.manager.nodes.get(view.manager.master)
+    state = manager.nodes.get(manager.master)
     if state not in ("online", "maintenance"):  # maintenance only takes a node's guests away, and its CRM works on
-        return no(f"the CRM master is {view.manager.master or '(none)'}, and HA calls it {state or 'nothing'}")
-    if (silent := view.manager.silence) > FRESH:
-        if clock := wrong_clock(observer, view.manager, view.manager.master):
-            return cant_tell(clock)
-        return no(f"the CRM master {view.manager.master} hasn't written its status for {silent:.0f} s by our clock")
-    return yes(f"master {view.manager.master}")
+        return no(f"the CRM master is {manager.master or '(none)'}, and HA calls it {state or 'nothing'}")
+    if manager.silence <= FRESH:
+        return yes(f"master {manager.master}")
+    if clock := wrong_clock(observer, manager, manager.master):
+        return cant_tell(clock)
+    return no(f"the CRM master {manager.master} hasn't written its status for {manager.silence:.0f} s by our clock")
 
 
 def _is_idle(observer: Observer, manager: Manager) -> bool:
@@ -231,39 +233,57 @@ def _is_idle(observer: Observer, manager: Manager) -> bool:
     needs_every_node=True,
 )
 def _lrms(observer: Observer) -> Answer:
+    """Each node's LRM is active or idle. A node that the run keeps out of HA only needs a fresh timestamp."""
     view = observer.look()
-    if view.manager is None:
+    manager = view.manager
+    if manager is None:
         return view.unseen()
-    if _is_idle(observer, view.manager):
+    if _is_idle(observer, manager):
         return yes("HA has no resources, so the LRMs are idle")
-    silent = view.manager.silence
-    bad, clock = [], ""
-    busy = {row.node for row in view.manager.services.values() if row.state == "started"}
+    problems, doubt = [], ""
     for name in observer.site.nodes.names:
-        lrm = view.manager.lrms.get(name)
-        if name == observer.site.kept_out and view.manager.fresh(name):
+        if name == observer.site.kept_out and manager.fresh(name):
             continue
-        if lrm is None or not (lrm.guarded or lrm.state == "wait_for_agent_lock") or lrm.mode != "active":
-            bad.append(f"{name} in mode {lrm.mode}, state {lrm.state}" if lrm else f"{name} unknown")
-        elif lrm.stuck and name in busy:  # a stuck LRM without guests leaves that state in its next round
-            bad.append(
-                f"{name} was called back from maintenance before it was empty, and its LRM is still in that state; "
-                f"type there: systemctl restart pve-ha-lrm"
-            )
-        elif silent > FRESH:
-            continue  # timestamps can't be compared with those of a silent master
-        elif not view.manager.fresh(name) and (off := wrong_clock(observer, view.manager, name)):
-            clock = off
-        elif not view.manager.fresh(name):
-            age = view.manager.timestamp - lrm.timestamp
-            bad.append(f"{name} silent for {age} s" if age > 0 else f"{name} stamps {-age} s ahead of the master")
-        elif not lrm.guarded and name in busy:  # after a fence, another node holds its lock for two minutes
-            bad.append(f"{name} has services but no lock, so no watchdog protects them ({lrm.state})")
-    if not bad and clock:
-        return cant_tell(clock)
-    if not bad and silent > FRESH:
-        return cant_tell(f"the LRMs' timestamps are compared with the CRM master's, which is {silent:.0f} s old")
-    return no(", ".join(bad)) if bad else yes("every LRM is active or idle, with a fresh timestamp")
+        answer = _lrm_works(observer, manager, name)
+        if answer.verdict == "no":
+            problems.append(answer.saw)
+        elif answer.verdict == "cant_tell":
+            doubt = answer.saw
+    if problems:
+        return no(", ".join(problems))
+    if doubt:
+        return cant_tell(doubt)
+    if manager.silence > FRESH:
+        return cant_tell(
+            f"the LRMs' timestamps are compared with the CRM master's, which is {manager.silence:.0f} s old"
+        )
+    return yes("every LRM is active or idle, with a fresh timestamp")
+
+
+def _lrm_works(observer: Observer, manager: Manager, name: str) -> Answer:
+    """Return whether one node's LRM works. An old timestamp can't tell if the node's clock is wrong."""
+    lrm = manager.lrms.get(name)
+    if lrm is None:
+        return no(f"{name} unknown")
+    is_active_or_idle = lrm.guarded or lrm.state == "wait_for_agent_lock"
+    if not is_active_or_idle or lrm.mode != "active":
+        return no(f"{name} in mode {lrm.mode}, state {lrm.state}")
+    has_guests = any(service.node == name and service.state == "started" for service in manager.services.values())
+    if lrm.stuck and has_guests:  # a stuck LRM without guests leaves that state in its next round
+        return no(
+            f"{name} was called back from maintenance before it was empty, and its LRM is still in that state; "
+            f"type there: systemctl restart pve-ha-lrm"
+        )
+    if manager.silence > FRESH:
+        return yes("")  # timestamps can't be compared with those of a silent master, and the caller says so
+    if not manager.fresh(name):
+        if clock := wrong_clock(observer, manager, name):
+            return cant_tell(clock)
+        age = manager.timestamp - lrm.timestamp
+        return no(f"{name} silent for {age} s" if age > 0 else f"{name} stamps {-age} s ahead of the master")
+    if has_guests and not lrm.guarded:  # after a fence, another node holds its lock for two minutes
+        return no(f"{name} has services but no lock, so no watchdog protects them ({lrm.state})")
+    return yes("")
 
 
 @check(
@@ -315,57 +335,92 @@ def _unmoved(observer: Observer) -> Answer:
     needs_every_node=True,
 )
 def _services(observer: Observer) -> Answer:
+    """Every HA service is started or stopped, and HA manages every HA guest of the inventory."""
     view = observer.look()
     if view.manager is None:
         return view.unseen()
     site, services = observer.site, view.manager.services
     # the manager doesn't list ignored resources, and lists disabled ones as stopped (Manager.pm)
     wanted = site.cluster.wanted()
-    states = {sid: row.state for sid, row in sorted(services.items()) if row.state not in _HEALTHY}
-    busy = _at_work(observer) if _ON_ITS_WAY & {*states.values()} else {}
-    states = {sid: state for sid, state in states.items() if not (state in _ON_ITS_WAY and sid in busy)}
+    states = _troubled_states(observer, view.manager)
     # a lock that outlived its task keeps HA from starting or moving the guest for ever
     locks = {sid: row.lock for sid, row in site.cluster.guests().items()} if states else {}
-    states |= {sid: "queued" for sid in wanted if wanted[sid] != "ignored" and sid not in services}
-    found = [
-        _services.code(sid, f"{state}, locked ({locks[sid]})" if locks.get(sid) else state, state=state)
-        for sid, state in states.items()
-    ]
+    for sid, wanted_state in wanted.items():
+        if wanted_state != "ignored" and sid not in services:
+            states[sid] = "queued"
+
+    findings = []
+    for sid, state in states.items():
+        details = f"{state}, locked ({locks[sid]})" if locks.get(sid) else state
+        findings.append(_services.code(sid, details, state=state))
+    findings += _unmanaged(observer, wanted)
+    return unless(findings, yes(f"{len(services)} services, none in trouble"))
+
+
+def _troubled_states(observer: Observer, manager: Manager) -> dict[str, str]:
+    """Return the state of each service that is neither started nor stopped, unless a task is working on it."""
+    states = {sid: service.state for sid, service in sorted(manager.services.items()) if service.state not in _HEALTHY}
+    on_their_way = {sid for sid, state in states.items() if state in _ON_ITS_WAY}
+    if on_their_way:
+        for sid in on_their_way.intersection(_at_work(observer)):
+            del states[sid]
+    return states
+
+
+def _unmanaged(observer: Observer, wanted: Mapping[str, str]) -> Iterator[Finding]:
+    """Yield a finding for each HA guest of the inventory that HA wouldn't recover, by HA's ``wanted`` states."""
+    site = observer.site
     for sid in site.guests.sids:
-        if wanted.get(sid) in _IDLE:
-            found.append(UNMANAGED(sid, f"its HA state is {wanted[sid]}"))
-        elif sid not in wanted:
-            exists = sid in site.cluster.guests()
-            found.append(UNMANAGED(sid, "it isn't an HA resource") if exists else NO_SUCH_GUEST(sid))
-    return unless(found, yes(f"{len(services)} services, none in trouble"))
+        if sid in wanted:
+            if wanted[sid] in _IDLE:
+                yield UNMANAGED(sid, f"its HA state is {wanted[sid]}")
+        elif sid in site.cluster.guests():
+            yield UNMANAGED(sid, "it isn't an HA resource")
+        else:
+            yield NO_SUCH_GUEST(sid)
 
 
 def _at_work(observer: Observer) -> dict[str, str]:
-    """Return the guests that a task starts, stops or moves, each with the task's type.
+    """Return the guests that a task starts, stops or moves, each with the task's type. A migration outranks others.
 
-    A task that has just ended counts, because HA learns of that a round later. A service that waits for one of its
-    node's few workers counts too, with an empty type.
+    A service that waits for one of its node's few workers counts too, with an empty type.
     """
     cluster = observer.site.cluster
-    if not cluster.proxmox:
+    tasks = _current_tasks(observer) if cluster.proxmox else []
+    if not tasks:
         return {}
-    now, online = observer.site.clock.now().utc / SECOND, cluster.membership().online
-    tasks = [
-        PveTask(task.type, task.id, task.node, 0, 0)
-        for task in cluster.recent_tasks(now - FRESH)
-        if not task.error
-        and online.get(task.node)
-        and task_type(task.type).does & (ChangeKind.DOWN | ChangeKind.STARTED)
-    ]
-    working = {task.node for task in tasks if task_type(task.type).begun == "also by HA"}
-    services = cluster.manager().services if working else {}
-    busy = {sid: "" for sid, row in services.items() if row.state in _ON_ITS_WAY and row.node in working}
-    for sid, row in cluster.guests().items() if tasks else ():
+    busy = {}
+    if nodes_at_work := {task.node for task in tasks if task_type(task.type).begun == "also by HA"}:
+        for sid, service in cluster.manager().services.items():
+            if service.state in _ON_ITS_WAY and service.node in nodes_at_work:
+                busy[sid] = ""
+    for sid, row in cluster.guests().items():
         for task in reversed(tasks):
-            # a backup of several guests names none, and locks the one that it works on
-            if task.is_about(GuestId.of(sid).number) and (task.id or (row.lock and row.node == task.node)):
-                busy[sid] = busy[sid] if busy.get(sid) in MIGRATIONS else task.type
+            if _works_on(task, row) and busy.get(sid) not in MIGRATIONS:
+                busy[sid] = task.type
     return busy
+
+
+def _current_tasks(observer: Observer) -> list[PveTask]:
+    """Return the tasks of online nodes that stop or start guests, and haven't failed.
+
+    A task that has just ended counts, because HA learns of that a round later.
+    """
+    cluster = observer.site.cluster
+    now, online = observer.site.clock.now().utc / SECOND, cluster.membership().online
+    tasks = []
+    for task in cluster.recent_tasks(now - FRESH):
+        stops_or_starts = task_type(task.type).does & (ChangeKind.DOWN | ChangeKind.STARTED)
+        if stops_or_starts and not task.error and online.get(task.node):
+            tasks.append(PveTask(task.type, task.id, task.node, 0, 0))
+    return tasks
+
+
+def _works_on(task: PveTask, guest: GuestRow) -> bool:
+    """A backup of several guests names none, and locks the one that it works on."""
+    if not task.is_about(GuestId.of(guest.sid).number):
+        return False
+    return bool(task.id) or (bool(guest.lock) and guest.node == task.node)
 
 
 @check(
@@ -377,25 +432,38 @@ def _at_work(observer: Observer) -> dict[str, str]:
     blocks=True,
 )
 def _processes(observer: Observer) -> Answer:
+    """By the nodes' own process tables, no guest runs twice, and every HA guest of the inventory runs."""
     view = observer.look()
     if not view.whole:
         return view.unseen()
-    where: dict[str, list[str]] = {}
+    nodes_by_guest = _where_guests_run(observer)
+    twice = sorted(sid for sid, nodes in nodes_by_guest.items() if len(nodes) > 1)
+    nowhere = [sid for sid in observer.site.guests.sids if sid not in nodes_by_guest]
+    good = f"{counted(len(nodes_by_guest), 'guest')}, each on one node"
+    if not twice and not nowhere:
+        return yes(good)
+
+    busy: dict[str, str] = {}
+    with suppress(SiteError):  # what was seen stands
+        busy = _at_work(observer)
+    findings = []
+    for sid in twice:
+        # the target of a live migration has a process that waits for the VM's memory
+        is_migrating = len(nodes_by_guest[sid]) == 2 and MIGRATIONS.get(busy.get(sid, "")) == "vm"
+        if not is_migrating:
+            findings.append(_processes.code(guest=sid, nodes=nodes_by_guest[sid]))
+    findings += [NOT_RUNNING(sid) for sid in nowhere if sid not in busy]
+    return unless(findings, yes(f"{good}, except while a task works on {', '.join(twice + nowhere)}"))
+
+
+def _where_guests_run(observer: Observer) -> dict[str, list[str]]:
+    """Read every node's processes, note them in the journal, and return the nodes of each guest."""
+    nodes_by_guest: dict[str, list[str]] = {}
     for name, processes in observer.site.nodes.each(lambda node: node.processes()).items():
         observer.note_processes(observer.site.nodes[name], processes, briefly=True)
         for sid in processes.ages:
-            where.setdefault(sid, []).append(name)
-    twice = {sid: nodes for sid, nodes in sorted(where.items()) if len(nodes) > 1}
-    lost = [sid for sid in observer.site.guests.sids if sid not in where]
-    busy: dict[str, str] = {}
-    with suppress(SiteError):  # what was seen stands
-        busy = _at_work(observer) if twice or lost else {}
-    # the target of a live migration has a process that waits for the VM's memory
-    migrating = {sid for sid, nodes in twice.items() if len(nodes) == 2 and MIGRATIONS.get(busy.get(sid, "")) == "vm"}
-    found = [_processes.code(guest=sid, nodes=nodes) for sid, nodes in twice.items() if sid not in migrating]
-    found += [NOT_RUNNING(sid) for sid in lost if sid not in busy]
-    but = f", except while a task works on {', '.join([*twice, *lost])}" if twice or lost else ""
-    return unless(found, yes(f"{counted(len(where), 'guest')}, each on one node{but}"))
+            nodes_by_guest.setdefault(sid, []).append(name)
+    return nodes_by_guest
 
 
 @check(
@@ -407,22 +475,24 @@ def _processes(observer: Observer) -> Answer:
     blocks=True,
 )
 def _daemons(observer: Observer) -> Answer:
-    """They run, and start with their node. A daemon that isn't enabled is only missing after the first reset.
+    """HA's daemons run, and start with their node. One that isn't enabled is only missing after the first reset.
 
     `pvecm qdevice setup` enables the quorum device's daemon (pve-cluster, PVE/CLI/pvecm.pm).
     """
-    if not observer.site.cluster.proxmox:
-        return not_there()
     site = observer.site
-    off: list[str] = []
-    lost: list[tuple[str, str]] = []
-    wanted = (*_DAEMONS, *(["corosync-qdevice"] if site.layout.device else []))
+    if not site.cluster.proxmox:
+        return not_there()
+    wanted = (*_DAEMONS, "corosync-qdevice") if site.layout.device else _DAEMONS
     states = site.nodes.each(lambda node: (node.units.inactive(wanted), node.units.lost_at_boot(wanted)))
-    for name, (idle, missed) in states.items():
-        off += [f"{unit} on {name}" for unit in idle]
-        lost += [(name, f"{unit} is {word}") for unit, word in missed.items() if unit not in idle]
-    found = [*([_daemons.code("", ", ".join(off))] if off else []), *by_subject(NOT_ENABLED, lost)]
-    return unless(found, yes(f"{', '.join(wanted)} run on every node, and are enabled"))
+    not_running, not_enabled = [], []
+    for name, (inactive, lost_at_boot) in states.items():
+        not_running += [f"{unit} on {name}" for unit in inactive]
+        not_enabled += [(name, f"{unit} is {state}") for unit, state in lost_at_boot.items() if unit not in inactive]
+    findings = []
+    if not_running:
+        findings.append(_daemons.code("", ", ".join(not_running)))
+    findings += by_subject(NOT_ENABLED, not_enabled)
+    return unless(findings, yes(f"{', '.join(wanted)} run on every node, and are enabled"))
 
 
 @check(
@@ -461,18 +531,23 @@ def _answering(observer: Observer) -> Answer:
     if view.manager is None:
         return view.unseen()
     services = view.manager.services
-    due = [guest for guest in observer.site.guests if guest.sid in services and services[guest.sid].state == "started"]
-    found = not_responding(observer, due, _answering.code)
-    found += not_responding(observer, observer.site.without_ha, SILENT_WITHOUT_HA)
-    busy = _at_work(observer) if found else {}
-    found = [
-        _answering.code.unknown(f"{one.subject} doesn't respond while the task {task} works on it", one.subject)
-        if (task := busy.get(one.subject))
-        else one
-        for one in found
-    ]
-    probed = [guest for guest in (*due, *observer.site.without_ha) if guest.probes or guest.asked_slowly]
-    return unless(found, yes(counted(len(probed), "guest responds", "guests respond")))
+    started_sids = {sid for sid, service in services.items() if service.state == "started"}
+    started = [guest for guest in observer.site.guests if guest.sid in started_sids]
+    silent = not_responding(observer, started, _answering.code)
+    silent += not_responding(observer, observer.site.without_ha, SILENT_WITHOUT_HA)
+    if not silent:
+        probed = [guest for guest in (*started, *observer.site.without_ha) if guest.probes or guest.asked_slowly]
+        return yes(counted(len(probed), "guest responds", "guests respond"))
+
+    busy = _at_work(observer)
+    findings = []
+    for finding in silent:
+        sid = finding.subject
+        if task := busy.get(sid):
+            findings.append(_answering.code.unknown(f"{sid} doesn't respond while the task {task} works on it", sid))
+        else:
+            findings.append(finding)
+    return wrong(*findings)
 
 
 @check(
@@ -503,16 +578,14 @@ def _links(observer: Observer) -> Answer:
 def _times(observer: Observer, nodes: Nodes) -> Answer:
     """All time limits of a cut follow from these values. A node with a longer token timeout than the others stays
     quorate for longer, so its watchdog may fire after its guests were started on other nodes."""
-    site = observer.site
-    ring = corosync.ring(site.cluster)
-    wanted = (ring.token, ring.consensus)
-    other = []
-    for name, runs in nodes.each(corosync.times).items():
-        if any(abs(is_ - want) > MILLISECOND for is_, want in zip(runs, wanted, strict=True)):
-            other.append(f"{name} runs with token {runs[0]:g} s, consensus {runs[1]:g} s")
-    if other:
-        return no(f"the configuration says {wanted[0]:g} s and {wanted[1]:g} s: {'; '.join(other)}")
-    return yes(f"token {wanted[0]:g} s, consensus {wanted[1]:g} s on every node")
+    ring = corosync.ring(observer.site.cluster)
+    differing = []
+    for name, (token, consensus) in nodes.each(corosync.times).items():
+        if abs(token - ring.token) > MILLISECOND or abs(consensus - ring.consensus) > MILLISECOND:
+            differing.append(f"{name} runs with token {token:g} s, consensus {consensus:g} s")
+    if differing:
+        return no(f"the configuration says {ring.token:g} s and {ring.consensus:g} s: {'; '.join(differing)}")
+    return yes(f"token {ring.token:g} s, consensus {ring.consensus:g} s on every node")
 
 
 @check(
@@ -565,14 +638,15 @@ def brought_home(observer: Observer) -> Answer:
     site = observer.site
     rules = site.cluster.ha_rules()
     preferred = {guest.sid: guest.preferred_node for guest in site.guests if guest.preferred_node is not None}
-    untold = {sid: why for sid, why in rules.untold().items() if sid in preferred}
-    found = [
-        brought_home.code(sid, why, node=preferred[sid])
-        for sid, why in kept_away(rules, site.nodes.names, preferred).items()
-        if sid not in untold
-    ]
-    found += [brought_home.code.unknown(f"we can't tell whether {sid} fails back", sid, untold[sid]) for sid in untold]
-    return unless(found, yes("no rule keeps a guest from the node that the inventory prefers"))
+    why_unknown = rules.untold()
+    findings = []
+    for sid, why in kept_away(rules, site.nodes.names, preferred).items():
+        if sid not in why_unknown:
+            findings.append(brought_home.code(sid, why, node=preferred[sid]))
+    for sid, why in why_unknown.items():
+        if sid in preferred:
+            findings.append(brought_home.code.unknown(f"we can't tell whether {sid} fails back", sid, why))
+    return unless(findings, yes("no rule keeps a guest from the node that the inventory prefers"))
 
 
 @check(
@@ -595,9 +669,10 @@ def _clocks(observer: Observer) -> Answer:
         elif offset.error > CLOCK:
             unsure.append(f"{name} took {2 * offset.error:.1f} s to respond")
     if off:
-        ahead = max(one.offset - one.error for one in offsets.values())
-        behind = min(one.offset + one.error for one in offsets.values())
-        return no("; ".join(off)) if ahead - behind > CLOCK else wrong(OUR_CLOCK("", "; ".join(off)))
+        most_ahead = max(clock.offset - clock.error for clock in offsets.values())
+        most_behind = min(clock.offset + clock.error for clock in offsets.values())
+        nodes_disagree = most_ahead - most_behind > CLOCK
+        return no("; ".join(off)) if nodes_disagree else wrong(OUR_CLOCK("", "; ".join(off)))
     if unsure:
         return cant_tell("; ".join(unsure))
     return yes(f"within {CLOCK:g} s of ours")

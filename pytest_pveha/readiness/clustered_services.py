@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Mapping
+
+from pytest_pveha.handles.guests.clustered_service import ClusteredService
 from pytest_pveha.observe.answer import Answer, not_there, unless, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check
 from pytest_pveha.readiness.responding import not_responding
+from pytest_pveha.terms.finding import Finding
 
 
 @check(
@@ -42,21 +46,41 @@ def _apart(observer: Observer) -> Answer:
     if not site.cluster.proxmox:
         return not_there()
     rows = site.cluster.guests()
-    members = {sid for service in site.services for sid in service.members}
-    # a guest under HA that doesn't respond refuses all faults anyway
-    asked = [guest for guest in site.without_ha if guest.sid in members]
-    silent = {one.subject for one in not_responding(observer, asked, _respond.code) if one.verdict == "rejected"}
-    found = []
+    silent = _silent_members(observer)
+    working = {sid: row.node for sid, row in rows.items() if row.status == "running" and sid not in silent}
+    findings: list[Finding] = []
     for service in site.services:
-        if unseen := [sid for sid in service.members if sid not in rows]:
+        unseen = [sid for sid in service.members if sid not in rows]
+        for sid in unseen:
             headline = f"we can't tell where the members of {service.subject} run"
-            found += [_apart.code.unknown(headline, sid, f"the API doesn't show {sid}") for sid in unseen]
-            continue
-        homes = {sid: rows[sid].node for sid in service.members if rows[sid].status == "running" and sid not in silent}
-        down = "".join(f"; {sid} is down" for sid in service.members if sid not in homes)
-        for node in sorted(set(homes.values())):
-            carried = [sid for sid, home in homes.items() if home == node]
-            if (left := len(homes) - len(carried)) < service.needs:
-                saw = f"{left} of {len(service.members)} members would be left, and it needs {service.needs}{down}"
-                found.append(_apart.code(node, saw, service=service.subject, carried=carried))
-    return unless(found, yes(f"no node carries too many members of one of {len(site.services)} services"))
+            findings.append(_apart.code.unknown(headline, sid, f"the API doesn't show {sid}"))
+        if not unseen:
+            findings += _vital_nodes(service, working)
+    return unless(findings, yes(f"no node carries too many members of one of {len(site.services)} services"))
+
+
+def _silent_members(observer: Observer) -> set[str]:
+    """Return the services' members without HA that don't respond. One under HA refuses all faults anyway."""
+    site = observer.site
+    members: set[str] = set()
+    for service in site.services:
+        members.update(service.members)
+    asked = [guest for guest in site.without_ha if guest.sid in members]
+    findings = not_responding(observer, asked, _respond.code)
+    return {finding.subject for finding in findings if finding.verdict == "rejected"}
+
+
+def _vital_nodes(service: ClusteredService, working: Mapping[str, str]) -> Iterator[Finding]:
+    """Yield a finding for each node whose loss would leave the service too few members.
+
+    Args:
+        working: each guest that works, with its node.
+    """
+    up = [sid for sid in service.members if sid in working]
+    down = "".join(f"; {sid} is down" for sid in service.members if sid not in working)
+    for node in sorted({working[sid] for sid in up}):
+        carried = [sid for sid in up if working[sid] == node]
+        left = len(up) - len(carried)
+        if left < service.needs:
+            saw = f"{left} of {len(service.members)} members would be left, and it needs {service.needs}{down}"
+            yield _apart.code(node, saw, service=service.subject, carried=carried)

@@ -48,14 +48,11 @@ def apart(copy: RestoredCopy) -> Check:
     """Return the check that the running copy is isolated."""
 
     def ask(observer: Observer) -> Answer:
-        trouble = reaches(observer, copy, settings_of(observer, copy))
-        if copy.network is not None and not trouble:
+        if ways_out := reaches(observer, copy, settings_of(observer, copy)):
+            return no("; ".join(ways_out))
+        if copy.network is not None:
             return yes(f"{copy.sid} is only on closed bridges, and has no volume or device of another guest")
-        return (
-            no("; ".join(trouble))
-            if trouble
-            else yes(f"{copy.sid} has no link, and no volume, device or address of another guest")
-        )
+        return yes(f"{copy.sid} has no link, and no volume, device or address of another guest")
 
     return Check.of(NOT_ISOLATED, "Copy isolated", "The copy is isolated", ask)
 
@@ -72,14 +69,21 @@ def untouched(copy: RestoredCopy) -> Check:
             ("disks", before.disks, now.disks),
         )
         changed = [f"its {name}: {was} → {is_now}" for name, was, is_now in parts if was != is_now]
-        if changed and replace(now, process=before.process) == before:
-            tasks = observer.site.cluster.recent_tasks(copy.since)
-            numbers = ("", GuestId.of(copy.of.sid).number)
-            if any(task.type == BACKUP and task.node == now.node and task.id in numbers for task in tasks):
-                return cant_tell(f"{copy.of.sid} has another process, but a backup in mode `stop` may have caused that")
-        return no("; ".join(changed)) if changed else yes(f"{copy.of.sid} has its configuration, process and disks")
+        if not changed:
+            return yes(f"{copy.of.sid} has its configuration, process and disks")
+        only_process_changed = replace(now, process=before.process) == before
+        if only_process_changed and _may_have_been_backed_up(observer, copy, now.node):
+            return cant_tell(f"{copy.of.sid} has another process, but a backup in mode `stop` may have caused that")
+        return no("; ".join(changed))
 
     return Check.of(ORIGINAL_CHANGED, "Original unchanged", "The original is unchanged", ask)
+
+
+def _may_have_been_backed_up(observer: Observer, copy: RestoredCopy, node: str) -> bool:
+    """Return whether a backup of the original ran on its node during the restore. A job for several names no guest."""
+    numbers = ("", GuestId.of(copy.of.sid).number)
+    tasks = observer.site.cluster.recent_tasks(copy.since)
+    return any(task.type == BACKUP and task.node == node and task.id in numbers for task in tasks)
 
 
 def same_content(copy: RestoredCopy) -> Check:
@@ -90,17 +94,18 @@ def same_content(copy: RestoredCopy) -> Check:
 
     def compare(observer: Observer) -> Answer:
         site = observer.site
-        both = site.inside(copy.of.sid, copy.original.node), site.inside(copy.sid, copy.node)
-        windows = both[1].is_windows()
-        if not copy.file or (windows and copy.file.startswith("/")):
-            return _same_system_files(site.clock, *both, windows=windows)
+        guest, restored = site.inside(copy.of.sid, copy.original.node), site.inside(copy.sid, copy.node)
+        windows = restored.is_windows()
+        if not copy.file or (windows and copy.file.startswith("/")):  # a path for Linux guests doesn't apply
+            return _same_system_files(site.clock, guest, restored, windows=windows)
         try:
-            here, there = (checksum(guest, copy.file, site.clock.deadline(HASHED), windows=windows) for guest in both)
+            expected = checksum(guest, copy.file, site.clock.deadline(HASHED), windows=windows)
+            found = checksum(restored, copy.file, site.clock.deadline(HASHED), windows=windows)
         except AgentForbids:
             return forbidden(copy.of.sid)
-        if here != there:
-            return no(f"{copy.file}: {here[:16]}… in {copy.of.sid}, {there[:16]}… in its copy")
-        return yes(f"{copy.file} is {here[:16]}… in both")
+        if found != expected:
+            return no(f"{copy.file}: {expected[:16]}… in {copy.of.sid}, {found[:16]}… in its copy")
+        return yes(f"{copy.file} is {expected[:16]}… in both")
 
     return Check.of(OTHER_CONTENT, "Restored content", "The copy has the original's content", ask)
 

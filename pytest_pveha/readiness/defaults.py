@@ -53,11 +53,12 @@ def ha_coverage(observer: Observer) -> Answer:
     cluster = observer.site.cluster
     managed = {sid for sid, state in cluster.wanted().items() if state != "ignored"}
     running = [row for _, row in sorted(cluster.guests().items()) if row.status == "running"]
-    alone = [row for row in running if row.sid not in managed]
-    if not alone:
+    without_ha = [row for row in running if row.sid not in managed]
+    if not without_ha:
         return yes(f"all {len(running)} running guests are under HA")
-    names = ", ".join(f"{row.sid} ({row.name})" if row.name else row.sid for row in alone)
-    return wrong(ha_coverage.code("", names, count=len(alone), running=len(running), guests=[row.sid for row in alone]))
+    names = ", ".join(f"{row.sid} ({row.name})" if row.name else row.sid for row in without_ha)
+    sids = [row.sid for row in without_ha]
+    return wrong(ha_coverage.code("", names, count=len(sids), running=len(running), guests=sids))
 
 
 @check(

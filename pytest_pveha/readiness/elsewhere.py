@@ -12,7 +12,7 @@ from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.guest_needs import Needs
 from pytest_pveha.readiness.check import by_subject, check_of_nodes
-from pytest_pveha.readiness.placed import Places, wherever_allowed
+from pytest_pveha.readiness.placed import Places, allowed_nodes, wherever_allowed
 from pytest_pveha.readiness.unseen import NO_RIGHT
 
 
@@ -31,25 +31,24 @@ def needs(observer: Observer, nodes: Nodes) -> Answer:
     site, view = observer.site, observer.look()
     if view.manager is None:
         return view.unseen()
-    homes, asking, there = view.manager.homes(site.guests.sids), Needs(site), frozenset(nodes.names)
-    needed_by = site.cluster.hardware_of(homes)
+    homes = view.manager.homes(site.guests.sids)
+    site_needs = Needs(site)
+    hardware = site.cluster.hardware_of(homes)
     nodes.answering(guest_process.links)  # all at once, into the pass
-    untold = [
-        NO_RIGHT(sid, what=f"{kind} mapping {mapping}", privilege="Mapping.Audit")
-        for sid in homes
-        for kind, mapping in asking.hidden_mappings(needed_by[sid])
-    ]
-    found = f"every node that may run one of {len(site.guests)} HA guests has what it needs besides its disks"
-    if hooked := [f"{needed.path} of {sid}" for sid in homes for needed in needed_by[sid].paths if needed.by_hook]:
-        found += f"; not checked, because a hook may create it: {', '.join(hooked)}"
+    unseen, left_to_hooks = [], []
+    for sid in homes:
+        for kind, mapping in site_needs.hidden_mappings(hardware[sid]):
+            unseen.append(NO_RIGHT(sid, what=f"{kind} mapping {mapping}", privilege="Mapping.Audit"))
+        left_to_hooks += [f"{needed.path} of {sid}" for needed in hardware[sid].paths if needed.by_hook]
+    good = f"every node that may run one of {len(site.guests)} HA guests has what it needs besides its disks"
+    if left_to_hooks:
+        good += f"; not checked, because a hook may create it: {', '.join(left_to_hooks)}"
 
     def ask(may: Places) -> Answer:
-        wrong = [
-            (sid, trouble)
-            for sid, home in homes.items()
-            for name in sorted(may.get(sid, there) & there)
-            for trouble in asking.troubles(needed_by[sid], home, name)
-        ]
-        return unless([*by_subject(needs.code, wrong), *untold], yes(found))
+        troubles = []
+        for sid, home in homes.items():
+            for node in sorted(allowed_nodes(may, sid, nodes.names)):
+                troubles += [(sid, trouble) for trouble in site_needs.troubles(hardware[sid], home, node)]
+        return unless([*by_subject(needs.code, troubles), *unseen], yes(good))
 
     return wherever_allowed(observer, ask)

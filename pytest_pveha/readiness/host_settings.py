@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator
-from functools import cache
+from collections.abc import Collection, Iterable, Iterator
+from functools import cache, cached_property
 
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.guests import guest_volumes
@@ -11,11 +11,12 @@ from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.network import ring_cards
 from pytest_pveha.handles.nodes import huge_pages
 from pytest_pveha.handles.nodes.huge_pages import LARGE, SMALL
+from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.answer import Answer, unless, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import in_parallel
 from pytest_pveha.readiness.check import check
-from pytest_pveha.readiness.placed import Places, moved_guests, wherever_allowed
+from pytest_pveha.readiness.placed import Places, allowed_nodes, moved_guests, wherever_allowed
 from pytest_pveha.terms.counts import guests_are
 from pytest_pveha.terms.finding import Finding, define
 
@@ -52,52 +53,65 @@ OTHER_MTU = define(
     blocks=True,
 )
 def pages_and_mtu(observer: Observer) -> Answer:
-    """It blocks: a guest that can't start where HA places it ends in state ``error``, which a test couldn't heal.
+    """A guest that can't start where HA places it ends in state ``error``, which a test couldn't heal. So this blocks.
 
     A guest doesn't start if its MTU is above the bridge's (qemu-server 9.2.6, QemuServer.pm, print_netdevice_full;
     pve-container 6.1.10, LXC.pm, update_lxc_config).
     """
     site = observer.site
     guests = _started(observer)
-    needs = site.cluster.hardware_of({guest.sid: guest.node for guest in guests})
-
-    @cache
-    def free_pages(node: str, size: int) -> int | None:
-        return huge_pages.free_pages(site.nodes[node], size)
-
-    @cache
-    def wiring() -> dict[str, ring_cards.RingWiring]:
-        return site.nodes.each(ring_cards.wiring)
-
-    @cache
-    def mtu_of(node: str, bridge: str) -> int | None:
-        return wiring()[node].mtu(bridge)
+    hardware = site.cluster.hardware_of({guest.sid: guest.node for guest in guests})
+    facts = _NodeFacts(site)
 
     def ask(may: Places) -> Answer:
         findings: list[Finding] = []
-        inherited: dict[str, dict[str, int]] = {}
+        differing: dict[str, dict[str, int]] = {}
         for guest in guests:
-            hardware = needs[guest.sid]
-            nodes = [name for name in site.nodes.names if name == guest.node or name in may.get(guest.sid, [name])]
-            findings += _pages(guest, hardware.huge_pages, nodes, free_pages)
-            for bridge, mtu in sorted(hardware.mtus):
-                # the check "needs" finds a bridge that is missing
-                mtus = {name: there for name in nodes if (there := mtu_of(name, bridge))}
-                if small := [name for name, there in mtus.items() if there < mtu]:
-                    findings.append(SMALL_MTU(guest.sid, _listed(mtus), nodes=small, bridge=bridge, mtu=mtu))
-                elif not mtu and len(set(mtus.values())) > 1:
-                    inherited.setdefault(bridge, {}).update(mtus)
-        findings += [OTHER_MTU(bridge, _listed(mtus)) for bridge, mtus in sorted(inherited.items())]
+            allowed = allowed_nodes(may, guest.sid, site.nodes.names) | {guest.node}
+            nodes = [name for name in site.nodes.names if name in allowed]
+            findings += _pages(guest, hardware[guest.sid].huge_pages, nodes, facts)
+            for bridge, mtu in sorted(hardware[guest.sid].mtus):
+                mtus = facts.mtus(bridge, nodes)
+                inherits_mtu = not mtu
+                if too_small := [name for name in mtus if mtus[name] < mtu]:
+                    findings.append(SMALL_MTU(guest.sid, _listed(mtus), nodes=too_small, bridge=bridge, mtu=mtu))
+                elif inherits_mtu and len(set(mtus.values())) > 1:
+                    differing.setdefault(bridge, {}).update(mtus)
+        findings += [OTHER_MTU(bridge, _listed(mtus)) for bridge, mtus in sorted(differing.items())]
         return unless(findings, yes(f"{len(guests)} HA guests find their huge pages and MTU wherever they may run"))
 
     return wherever_allowed(observer, ask)
 
 
-def _pages(
-    guest: GuestRow, wanted: str, nodes: Collection[str], free_pages: Callable[[str, int], int | None]
-) -> Iterator[Finding]:
-    """Proxmox VE takes pages that aren't reserved from free memory. A node that has run for a while rarely has whole
-    gibibytes in one piece. ``any`` means large pages if node and guest allow (qemu-server 9.2.6, Memory.pm)."""
+class _NodeFacts:
+    """The nodes' huge pages and MTUs. Each is read once, and only if a guest needs it."""
+
+    def __init__(self, site: Site) -> None:
+        self._site = site
+        self._free_pages = cache(lambda node, size: huge_pages.free_pages(site.nodes[node], size))
+        self._mtu = cache(lambda node, bridge: self._wiring[node].mtu(bridge))
+
+    @cached_property
+    def _wiring(self) -> dict[str, ring_cards.RingWiring]:
+        return self._site.nodes.each(ring_cards.wiring)
+
+    def free_pages(self, size: int, nodes: Iterable[str]) -> dict[str, int]:
+        """Return the free pages of that size (MiB) on each of these nodes whose kernel has the size."""
+        counts = {node: self._free_pages(node, size) for node in nodes}
+        return {node: count for node, count in counts.items() if count is not None}
+
+    def mtus(self, bridge: str, nodes: Iterable[str]) -> dict[str, int]:
+        """Return the bridge's MTU on each of these nodes that has it. The check "needs" finds a missing bridge."""
+        mtus = {node: self._mtu(node, bridge) for node in nodes}
+        return {node: mtu for node, mtu in mtus.items() if mtu}
+
+
+def _pages(guest: GuestRow, wanted: str, nodes: Collection[str], facts: _NodeFacts) -> Iterator[Finding]:
+    """Yield a finding if nodes lack the guest's size of huge pages, and one if they have too few large ones reserved.
+
+    Proxmox VE takes pages that aren't reserved from free memory. A node that has run for a while rarely has whole
+    gibibytes in one piece. ``any`` means large pages if node and guest allow (qemu-server 9.2.6, Memory.pm).
+    """
     if not wanted:
         return
     if wanted not in ("any", str(SMALL), str(LARGE)):
@@ -105,13 +119,16 @@ def _pages(
         yield FEW_HUGE_PAGES.unknown(headline, guest.sid, f"hugepages is {wanted!r}")
         return
     size = SMALL if wanted == "any" else int(wanted)
-    if lacking := [name for name in nodes if free_pages(name, size) is None]:
+    having_size = facts.free_pages(size, nodes)
+    if lacking := [name for name in nodes if name not in having_size]:
         yield NO_HUGE_PAGES(guest.sid, nodes=lacking, size=size)
-    pages, rest = divmod(guest.memory, LARGE * 2**20)
-    if wanted != str(SMALL) and not rest:
-        free = {name: count for name in nodes if name != guest.node and (count := free_pages(name, LARGE)) is not None}
-        if few := [name for name, count in free.items() if count < pages]:
-            yield FEW_HUGE_PAGES(guest.sid, f"free pages: {_listed(free)}", nodes=few, pages=pages)
+
+    large_pages, remainder = divmod(guest.memory, LARGE * 2**20)
+    if wanted == str(SMALL) or remainder:
+        return
+    free = facts.free_pages(LARGE, [name for name in nodes if name != guest.node])
+    if too_few := [name for name, count in free.items() if count < large_pages]:
+        yield FEW_HUGE_PAGES(guest.sid, f"free pages: {_listed(free)}", nodes=too_few, pages=large_pages)
 
 
 @check(
@@ -123,18 +140,21 @@ def _pages(
     level="warning",
 )
 def pending_changes(observer: Observer) -> Answer:
-    """A start applies them (qemu-server 9.2.6, QemuServer.pm, vm_start_nolock; pve-container 6.1.10, LXC.pm)."""
-    site, homes = observer.site, {sid: row.node for sid, row in moved_guests(observer.site).items()}
+    """A start applies pending changes.
+
+    Sources: qemu-server 9.2.6, QemuServer.pm, vm_start_nolock; pve-container 6.1.10, LXC.pm.
+    """
+    site = observer.site
+    homes = {sid: row.node for sid, row in moved_guests(site).items()}
     # one command for each node saves a request for each guest
-    files = Nodes(node for node in site.nodes.named(homes.values()) if node.has_shell).answering(guest_volumes.files)
-    settled = {sid for texts in files.values() for sid, text in texts.items() if not guest_volumes.has_pending(text)}
-    pending = in_parallel(
-        (sid for sid in homes if sid not in settled), lambda sid: site.cluster.pending(sid, homes[sid])
-    )
-    return unless(
-        (pending_changes.code(sid, settings=list(settings)) for sid, settings in pending.items() if settings),
-        yes(f"{guests_are(len(homes))} running as configured"),
-    )
+    with_shell = Nodes(node for node in site.nodes.named(homes.values()) if node.has_shell)
+    unchanged: set[str] = set()
+    for configurations in with_shell.answering(guest_volumes.files).values():
+        unchanged.update(sid for sid, text in configurations.items() if not guest_volumes.has_pending(text))
+    to_ask = [sid for sid in homes if sid not in unchanged]
+    pending = in_parallel(to_ask, lambda sid: site.cluster.pending(sid, homes[sid]))
+    findings = [pending_changes.code(sid, settings=list(settings)) for sid, settings in pending.items() if settings]
+    return unless(findings, yes(f"{guests_are(len(homes))} running as configured"))
 
 
 def _started(observer: Observer) -> list[GuestRow]:

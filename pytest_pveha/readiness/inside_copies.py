@@ -54,8 +54,12 @@ PORTS_CLOSED = define(
 
 def application(copy: RestoredCopy) -> list[Check]:
     """Return the checks inside the running copy that the inventory asks for. Each waits for the copy's boot."""
-    own = [command_check(copy)] if copy.command else []
-    return [*own, _units(copy), _ports(copy)] if copy.compared else own
+    checks = []
+    if copy.command:
+        checks.append(command_check(copy))
+    if copy.compared:
+        checks += [_units(copy), _ports(copy)]
+    return checks
 
 
 def forbidden(sid: str) -> Answer:
@@ -93,6 +97,8 @@ def command_check(copy: RestoredCopy) -> Check:
 
 
 def _units(copy: RestoredCopy) -> Check:
+    """Return the check that the copy boots, and that no systemd unit fails there which works in the original."""
+
     def compare(observer: Observer, original: Inside, restored: Inside) -> Answer:
         deadline = observer.site.clock.deadline
         if original.is_windows():
@@ -108,8 +114,9 @@ def _units(copy: RestoredCopy) -> Check:
         boot = soon(observer, f"the copy of {copy.of.sid} has booted", booted, copy.patience)
         if boot.verdict != "yes":  # units that haven't started yet haven't failed either
             return boot
-        here, there = (guest_system.failed_units(guest, deadline(GUEST_TIMEOUT)) for guest in (restored, original))
-        if failed := sorted(here - there):
+        failed_in_copy = guest_system.failed_units(restored, deadline(GUEST_TIMEOUT))
+        failed_in_original = guest_system.failed_units(original, deadline(GUEST_TIMEOUT))
+        if failed := sorted(failed_in_copy - failed_in_original):
             return no(f"failed in {copy.sid}: {', '.join(failed)}")
         return yes(f"{copy.sid} has booted, and no unit has failed that works in {copy.of.sid}")
 
@@ -118,6 +125,8 @@ def _units(copy: RestoredCopy) -> Check:
 
 
 def _ports(copy: RestoredCopy) -> Check:
+    """Return the check that the copy soon listens on every fixed TCP port on which the original listens."""
+
     def compare(observer: Observer, original: Inside, restored: Inside) -> Answer:
         deadline, windows = observer.site.clock.deadline, original.is_windows()
         wanted = guest_system.listening_ports(original, deadline(GUEST_TIMEOUT), windows=windows)

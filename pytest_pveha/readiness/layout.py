@@ -7,15 +7,16 @@ Ceph, stretch mode; qemu-server, QemuServer.pm (cores of a VM and of its node).
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
+from itertools import chain
 
 from pytest_pveha.observe.answer import Answer, cant_tell, no, unless, wrong, yes
-from pytest_pveha.observe.failover.model import LostParts
+from pytest_pveha.observe.failover.model import GuestOutcome, LostParts
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.readiness.check import check
 from pytest_pveha.readiness.unseen import UNDECLARED
-from pytest_pveha.terms.finding import define, some
+from pytest_pveha.terms.finding import Finding, define, some
 
 PRODUCTION = ("corosync", "guest", "ceph_public", "ceph_cluster", "migration")
 """Prefixes of the names of production networks."""
@@ -37,24 +38,25 @@ TIGHT = define(
     about="rooms",
 )
 def _votes(observer: Observer) -> Answer:
-    site, layout = observer.site, observer.site.layout
+    """A majority of the expected votes is left without any one room, and without the quorum device."""
+    site = observer.site
     votes = site.cluster.votes()
-    nodes = sum(votes.values())
-    expected_votes = [node.votes().expected for node in site.nodes]
-    expected, device = max(expected_votes), max(expected_votes) - nodes
+    of_nodes = sum(votes.values())
+    expected = max(node.votes().expected for node in site.nodes)
+    of_device = expected - of_nodes
     needed = expected // 2 + 1
-    rooms = {room: sum(votes.get(name, 0) for name in names) for room, names in layout.rooms.items()}
-    short = [
-        f"without {room} {expected} − {lost} = {expected - lost} votes are left"
-        for room, lost in rooms.items()
-        if expected - lost < needed
-    ]
-    if nodes < needed:
-        short.append(f"without the quorum device {expected} − {device} = {nodes} votes are left")
-    counted = ", ".join(f"{room} {count}" for room, count in rooms.items())
-    if short:
-        return no(f"{'; '.join(short)}, and {needed} of {expected} are needed ({counted}, quorum device {device})")
-    return yes(f"{counted}, quorum device {device}: of {expected} votes {needed} are needed, and each may be lost")
+    shortfalls, rooms = [], []
+    for room, names in site.layout.rooms.items():
+        of_room = sum(votes.get(name, 0) for name in names)
+        rooms.append(f"{room} {of_room}")
+        if expected - of_room < needed:
+            shortfalls.append(f"without {room} {expected} − {of_room} = {expected - of_room} votes are left")
+    if of_nodes < needed:
+        shortfalls.append(f"without the quorum device {expected} − {of_device} = {of_nodes} votes are left")
+    counted = f"{', '.join(rooms)}, quorum device {of_device}"
+    if shortfalls:
+        return no(f"{'; '.join(shortfalls)}, and {needed} of {expected} are needed ({counted})")
+    return yes(f"{counted}: of {expected} votes {needed} are needed, and each may be lost")
 
 
 @check(
@@ -130,8 +132,9 @@ def _bmcs(observer: Observer) -> Answer:
         return wrong(UNDECLARED(what="which switch the BMCs use", keys="networks.bmc.switch"))
     carries: dict[str, list[str]] = {}
     for network, switches in layout.switches.items():
-        for switch in switches if network.startswith(PRODUCTION) else ():
-            carries.setdefault(switch, []).append(network)
+        if network.startswith(PRODUCTION):
+            for switch in switches:
+                carries.setdefault(switch, []).append(network)
     if not carries:
         return wrong(UNDECLARED(what="which switches the production networks use", keys="networks.NAME.switch"))
     shared = [switch for switch in own if switch in carries]
@@ -155,17 +158,15 @@ def _bmcs(observer: Observer) -> Answer:
 )
 def _switches(observer: Observer) -> Answer:
     """Whichever switch is lost, corosync has a link over another one."""
-    layout = observer.site.layout
-    links = {name: over for name, over in layout.switches.items() if name.startswith("corosync")}
-    if unsaid := [name for name, over in links.items() if not over] or ([] if links else ["corosync0"]):
-        return wrong(UNDECLARED(what=f"which switch {_list(unsaid)} uses", keys=f"networks.{unsaid[0]}.switch"))
-    for switch in dict.fromkeys(name for over in links.values() for name in over):
-        gone = [name for name, over in links.items() if over == (switch,)]
-        if len(gone) == len(links):
-            return no(
-                f"{len(gone)} of {len(links)} corosync links go over {switch} alone: without it all nodes lose each "
-                f"other"
-            )
+    links = {name: over for name, over in observer.site.layout.switches.items() if name.startswith("corosync")}
+    undeclared = [name for name, over in links.items() if not over] if links else ["corosync0"]
+    if undeclared:
+        return wrong(UNDECLARED(what=f"which switch {_list(undeclared)} uses", keys=f"networks.{undeclared[0]}.switch"))
+    switch = next(iter(links.values()))[0]  # if one switch carries all links alone, it is the first link's
+    if all(over == (switch,) for over in links.values()):
+        return no(
+            f"{len(links)} of {len(links)} corosync links go over {switch} alone: without it all nodes lose each other"
+        )
     return yes("; ".join(f"{name} over {_list(over)}" for name, over in links.items()))
 
 
@@ -181,28 +182,29 @@ def _switches(observer: Observer) -> Answer:
 def _power(observer: Observer) -> Answer:
     """No UPS is the only one for nodes of two rooms, or for both feeds of a node."""
     layout = observer.site.layout
-    if dark := [name for name in observer.site.nodes.names if not layout.feeds.get(name)]:
-        return wrong(UNDECLARED(what=f"which feeds power {_list(dark)}", keys=f"nodes.{dark[0]}.feed"))
-    feeds = dict.fromkeys(feed for node_feeds in layout.feeds.values() for feed in node_feeds)
-    if unsaid := [feed for feed in feeds if feed not in layout.ups]:
-        return wrong(UNDECLARED(what=f"which UPS is behind {_list(unsaid)}", keys=f"feeds.{unsaid[0]}.ups"))
-    behind = {name: {layout.ups[feed] for feed in node_feeds} for name, node_feeds in layout.feeds.items()}
-    problems = [
-        f"{name} has {len(layout.feeds[name])} feeds ({_list(layout.feeds[name])}), all behind {next(iter(ups))}"
-        for name, ups in behind.items()
-        if len(layout.feeds[name]) > 1 and len(ups) == 1
-    ]
-    for ups in dict.fromkeys(layout.ups[feed] for feed in feeds):
-        lost = [name for name, node_feeds in behind.items() if node_feeds == {ups}]
-        rooms = {layout.room_of(name) for name in lost}
+    if without_feed := [name for name in observer.site.nodes.names if not layout.feeds.get(name)]:
+        return wrong(UNDECLARED(what=f"which feeds power {_list(without_feed)}", keys=f"nodes.{without_feed[0]}.feed"))
+    feeds = dict.fromkeys(chain(*layout.feeds.values()))
+    if without_ups := [feed for feed in feeds if feed not in layout.ups]:
+        return wrong(UNDECLARED(what=f"which UPS is behind {_list(without_ups)}", keys=f"feeds.{without_ups[0]}.ups"))
+
+    problems, seen = [], []
+    depending_on: dict[str, list[str]] = {layout.ups[feed]: [] for feed in feeds}
+    for name, own_feeds in layout.feeds.items():
+        upses = sorted({layout.ups[feed] for feed in own_feeds})
+        seen.append(f"{name}: {_list(upses)}")
+        if len(upses) == 1:
+            depending_on[upses[0]].append(name)
+            if len(own_feeds) > 1:
+                problems.append(f"{name} has {len(own_feeds)} feeds ({_list(own_feeds)}), all behind {upses[0]}")
+    for ups, names in depending_on.items():
+        rooms = {layout.room_of(name) for name in names}
         if len(rooms) > 1:
+            nodes = _list(f"{name} ({layout.room_of(name)})" for name in names)
             problems.append(
-                f"{ups} is the only UPS of {len(lost)} of {len(behind)} nodes, in {len(rooms)} rooms: "
-                f"{', '.join(f'{name} ({layout.room_of(name)})' for name in lost)}"
+                f"{ups} is the only UPS of {len(names)} of {len(layout.feeds)} nodes, in {len(rooms)} rooms: {nodes}"
             )
-    if problems:
-        return no("; ".join(problems))
-    return yes("; ".join(f"{name}: {_list(sorted(ups))}" for name, ups in behind.items()))
+    return no("; ".join(problems)) if problems else yes("; ".join(seen))
 
 
 @check(
@@ -216,22 +218,37 @@ def _power(observer: Observer) -> Answer:
 def _fits(observer: Observer) -> Answer:
     """Each room has enough memory and processors for the other's HA guests."""
     site, cluster = observer.site, ClusterState(observer.site)
-    cores = site.cluster.processors()
+    cores = site.cluster.processors()  # of nodes and of guests
     if absent := [name for name in site.nodes.names if name not in cluster.loads]:
         return cant_tell(f"{', '.join(absent)} doesn't report its memory")
-    results, found = [], []
+    findings: list[Finding] = []
+    seen = []
     for room, lost in site.layout.rooms.items():
+        outcomes = cluster.failover(LostParts(frozenset(lost), by_operator=True)).values()
         # whether HA's rules let a guest leave its room is another question
-        coming = [one for one in cluster.failover(LostParts(frozenset(lost), by_operator=True)).values() if one.nodes]
-        if short := [f"{one.sid}: {one.why}" for one in coming if one.fate == "no-memory"]:
-            found.append(_fits.code("", some(short), room=room))
-        elif tight := [f"{one.sid}: {one.overcommits}" for one in coming if one.overcommits]:
-            found.append(TIGHT("", some(tight), room=room))
-        most = max((cores.get(name, 0) for name in cluster.loads if name not in lost), default=0)
-        if wide := [f"{one.sid} ({cores[one.sid]})" for one in coming if cores.get(one.sid, 0) > most > 0]:
-            found.append(_fits.code("", f"no node has the processors of {_list(wide)}: at most {most}", room=room))
-        results.append(f"the {len(coming)} HA guests of {room} fit elsewhere")
-    return unless(found, yes("; ".join(results)))
+        moving = [guest for guest in outcomes if guest.nodes]
+        most_cores = max((cores.get(name, 0) for name in cluster.loads if name not in lost), default=0)
+        findings += _lack_of_memory(room, moving)
+        findings += _lack_of_cores(room, moving, cores, most_cores)
+        seen.append(f"the {len(moving)} HA guests of {room} fit elsewhere")
+    return unless(findings, yes("; ".join(seen)))
+
+
+def _lack_of_memory(room: str, guests: Sequence[GuestOutcome]) -> list[Finding]:
+    """Return a failure if some of a lost room's guests fit nowhere, or else a warning if memory gets tight."""
+    if without_memory := [f"{guest.sid}: {guest.why}" for guest in guests if guest.fate == "no-memory"]:
+        return [_fits.code("", some(without_memory), room=room)]
+    if tight := [f"{guest.sid}: {guest.overcommits}" for guest in guests if guest.overcommits]:
+        return [TIGHT("", some(tight), room=room)]
+    return []
+
+
+def _lack_of_cores(room: str, guests: Sequence[GuestOutcome], cores: Mapping[str, int], most: int) -> list[Finding]:
+    """Return a failure if a lost room's guests have more cores than the ``most`` of any other node; 0 is unknown."""
+    too_large = [f"{guest.sid} ({cores[guest.sid]})" for guest in guests if cores.get(guest.sid, 0) > most]
+    if not too_large or most <= 0:
+        return []
+    return [_fits.code("", f"no node has the processors of {_list(too_large)}: at most {most}", room=room)]
 
 
 def _list(names: Iterable[str]) -> str:

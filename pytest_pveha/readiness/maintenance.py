@@ -8,9 +8,11 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
+from pytest_pveha.handles.ceph.maps import Pool
 from pytest_pveha.handles.cluster import corosync
-from pytest_pveha.observe.answer import Answer, cant_tell, unless, wrong, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, wrong, yes
 from pytest_pveha.observe.ceph_facts import ceph_map
+from pytest_pveha.observe.ceph_facts.ceph_prediction import CephMap
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check
 from pytest_pveha.terms.finding import define
@@ -46,12 +48,12 @@ def spare_votes(observer: Observer) -> Answer:
     spare = counted.expected - counted.quorum
     if vital := [NO_FAILOVER(node, left(own)) for node, own in sorted(votes.items()) if own > spare]:
         return wrong(*vital)
-    both = sum(sorted(votes.values())[-2:])
     if len(votes) <= 2:
         return wrong(spare_votes.code("", "no node would be left", nodes=len(votes)))
-    if both > spare:
-        return wrong(spare_votes.code("", left(both), nodes=len(votes)))
-    return yes(f"without any two nodes, {left(both)}")
+    of_largest_two = sum(sorted(votes.values())[-2:])
+    if of_largest_two > spare:
+        return wrong(spare_votes.code("", left(of_largest_two), nodes=len(votes)))
+    return yes(f"without any two nodes, {left(of_largest_two)}")
 
 
 @check(
@@ -69,26 +71,38 @@ def ceph_maintenance(observer: Observer) -> Answer:
     """Maintenance means ``noout``, so Ceph has made no new copies when the second host fails."""
     site = observer.site
     maps = ceph_map.read(observer)
-    hosts = maps.domains("host")
-    if not hosts or not maps.pgs:
+    if not maps.domains("host") or not maps.pgs:
         return cant_tell("Ceph lists no host with OSDs, or no placement group")
-    host_of = {osd: host for host, osds in hosts.items() for osd in osds}
+    stopped = _pools_stopped_by_two_hosts(maps)
+    mon_hosts = []
+    for host, mons in site.ceph.daemons(site.nodes.names).mons.items():
+        mon_hosts += [host for _ in mons]
+    if not mon_hosts:
+        return cant_tell("Ceph lists no mon")
+
+    reasons = [f"pool {pool.name} has size {pool.size} and min_size {pool.min_size}" for pool in stopped.values()]
+    mons_left = _left_without_two(mon_hosts)
+    if mons_left <= len(mon_hosts) // 2:
+        reasons.append(f"{mons_left} of {len(mon_hosts)} mons would be left")
+    if reasons:
+        return wrong(ceph_maintenance.code("", "; ".join(reasons), pools=sorted(stopped), mons=len(mon_hosts)))
+    return yes("without any two hosts, every pool keeps its min_size and the mons their quorum")
+
+
+def _pools_stopped_by_two_hosts(maps: CephMap) -> dict[str, Pool]:
+    """Return by name the pools in which the loss of two hosts can take a placement group below ``min_size``."""
+    host_of: dict[int, str] = {}
+    for host, osds in maps.domains("host").items():
+        host_of |= dict.fromkeys(osds, host)
     stopped = {}
     for pg in maps.pgs:
-        pool, copies = maps.osd_map.pools.get(pg.pool), [host_of.get(osd) for osd in pg.acting if osd in maps.places]
-        if pool is not None and len(copies) - _most_on_two(copies) < pool.min_size:
-            stopped[pool.name] = f"pool {pool.name} has size {pool.size} and min_size {pool.min_size}"
-    placed = site.ceph.daemons(site.nodes.names).mons
-    mons = [host for host, names in placed.items() for _ in names]
-    if not mons:
-        return cant_tell("Ceph lists no mon")
-    reasons = list(stopped.values())
-    if (left := len(mons) - _most_on_two(mons)) <= len(mons) // 2:
-        reasons.append(f"{left} of {len(mons)} mons would be left")
-    findings = [ceph_maintenance.code("", "; ".join(reasons), pools=sorted(stopped), mons=len(mons))] if reasons else []
-    return unless(findings, yes("without any two hosts, every pool keeps its min_size and the mons their quorum"))
+        pool = maps.osd_map.pools.get(pg.pool)
+        hosts_of_copies = [host_of.get(osd) for osd in pg.acting if osd in maps.places]
+        if pool is not None and _left_without_two(hosts_of_copies) < pool.min_size:
+            stopped[pool.name] = pool
+    return stopped
 
 
-def _most_on_two(hosts: Sequence[object]) -> int:
-    """Return how many of the things on these hosts the loss of two hosts can take."""
-    return sum(count for _, count in Counter(hosts).most_common(2))
+def _left_without_two(hosts: Sequence[object]) -> int:
+    """Return how many things are left without the two hosts that have the most. ``hosts`` has each thing's host."""
+    return len(hosts) - sum(count for _, count in Counter(hosts).most_common(2))

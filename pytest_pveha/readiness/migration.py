@@ -5,10 +5,13 @@ Its finding refuses every fault: HA may recover a guest on any node, and it coul
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from pytest_pveha.errors import ProtocolError, SiteError
 from pytest_pveha.handles.cluster import migration
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.answer import Answer, cant_tell, no, not_there, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check_of_nodes
@@ -34,36 +37,45 @@ def ways(observer: Observer, nodes: Nodes) -> Answer:
     site = observer.site
     if not site.cluster.proxmox:
         return not_there()
-    known = site.cluster.addresses()
-    over = migration.network(site.cluster)
-    addresses: dict[str, str] = {}
-    wrong = []
-    for name, at in site.nodes.tried(
-        lambda node: migration.address(node, over) if over else known.get(node.name)
-    ).items():
-        if isinstance(at, ProtocolError):
-            wrong.append(str(at))
-        elif at is None or isinstance(at, SiteError):
-            return cant_tell(str(at or f"the cluster doesn't list an address of {name}"))
+    in_cluster = site.cluster.addresses()
+    network = migration.network(site.cluster)
+    found = site.nodes.tried(lambda node: migration.address(node, network) if network else in_cluster.get(node.name))
+    addresses, problems = {}, []
+    for name, address in found.items():
+        if isinstance(address, ProtocolError):  # the node has answered, and has no address in that network
+            problems.append(str(address))
+        elif address is None or isinstance(address, SiteError):
+            return cant_tell(str(address or f"the cluster doesn't list an address of {name}"))
         else:
-            addresses[name] = at
-    by_file = site.nodes.named(addresses).each(migration.known_by_file)
+            addresses[name] = address
+    problems += _failed_logins(site, addresses, nodes)
+    return no("; ".join(problems)) if problems else yes(f"each of {len(site.nodes)} nodes can log in to each other")
 
+
+def _failed_logins(site: Site, addresses: Mapping[str, str], nodes: Nodes) -> list[str]:
+    """Let the nodes log in to each other's migration addresses, and return a sentence for each way that fails.
+
+    Only the ways from and to ``nodes`` are tried. A VM's tunnelled migration also needs sshd's forwarding.
+    """
+    by_file = site.nodes.named(addresses).each(migration.known_by_file)
     has_vms = any(not GuestId.of(sid).is_container for sid in site.cluster.guests())
     needs_forwarding = has_vms and migration.is_tunnelled(site.cluster)
 
-    def ask(node: Node) -> tuple[dict[str, str], list[str]]:
-        others = [other for other in addresses if other != node.name and (node in nodes or other in nodes)]
-        paths = {other: (addresses[other], by_file[other]) for other in others}
-        if needs_forwarding and node.name in addresses:
-            return migration.refusals_and_forwarding(node, paths, addresses[node.name])
-        return migration.refusals(node, paths), []
+    def log_in_from(source: Node) -> tuple[dict[str, str], list[str]]:
+        targets = {}
+        for target, address in addresses.items():
+            if target != source.name and (source in nodes or target in nodes):
+                targets[target] = address, by_file[target]
+        if needs_forwarding and source.name in addresses:
+            return migration.refusals_and_forwarding(source, targets, addresses[source.name])
+        return migration.refusals(source, targets), []
 
-    answers = site.nodes.each(ask)
-    for other, at in addresses.items():
-        for name, (refusals, _) in answers.items():
-            if why := refusals.get(other):
-                wrong.append(f"{name} to {other} ({at}): {why}")
-    for _, forbidden in answers.values():
-        wrong += forbidden
-    return no("; ".join(wrong)) if wrong else yes(f"each of {len(site.nodes)} nodes can log in to each other")
+    results = site.nodes.each(log_in_from)
+    problems = []
+    for target, address in addresses.items():
+        for source, (refusals, _) in results.items():
+            if why := refusals.get(target):
+                problems.append(f"{source} to {target} ({address}): {why}")
+    for _, forbidden_forwarding in results.values():
+        problems += forbidden_forwarding
+    return problems

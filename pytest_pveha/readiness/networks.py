@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
+from itertools import chain
 
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.cluster import migration
@@ -57,26 +58,40 @@ NO_BOND = define(
     code="corosync-one-link",
 )
 def corosync_redundancy(observer: Observer) -> Answer:
-    site, layout = observer.site, observer.site.layout
+    """Each node has two corosync links, over different NICs, and over different switches by the inventory or LLDP."""
+    site = observer.site
     rings = _rings(observer)
     if unlisted := [name for name, addresses in rings.items() if not addresses]:
         return cant_tell(f"corosync's configuration has no address of {', '.join(unlisted)}")
-    if (count := min(map(len, rings.values()))) == 1:
+    links = min(len(addresses) for addresses in rings.values())
+    if links == 1:
         return wrong(corosync_redundancy.code())
-    wired = site.nodes.each(wiring)
-    findings = [ONE_NIC(name, nic=nic) for name in wired if (nic := wired[name].only_card(rings[name]))]
-    declared = [over for network, over in layout.switches.items() if network.startswith("corosync") and over]
-    named = {switch for over in declared for switch in over} if len(declared) >= count else set()
-    seen = site.nodes.each(
-        lambda node: _switches(observer, node, [wired[node.name].cards_at(address) for address in rings[node.name]])
-    )
-    if len(named) == 1:
-        findings.append(ONE_SWITCH(min(named), "by the inventory"))
+
+    wirings = site.nodes.each(wiring)
+    findings = []
+    for name, wired in wirings.items():
+        if nic := wired.only_card(rings[name]):
+            findings.append(ONE_NIC(name, nic=nic))
+
+    def switches_of(node: Node) -> list[lldp.Neighbour]:
+        return _switches(observer, node, [wirings[node.name].cards_at(address) for address in rings[node.name]])
+
+    by_inventory = _declared_for_corosync(site.layout, links)
+    by_lldp = site.nodes.each(switches_of)
+    if len(by_inventory) == 1:
+        findings.append(ONE_SWITCH(min(by_inventory), "by the inventory"))
     else:
-        findings += [ONE_SWITCH(switch, f"by LLDP on {', '.join(nodes)}") for switch, nodes in _alone(seen).items()]
-    if not findings and not named and not all(seen.values()):
+        findings += [ONE_SWITCH(switch, f"by LLDP on {', '.join(nodes)}") for switch, nodes in _alone(by_lldp).items()]
+    switches_are_known = by_inventory or all(by_lldp.values())
+    if not findings and not switches_are_known:
         findings.append(UNDECLARED(what="which switches the corosync links use", keys="networks.corosyncN.switch"))
-    return unless(findings, yes(f"{count} links, over more than one switch"))
+    return unless(findings, yes(f"{links} links, over more than one switch"))
+
+
+def _declared_for_corosync(layout: Layout, links: int) -> set[str]:
+    """Return the switches that the inventory names for corosync; none unless it names them for so many links."""
+    declared = [over for network, over in layout.switches.items() if network.startswith("corosync") and over]
+    return set(chain(*declared)) if len(declared) >= links else set()
 
 
 @check(
@@ -89,38 +104,56 @@ def corosync_redundancy(observer: Observer) -> Answer:
 )
 def corosync_dedicated(observer: Observer) -> Answer:
     """Check only the link with the highest priority, because a fallback link may share its NIC."""
-    site, deadline = observer.site, observer.site.clock.deadline
+    site = observer.site
     rings, preferred = _rings(observer), site.cluster.preferred_link()
-    over, own = migration.network(site.cluster), site.cluster.addresses()
-    storages = [one for one in site.storages.defined().values() if one.content & HOLDS_GUESTS]
-    osds = told_by(observer, lambda node: shell.osd_map(node, deadline(ASK))).osds.values() if site.has_ceph else ()
-    of_ceph = {address for osd in osds for address in (osd.public, osd.back)}
-
-    def traffic(node: Node, wired: RingWiring) -> Iterator[tuple[str, frozenset[str]]]:
-        yield "migration", wired.cards(wired.link_in(over)) if over else wired.cards_at(own.get(node.name, ""))
-        for address in sorted(of_ceph & wired.addresses.keys()):
-            yield "Ceph", wired.cards_at(address)
-        for storage in storages:
-            if storage.server and storage.on(node.name):
-                for address in services.resolved(node, services.host_of(storage.server))[:1]:
-                    yield f"storage {storage.name}", wired.cards(link_to(node, address))
-
-    shared: dict[tuple[str, ...], dict[str, frozenset[str]]] = {}
-    hidden = []
+    heavy_traffic = _HeavyTraffic(observer)
     wirings = site.nodes.each(wiring)
-    carried = site.nodes.each(lambda node: list(traffic(node, wirings[node.name])))
-    for node in site.nodes:
-        wired, others = wirings[node.name], carried[node.name]
-        nics = wired.cards_at("".join(rings[node.name][preferred : preferred + 1]))
-        if kinds := tuple(dict.fromkeys(kind for kind, cards in others if cards & nics)):
-            shared.setdefault(kinds, {})[node.name] = nics
-        elif not nics or not all(cards for _, cards in others):
-            hidden.append(node.name)
+    traffic = site.nodes.each(lambda node: list(heavy_traffic.on(node, wirings[node.name])))
+
+    sharing: dict[tuple[str, ...], dict[str, frozenset[str]]] = {}
+    unknown = []
+    for name in site.nodes.names:
+        address = rings[name][preferred] if preferred < len(rings[name]) else ""
+        corosync_nics = wirings[name].cards_at(address)
+        kinds = tuple(dict.fromkeys(kind for kind, nics in traffic[name] if nics & corosync_nics))
+        if kinds:
+            sharing.setdefault(kinds, {})[name] = corosync_nics
+        elif not corosync_nics or not all(nics for _, nics in traffic[name]):
+            unknown.append(name)
     code = corosync_dedicated.code
-    findings = [code("", _nics(nodes), traffic=list(kinds), nodes=list(nodes)) for kinds, nodes in shared.items()]
-    if hidden:
-        findings.append(_unknown_nics(code, hidden))
+    findings = [code("", _nics(nodes), traffic=list(kinds), nodes=list(nodes)) for kinds, nodes in sharing.items()]
+    if unknown:
+        findings.append(_unknown_nics(code, unknown))
     return unless(findings, yes("the link that corosync prefers has NICs without storage or migration traffic"))
+
+
+class _HeavyTraffic:
+    """Finds the NICs that carry migrations, Ceph and the storages of guests."""
+
+    def __init__(self, observer: Observer) -> None:
+        site = observer.site
+        self._migration_network = migration.network(site.cluster)
+        self._cluster_addresses = site.cluster.addresses()
+        self._storages = [storage for storage in site.storages.defined().values() if storage.content & HOLDS_GUESTS]
+        self._ceph_addresses: set[str] = set()
+        if site.has_ceph:
+            osd_map = told_by(observer, lambda node: shell.osd_map(node, site.clock.deadline(ASK)))
+            for osd in osd_map.osds.values():
+                self._ceph_addresses.update((osd.public, osd.back))
+
+    def on(self, node: Node, wired: RingWiring) -> Iterator[tuple[str, frozenset[str]]]:
+        """Yield each kind of traffic on the node with its NICs; with none if they are unknown."""
+        if self._migration_network:
+            yield "migration", wired.cards(wired.link_in(self._migration_network))
+        else:
+            yield "migration", wired.cards_at(self._cluster_addresses.get(node.name, ""))
+        for address in sorted(self._ceph_addresses & wired.addresses.keys()):
+            yield "Ceph", wired.cards_at(address)
+        for storage in self._storages:
+            if not storage.server or not storage.on(node.name):
+                continue
+            if addresses := services.resolved(node, services.host_of(storage.server)):
+                yield f"storage {storage.name}", wired.cards(link_to(node, addresses[0]))
 
 
 @check(
@@ -133,26 +166,31 @@ def corosync_dedicated(observer: Observer) -> Answer:
     about="bonds",
 )
 def corosync_bond_mode(observer: Observer) -> Answer:
+    """Look at the mode of each bond that a corosync link goes over. A mode that we don't know can't tell."""
     rings, code = _rings(observer), corosync_bond_mode.code
-    used: dict[tuple[str, str], list[str]] = {}
-    hidden = []
+    nodes_by_bond: dict[tuple[str, str], list[str]] = {}
+    unknown = []
     for name, wired in observer.site.nodes.each(wiring).items():
         links = [wired.addresses.get(address, "") for address in rings[name]]
-        for bond in {bond for link in links for bond in wired.bonds(link).items()}:
-            used.setdefault(bond, []).append(name)
-        if not links or not all(map(wired.cards, links)):
-            hidden.append(name)
-    findings = [
-        code(bond, mode=mode, nodes=nodes)
-        if mode in ADVISED_AGAINST
-        else code.unknown(f"we can't tell whether the mode of {bond} suits corosync", bond, f"its mode is {mode!r}")
-        for (bond, mode), nodes in sorted(used.items())
-        if mode not in _OTHER_MODES
-    ]
-    if hidden:
-        findings.append(_unknown_nics(code, hidden))
-    modes = ", ".join(f"{bond} ({mode})" for bond, mode in sorted(used))
-    return unless(findings, yes(f"corosync goes over {modes or 'no bond'}"))
+        modes: dict[str, str] = {}
+        for link in links:
+            modes.update(wired.bonds(link))
+        for bond, mode in modes.items():
+            nodes_by_bond.setdefault((bond, mode), []).append(name)
+        if not links or not all(wired.cards(link) for link in links):
+            unknown.append(name)
+
+    findings, seen = [], []
+    for (bond, mode), nodes in sorted(nodes_by_bond.items()):
+        seen.append(f"{bond} ({mode})")
+        if mode in ADVISED_AGAINST:
+            findings.append(code(bond, mode=mode, nodes=nodes))
+        elif mode not in _OTHER_MODES:
+            headline = f"we can't tell whether the mode of {bond} suits corosync"
+            findings.append(code.unknown(headline, bond, f"its mode is {mode!r}"))
+    if unknown:
+        findings.append(_unknown_nics(code, unknown))
+    return unless(findings, yes(f"corosync goes over {', '.join(seen) or 'no bond'}"))
 
 
 @check(
@@ -165,41 +203,42 @@ def corosync_bond_mode(observer: Observer) -> Answer:
     about="bonds",
 )
 def bond_switches(observer: Observer) -> Answer:
+    """Each bond reaches several switches, by the inventory or LLDP. A node without bonds is warned of its bridges."""
     site = observer.site
     rings = _rings(observer)
-    alone: dict[tuple[str, str, str], list[str]] = {}
-    bare: dict[str, list[str]] = {}
-    unknown, apart = set[str](), set[str]()
-    wirings = site.nodes.each(wiring)
-    for node in site.nodes:
-        wired = wirings[node.name]
-        bonded = bonds.bonds_among(node.name, {name: wired.kind(name) for name in wired.links})
-        for bridge in () if bonded else wired.cards_alone():
-            bare.setdefault(bridge, []).append(node.name)
-        for bond in bonded:
-            if len(members := wired.cards(bond)) < 2:
+    on_one_switch: dict[tuple[str, str, str], list[str]] = {}  # by the bond, its switch, and how we know that
+    unbonded_bridges: dict[str, list[str]] = {}
+    on_several, unknown = set[str](), set[str]()
+    for name, wired in site.nodes.each(wiring).items():
+        node_bonds = bonds.bonds_among(name, {link: wired.kind(link) for link in wired.links})
+        if not node_bonds:
+            for bridge in wired.cards_alone():
+                unbonded_bridges.setdefault(bridge, []).append(name)
+        for bond in node_bonds:
+            members = wired.cards(bond)
+            if len(members) < 2:
                 continue  # the check "bond-members" finds that
-            named = _declared(site.layout, wired, rings[node.name], bond)
-            seen = _switches(observer, node, [members])
-            if len(named) == 1 or len(seen) == 1:
-                found = (min(named), "the inventory") if len(named) == 1 else (seen[0].name, "LLDP")
-                alone.setdefault((bond, *found), []).append(node.name)
+            by_inventory = _declared(site.layout, wired, rings[name], bond)
+            by_lldp = _switches(observer, site.nodes[name], [members])
+            if len(by_inventory) == 1:
+                on_one_switch.setdefault((bond, min(by_inventory), "the inventory"), []).append(name)
+            elif len(by_lldp) == 1:
+                on_one_switch.setdefault((bond, by_lldp[0].name, "LLDP"), []).append(name)
+            elif by_inventory or by_lldp:
+                on_several.add(bond)
             else:
-                (apart if named or seen else unknown).add(bond)
-    code = bond_switches.code
-    findings = [code(bond, f"by {how}", switch=switch, nodes=nodes) for (bond, switch, how), nodes in alone.items()]
-    findings += [NO_BOND(bridge, nodes=nodes) for bridge, nodes in bare.items()]
+                unknown.add(bond)
+
+    findings = []
+    for (bond, switch, source), nodes in on_one_switch.items():
+        findings.append(bond_switches.code(bond, f"by {source}", switch=switch, nodes=nodes))
+    findings += [NO_BOND(bridge, nodes=nodes) for bridge, nodes in unbonded_bridges.items()]
     if unknown:
         what = f"which switches the members of {', '.join(sorted(unknown))} use"
         findings.append(UNDECLARED(what=what, keys="`switch`, and `cidr` or `interface`, of its networks"))
-    return unless(
-        findings,
-        yes(
-            f"{', '.join(sorted(apart))}: several switches"
-            if apart
-            else "no node has a bond, nor a bridge over one NIC"
-        ),
-    )
+    if not on_several:
+        return unless(findings, yes("no node has a bond, nor a bridge over one NIC"))
+    return unless(findings, yes(f"{', '.join(sorted(on_several))}: several switches"))
 
 
 def _rings(observer: Observer) -> dict[str, tuple[str, ...]]:
@@ -210,13 +249,17 @@ def _rings(observer: Observer) -> dict[str, tuple[str, ...]]:
 
 def _declared(layout: Layout, wired: RingWiring, rings: Iterable[str], bond: str) -> set[str]:
     """Return the switches that the inventory names for the networks over that bond."""
-    links = {
-        **{f"corosync{number}": wired.addresses.get(address, "") for number, address in enumerate(rings)},
-        **{network: link for network, cidr in layout.cidrs.items() if (link := wired.link_in(cidr))},
-        **layout.interfaces,
-    }
-    over = [network for network, link in links.items() if bond in wired.bonds(link)]
-    return {switch for network in over for switch in layout.switches.get(network, ())}
+    link_of = {f"corosync{number}": wired.addresses.get(address, "") for number, address in enumerate(rings)}
+    for network, cidr in layout.cidrs.items():
+        if link := wired.link_in(cidr):
+            link_of[network] = link
+    link_of.update(layout.interfaces)
+
+    switches: set[str] = set()
+    for network, link in link_of.items():
+        if bond in wired.bonds(link):
+            switches.update(layout.switches.get(network, ()))
+    return switches
 
 
 def _switches(observer: Observer, node: Node, groups: Collection[frozenset[str]]) -> list[lldp.Neighbour]:
@@ -227,11 +270,15 @@ def _switches(observer: Observer, node: Node, groups: Collection[frozenset[str]]
     nics = frozenset[str]().union(*groups)
     if not all(groups) or len(nics) < 2:
         return []
-    heard = lldp.neighbours(node)
-    if not nics <= heard.keys():
+    neighbours = lldp.neighbours(node)
+    if not nics <= neighbours.keys():
         return []
-    direct = {nic for nic in nics if heard[nic].name.partition(".")[0] in observer.site.nodes.names}
-    return list({nic if nic in direct else heard[nic].chassis: heard[nic] for nic in sorted(nics)}.values())
+    switches = {}
+    for nic in sorted(nics):
+        neighbour = neighbours[nic]
+        is_direct_cable = neighbour.name.partition(".")[0] in observer.site.nodes.names
+        switches[nic if is_direct_cable else neighbour.chassis] = neighbour
+    return list(switches.values())
 
 
 def _alone(seen: Mapping[str, list[lldp.Neighbour]]) -> dict[str, list[str]]:

@@ -75,13 +75,19 @@ def fence_network(inventory: InventoryFile) -> Check | str:
         del observer
         if bmc is None or not bmc.switch:
             return wrong(UNDECLARED(what="which switch the BMCs use", keys="networks.bmc.switch"))
-        shared = {name: sorted(set(network.switch) & set(bmc.switch)) for name, network in others.items()}
-        if bad := [f"{name} over {', '.join(both)}" for name, both in sorted(shared.items()) if both]:
-            return no("; ".join(bad))
-        if silent := sorted(name for name, network in others.items() if not network.switch):
-            return wrong(UNDECLARED(what=f"which switch {', '.join(silent)} uses", keys=f"networks.{silent[0]}.switch"))
         if not others:
             return wrong(UNDECLARED(what="which switches the production networks use", keys="networks.NAME.switch"))
+        sharing, undeclared = [], []
+        for name in sorted(others):
+            if common := set(others[name].switch).intersection(bmc.switch):
+                sharing.append(f"{name} over {', '.join(sorted(common))}")
+            elif not others[name].switch:
+                undeclared.append(name)
+        if sharing:
+            return no("; ".join(sharing))
+        if undeclared:
+            what = f"which switch {', '.join(undeclared)} uses"
+            return wrong(UNDECLARED(what=what, keys=f"networks.{undeclared[0]}.switch"))
         return yes(f"the BMCs use {', '.join(bmc.switch)}; {', '.join(sorted(others))} use none of these")
 
     return Check.of(SHARED_SWITCH, "Fencing network", "The fencing network shares no switch with another network", ask)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 
 from pytest_pveha.handles.cluster.cluster import GuestRow, Rules
 from pytest_pveha.handles.site import Site
@@ -28,45 +28,56 @@ SECOND_FAILURE = define(
 )
 
 
+def allowed_nodes(may: Places, sid: str, nodes: Iterable[str]) -> frozenset[str]:
+    """Return those of these nodes on which the guest may run."""
+    return may[sid].intersection(nodes) if sid in may else frozenset(nodes)
+
+
 def wherever_allowed(observer: Observer, ask: Callable[[Places], Answer]) -> Answer:
     """Ask about the nodes that HA's rules allow. What a guest meets only after a second failure is a warning."""
     site = observer.site
     rules = site.cluster.ha_rules()
-    may = rules.candidates()
-    anywhere = _by_known_rules(rules, may, ask)
+    allowed = rules.candidates()
+    anywhere = _by_known_rules(rules, allowed, ask)
     if not any(finding.counts and finding.subject in rules.resources for finding in anywhere.findings):
         return anywhere
-    first = after_one_failure(rules, site.cluster.manager().services, site.nodes.names)
-    soon = _by_known_rules(rules, may | first, ask)
-    counting = {(finding.code, finding.subject) for finding in soon.findings if finding.counts}
-    later = [
-        SECOND_FAILURE(finding.subject, finding.details or finding.text, safe=sorted(first[finding.subject]))
-        for finding in anywhere.findings
-        if finding.counts and finding.subject in first and (finding.code, finding.subject) not in counting
-    ]
-    return unless([*soon.findings, *later], soon)
+
+    first_choices = after_one_failure(rules, site.cluster.manager().services, site.nodes.names)
+    after_one = _by_known_rules(rules, allowed | first_choices, ask)
+    still_failing = {(finding.code, finding.subject) for finding in after_one.findings if finding.counts}
+    findings = list(after_one.findings)
+    for finding in anywhere.findings:
+        sid = finding.subject
+        if finding.counts and sid in first_choices and (finding.code, sid) not in still_failing:
+            findings.append(SECOND_FAILURE(sid, finding.details or finding.text, safe=sorted(first_choices[sid])))
+    return unless(findings, after_one)
 
 
 def _by_known_rules(rules: Rules, may: dict[str, frozenset[str]], ask: Callable[[Places], Answer]) -> Answer:
-    """A rule that we don't understand matters only if a finding about its guest depends on it: that finding becomes
-    "can't tell"."""
-    untold = rules.untold()
+    """Ask about these places. A finding that depends on a rule that we don't understand becomes "can't tell".
+
+    It depends on the rule if it is gone when we ask again, and allow the rule's guests no other node.
+    """
+    why_unknown = rules.untold()
     answer = ask(may)
-    if not any(finding.subject in untold for finding in answer.findings):
+    if not any(finding.subject in why_unknown for finding in answer.findings):
         return answer
-    surely = ask(may | dict.fromkeys(untold, frozenset[str]()))
-    certain = {(finding.code, finding.subject) for finding in surely.findings}
-    perhaps = [
-        PLACES_UNKNOWN(finding.subject, f"{untold[finding.subject]}; perhaps {finding.text}").at(finding.level)
-        for finding in answer.findings
-        if finding.subject in untold and (finding.code, finding.subject) not in certain
-    ]
-    return unless([*surely.findings, *perhaps], surely)
+    without_moves = ask(may | dict.fromkeys(why_unknown, frozenset[str]()))
+    certain = {(finding.code, finding.subject) for finding in without_moves.findings}
+    findings = list(without_moves.findings)
+    for finding in answer.findings:
+        sid = finding.subject
+        if sid in why_unknown and (finding.code, sid) not in certain:
+            findings.append(PLACES_UNKNOWN(sid, f"{why_unknown[sid]}; perhaps {finding.text}").at(finding.level))
+    return unless(findings, without_moves)
 
 
 def moved_guests(site: Site) -> dict[str, GuestRow]:
     """Return the guests that HA keeps running. With test guests, runs empty nodes, so all running guests count."""
     wanted = site.cluster.wanted()
-    rows = dict(sorted(site.cluster.guests().items()))
-    evacuated = {sid for sid, row in rows.items() if row.status == "running" and site.test_guests is not None}
-    return {sid: row for sid, row in rows.items() if wanted.get(sid) == "started" or sid in evacuated}
+    moved = {}
+    for sid, row in sorted(site.cluster.guests().items()):
+        may_be_evacuated = row.status == "running" and site.test_guests is not None
+        if wanted.get(sid) == "started" or may_be_evacuated:
+            moved[sid] = row
+    return moved

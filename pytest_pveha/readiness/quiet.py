@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import UTC, datetime
 
-from pytest_pveha.handles.node import Node
+from pytest_pveha.handles.node import JournalLine, Node
 from pytest_pveha.handles.nodes.logs import OURS, searched_journal, whole_journal
 from pytest_pveha.observe.answer import Answer, not_there, unless, yes
 from pytest_pveha.observe.logs.journals import BEFORE_FAULT
 from pytest_pveha.observe.logs.news import HEADLINES
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Check
-from pytest_pveha.terms.finding import define
+from pytest_pveha.terms.finding import Finding, define
 
 WEEK = 7 * 86400.0
 _MUX = "watchdog-mux"
@@ -43,42 +44,56 @@ def quiet(tested: float, began: float) -> Check:
         began: the start of this run, whose own faults don't count.
     """
     since = untested_since(tested, began)
+    title = "No watchdog has fired, or nearly did, between test runs"
+    return Check.of(FIRED, "Watchdog history", title, lambda observer: _were_quiet(observer, since, began))
 
-    def ask(observer: Observer) -> Answer:
-        site, deadline = observer.site, observer.site.clock.deadline
-        if not site.cluster.proxmox:
-            return not_there()
-        found = []
-        offsets = site.nodes.each(lambda node: node.clock_offset(deadline(_PATIENCE)).offset)
-        logs = site.nodes.each(lambda node: whole_journal(node, since + offsets[node.name], deadline(_PATIENCE), _MUX))
-        alarms = {
-            name: [line for line in lines if any(headline.told_by(line) for headline in HEADLINES.values())]
-            for name, lines in logs.items()
-        }
 
-        def last_test(node: Node) -> float:
-            """Return when it ended by our lines there: we may lack its run's folder."""
-            ahead = offsets[node.name]
-            marks = searched_journal(node, since + ahead, began + ahead, deadline(_PATIENCE), "-t", OURS, most=10)
-            return marks[-1].at - ahead + _UNFINISHED * marks[-1].text.startswith(BEFORE_FAULT) if marks else since
+def _were_quiet(observer: Observer, since: float, until: float) -> Answer:
+    """Search watchdog-mux's journals for alarms between these moments of our clock, after each node's last test."""
+    site, deadline = observer.site, observer.site.clock.deadline
+    if not site.cluster.proxmox:
+        return not_there()
+    offsets = site.nodes.each(lambda node: node.clock_offset(deadline(_PATIENCE)).offset)
+    logs = site.nodes.each(lambda node: whole_journal(node, since + offsets[node.name], deadline(_PATIENCE), _MUX))
+    alarms = {name: list(filter(_is_alarm, lines)) for name, lines in logs.items()}
 
-        ended = site.nodes.each(lambda node: last_test(node) if alarms[node.name] else since)
-        for name, lines in alarms.items():
-            ahead = offsets[name]
-            fired = [line for line in lines if ended[name] <= line.at - ahead < began]
-            expired = [line for line in fired if HEADLINES["watchdog-expired"].told_by(line)]
-            if fired:
-                last = (expired or fired)[-1]
-                more = f", and {len(fired) - 1} more lines" if fired[1:] else ""
-                details = f"at {moment(last.at - ahead)}: {last.text[:80]}{more}"
-                found.append((FIRED if expired else NEARLY)(name, details))
-        return unless(found, yes(f"none has fired, or nearly did, since {moment(min(began, max(ended.values())))}"))
+    def end_of_last_test(node: Node) -> float:
+        """Return when the node's last test ended, by our own lines in its journal: we may lack that run's folder."""
+        if not alarms[node.name]:
+            return since
+        ahead = offsets[node.name]
+        marks = searched_journal(node, since + ahead, until + ahead, deadline(_PATIENCE), "-t", OURS, most=10)
+        if not marks:
+            return since
+        marked_at = marks[-1].at - ahead
+        return marked_at + _UNFINISHED if marks[-1].text.startswith(BEFORE_FAULT) else marked_at
 
-    return Check.of(FIRED, "Watchdog history", "No watchdog has fired, or nearly did, between test runs", ask)
+    untested_from = site.nodes.each(end_of_last_test)
+    findings = []
+    for name, lines in alarms.items():
+        outside_of_tests = [line for line in lines if untested_from[name] <= line.at - offsets[name] < until]
+        if outside_of_tests:
+            findings.append(_finding(name, outside_of_tests, offsets[name]))
+    quiet_since = min(until, max(untested_from.values()))
+    return unless(findings, yes(f"none has fired, or nearly did, since {moment(quiet_since)}"))
+
+
+def _is_alarm(line: JournalLine) -> bool:
+    return any(headline.told_by(line) for headline in HEADLINES.values())
+
+
+def _finding(node: str, alarms: Sequence[JournalLine], clock_offset: float) -> Finding:
+    """Return the finding for a node's alarms. It quotes the watchdog's last expiry, or else the last warning."""
+    expiries = [line for line in alarms if HEADLINES["watchdog-expired"].told_by(line)]
+    code, quoted = (FIRED, expiries[-1]) if expiries else (NEARLY, alarms[-1])
+    details = f"at {moment(quoted.at - clock_offset)}: {quoted.text[:80]}"
+    if len(alarms) > 1:
+        details += f", and {len(alarms) - 1} more lines"
+    return code(node, details)
 
 
 def untested_since(tested: float, began: float) -> float:
-    """Since when nobody tested: the end of the last run, if that is no longer ago than a week. Epoch seconds."""
+    """Return since when nobody has tested: the end of the last run, but a week ago at most. In epoch seconds."""
     return max(began - WEEK, tested if tested < began else 0)
 
 

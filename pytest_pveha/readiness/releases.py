@@ -33,10 +33,12 @@ OUTSIDE = define(
 def warnings_of(versions: Mapping[str, str]) -> Iterator[Finding]:
     """Yield the warnings about nodes with these versions of pve-manager."""
     known = {name: version for name, version in versions.items() if version_numbers(version)}
-    if version_numbers(newest := max(known.values(), key=version_numbers, default=""))[:2] > version_numbers(NEWEST):
+    newest = max(known.values(), key=version_numbers, default="")
+    if version_numbers(newest)[:2] > version_numbers(NEWEST):
         yield releases.code(version=newest, known=NEWEST)
     newer = sorted(name for name, version in known.items() if keeps_identity(version))
-    if newer and (older := sorted(known.keys() - newer)):
+    older = sorted(known.keys() - newer)
+    if newer and older:
         yield HALF_UPGRADED(newer=newer, older=older)
 
 
@@ -92,6 +94,7 @@ def _all_told(site: Site, versions: Mapping[str, str]) -> Answer:
 
 
 def _refused_ids(site: Site) -> Iterator[Finding]:
+    """Yield a warning for each range of VMIDs in the inventory that the datacenter's next-id doesn't allow."""
     allowed = next_id.policy(site.cluster).numbers
     restore = site.backups.block.restore if site.backups else None
     for key, block in (("test_guests.ids", site.test_guests), ("backup.restore.ids", restore)):

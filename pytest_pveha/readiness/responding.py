@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import chain
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.handles.guests.guest import Guest
@@ -33,34 +34,44 @@ def not_responding(observer: Observer, guests: Sequence[Guest], code: Code) -> l
 
     A port that responds, but always later than a test waits for it, is "can't tell" too: a test would see it as down.
     """
-    probes = [
-        PortTarget(f"{guest.sid} at {port.target} port {port.port}", guest.sid, port.target, port.port)
-        for guest in guests
-        for port in guest.probes
-    ]
-    answers = asked_once(observer.site.clock, probes, ANSWERS)
-    late = _too_slow(observer, [probe for probe in probes if answers[probe.name][0] == "good"])
-    slow = [probe for guest in guests for probe in slow_probes(observer, guest)]
-    for probe in slow:
+    ports = _ports_of(guests)
+    answers = asked_once(observer.site.clock, ports, ANSWERS)
+    slow_ports = _too_slow(observer, [port for port in ports if answers[port.name][0] == "good"])
+    guest_of = {port.name: port.subject for port in ports}
+    other_probes = list(chain.from_iterable(slow_probes(observer, guest) for guest in guests))
+    for probe in other_probes:
         answer, saw = probe.ask_after_freeze() if isinstance(probe, AgentProbe) else probe.ask()
         answers[probe.name] = answer, saw or PLAINLY[answer]
-    guest_of = {probe.name: probe.subject for probe in probes} | {probe.name: probe.subject for probe in slow}
-    seen = [(guest_of[name], answer, f"{name}: {saw}") for name, (answer, saw) in sorted(answers.items())]
-    found = by_subject(code, [(sid, saw) for sid, answer, saw in seen if answer == "bad"])
-    found += [PROCESS_ONLY(guest.sid) for guest in guests if guest.shows_only_its_process]
-    found += [
-        code.unknown(
-            f"{probe.subject} needs more than {PROBE_TIMEOUT / SECOND:g} s to accept a connection on port "
-            f"{probe.port}, so its probe would count it as down",
-            probe.subject,
-        ).advising("Add `timeout: 5 s` to that probe in the inventory")
-        for probe in late
-    ]
-    return found + [
-        code.unknown(f"we can't tell whether {sid} responds", sid, saw)
-        for sid, answer, saw in seen
-        if answer == "unknown"
-    ]
+        guest_of[probe.name] = probe.subject
+
+    silent, unasked = [], []
+    for name, (answer, saw) in sorted(answers.items()):
+        sid = guest_of[name]
+        if answer == "bad":
+            silent.append((sid, f"{name}: {saw}"))
+        elif answer == "unknown":
+            unasked.append(code.unknown(f"we can't tell whether {sid} responds", sid, f"{name}: {saw}"))
+    findings = by_subject(code, silent)
+    findings += [PROCESS_ONLY(guest.sid) for guest in guests if guest.shows_only_its_process]
+    findings += [_slow_port(code, port) for port in slow_ports]
+    return findings + unasked
+
+
+def _ports_of(guests: Sequence[Guest]) -> list[PortTarget]:
+    ports = []
+    for guest in guests:
+        for probe in guest.probes:
+            name = f"{guest.sid} at {probe.target} port {probe.port}"
+            ports.append(PortTarget(name, guest.sid, probe.target, probe.port))
+    return ports
+
+
+def _slow_port(code: Code, port: PortTarget) -> Finding:
+    headline = (
+        f"{port.subject} needs more than {PROBE_TIMEOUT / SECOND:g} s to accept a connection on port {port.port}, so "
+        "its probe would count it as down"
+    )
+    return code.unknown(headline, port.subject).advising("Add `timeout: 5 s` to that probe in the inventory")
 
 
 def _too_slow(observer: Observer, probes: list[PortTarget]) -> list[PortTarget]:

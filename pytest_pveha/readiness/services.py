@@ -6,8 +6,9 @@ its own check in ``backups``.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from itertools import chain
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.cluster.cluster import GuestRow
@@ -76,11 +77,7 @@ def services_outside(observer: Observer) -> Answer:
     places = _locate(observer, needed)
     if wrong := _run_by_guests(needed, places):
         return no("; ".join(wrong))
-    unknown = [
-        f"{service.name} ({', '.join(service.addresses)})"
-        for service in needed
-        if not places.outside.intersection(service.addresses)
-    ]
+    unknown = [_with_addresses(service) for service in needed if places.outside.isdisjoint(service.addresses)]
     if unknown:
         return cant_tell(
             f"{'; '.join(unknown)}: behind a router, and guests without an agent don't tell their addresses"
@@ -89,40 +86,51 @@ def services_outside(observer: Observer) -> Answer:
 
 
 def _run_by_guests(needed: list[NeededService], places: Places) -> list[str]:
-    return [
-        f"{service.name} ({', '.join(service.addresses)}) is {guests}, of this cluster"
-        for service in needed
-        if (guests := places.lost_with_cluster(service))
-    ]
+    """Return a sentence for each service whose servers are all guests of the cluster."""
+    sentences = []
+    for service in needed:
+        if guests := places.lost_with_cluster(service):
+            sentences.append(f"{_with_addresses(service)} is {guests}, of this cluster")
+    return sentences
+
+
+def _with_addresses(service: NeededService) -> str:
+    return f"{service.name} ({', '.join(service.addresses)})"
 
 
 def _locate(observer: Observer, needed: list[NeededService]) -> Places:
-    """Find the machine behind each address: by guests' configurations, by the MAC address that answers the nodes, and
-    by what guests report."""
+    """Find out which of the services' addresses belong to guests, and which surely don't.
+
+    The guests' configurations and the MAC addresses that answer the nodes come first. Only for what is left, the guests
+    are asked for their addresses.
+    """
     site, places = observer.site, Places()
-    wanted = {address for service in needed for address in service.addresses}
-    if not wanted:
+    addresses = sorted(set(chain.from_iterable(service.addresses for service in needed)))
+    if not addresses:
         return places
     online = site.cluster.membership().online
     guests = {sid: guest for sid, guest in site.cluster.guests().items() if online.get(guest.node)}
-    configured = in_parallel(guests, lambda sid: site.cluster.guest_addresses(sid, guests[sid].node))
-    known = {address: sid for sid, addresses in configured.items() for address in addresses}
-    heard = site.nodes.each(lambda node: {address: services.neighbours(node, address) for address in sorted(wanted)})
-    for address in wanted:
-        macs = {mac for neighbours in heard.values() for mac in neighbours[address]}
-        if owner := next((known[name] for name in (address, *sorted(macs)) if name in known), ""):
-            places.inside[address] = owner
+    configured = _by_address(in_parallel(guests, lambda sid: site.cluster.guest_addresses(sid, guests[sid].node)))
+    neighbours = site.nodes.each(lambda node: {address: services.neighbours(node, address) for address in addresses})
+
+    unlocated = []
+    for address in addresses:
+        macs = sorted(set(chain.from_iterable(of_node[address] for of_node in neighbours.values())))
+        if owners := [configured[name] for name in (address, *macs) if name in configured]:
+            places.inside[address] = owners[0]
         elif macs or services.is_public(address):
             places.outside.add(address)
-    if unlocated := wanted - places.inside.keys() - places.outside:
-        said, silent = _reported(observer, guests)
-        places.inside |= {address: said[address] for address in unlocated if address in said}
-        places.outside |= set() if silent else unlocated - said.keys()
+        else:
+            unlocated.append(address)
+    if unlocated:
+        _locate_by_reports(observer, guests, unlocated, places)
     return places
 
 
-def _reported(observer: Observer, guests: Mapping[str, GuestRow]) -> tuple[dict[str, str], list[str]]:
-    """Return the guest of each address that running guests report, and the guests that report none."""
+def _locate_by_reports(
+    observer: Observer, guests: Mapping[str, GuestRow], addresses: Iterable[str], places: Places
+) -> None:
+    """Add the addresses to ``places`` by what the guests report. None counts as outside while a guest is silent."""
 
     def ask(sid: str) -> frozenset[str]:
         try:
@@ -130,6 +138,17 @@ def _reported(observer: Observer, guests: Mapping[str, GuestRow]) -> tuple[dict[
         except SiteError:
             return frozenset()
 
-    reported = in_parallel((sid for sid, guest in guests.items() if not guest.template), ask)
-    said = {address: sid for sid, addresses in reported.items() for address in addresses}
-    return said, [sid for sid, addresses in reported.items() if not addresses]
+    reports = in_parallel((sid for sid, guest in guests.items() if not guest.template), ask)
+    owners = _by_address(reports)
+    for address in addresses:
+        if address in owners:
+            places.inside[address] = owners[address]
+        elif all(reports.values()):
+            places.outside.add(address)
+
+
+def _by_address(addresses_by_guest: Mapping[str, Iterable[str]]) -> dict[str, str]:
+    guests: dict[str, str] = {}
+    for sid, addresses in addresses_by_guest.items():
+        guests |= dict.fromkeys(addresses, sid)
+    return guests

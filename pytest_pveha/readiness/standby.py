@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
-from itertools import pairwise
+from itertools import chain, pairwise
 
 from pytest_pveha.errors import SiteError, Unreachable
 from pytest_pveha.handles.backup.isolation import configured_memory, ties
@@ -134,6 +134,8 @@ def checks_of_room(takeover: Takeover, objectives: Objectives, tier: str, withou
 
 
 class _Tier:
+    """The questions about one tier's takeover. Each public method is the ``ask`` of a check."""
+
     def __init__(self, takeover: Takeover, objectives: Objectives, name: str, without: Collection[str] = ()) -> None:
         self._takeover = takeover
         self._name = name
@@ -148,38 +150,53 @@ class _Tier:
     # --- the backups
 
     def arrives(self, _: Observer) -> Answer:
-        takeover, found = self._takeover, list[Finding]()
-        for storage in dict.fromkeys(map(takeover.source, self._sids)):
-            there = [sid for sid in takeover.block.guests if takeover.source(sid) == storage]
-            saved = [takeover.saved(sid) for sid in there]
-            ages = [takeover.age(backup) for one in saved for backup in (*one.damaged, *one.usable)]
-            if len(there) > 1 and ages and min(ages) > self._rpo:
-                found.append(SYNC_STOPPED(storage.name, age=round(min(ages)), rpo=self._rpo))
+        """Each guest has a backup within its RPO. If all backups on a storage are too old, its sync is blamed."""
+        takeover = self._takeover
+        findings: list[Finding] = []
+        for storage in dict.fromkeys(takeover.source(sid) for sid in self._sids):
+            on_storage = [sid for sid in takeover.block.guests if takeover.source(sid) == storage]
+            newest = self._age_of_newest(on_storage)
+            if len(on_storage) > 1 and newest is not None and newest > self._rpo:
+                findings.append(SYNC_STOPPED(storage.name, age=round(newest), rpo=self._rpo))
             else:
-                found += [finding for sid in self._sids if sid in there for finding in self._of_backups(sid)]
-            found += self._unlisted(storage)
-        return unless(found, yes(f"{counted(len(self._sids), 'guest')}, each with a recent backup"))
+                for sid in self._sids:
+                    if sid in on_storage:
+                        findings += self._of_backups(sid)
+            findings += self._unlisted(storage)
+        return unless(findings, yes(f"{counted(len(self._sids), 'guest')}, each with a recent backup"))
+
+    def _age_of_newest(self, sids: Collection[str]) -> float | None:
+        """Return the age of the newest backup of any of these guests, damaged or not; None if they have none."""
+        backups = []
+        for sid in sids:
+            saved = self._takeover.saved(sid)
+            backups += [*saved.damaged, *saved.usable]
+        return min((self._takeover.age(backup) for backup in backups), default=None)
 
     def _of_backups(self, sid: str) -> Iterator[Finding]:
+        """Yield what is wrong with the age of the guest's newest backup, and with the gaps between its backups."""
         saved = self._takeover.saved(sid)
         if not saved.usable:
-            yield from filter(None, [saved.obstacle])
+            if saved.obstacle:
+                yield saved.obstacle
             return
         if saved.damaged:
             yield DAMAGED(sid, saved.damaged[0].volume)
         ages = [self._takeover.age(backup) for backup in saved.usable]
-        widest = max((older - newer for newer, older in pairwise(ages) if newer < WEEK), default=0.0)
-        if ages[0] > self._rpo:
-            yield TOO_OLD(sid, age=round(ages[0]), rpo=self._rpo)
-        elif widest and ages[0] > 2 * widest:
-            yield STOPPED(sid, age=round(ages[0]))
+        newest = ages[0]
+        usual_gap = max((older - newer for newer, older in pairwise(ages) if newer < WEEK), default=0.0)
+        if newest > self._rpo:
+            yield TOO_OLD(sid, age=round(newest), rpo=self._rpo)
+        elif usual_gap and newest > 2 * usual_gap:
+            yield STOPPED(sid, age=round(newest))
         interval, gap = self._takeover.gaps(sid)
         if gap > self._rpo:
             yield GAP(sid, gap=round(gap), rpo=self._rpo)
-        elif ages[0] <= self._rpo and (interval is None or interval > self._rpo):
+        elif newest <= self._rpo and (interval is None or interval > self._rpo):
             yield RPO_UNPROVEN(sid, rpo=self._rpo)
 
     def _unlisted(self, storage: Defined) -> list[Finding]:
+        """Return a warning if the storage got backups in the last week of guests that the inventory doesn't name."""
         takeover = self._takeover
         try:
             backups = takeover.site.storages.backups_on(storage, takeover.readers(storage), ())
@@ -194,6 +211,7 @@ class _Tier:
         return unless(found, yes("the standby can read each backup, and has each guest's bridges and CPU type"))
 
     def _of_start(self, sid: str) -> Iterator[Finding]:
+        """Yield why the guest can't start on the standby, or else what it would lack there."""
         if obstacle := self._takeover.obstacle(sid):
             yield obstacle
             return
@@ -221,42 +239,59 @@ class _Tier:
         return f"it and the guests before it need {gib(sum(needed.values()))}, and {gib(free)} are free"
 
     def has_memory(self, _: Observer) -> Answer:
+        """The guests must fit with the least memory that they need, and should fit with all that they may use."""
         places = self._places()
-        usable = {node for nodes in places.values() for node in nodes}
-        memory = {node: figures for node, figures in self._takeover.site.memory().items() if node in usable}
-        settings = {sid: self._takeover.saved(sid).contents.settings for sid in places}
-        configured = {sid: configured_memory(settings[sid]) for sid in places}
-        # a container's memory is only a limit
-        least = {sid: hardware(settings[sid]).balloon or configured[sid] for sid in places if GuestId.of(sid).is_vm}
-        unused = {node: total - used for node, (total, used) in memory.items()}
-        figures = self._figures(configured, sum(unused.values()))
-        found = []
-        if over := _left_over(least, unused, places):
-            found.append(NO_MEMORY(self._name, f"{figures}; no node has room for {', '.join(one.sid for one in over)}"))
-        elif unplaced(configured, free_memory(memory), places):
-            found.append(TIGHT(self._name, figures))
-        return unless(found, yes(figures))
+        usable_nodes = set(chain(*places.values()))
+        memory = {node: figures for node, figures in self._takeover.site.memory().items() if node in usable_nodes}
+        free = {node: total - used for node, (total, used) in memory.items()}
+        configured, least = {}, {}
+        for sid in places:
+            settings = self._takeover.saved(sid).contents.settings
+            configured[sid] = configured_memory(settings)
+            if GuestId.of(sid).is_vm:  # a container's memory is only a limit
+                least[sid] = hardware(settings).balloon or configured[sid]
+
+        figures = self._figures(configured, sum(free.values()))
+        if without_room := _left_over(least, free, places):
+            sids = ", ".join(guest.sid for guest in without_room)
+            return wrong(NO_MEMORY(self._name, f"{figures}; no node has room for {sids}"))
+        if unplaced(configured, free_memory(memory), places):
+            return wrong(TIGHT(self._name, figures))
+        return yes(figures)
 
     def has_space(self, _: Observer) -> Answer:
+        """The guests' disks must fit on the target storage. If that depends on thin provisioning, we can't tell."""
         takeover, places = self._takeover, self._places()
         storage = takeover.storage(takeover.terms.storage)
-        handle = takeover.site.storages.backups(storage.name)
-        nodes = sorted({node for some in places.values() for node in some})
-        free = {node: takeover.free_space(node) for node in (nodes[:1] if storage.shared else nodes)}
-        allowed = None if storage.shared else places
+        nodes = sorted(set(chain(*places.values())))
+        allowed: dict[str, list[str]] | None = places
+        if storage.shared:  # all nodes show the same space, and every guest can use it
+            nodes, allowed = nodes[:1], None
+        free = {node: takeover.free_space(node) for node in nodes}
         needed = {sid: takeover.size(sid) for sid in places}
         figures = self._figures(needed, sum(free.values()))
         if not unplaced(needed, free, allowed):
             return yes(figures)
         if inactive := [node for node in free if not takeover.usage(node).active]:
             raise SiteError(f"storage {storage.name} isn't active on {', '.join(inactive)}; see `pvesm status` there")
-        # ZFS reserves a VM's whole disk unless the storage is sparse (pve-storage 9.1.7, ZFSPoolPlugin.pm)
-        reserves_disks = storage.replicable and handle.storage().get("sparse", "0") == "0"
-        reserved = {sid: size for sid, size in needed.items() if reserves_disks and GuestId.of(sid).is_vm}
-        if _left_over(needed if storage.type == LVM else reserved, free, allowed):
+        if _left_over(self._reserved(storage, needed), free, allowed):
             return wrong(NO_SPACE(self._name, figures, storage=storage.name))
         headline = f"tier {self._name} fits on storage {storage.name} only if thin provisioning saves enough"
         return wrong(NO_SPACE.unknown(headline, self._name, figures).advising(_THIN))
+
+    def _reserved(self, storage: Defined, sizes: Mapping[str, int]) -> Mapping[str, int]:
+        """Return the sizes of those guests whose whole disks the storage reserves.
+
+        LVM does so for all. ZFS does so for VMs, unless the storage is sparse (pve-storage 9.1.7, ZFSPoolPlugin.pm).
+        """
+        if storage.type == LVM:
+            return sizes
+        if (
+            storage.replicable
+            and self._takeover.site.storages.backups(storage.name).storage().get("sparse", "0") == "0"
+        ):
+            return {sid: size for sid, size in sizes.items() if GuestId.of(sid).is_vm}
+        return {}
 
 
 def _left_over(
@@ -264,7 +299,8 @@ def _left_over(
 ) -> list[Unplaced]:
     """Return guests without room if no placement has room for all. A guest can't use the leftovers of two nodes."""
     for size in set(sizes.values()) - {0}:
-        large = sum(other >= size for other in sizes.values())
-        if large > sum(max(0, free) // size for free in room.values()):
+        guests_this_large = sum(other >= size for other in sizes.values())
+        slots_this_large = sum(max(0, free) // size for free in room.values())
+        if guests_this_large > slots_this_large:
             return unplaced(sizes, room, allowed)
     return never_placed(sizes, room, allowed)

@@ -8,13 +8,14 @@ writes. A test couldn't heal either. The other checks find problems that faults 
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Set
 from dataclasses import dataclass
 from functools import cache, partial
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.handles.cluster import access
 from pytest_pveha.handles.cluster.cluster import Manager
+from pytest_pveha.handles.guests.guest_devices import Drive, Hardware
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage import storages
 from pytest_pveha.handles.storage.replication import Status
@@ -25,7 +26,7 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.replication import worst_lag
 from pytest_pveha.observe.storages import PATIENT
 from pytest_pveha.readiness.check import by_subject, check
-from pytest_pveha.readiness.placed import Places, wherever_allowed
+from pytest_pveha.readiness.placed import Places, allowed_nodes, wherever_allowed
 from pytest_pveha.readiness.unseen import NO_RIGHT
 from pytest_pveha.terms.counts import counted
 from pytest_pveha.terms.durations import length
@@ -98,43 +99,64 @@ def disks(observer: Observer) -> Answer:
 
 
 def _disks(observer: Observer, manager: Manager, may: Places) -> Answer:
+    """Return whether each HA guest finds its disks on all nodes that it ``may`` run on."""
     site = observer.site
-    tied: list[tuple[str, str]] = []
-    unsafe: list[tuple[str, str]] = []
-    untold: dict[tuple[str, str], Finding] = {}
+    homes = manager.homes(site.guests.sids)
+    hardware, jobs = site.cluster.hardware_of(homes), cache(site.replication.jobs)
+    defined = site.storages.defined() if any(map(_on_storages, hardware.values())) else {}
+
+    def replica_nodes(sid: str) -> set[str]:
+        own_jobs = [job for job in jobs().values() if sid.endswith(f":{job.vmid}")]
+        return {job.target for job in own_jobs if not job.removing and not job.disabled}
+
+    hindrances: list[tuple[str, str]] = []
+    unseen: dict[tuple[str, str], Finding] = {}
     shared: list[_Shared] = []
-    there, homes = frozenset(site.nodes.names), manager.homes(site.guests.sids)
-    needs, jobs = site.cluster.hardware_of(homes), cache(site.replication.jobs)
-    stored = any(drive.storage and not drive.shared for hardware in needs.values() for drive in hardware.drives)
-    defined = site.storages.defined() if stored else {}
-
-    def targets(sid: str) -> set[str]:
-        mine = (job for job in jobs().values() if sid.endswith(f":{job.vmid}"))
-        return {job.target for job in mine if not (job.removing or job.disabled)}
-
     for sid, home in homes.items():
-        nodes = may.get(sid, there) & there
+        nodes = allowed_nodes(may, sid, site.nodes.names)
         for node in sorted(nodes):
-            tied += [(sid, one.why) for one in obstacles(needs[sid], home, node, defined, partial(targets, sid))]
-        for drive in needs[sid].drives:
-            if drive.unsafe and not drive.shared:
-                unsafe.append((sid, f"{drive.key} has cache=unsafe"))
-            if drive.shared or not drive.storage:
+            for obstacle in obstacles(hardware[sid], home, node, defined, partial(replica_nodes, sid)):
+                hindrances.append((sid, obstacle.why))
+        for drive in _on_storages(hardware[sid]):
+            storage = defined.get(drive.storage)
+            if storage is None:
+                unseen[sid, drive.storage] = NO_RIGHT(sid, what=f"storage {drive.storage}", privilege="Datastore.Audit")
                 continue
-            if (storage := defined.get(drive.storage)) is None:
-                untold[sid, drive.storage] = NO_RIGHT(sid, what=f"storage {drive.storage}", privilege="Datastore.Audit")
-                continue
-            # running VMs continue, but starting one fails (qemu-server, QemuServer.pm, check_volume_storage_type)
-            kind = _content(drive.volume)
-            if GuestId.of(sid).is_vm and storage.content and kind not in storage.content:
-                tied.append((sid, f"{drive.key} is on {storage.name}, whose `content` no longer has {kind}"))
+            if why := _wrong_content(sid, drive, storage):
+                hindrances.append((sid, why))
             if storage.shared or drive.made_anew:
                 shared.append(_Shared(sid, f"{drive.key} is on", drive.volume, storage, nodes))
+
     active = _active(site, shared)
-    tied += _not_everywhere(observer, shared, active)
-    found = [*_offline(shared, active), *by_subject(disks.code, tied)]
-    found += [*by_subject(UNSAFE_CACHE, unsafe), *untold.values()]
-    return unless(found, yes(f"the disks of {len(site.guests)} HA guests are available wherever they may run"))
+    hindrances += _not_everywhere(observer, shared, active)
+    findings = [*_offline(shared, active), *by_subject(disks.code, hindrances)]
+    findings += [*_unsafe_caches(homes, hardware), *unseen.values()]
+    return unless(findings, yes(f"the disks of {len(site.guests)} HA guests are available wherever they may run"))
+
+
+def _on_storages(hardware: Hardware) -> list[Drive]:
+    """Return the drives that are on a storage of Proxmox VE, except those that their own setting calls shared."""
+    return [drive for drive in hardware.drives if drive.storage and not drive.shared]
+
+
+def _wrong_content(sid: str, drive: Drive, storage: Defined) -> str | None:
+    """Return a sentence if the storage no longer allows the drive's content type.
+
+    A running VM continues, but starting it fails (qemu-server, QemuServer.pm, check_volume_storage_type).
+    """
+    content = _content(drive.volume)
+    if GuestId.of(sid).is_vm and storage.content and content not in storage.content:
+        return f"{drive.key} is on {storage.name}, whose `content` no longer has {content}"
+    return None
+
+
+def _unsafe_caches(sids: Iterable[str], hardware: Mapping[str, Hardware]) -> list[Finding]:
+    unsafe = []
+    for sid in sids:
+        for drive in hardware[sid].drives:
+            if drive.unsafe and not drive.shared:
+                unsafe.append((sid, f"{drive.key} has cache=unsafe"))
+    return by_subject(UNSAFE_CACHE, unsafe)
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,9 +175,15 @@ _Active = Mapping[str, Collection[str]]
 
 
 def _active(site: Site, shared: list[_Shared]) -> _Active:
-    asked = {node for disk in shared for node in disk.nodes if disk.storage.on(node)}
-    states = site.nodes.named(asked).each(lambda node: site.storages.found(node.name, site.clock.deadline(PATIENT)))
-    return {node: {name for name, state in found.items() if state.active} for node, found in states.items()}
+    """Ask the nodes that may need one of these disks which storages are active there."""
+    nodes: set[str] = set()
+    for disk in shared:
+        nodes.update(filter(disk.storage.on, disk.nodes))
+    states = site.nodes.named(nodes).each(lambda node: site.storages.found(node.name, site.clock.deadline(PATIENT)))
+    active = {}
+    for node, by_storage in states.items():
+        active[node] = {name for name, state in by_storage.items() if state.active}
+    return active
 
 
 def _offline(shared: list[_Shared], active: _Active) -> Iterator[Finding]:
@@ -175,24 +203,26 @@ def _not_everywhere(observer: Observer, disks: list[_Shared], active: _Active) -
 
     HA starts a guest on any node that its rules allow, without checking storages (pve-ha-manager 5.2, Manager.pm).
     """
-    site, deadline = observer.site, observer.site.clock.deadline
-    there: dict[tuple[str, str, str], frozenset[str]] = {}
+    site = observer.site
+
+    @cache
+    def volumes_on(node: str, storage: str, content: str) -> frozenset[str]:
+        return storages.volumes(site.nodes[node], storage, site.clock.deadline(PATIENT), content)
+
     for disk in disks:
-        name = disk.storage.name
-        if disk.storage.disabled:
-            yield disk.sid, f"{disk.what} {name}, which is switched off"
+        storage = disk.storage
+        if storage.disabled:
+            yield disk.sid, f"{disk.what} {storage.name}, which is switched off"
             continue
-        for node in filter(disk.storage.on, sorted(disk.nodes)):
-            if name not in active[node]:
-                continue
-            content = "iso" if _content(disk.volume) == "iso" else ""
-            # a missing image is otherwise only noticed at the guest's next start
-            if content or disk.storage.shared_by_word:
-                if (node, name, content) not in there:
-                    there[node, name, content] = storages.volumes(site.nodes[node], name, deadline(PATIENT), content)
-                if disk.volume not in there[node, name, content]:
-                    called = ", which is called shared" if disk.storage.shared_by_word else ""
-                    yield disk.sid, f"{disk.what} {name}{called}, and {node} has no {disk.volume} there"
+        # a missing image is otherwise only noticed at the guest's next start
+        content = "iso" if _content(disk.volume) == "iso" else ""
+        if not content and not storage.shared_by_word:
+            continue
+        called = ", which is called shared" if storage.shared_by_word else ""
+        for node in sorted(disk.nodes):
+            is_active = storage.on(node) and storage.name in active[node]
+            if is_active and disk.volume not in volumes_on(node, storage.name, content):
+                yield disk.sid, f"{disk.what} {storage.name}{called}, and {node} has no {disk.volume} there"
 
 
 def _content(volume: str) -> str:
@@ -240,20 +270,30 @@ def _replicas(observer: Observer, failures: int) -> Answer:
     if not sids:
         return yes("no HA guest is replicated" if site.replica_age is None else _FOR_TEST_GUESTS)
 
+    return _are_current(site, view.manager, sids, promised, failures)
+
+
+def _are_current(site: Site, manager: Manager, sids: Set[str], promised: Set[str], failures: int) -> Answer:
+    """Ask each guest's node for its replication jobs, and judge them by that node's clock.
+
+    Args:
+        promised: the guests for which the inventory promises an age.
+        failures: how often in a row a job may have failed.
+    """
     findings = []
     for sid in sorted(sids):
-        placed = view.manager.services.get(sid) or site.cluster.guests().get(sid)
+        placed = manager.services.get(sid) or site.cluster.guests().get(sid)
         if placed is None:
             return cant_tell(f"neither HA nor the API lists {sid}, so its node is unknown")
         node = site.nodes[placed.node]
         now = site.clock.now().utc / SECOND + node.clock_offset().offset
-        mine = [job for job in site.replication.on(node.name).values() if sid.endswith(f":{job.vmid}")]
-        guest = f"/vms/{GuestId.of(sid).number}"
-        if not mine and "VM.Audit" not in site.cluster.privileges(guest):  # its jobs are not listed
+        jobs = [job for job in site.replication.on(node.name).values() if sid.endswith(f":{job.vmid}")]
+        path = f"/vms/{GuestId.of(sid).number}"
+        if not jobs and "VM.Audit" not in site.cluster.privileges(path):  # its jobs are not listed
             return cant_tell(
-                f"our API token may not see the replication of {sid}; {access.grant([(guest, 'VM.Audit')])}"
+                f"our API token may not see the replication of {sid}; {access.grant([(path, 'VM.Audit')])}"
             )
-        findings += _replica_findings(sid, mine, now, site.replica_age if sid in promised else None, failures)
+        findings += _replica_findings(sid, jobs, now, site.replica_age if sid in promised else None, failures)
     return unless(findings, yes(f"{counted(len(sids), 'guest has', 'guests have')} current replicas"))
 
 
@@ -289,6 +329,7 @@ def _tests_only_test_guests(site: Site) -> bool:
 
 
 def _troubles(jobs: list[Status], now: float, oldest: float, failures: int) -> Iterator[str]:
+    """Yield what is wrong with each job. It may have failed ``failures`` times, and succeeded ``oldest`` s ago."""
     if not jobs:
         yield "it has no replication job on its node"
     for job in jobs:
@@ -331,30 +372,33 @@ def _replicated_with_rpo(site: Site) -> list[str]:
 
 
 def _replica_rpo(observer: Observer, manager: Manager, may: Places) -> Answer:
+    """Return whether each guest's worst lag, towards the nodes that it ``may`` run on, is within its RPO."""
     site = observer.site
     sids = _replicated_with_rpo(site) if site.replica_age is None else site.guests.sids
     homes = {sid: manager.services[sid].node for sid in sids if sid in manager.services}
     if not homes and site.replica_age is None:
         return yes("no HA guest is replicated")
-    reports = {node: site.replication.on(node).values() for node in sorted({*homes.values()})}
-    late, untold, lags = [], [], []
+    jobs_by_node = {node: site.replication.on(node).values() for node in sorted(set(homes.values()))}
+    too_seldom, without_job, lags = [], [], []
     for sid, home in homes.items():
-        jobs = [job for job in reports[home] if sid.endswith(f":{job.vmid}") and not job.disabled]
-        if not jobs:
-            if sid in site.replicated:
-                untold.append(f"{home} lists no replication job of {sid} that is switched on")
-            continue
-        lag, rpo = worst_lag(site, jobs, may.get(sid, site.nodes.names)), site.replica_rpo[sid]
-        lags.append(lag.seconds)
-        if lag.seconds > rpo:
-            late.append(replica_rpo.code(sid, str(lag), rpo=rpo, schedule=lag.job.schedule))
-    if late:
-        return wrong(*late)
-    if not untold and not lags and _tests_only_test_guests(site):
+        jobs = [job for job in jobs_by_node[home] if sid.endswith(f":{job.vmid}") and not job.disabled]
+        if jobs:
+            lag, rpo = worst_lag(site, jobs, may.get(sid, site.nodes.names)), site.replica_rpo[sid]
+            lags.append(lag.seconds)
+            if lag.seconds > rpo:
+                too_seldom.append(replica_rpo.code(sid, str(lag), rpo=rpo, schedule=lag.job.schedule))
+        elif sid in site.replicated:
+            without_job.append(f"{home} lists no replication job of {sid} that is switched on")
+
+    if too_seldom:
+        return wrong(*too_seldom)
+    if without_job:
+        return cant_tell("; ".join(without_job))
+    if lags:
+        return yes(f"each guest loses at most {max(lags):.0f} s of writes, within its RPO")
+    if _tests_only_test_guests(site):
         return yes(_FOR_TEST_GUESTS)
-    if untold or not lags:
-        return cant_tell("; ".join(untold) or "no HA guest has a replication job that our token sees")
-    return yes(f"each guest loses at most {max(lags):.0f} s of writes, within its RPO")
+    return cant_tell("no HA guest has a replication job that our token sees")
 
 
 @check(
@@ -371,21 +415,28 @@ def _replica_rpo(observer: Observer, manager: Manager, may: Places) -> Answer:
 def room(observer: Observer) -> Answer:
     """A guest stops at its next write to a full storage, and replication and backups to it fail. ``local`` is the
     node's root file system, which the node itself needs."""
-    site, deadline = observer.site, observer.site.clock.deadline
+    site = observer.site
     if not site.cluster.proxmox:
         return not_there()
-    defined = site.storages.defined()
-    fullest: dict[str, float] = {}
-    for node, states in site.nodes.each(lambda node: site.storages.found(node.name, deadline(PATIENT))).items():
-        for name, state in states.items():
-            # a volume group is full when all of it is allocated, which doesn't hurt its guests
-            if state.total and state.content & KEEPS and name in defined and defined[name].type != "lvm":
-                where = name if defined[name].shared else f"{name} of {node}"
-                fullest[where] = max(state.used / state.total, fullest.get(where, 0.0))
-    if not fullest:
+    shares = _used_shares(site)
+    if not shares:
         return cant_tell("no storage for guests or their backups reports how full it is")
-    full = "; ".join(f"{where} is {part:.0%} full" for where, part in sorted(fullest.items()) if part >= FULL)
-    return no(full) if full else yes(f"the fullest of {len(fullest)} is {max(fullest.values()):.0%} full")
+    full = [f"{where} is {share:.0%} full" for where, share in sorted(shares.items()) if share >= FULL]
+    return no("; ".join(full)) if full else yes(f"the fullest of {len(shares)} is {max(shares.values()):.0%} full")
+
+
+def _used_shares(site: Site) -> dict[str, float]:
+    """Return how full each storage for guests or backups is. A local one counts for each node: ``local of pve1``."""
+    # a volume group is full when all of it is allocated, which doesn't hurt its guests
+    defined = {name: storage for name, storage in site.storages.defined().items() if storage.type != "lvm"}
+    states = site.nodes.each(lambda node: site.storages.found(node.name, site.clock.deadline(PATIENT)))
+    shares: dict[str, float] = {}
+    for node, by_storage in states.items():
+        for name, state in by_storage.items():
+            if name in defined and state.total and state.content & KEEPS:
+                where = name if defined[name].shared else f"{name} of {node}"
+                shares[where] = max(state.used / state.total, shares.get(where, 0.0))
+    return shares
 
 
 @check(
@@ -406,13 +457,14 @@ def pools_whole(observer: Observer) -> Answer:
     local = [storage for storage in defined if storage.type == "zfspool"]
     if defined and not local:
         return yes("no storage is on ZFS")
-    having = site.nodes.named(node for node in site.nodes.names if any(storage.on(node) for storage in local))
-    pools = having.each(lambda node: site.storages.pools(node.name))
-    health = {(node, name): word for node in pools for name, word in pools[node].items()}
-    if not health:
+    with_zfs = [node for node in site.nodes.names if any(storage.on(node) for storage in local)]
+    count, damaged = 0, []
+    for node, pools in site.nodes.named(with_zfs).each(lambda node: site.storages.pools(node.name)).items():
+        count += len(pools)
+        damaged += [(node, f"{pool} is {health}") for pool, health in pools.items() if health != "ONLINE"]
+    if not count:
         return cant_tell("no ZFS pool is listed, or our token sees no storage (Datastore.Audit)")
-    hurt = [(node, f"{pool} is {word}") for (node, pool), word in health.items() if word != "ONLINE"]
-    return unless(by_subject(pools_whole.code, hurt), yes(f"{len(health)} ZFS pools, all ONLINE"))
+    return unless(by_subject(pools_whole.code, damaged), yes(f"{count} ZFS pools, all ONLINE"))
 
 
 @check(

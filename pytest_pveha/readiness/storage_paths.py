@@ -6,7 +6,7 @@ Shared LVM on DRBD is none of their business. A storage whose paths can't be rea
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import wraps
 
@@ -65,6 +65,8 @@ _NO_LUNS = frozenset({"nfs", "cifs", "glusterfs", "cephfs", "rbd", "drbd", "lins
 _FOLDERS = frozenset({"dir", "btrfs"})
 _INSTALLED = frozenset({"local", "local-lvm", "local-zfs", "local-btrfs"})
 """The installer's storages, on the node's system disk."""
+_MISSING = "[unknown]"
+"""LVM's name for a physical volume that a node doesn't find."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,75 +78,97 @@ class _Seen:
 
     @property
     def storages(self) -> list[Defined]:
-        """Those whose LUNs are known."""
-        known = (storage for storage in self.candidates if storage.may_be_on_san)
-        return [storage for storage in known if any(luns_of(storage, san) for san in self.sans.values())]
+        """The storages that name their LUNs, and of which a node has one."""
+        naming = [storage for storage in self.candidates if storage.may_be_on_san]
+        return [storage for storage in naming if any(luns_of(storage, san) for san in self.sans.values())]
 
     def luns(self) -> Iterator[tuple[str, Lun, list[Defined]]]:
         """Yield each LUN of each node once, with the storages that it belongs to.
 
         Plug-ins, folders and pools don't name their LUNs, so any LUN that is left over may be theirs.
         """
-        known, others = self.storages, [one for one in self.candidates if not (one.may_be_on_san or one.in_qemu)]
+        naming = self.storages
+        not_naming = [storage for storage in self.candidates if not storage.may_be_on_san and not storage.in_qemu]
         for node, san in self.sans.items():
             for lun in san.luns:
-                of = [storage for storage in known if storage.on(node) and lun in luns_of(storage, san)]
-                if of := of or [storage for storage in others if storage.on(node)]:
-                    yield node, lun, of
+                owners = [storage for storage in naming if storage.on(node) and lun in luns_of(storage, san)]
+                if not owners:
+                    owners = [storage for storage in not_naming if storage.on(node)]
+                if owners:
+                    yield node, lun, owners
 
     def unread(self) -> Iterator[Finding]:
         """Yield a finding for each shared storage that is, at least in part, on something else than these LUNs."""
-        having = {storage for _, _, of in self.luns() for storage in of}
+        with_luns = self._with_luns()
         for storage in self.candidates:
-            volumes = [one for san in self.sans.values() for one in san.volumes if one.group == storage.group]
-            others = sorted({one.name for one in volumes if one.lun is None} - {"[unknown]"})
-            if not storage.shared or storage.type in _FOLDERS or any(name.startswith("/dev/drbd") for name in others):
+            if not storage.shared or storage.type in _FOLDERS:
                 continue
-            if storage.type == LVM and others:
-                yield UNREAD(storage.name, f"it is on {', '.join(others)}")
-            elif storage not in having:
+            other_disks = self._other_disks(storage)
+            if any(name.startswith("/dev/drbd") for name in other_disks):
+                continue
+            if storage.type == LVM and other_disks:
+                yield UNREAD(storage.name, f"it is on {', '.join(other_disks)}")
+            elif storage not in with_luns:
                 yield UNREAD(storage.name, f"no node has a LUN of it (type {storage.type})")
+
+    def _other_disks(self, storage: Defined) -> list[str]:
+        """Return the physical volumes of the storage's volume group that are no LUNs, on any node."""
+        names: set[str] = set()
+        for san in self.sans.values():
+            names.update(volume.name for volume in san.volumes if volume.group == storage.group and volume.lun is None)
+        return sorted(names - {_MISSING})
+
+    def _with_luns(self) -> list[Defined]:
+        """Return each storage to which a LUN belongs, or may belong, once."""
+        storages: dict[Defined, None] = {}
+        for _, _, owners in self.luns():
+            storages |= dict.fromkeys(owners)
+        return list(storages)
 
     @property
     def names(self) -> str:
-        return ", ".join(dict.fromkeys(storage.name for _, _, of in self.luns() for storage in of))
+        return ", ".join(storage.name for storage in self._with_luns())
 
 
 def candidates(site: Site) -> list[Defined]:
     """Return the storages that may be on a SAN, whatever their type."""
-    return [
-        storage
-        for storage in site.storages.defined().values()
-        if storage.may_be_on_san
-        or (
-            storage.content & HOLDS_GUESTS
-            and not (storage.disabled or storage.type in _NO_LUNS)
-            and (storage.shared or storage.name not in _INSTALLED)
-        )
-    ]
+    found = []
+    for storage in site.storages.defined().values():
+        holds_guests = storage.content & HOLDS_GUESTS and not storage.disabled
+        is_on_system_disk = storage.name in _INSTALLED and not storage.shared
+        if storage.may_be_on_san or (holds_guests and storage.type not in _NO_LUNS and not is_on_system_disk):
+            found.append(storage)
+    return found
 
 
 def _of_sans(ask: Callable[[Observer, _Seen], Answer]) -> Ask:
-    """Make a check that asks the nodes only if a storage may be on a SAN."""
+    """Make a check that is asked only if a node has a LUN. It also warns of storages whose paths we can't read."""
 
     @wraps(ask)
     def asking(observer: Observer) -> Answer:
-        site = observer.site
-        if not site.cluster.proxmox:
+        if not observer.site.cluster.proxmox:
             return not_there()
-        maybe = candidates(site)
-        having = site.nodes.named(name for name in site.nodes.names if any(storage.on(name) for storage in maybe))
-        lvm = any(storage.may_be_on_san for storage in maybe)
-        seen = _Seen(maybe, having.each(lambda node: multipath.read(node, lvm=lvm, for_checks=True)))
-        if seen.names:
-            answer = ask(observer, seen)
-        elif folders := ", ".join(storage.name for storage in maybe if storage.shared and storage.type in _FOLDERS):
-            answer = Answer("not_there", f"no node has a LUN, so {folders} must be on something else")
-        else:
-            answer = yes("no storage is on iSCSI or Fibre Channel")
+        seen = _read_sans(observer.site)
+        answer = ask(observer, seen) if seen.names else _without_luns(seen)
         return unless([*answer.findings, *seen.unread()], answer)
 
     return asking
+
+
+def _read_sans(site: Site) -> _Seen:
+    """Read the LUNs of those nodes that have a storage which may be on a SAN."""
+    storages = candidates(site)
+    nodes = [name for name in site.nodes.names if any(storage.on(name) for storage in storages)]
+    needs_lvm = any(storage.may_be_on_san for storage in storages)
+    sans = site.nodes.named(nodes).each(lambda node: multipath.read(node, lvm=needs_lvm, for_checks=True))
+    return _Seen(storages, sans)
+
+
+def _without_luns(seen: _Seen) -> Answer:
+    folders = [storage.name for storage in seen.candidates if storage.shared and storage.type in _FOLDERS]
+    if folders:
+        return Answer("not_there", f"no node has a LUN, so {', '.join(folders)} must be on something else")
+    return yes("no storage is on iSCSI or Fibre Channel")
 
 
 def _of(lun: Lun, storages: list[Defined]) -> str:
@@ -163,30 +187,53 @@ def _of(lun: Lun, storages: list[Defined]) -> str:
 )
 @_of_sans
 def luns_alike(observer: Observer, seen: _Seen) -> Answer:
-    """A physical volume's UUID says whether it is the same data. Its WWID may differ if the SAN mirrors it."""
+    """A node that lacks a physical volume of a shared volume group fails. Different WWIDs alone only warn."""
+    storages = seen.storages
+    if not storages:
+        return Answer("not_there", f"{seen.names} doesn't name its LUNs, and may map them only where a guest runs")
+    bases = {storage.base for storage in storages}
     lacking, differing = [], []
-    bases = {storage.base for storage in seen.storages}
-    for storage in seen.storages:
+    for storage in storages:
         sans = {node: san for node, san in seen.sans.items() if storage.on(node)}
         if storage.type == LVM:
-            volumes = {node: [one for one in san.volumes if one.group == storage.group] for node, san in sans.items()}
-            listed = [node for node in sans if all(one.uuid for one in volumes[node])]
-            wanted = {one.uuid: f"{one.lun} on {node}" for node in listed for one in volumes[node] if one.lun}
-            for node in listed:
-                absent = wanted.keys() - {one.uuid for one in volumes[node] if one.name != "[unknown]"}
-                lacking += [(node, f"{storage.name} has {wanted[uuid]}") for uuid in sorted(absent)]
-            if any(node in sans for node, _ in lacking):
-                continue
-        elif storage.name in bases or not storage.content & HOLDS_GUESTS:
-            continue
-        wwids = {node: sorted(lun.wwid for lun in luns_of(storage, san)) for node, san in sans.items()}
-        if len({tuple(found) for found in wwids.values() if all(found)}) > 1:
-            differing += [(storage.name, f"{node} has {', '.join(found) or 'none'}") for node, found in wwids.items()]
-    found = by_subject(luns_alike.code, lacking) + by_subject(DIFFERS, differing)
-    if not seen.storages:
-        return Answer("not_there", f"{seen.names} doesn't name its LUNs, and may map them only where a guest runs")
-    good = yes(f"{', '.join(one.name for one in seen.storages)}: the same WWIDs on {len(seen.sans)} nodes")
-    return unless(found, good)
+            lacking += _lacking_volumes(storage, sans)
+            compares_wwids = not any(node in sans for node, _ in lacking)
+        else:  # the LVM on top of a storage answers for it
+            compares_wwids = storage.name not in bases and bool(storage.content & HOLDS_GUESTS)
+        if compares_wwids:
+            differing += _differing_wwids(storage, sans)
+    findings = by_subject(luns_alike.code, lacking) + by_subject(DIFFERS, differing)
+    names = ", ".join(storage.name for storage in storages)
+    return unless(findings, yes(f"{names}: the same WWIDs on {len(seen.sans)} nodes"))
+
+
+def _lacking_volumes(storage: Defined, sans: Mapping[str, San]) -> list[tuple[str, str]]:
+    """Return each node that lacks a physical volume which another node has of the storage, with a sentence.
+
+    A physical volume's UUID says whether it is the same data. Its WWID may differ if the SAN mirrors it.
+    """
+    seen_on: dict[str, str] = {}
+    present: dict[str, set[str]] = {}
+    for node, san in sans.items():
+        volumes = [volume for volume in san.volumes if volume.group == storage.group]
+        if not all(volume.uuid for volume in volumes):
+            continue  # without UUIDs the node can't be compared
+        seen_on |= {volume.uuid: f"{volume.lun} on {node}" for volume in volumes if volume.lun}
+        present[node] = {volume.uuid for volume in volumes if volume.name != _MISSING}
+    lacking = []
+    for node, uuids in present.items():
+        lacking += [(node, f"{storage.name} has {seen_on[uuid]}") for uuid in sorted(seen_on.keys() - uuids)]
+    return lacking
+
+
+def _differing_wwids(storage: Defined, sans: Mapping[str, San]) -> list[tuple[str, str]]:
+    """Return the storage with each node's WWIDs in words, if two nodes that know all of theirs differ."""
+    wwids = {}
+    for node, san in sans.items():
+        wwids[node] = tuple(sorted(lun.wwid for lun in luns_of(storage, san)))
+    if len({of_node for of_node in wwids.values() if all(of_node)}) <= 1:
+        return []
+    return [(storage.name, f"{node} has {', '.join(of_node) or 'none'}") for node, of_node in wwids.items()]
 
 
 @check(
@@ -202,27 +249,42 @@ def luns_alike(observer: Observer, seen: _Seen) -> Answer:
 )
 @_of_sans
 def paths_work(observer: Observer, seen: _Seen) -> Answer:
-    """A map without any working path only warns: a LUN that was removed from the SAN leaves one. So does a LUN that
-    guests may not use. A path that stays down for dev_loss_tmo leaves its map, so only other nodes show its lack."""
-    last, perhaps, fewer, single, vanished = (list[tuple[str, str]]() for _ in range(5))
-    counts = []
-    luns = sorted(seen.luns(), key=lambda one: len(one[1].working))
-    most = {lun.wwid: (node, len(lun.working)) for node, lun, _ in luns}
-    for node, lun, of in seen.luns():
-        counts.append(len(lun.working))
-        other, usual = most[lun.wwid]
-        if down := ", ".join(str(path) for path in lun.paths if not path.works):
-            troubles = fewer if len(lun.working) != 1 else last if of[0].may_be_on_san else perhaps
-            troubles.append((node, f"{_of(lun, of)}: {down} is down"))
-        elif len(lun.paths) < (expected := max(lun.expected, *(storage.portals for storage in of))):
-            vanished.append((node, f"{_of(lun, of)} has {len(lun.paths)} of {expected} configured paths"))
-        elif len(lun.paths) == 1:
-            single.append((node, f"{_of(lun, of)} has only {lun.paths[0]}"))
-        elif lun.wwid and len(lun.paths) < usual:
-            vanished.append((node, f"{_of(lun, of)} has {len(lun.paths)} paths, and {usual} on {other}"))
-    found = by_subject(paths_work.code, last) + [one.at("warning") for one in by_subject(paths_work.code, perhaps)]
-    found += by_subject(FEWER, fewer) + by_subject(VANISHED, vanished) + by_subject(SINGLE, single)
-    return unless(found, yes(f"{seen.names}: at least {min(counts, default=0)} working paths to each LUN"))
+    """Only a LUN of a known storage that is down to its last working path fails.
+
+    A map without any working path only warns: a LUN that was removed from the SAN leaves one. So does a LUN that guests
+    may not use. A path that stays down for dev_loss_tmo leaves its map, so only other nodes show its lack.
+    """
+    luns = list(seen.luns())
+    best: dict[str, tuple[str, int]] = {}  # for each WWID, the node with the most working paths, and their number
+    for node, lun, _ in luns:
+        if lun.wwid not in best or len(lun.working) >= best[lun.wwid][1]:
+            best[lun.wwid] = node, len(lun.working)
+
+    last_path, last_path_if_used, reduced, vanished, single = [], [], [], [], []
+    for node, lun, owners in luns:
+        name, paths = _of(lun, owners), len(lun.paths)
+        configured = max(lun.expected, *(storage.portals for storage in owners))
+        best_node, most = best[lun.wwid]
+        if down := [str(path) for path in lun.paths if not path.works]:
+            trouble = node, f"{name}: {', '.join(down)} is down"
+            if len(lun.working) != 1:
+                reduced.append(trouble)
+            elif owners[0].may_be_on_san:
+                last_path.append(trouble)
+            else:
+                last_path_if_used.append(trouble)
+        elif paths < configured:
+            vanished.append((node, f"{name} has {paths} of {configured} configured paths"))
+        elif paths == 1:
+            single.append((node, f"{name} has only {lun.paths[0]}"))
+        elif lun.wwid and paths < most:
+            vanished.append((node, f"{name} has {paths} paths, and {most} on {best_node}"))
+
+    findings = by_subject(paths_work.code, last_path)
+    findings += [finding.at("warning") for finding in by_subject(paths_work.code, last_path_if_used)]
+    findings += by_subject(FEWER, reduced) + by_subject(VANISHED, vanished) + by_subject(SINGLE, single)
+    fewest = min((len(lun.working) for _, lun, _ in luns), default=0)
+    return unless(findings, yes(f"{seen.names}: at least {fewest} working paths to each LUN"))
 
 
 @check(
@@ -237,16 +299,18 @@ def paths_work(observer: Observer, seen: _Seen) -> Answer:
 )
 @_of_sans
 def lvm_on_multipath(observer: Observer, seen: _Seen) -> Answer:
+    """A LUN with several paths and no multipath device fails if LVM surely uses it, and otherwise warns."""
     direct, unmapped = [], []
-    for node, lun, of in seen.luns():
-        if not lun.device and len(lun.paths) > 1:
-            names = [one.name for one in seen.sans[node].volumes if one.lun == lun and one.group]
-            if names and of[0].may_be_on_san:
-                direct.append((node, f"{_of(lun, of)} is used as {names[0]}"))
-            else:
-                unmapped.append((node, _of(lun, of)))
-    found = by_subject(lvm_on_multipath.code, direct) + by_subject(UNMAPPED, unmapped)
-    return unless(found, yes(f"{seen.names}: no LUN with several paths is used without multipath"))
+    for node, lun, owners in seen.luns():
+        if lun.device or len(lun.paths) < 2:
+            continue
+        in_groups = [volume.name for volume in seen.sans[node].volumes if volume.lun == lun and volume.group]
+        if in_groups and owners[0].may_be_on_san:
+            direct.append((node, f"{_of(lun, owners)} is used as {in_groups[0]}"))
+        else:
+            unmapped.append((node, _of(lun, owners)))
+    findings = by_subject(lvm_on_multipath.code, direct) + by_subject(UNMAPPED, unmapped)
+    return unless(findings, yes(f"{seen.names}: no LUN with several paths is used without multipath"))
 
 
 @check(
@@ -261,16 +325,27 @@ def lvm_on_multipath(observer: Observer, seen: _Seen) -> Answer:
 )
 @_of_sans
 def queueing(observer: Observer, seen: _Seen) -> Answer:
-    """``storages.NAME.failover.outage`` says how long a failover takes."""
-    short, failovers = [], observer.site.failovers
-    for node, lun, of in seen.luns():
-        outage = max((failovers[one.name].outage for one in of if one.name in failovers), default=OUTAGE)
-        if lun.device and lun.working and lun.outlasts < outage:
-            late = f", but its paths may return {lun.late:g} s late" * bool(lun.late)
-            how = f"queues for {lun.queues:g} s{late}" if lun.queues else "doesn't queue"
-            short.append((node, f"{_of(lun, of)} {how} ({lun.queues_by}), and a failover may take {outage:g} s"))
-    settings = sorted({lun.queues_by for _, lun, _ in seen.luns() if lun.device})
-    return unless(by_subject(queueing.code, short), yes("; ".join(settings) or "no LUN has a multipath device"))
+    """Each multipath device queues for as long as a failover takes, by ``storages.NAME.failover.outage``."""
+    failovers = observer.site.failovers
+    too_short, settings = [], set()
+    for node, lun, owners in seen.luns():
+        if not lun.device:
+            continue
+        settings.add(lun.queues_by)
+        outages = [failovers[storage.name].outage for storage in owners if storage.name in failovers]
+        outage = max(outages, default=OUTAGE)
+        if lun.working and lun.outlasts < outage:
+            too_short.append((node, f"{_of(lun, owners)} {_queues(lun)}, and a failover may take {outage:g} s"))
+    good = "; ".join(sorted(settings)) or "no LUN has a multipath device"
+    return unless(by_subject(queueing.code, too_short), yes(good))
+
+
+def _queues(lun: Lun) -> str:
+    """Return in words for how long the LUN queues requests, and by which setting."""
+    if not lun.queues:
+        return f"doesn't queue ({lun.queues_by})"
+    late = f", but its paths may return {lun.late:g} s late" if lun.late else ""
+    return f"queues for {lun.queues:g} s{late} ({lun.queues_by})"
 
 
 @check(
@@ -284,18 +359,28 @@ def queueing(observer: Observer, seen: _Seen) -> Answer:
 )
 @_of_sans
 def paths_apart(observer: Observer, seen: _Seen) -> Answer:
-    """A bond counts with all its members. A path whose NIC isn't shown, as with Open vSwitch, may use any."""
-    alone, used = [], set[str]()
-    for node, lun, of in seen.luns():
+    """Warn of a LUN whose paths all use the same NIC or HBA port. A path whose NIC isn't shown may use any."""
+    over_one, seen_ports = [], set[str]()
+    for node, lun, owners in seen.luns():
         if len(lun.paths) < 2:
             continue
-        cards = [frozenset(filter(None, [path.hba])) for path in lun.paths]
-        if lun.subsystem or any(path.session for path in lun.paths):
-            wiring = ring_cards.wiring(observer.site.nodes[node])
-            links = [wiring.addresses.get(path.source, path.source) for path in lun.paths]
-            cards = [wiring.cards(link) if link in wiring.links else frozenset() for link in links]
-        every = frozenset[str]().union(*cards)
-        used |= every
-        if all(cards) and len(every) == 1:
-            alone.append((node, f"{_of(lun, of)} is reached over {min(every)} alone"))
-    return unless(by_subject(paths_apart.code, alone), yes(f"NICs and ports seen: {', '.join(sorted(used)) or 'none'}"))
+        ports_by_path = _ports_of_paths(observer, node, lun)
+        ports = frozenset[str]().union(*ports_by_path)
+        seen_ports |= ports
+        if all(ports_by_path) and len(ports) == 1:
+            over_one.append((node, f"{_of(lun, owners)} is reached over {min(ports)} alone"))
+    good = f"NICs and ports seen: {', '.join(sorted(seen_ports)) or 'none'}"
+    return unless(by_subject(paths_apart.code, over_one), yes(good))
+
+
+def _ports_of_paths(observer: Observer, node: str, lun: Lun) -> list[frozenset[str]]:
+    """Return the NICs or the HBA port of each path; none where they aren't shown, as with Open vSwitch.
+
+    A bond counts with all its members.
+    """
+    is_over_network = lun.subsystem or any(path.session for path in lun.paths)
+    if not is_over_network:
+        return [frozenset({path.hba}) if path.hba else frozenset() for path in lun.paths]
+    wiring = ring_cards.wiring(observer.site.nodes[node])
+    links = [wiring.addresses.get(path.source, path.source) for path in lun.paths]
+    return [wiring.cards(link) if link in wiring.links else frozenset() for link in links]

@@ -35,11 +35,11 @@ def max_workers(observer: Observer) -> Answer:
     counts = Counter(row.node for sid, row in site.cluster.guests().items() if wanted.get(sid) == "started")
     at_once = workers * (len(site.nodes) - 1)
     details = f"the other nodes start {at_once} at a time"
-    crowded = ((node, count) for node, count in sorted(counts.items()) if count > at_once)
-    return unless(
-        (max_workers.code(node, details, guests=count, workers=workers) for node, count in crowded),
-        yes(f"{details}, and no node has more HA guests"),
-    )
+    findings = []
+    for node, count in sorted(counts.items()):
+        if count > at_once:
+            findings.append(max_workers.code(node, details, guests=count, workers=workers))
+    return unless(findings, yes(f"{details}, and no node has more HA guests"))
 
 
 @check(

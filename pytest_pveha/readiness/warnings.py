@@ -11,12 +11,13 @@ import math
 import re
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from itertools import chain
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.node import JournalLine, Node
 from pytest_pveha.handles.nodes.logs import CHANGING, OF_VISITS, OURS, journal_begins, searched_journal
-from pytest_pveha.observe.answer import Answer, cant_tell, not_there, unless, yes
+from pytest_pveha.observe.answer import Answer, cant_tell, not_there, wrong, yes
 from pytest_pveha.observe.logs.news import (
     ALWAYS,
     HEADLINES,
@@ -76,19 +77,35 @@ class Log:
     after="boot-pools",
 )
 def warnings(observer: Observer) -> Answer:
-    """Of the last hours. What else the logs warned of since the last run, for a week at most, is told as well."""
+    """Check the nodes' logs of the last hours for a failing disk or database.
+
+    A yes also lists what else the logs have warned of since the last run, for a week at most.
+    """
     site = observer.site
     if not site.cluster.proxmox:
         return not_there()
     since, until = untested_since(observer.tested, observer.opened), observer.opened
-    logs, silent = _read_all(observer, since, until)
-    found = by_subject(warnings.code, [(name, text) for name in logs for text in grave(logs[name].grave, until)])
-    found += [warnings.code.unknown(f"the log of {name} couldn't be read", name, why) for name, why in silent.items()]
-    told = [f"{name}: {text}" for name, log in logs.items() for text in warned(log.known)]
-    told += unknown({name: log.errors for name, log in logs.items()})
-    told += [f"what else it warned of is not known: {log.trouble}" for log in logs.values() if log.trouble]
-    reach = _reach(logs, since)
-    return unless(found, yes(f"{reach}: {'; '.join(told)}" if told else f"{reach} none warns of anything"))
+    logs, why_unread = _read_all(observer, since, until)
+    failing = []
+    for name, log in logs.items():
+        failing += [(name, text) for text in grave(log.grave, until)]
+    findings = by_subject(warnings.code, failing)
+    for name, why in why_unread.items():
+        findings.append(warnings.code.unknown(f"the log of {name} couldn't be read", name, why))
+    if findings:
+        return wrong(*findings)
+    remarks, reach = _remarks(logs), _reach(logs, since)
+    return yes(f"{reach}: {'; '.join(remarks)}" if remarks else f"{reach} none warns of anything")
+
+
+def _remarks(logs: Mapping[str, Log]) -> list[str]:
+    """Return in words the logs' known warnings, their unknown errors, and what couldn't be read."""
+    remarks = []
+    for name, log in logs.items():
+        remarks += [f"{name}: {text}" for text in warned(log.known)]
+    remarks += unknown({name: log.errors for name, log in logs.items()})
+    remarks += [f"what else it warned of is not known: {log.trouble}" for log in logs.values() if log.trouble]
+    return remarks
 
 
 @check(
@@ -107,11 +124,14 @@ def early_warnings(observer: Observer) -> Answer:
     if not site.cluster.proxmox:
         return not_there()
     since, until = untested_since(observer.tested, observer.opened), observer.opened
-    logs, silent = _read_all(observer, since, until)
-    lines = unexplained({name: log.known for name, log in logs.items()})
-    found = by_subject(early_warnings.code, [(name, text) for name in logs for text in warned(lines[name])])
-    trouble = [*silent.values(), *(log.trouble for log in logs.values() if log.trouble)]
-    return unless(found, cant_tell("; ".join(trouble)) if trouble else yes(f"no warning {_reach(logs, since)}"))
+    logs, why_unread = _read_all(observer, since, until)
+    signs = []
+    for name, lines in unexplained({name: log.known for name, log in logs.items()}).items():
+        signs += [(name, text) for text in warned(lines)]
+    if signs:
+        return wrong(*by_subject(early_warnings.code, signs))
+    troubles = [*why_unread.values(), *(log.trouble for log in logs.values() if log.trouble)]
+    return cant_tell("; ".join(troubles)) if troubles else yes(f"no warning {_reach(logs, since)}")
 
 
 def unexplained(logs: Mapping[str, Sequence[JournalLine]]) -> dict[str, list[JournalLine]]:
@@ -120,16 +140,17 @@ def unexplained(logs: Mapping[str, Sequence[JournalLine]]) -> dict[str, list[Jou
     Lines from before the last destructive test don't count, because another machine may have run that test. Nor do
     lines that planned work causes, if a node left or joined at that time.
     """
-    everything = [line for lines in logs.values() for line in lines]
-    tested = max((line.at for line in everything if line.unit == OURS), default=-math.inf)
-    changes = sorted(line.at for line in everything if _MEMBERS.search(line.text))
+    all_lines = list(chain(*logs.values()))
+    last_test = max((line.at for line in all_lines if line.unit == OURS), default=-math.inf)
+    membership_changes = sorted(line.at for line in all_lines if _MEMBERS.search(line.text))
 
     def warns(line: JournalLine) -> bool:
         kind = headline(line)
-        if kind is None or kind.warns == NEVER or line.at <= tested:
+        if kind is None or kind.warns == NEVER or line.at <= last_test:
             return False
-        planned = bisect_left(changes, line.at - AFTER) < bisect_right(changes, line.at + BEFORE)
-        return kind.warns == ALWAYS or not planned
+        first_near = bisect_left(membership_changes, line.at - AFTER)
+        changes_near = bisect_right(membership_changes, line.at + BEFORE) - first_near
+        return kind.warns == ALWAYS or not changes_near
 
     return {name: list(filter(warns, lines)) for name, lines in logs.items()}
 
@@ -150,7 +171,7 @@ def _read_all(observer: Observer, since: float, until: float) -> tuple[dict[str,
 
 
 def read(observer: Observer, node: Node, since: float, until: float) -> Log:
-    """What the node's journal says between these moments of our clock, in a few commands, however long it is.
+    """Return what the node's journal says between these moments of our clock, in a few commands however long it is.
 
     Raises:
         SiteError: not even whether a fault would do harm could be read.
@@ -159,74 +180,93 @@ def read(observer: Observer, node: Node, since: float, until: float) -> Log:
     ahead = node.clock_offset(clock.deadline(SEARCH_TIMEOUT)).offset
     begins = journal_begins(node, clock.deadline(SEARCH_TIMEOUT))
 
-    def search(since: float, *words: str) -> tuple[JournalLine, ...]:
-        span, deadline = (since + ahead, until + ahead), clock.deadline(SEARCH_TIMEOUT)
-        lines = searched_journal(node, *span, deadline, *words, most=MOST)
+    def search(since: float, *options: str) -> tuple[JournalLine, ...]:
+        lines = searched_journal(
+            node, since + ahead, until + ahead, clock.deadline(SEARCH_TIMEOUT), *options, most=MOST
+        )
         return tuple(JournalLine(line.at - ahead, line.unit, line.text) for line in without_standby_paths(node, lines))
 
-    kinds = [kind for kind in HEADLINES.values() if kind.grave]
-    found = search(until - max(kind.grave for kind in kinds), *search_options(kinds))
+    grave_kinds = [kind for kind in HEADLINES.values() if kind.grave]
+    counts_for = max(kind.grave for kind in grave_kinds)
+    grave_lines = search(until - counts_for, *search_options(grave_kinds))
     try:
-        known, errors = (
-            search(since, *search_options([*HEADLINES.values(), *_CIRCUMSTANCES])),
-            search(since, "-p", "err"),
-        )
+        known = search(since, *search_options([*HEADLINES.values(), *_CIRCUMSTANCES]))
+        errors = search(since, "-p", "err")
     except SiteError as error:
-        return Log(found, trouble=str(error))
-    cut = [lines[0].at for lines in (known, errors) if len(lines) >= MOST]
-    return Log(found, known, errors, max(begins - ahead, *cut, 0.0))
+        return Log(grave_lines, trouble=str(error))
+    cut_off_at = [lines[0].at for lines in (known, errors) if len(lines) >= MOST]
+    return Log(grave_lines, known, errors, max(begins - ahead, *cut_off_at, 0.0))
 
 
 def headline(line: JournalLine) -> Headline | None:
-    """The first kind that the line is of."""
+    """Return the first known kind of warning that the line matches."""
     return next((headline for headline in HEADLINES.values() if headline.told_by(line)), None)
 
 
 def grave(lines: Iterable[JournalLine], now: float) -> list[str]:
-    """What a fault would surely finish off, in words: such a line is no older than its kind stays true."""
-    last = {kind.name: (kind, line) for line in lines if (kind := headline(line)) and kind.grave}
-    return [
-        f"{kind.meaning}: {quoted(line)}, at {moment(line.at)}"
-        for kind, line in last.values()
-        if now - line.at <= kind.grave
-    ]
+    """Return in words what a fault would surely finish off: the last line of each grave kind, if it still counts."""
+    last = {}
+    for line in lines:
+        kind = headline(line)
+        if kind and kind.grave:
+            last[kind.name] = kind, line
+    sentences = []
+    for kind, line in last.values():
+        if now - line.at <= kind.grave:
+            sentences.append(f"{kind.meaning}: {quoted(line)}, at {moment(line.at)}")
+    return sentences
 
 
 def warned(lines: Iterable[JournalLine]) -> list[str]:
-    """Each known kind of warning in these lines, with their number and the newest of them."""
-    found: dict[str, list[JournalLine]] = {}
+    """Return a sentence for each known kind of warning that has enough lines, with their number and the newest."""
+    by_kind: dict[str, list[JournalLine]] = {}
     for line in lines:
         if kind := headline(line):
-            found.setdefault(kind.name, []).append(line)
-    return [
-        f"{kind.meaning} ({_times(len(told))}, the last at {moment(told[-1].at)}: {quoted(told[-1])})"
-        for name, kind in HEADLINES.items()
-        if kind.enough(told := found.get(name, []))
-    ]
+            by_kind.setdefault(kind.name, []).append(line)
+    sentences = []
+    for name, kind in HEADLINES.items():
+        of_kind = by_kind.get(name, [])
+        if kind.enough(of_kind):
+            newest = of_kind[-1]
+            when = f"the last at {moment(newest.at)}"
+            sentences.append(f"{kind.meaning} ({_times(len(of_kind))}, {when}: {quoted(newest)})")
+    return sentences
+
+
+@dataclass(slots=True)
+class _UnknownError:
+    """The lines of one unit that differ only in their numbers, and the nodes that logged them."""
+
+    lines: list[JournalLine] = field(default_factory=list)
+    nodes: set[str] = field(default_factory=set)
+
+    @property
+    def began(self) -> float:
+        return min(line.at for line in self.lines)
+
+    def __str__(self) -> str:
+        nodes, count = ", ".join(sorted(self.nodes)), _times(len(self.lines))
+        return f"unknown error on {nodes} since {moment(self.began)} ({count}): {quoted(self.lines[-1])}"
 
 
 def unknown(logs: Mapping[str, Iterable[JournalLine]]) -> list[str]:
-    """Errors of no known kind, once for each pattern; what began last comes first, for it is new.
+    """Return a sentence for each pattern of errors of no known kind. What began last comes first, because it is new.
 
     Args:
         logs: each node's errors.
     """
-    kinds: dict[tuple[str, str], list[tuple[float, str, JournalLine]]] = {}
+    by_pattern: dict[tuple[str, str], _UnknownError] = {}
     for node, lines in logs.items():
         for line in lines:
             if line.unit not in OF_VISITS and headline(line) is None:
-                kinds.setdefault((line.unit, CHANGING.sub("#", line.text)), []).append((line.at, node, line))
-    rows = sorted(kinds.values(), key=_first, reverse=True)
-    told = [
-        f"unknown error on {', '.join(sorted({node for _, node, _ in lines}))} since {moment(_first(lines))}"
-        f" ({_times(len(lines))}): {quoted(lines[-1][2])}"
-        for lines in rows[:SHOWN]
-    ]
-    return [*told, f"and {len(rows) - SHOWN} more kinds of unknown errors"] if len(rows) > SHOWN else told
-
-
-def _first(lines: Iterable[tuple[float, str, JournalLine]]) -> float:
-    return min(at for at, _, _ in lines)
+                error = by_pattern.setdefault((line.unit, CHANGING.sub("#", line.text)), _UnknownError())
+                error.lines.append(line)
+                error.nodes.add(node)
+    errors = sorted(by_pattern.values(), key=lambda error: error.began, reverse=True)
+    sentences = [str(error) for error in errors[:SHOWN]]
+    if len(errors) > SHOWN:
+        sentences.append(f"and {len(errors) - SHOWN} more kinds of unknown errors")
+    return sentences
 
 
 def _times(count: int) -> str:

@@ -19,9 +19,10 @@ from pytest_pveha.observe.failover.obstacles import left_behind
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
 from pytest_pveha.readiness.check import by_subject, check
-from pytest_pveha.readiness.placed import Places, moved_guests, wherever_allowed
+from pytest_pveha.readiness.placed import Places, allowed_nodes, moved_guests, wherever_allowed
 from pytest_pveha.readiness.unseen import NO_RIGHT
 from pytest_pveha.terms.finding import Finding, define
+from pytest_pveha.terms.guest_id import GuestId
 
 NO_MIGRATION = define(
     "cannot-migrate",
@@ -55,27 +56,30 @@ def way_home(observer: Observer) -> Answer:
 
 
 def _way_home(observer: Observer, manager: Manager, may: Places) -> Answer:
+    """Look at the volumes of each HA guest that ``may`` leave its node, as its configuration file names them."""
     site = observer.site
-    there = frozenset(site.nodes.names)
     defined = site.storages.defined()
     replicated = {str(job.vmid) for job in site.replication.jobs().values()}
-    wrong: list[tuple[str, str]] = []
-    untold: list[Finding] = []
-    homes = {
-        sid: home for sid, home in manager.homes(site.guests.sids).items() if (may.get(sid, there) & there) - {home}
-    }
+    homes = {}
+    for sid, home in manager.homes(site.guests.sids).items():
+        if allowed_nodes(may, sid, site.nodes.names) - {home}:
+            homes[sid] = home
     files = Nodes(site.nodes[home] for home in homes.values()).each(guest_volumes.files)
+
+    stranded: list[tuple[str, str]] = []
+    unseen: list[Finding] = []
     for sid, home in homes.items():
         if sid not in files[home]:
             return cant_tell(f"HA has {sid} on {home}, but its configuration file isn't there")
-        named = guest_volumes.parse(files[home][sid])
-        hidden = sorted({name for volume in named if (name := volume.storage) and name not in defined})
-        untold += [NO_RIGHT(sid, what=f"storage {name}", privilege="Datastore.Audit") for name in hidden]
-        has_replicas = sid.partition(":")[2] in replicated
-        wrong += [(sid, trouble.why) for trouble in left_behind(named, defined, has_replicas=has_replicas)]
-    good = yes("every volume of an HA guest is available on each node that may run it")
-    avoidable = _avoidable(site, without={sid for sid, _ in wrong})
-    return unless([*by_subject(way_home.code, wrong), *untold, *by_subject(NO_MIGRATION, avoidable)], good)
+        volumes = guest_volumes.parse(files[home][sid])
+        storages = {volume.storage for volume in volumes if volume.storage}
+        for name in sorted(storages - defined.keys()):
+            unseen.append(NO_RIGHT(sid, what=f"storage {name}", privilege="Datastore.Audit"))
+        has_replicas = GuestId.of(sid).number in replicated
+        stranded += [(sid, trouble.why) for trouble in left_behind(volumes, defined, has_replicas=has_replicas)]
+    avoidable = _avoidable(site, without={sid for sid, _ in stranded})
+    findings = [*by_subject(way_home.code, stranded), *unseen, *by_subject(NO_MIGRATION, avoidable)]
+    return unless(findings, yes("every volume of an HA guest is available on each node that may run it"))
 
 
 def _avoidable(site: Site, without: set[str]) -> list[tuple[str, str]]:
@@ -85,5 +89,6 @@ def _avoidable(site: Site, without: set[str]) -> list[tuple[str, str]]:
     facts.read_hardware(sids)
     for sid in sids:
         with suppress(SiteError):  # this is only advice, and a run asks again before it moves the guest
-            found += [(sid, str(one)) for one in (*forbidding_settings(facts, sid), *idle_volumes(facts, sid))]
+            hindrances = [*forbidding_settings(facts, sid), *idle_volumes(facts, sid)]
+            found += [(sid, str(hindrance)) for hindrance in hindrances]
     return found
