@@ -115,7 +115,7 @@ def starts_all(observer: Observer, nodes: Nodes) -> Answer:
     """systemd breaks an ordering cycle by dropping one of its units, and says so only in the log."""
 
     def dropped(node: Node, deadline: Deadline) -> Iterable[Finding]:
-        cycles = boot.circles(node, deadline)
+        cycles = boot.ordering_cycles(node, deadline)
         if not cycles:
             return
         vital = [units for units in cycles if any(unit.startswith(_VITAL) for unit in units)]

@@ -79,12 +79,12 @@ def _were_quiet(observer: Observer, since: float, until: float) -> Answer:
 
 
 def _is_alarm(line: JournalLine) -> bool:
-    return any(headline.told_by(line) for headline in HEADLINES.values())
+    return any(headline.matches(line) for headline in HEADLINES.values())
 
 
 def _finding(node: str, alarms: Sequence[JournalLine], clock_offset: float) -> Finding:
     """Return the finding for a node's alarms. It quotes the watchdog's last expiry, or else the last warning."""
-    expiries = [line for line in alarms if HEADLINES["watchdog-expired"].told_by(line)]
+    expiries = [line for line in alarms if HEADLINES["watchdog-expired"].matches(line)]
     code, quoted = (FIRED, expiries[-1]) if expiries else (NEARLY, alarms[-1])
     details = f"at {moment(quoted.at - clock_offset)}: {quoted.text[:80]}"
     if len(alarms) > 1:

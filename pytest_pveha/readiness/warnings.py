@@ -200,7 +200,7 @@ def read(observer: Observer, node: Node, since: float, until: float) -> Log:
 
 def headline(line: JournalLine) -> Headline | None:
     """Return the first known kind of warning that the line matches."""
-    return next((headline for headline in HEADLINES.values() if headline.told_by(line)), None)
+    return next((headline for headline in HEADLINES.values() if headline.matches(line)), None)
 
 
 def grave(lines: Iterable[JournalLine], now: float) -> list[str]:

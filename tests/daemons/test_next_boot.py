@@ -37,7 +37,7 @@ def test_a_search_finds_the_newest_lines(place: Place) -> None:
 
 def test_units_in_order_are_all_started(place: Place) -> None:
     """A boot drops none of them."""
-    assert boot.circles(place.node, place.soon()) == []
+    assert boot.ordering_cycles(place.node, place.soon()) == []
 
 
 @pytest.mark.daemons
@@ -50,10 +50,10 @@ def test_a_circle_of_units_is_named(place: Place) -> None:
     place.node.act(place.soon(), "ln", "-s", late, WANTED)
     fstab = place.node.command(place.soon(), "cat", "/etc/fstab")
     try:
-        assert boot.circles(place.node, place.soon()) == []
+        assert boot.ordering_cycles(place.node, place.soon()) == []
         line = "tmpfs /mnt/late tmpfs x-systemd.after=late.service 0 0\n"
         place.node.act(place.soon(), "tee", "/etc/fstab", input=f"{fstab}{line}")
-        assert {"late.service", "mnt-late.mount"} <= set(boot.circles(place.node, place.soon())[0])
+        assert {"late.service", "mnt-late.mount"} <= set(boot.ordering_cycles(place.node, place.soon())[0])
     finally:
         place.node.act(place.soon(), "tee", "/etc/fstab", input=fstab)
         place.node.act(place.soon(), "rm", "-f", late, f"{WANTED}/late.service")

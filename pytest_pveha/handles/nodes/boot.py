@@ -32,7 +32,7 @@ _NEXT_BOOT = _CHANGE, _SAME, _FSTAB, _MOUNTS, _CRYPTTAB, _ZFS_IS_LOADED
 """They are always read together, so that a pass sends one command."""
 _UNATTENDED = frozenset({"keyscript", "tpm2-device", "headless", "try-empty-password"})
 """Options of crypttab(5), in Debian's and in systemd's version, with which nobody types a passphrase."""
-_CIRCLE = re.compile(r"Found ordering cycle.*(?:\n.*: Found dependency on .*)*")
+_CYCLE = re.compile(r"Found ordering cycle.*(?:\n.*: Found dependency on .*)*")
 _UNIT = re.compile(r"([^\s/]+\.[a-z]+)/[a-z-]+")
 _POOL = re.compile(r"^(\S[^\n]*):$", re.MULTILINE)
 """How ``zdb -C`` begins a pool."""
@@ -103,8 +103,8 @@ def _zfs_property(node: Node, dataset: str, name: str, deadline: Deadline | None
     return node.ask(deadline, whatever_printed("zfs", "get", "-H", "-o", "value", name, dataset)).strip()
 
 
-def circles(node: Node, deadline: Deadline) -> list[tuple[str, ...]]:
-    """The units that are to start in an order that is a circle; the shortest circle first.
+def ordering_cycles(node: Node, deadline: Deadline) -> list[tuple[str, ...]]:
+    """Return the units of each ordering cycle that systemd finds, the shortest cycle first.
 
     Each boot drops one of them, and not always the same one (seen with systemd 252 and 257). Generators have to run, in
     folders of their own, for /etc/fstab makes units too.
@@ -112,7 +112,7 @@ def circles(node: Node, deadline: Deadline) -> list[tuple[str, ...]]:
     line = quote("systemd-analyze", "--man=no", "--generators=yes", "verify", "default.target")
     result = node.ssh.run(line, deadline=deadline, reads=True)
     said = result.stderr.decode(errors="replace")
-    cycles = {frozenset(units): tuple(dict.fromkeys(units)) for units in map(_UNIT.findall, _CIRCLE.findall(said))}
+    cycles = {frozenset(units): tuple(dict.fromkeys(units)) for units in map(_UNIT.findall, _CYCLE.findall(said))}
     if not cycles and result.exit_status != 0:
         raise ProtocolError(f"node {node.name}: `{line}` ended with status {result.exit_status}: {said[-200:]}")
     return sorted(cycles.values(), key=len)

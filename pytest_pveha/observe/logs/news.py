@@ -97,7 +97,7 @@ class Headline:
     level: Level = "fail"
     """``warning`` unless such a line is certain harm."""
 
-    def told_by(self, line: JournalLine) -> bool:
+    def matches(self, line: JournalLine) -> bool:
         """Whether the line is of this kind."""
         return line.unit in self.units and re.search(self.words, line.text) is not None
 
@@ -534,7 +534,7 @@ def _unexplained(
     found = []
     seen: Counter[tuple[Expected, str]] = Counter()
     for line in lines:
-        if not headline.told_by(line):
+        if not headline.matches(line):
             continue
         covering = [each for each in declared if each.covers(headline, node, line, named)]
         in_time = [each for each in covering if each.is_in_time(line)]
@@ -555,7 +555,7 @@ def _named(lines: Iterable[JournalLine]) -> dict[str, frozenset[str]]:
     lines = list(lines)
     return {
         headline.name: frozenset(
-            about for line in lines if headline.told_by(line) and (about := headline.subject(line)) is not None
+            about for line in lines if headline.matches(line) and (about := headline.subject(line)) is not None
         )
         for headline in HEADLINES.values()
         if headline.about

@@ -21,7 +21,7 @@ pytestmark = pytest.mark.usefixtures("file_in_process")
     ],
 )
 def test_lock_that_was_released_for_maintenance_is_not_lost(text: str, lost: bool) -> None:
-    assert HEADLINES["lock-lost"].told_by(JournalLine(0.0, "pve-ha-lrm", text)) is lost
+    assert HEADLINES["lock-lost"].matches(JournalLine(0.0, "pve-ha-lrm", text)) is lost
 
 
 @pytest.mark.slow

@@ -49,14 +49,14 @@ NEWER = "a.service: Found ordering cycle: b.service/start after c.socket/start a
 
 def test_units_whose_order_is_a_circle() -> None:
     """The shortest first: a mount of /etc/fstab in a circle draws half of the boot into it."""
-    assert boot.circles(node(systemd_analyze=(0, "", CIRCLES)), SOON) == [
+    assert boot.ordering_cycles(node(systemd_analyze=(0, "", CIRCLES)), SOON) == [
         ("pve-ha-lrm.service", "a.service"),
         ("local-fs.target", "mnt-x.mount", "late.service", "sysinit.target"),
     ]
-    assert boot.circles(node(systemd_analyze=(0, "", NEWER)), SOON) == [("b.service", "c.socket", "a.service")]
-    assert boot.circles(node(systemd_analyze=(0, "", "x.service: Unknown key name 'A' in section")), SOON) == []
+    assert boot.ordering_cycles(node(systemd_analyze=(0, "", NEWER)), SOON) == [("b.service", "c.socket", "a.service")]
+    assert boot.ordering_cycles(node(systemd_analyze=(0, "", "x.service: Unknown key name 'A' in section")), SOON) == []
     with pytest.raises(ProtocolError, match="ended with status 127"):
-        boot.circles(node(systemd_analyze=(127, "", "command not found")), SOON)
+        boot.ordering_cycles(node(systemd_analyze=(127, "", "command not found")), SOON)
 
 
 MOUNTS = "rpool/ROOT/pve-1 / zfs rw 0 0\n"

@@ -112,7 +112,7 @@ def test_every_kind_has_its_line() -> None:
 def test_what_announces_harm_is_none(name: str) -> None:
     """Its words are known, to no other kind, and no test fails for it."""
     told = line(*EARLY[name])
-    assert [kind.name for kind in HEADLINES.values() if kind.told_by(told)] == [name]
+    assert [kind.name for kind in HEADLINES.values() if kind.matches(told)] == [name]
     assert unexpected("n1", [told] * 100, []) == []
 
 

@@ -59,7 +59,7 @@ def test_a_disk_that_the_boot_waits_for_is_named(line: str, lost: str) -> None:
 def test_an_ordering_cycle_fails_only_with_a_unit_of_the_cluster(
     unit: str, code: str, level: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(boot, "circles", lambda *_: [("a.service", "b.service"), ("own.service", unit)])
+    monkeypatch.setattr(boot, "ordering_cycles", lambda *_: [("a.service", "b.service"), ("own.service", unit)])
     (found,) = starts_all.ask(fake_observer(nodes=["n1"])).findings
     assert (found.code, found.level, found.subject) == (code, level, "n1")
 
