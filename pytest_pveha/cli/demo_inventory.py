@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+import argparse
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from pytest_pveha.cli import parsed
-from pytest_pveha.cli.commands import init, sim
+from pytest_pveha.cli.commands import init, plan, sim
 from pytest_pveha.cli.describe.draft import Draft, by_id
 from pytest_pveha.cli.describe.files import data_of, record_of, replace
 from pytest_pveha.cli.describe.rehearsal import rehearsal
@@ -26,6 +26,15 @@ _HEAD = (
 )
 
 
+def options_of(words: Sequence[str]) -> argparse.Namespace:
+    """Parse the words after ``pveha`` in a command ``init`` or ``plan``."""
+    parser = argparse.ArgumentParser()
+    commands = parser.add_subparsers()
+    init.add(commands)
+    plan.add(commands)
+    return parser.parse_args(words)
+
+
 def describe(cluster: Path, inventory: Path, show: Callable[[str], None]) -> None:
     """Write the new inventory for the simulated cluster in the file ``cluster``. ``show`` gets the command."""
     with _running(cluster, inventory) as site:
@@ -33,7 +42,7 @@ def describe(cluster: Path, inventory: Path, show: Callable[[str], None]) -> Non
         words = ["init", url, "--output", str(inventory)]
         show(" ".join(["pveha", *words]))
         try:
-            init.run(parsed([*words, "--no-questions", *credentials]))
+            init.run(options_of([*words, "--no-questions", *credentials]))
             replace(inventory, _as_simulated(inventory, cluster))
         except BaseException:
             inventory.unlink(missing_ok=True)  # its addresses end with this site

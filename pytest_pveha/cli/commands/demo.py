@@ -88,13 +88,13 @@ def _three_commands() -> int:
 
 def _plan_and_consent() -> int:
     """Print the plan, and write its consent into the inventory. Return the plan's exit code if it proposes none."""
-    from pytest_pveha.cli import grant_consent, parsed
+    from pytest_pveha.cli import demo_inventory, grant_consent
     from pytest_pveha.run.planning.consent_block import approved
     from pytest_pveha.run.planning.handover import Handover
     from pytest_pveha.run.selection.rest import CONSENT_FILE, TYPED
 
     _show(_PLAN)
-    options = parsed(shlex.split(_PLAN)[1:])
+    options = demo_inventory.options_of(shlex.split(_PLAN)[1:])
     with NamedTemporaryFile("r", encoding="utf-8") as proposal:
         variables = {CONSENT_FILE: proposal.name, TYPED: plan.planned_run(options)}
         code = _pytest([*plan.arguments(options), _reports_option()], variables)
