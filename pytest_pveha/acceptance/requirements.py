@@ -79,7 +79,8 @@ def evaluate(
     foreseen = foreseen or {}
     if site.inventory.model.standby is None:
         nodes = _Nodes(site, foreseen, testable)
-        found = [*_classic_tests(site, nodes), *nodes.requirements.values(), *_guests(site, nodes)]
+        guests = list(_guests(site, nodes))
+        found = [*_classic_tests(site, nodes, guests), *nodes.requirements.values(), *guests]
     else:
         found = list(standby.guests(site))
     found = _with_objections(site, [_as_foreseen(requirement, foreseen) for requirement in found])
@@ -123,10 +124,21 @@ _REMEDIES: Final = {
 _MEASURE_GUESTS: Final = "Add `test_guests` to the inventory, so that the test has guests to measure."
 
 
-def _classic_tests(site: Evidence, nodes: _Nodes) -> Iterator[Requirement]:
+def _classic_tests(site: Evidence, nodes: _Nodes, guests: Sequence[Requirement]) -> Iterator[Requirement]:
     for result in site.classics:
         if _applies(site, result):
-            yield _classic(site, result, nodes)
+            test = _classic(site, result, nodes)
+            timing = _new_timing(result, guests) if test.state is State.FAILED else None
+            yield replace(test, way=timing) if timing else test
+
+
+def _new_timing(result: ClassicResult, guests: Sequence[Requirement]) -> ProvingRun | None:
+    """Return the run that times a late guest again, if only the forecast has failed. That run renews the forecast."""
+    failures = [source for source in result.sources if source.outcome.is_failure]
+    if any(failure.id != verdicts.COME_BACK for failure in failures):
+        return None
+    late = set[str]().union(*(failure.harmed for failure in failures))
+    return next((guest.way for guest in guests if guest.id in late and guest.way), None)
 
 
 def _applies(site: Evidence, result: ClassicResult) -> bool:
@@ -154,7 +166,7 @@ def _classic(site: Evidence, result: ClassicResult, nodes: _Nodes) -> Requiremen
         return test.missing(note, repetition(site, result.sources[0]))
     if result.outcome is Outcome.ACCEPTED:
         return _passed_classic(site, test, result, nodes)
-    if limited := _limited_by_design(site, test):
+    if limited := _limited_by_design(site, test, nodes):
         return limited
     if obstacle := _obstacle_of_classic(site, classic):
         return test.ruled_out(obstacle, retry=QUICK)
@@ -188,7 +200,7 @@ def _passed_classic(site: Evidence, test: Requirement, result: ClassicResult, no
         if any(proof.figure for proof in test.proofs):
             return test.proven(since)
         return test.unprovable("Its main figure wasn't measured.", _MEASURE_GUESTS, retry=again)
-    if limited := _limited_by_design(site, test):
+    if limited := _limited_by_design(site, test, nodes):
         return limited
     if caveats.NO_POWER_CUT in caveat:
         for node in _switched_nodes(site):
@@ -212,11 +224,10 @@ def _forbidden_programs(result: ClassicResult) -> Finding | None:
     return None
 
 
-def _limited_by_design(site: Evidence, test: Requirement) -> Requirement | None:
+def _limited_by_design(site: Evidence, test: Requirement, nodes: _Nodes) -> Requirement | None:
     """Return the classic test as unprovable if the inventory or the site's present settings show that."""
-    if test.id == "power-cut" and not _switched_nodes(site):
-        why = "Nothing can switch a node's power, so the test only isolates the node."
-        return test.unprovable(why, _REMEDIES[caveats.NO_POWER_CUT])
+    if test.id == "power-cut" and (unswitched := _without_power_cut(site, test, nodes)):
+        return unswitched
     policy = site.settings.get(Setting(Topic.SHUTDOWN_POLICY), "migrate") or "conditional"
     if test.id == "reboot" and policy != "migrate":
         advice = [finding.remedy for finding in site.findings(shutdown_policy.name)] or [shutdown_policy.advice]
@@ -225,6 +236,17 @@ def _limited_by_design(site: Evidence, test: Requirement) -> Requirement | None:
     if test.id == "osd-failure" and site.findings("ceph-one-osd"):
         return test.unprovable("Ceph has no place to rebuild a lost OSD.", _REMEDIES[caveats.NO_REBUILD])
     return None
+
+
+def _without_power_cut(site: Evidence, test: Requirement, nodes: _Nodes) -> Requirement | None:
+    """Return the power cut as unprovable if the nodes that can be tested can only be isolated."""
+    switched, remedy = _switched_nodes(site), _REMEDIES[caveats.NO_POWER_CUT]
+    if not switched:
+        return test.unprovable("Nothing can switch a node's power, so the test only isolates the node.", remedy)
+    if nodes.are_all_ruled_out or any(nodes.requirements[name].state is not State.UNPROVABLE for name in switched):
+        return None
+    why = f"We can switch only the power of {listed(switched)}, which can't be tested. Other nodes are only isolated."
+    return test.unprovable(why, remedy, retry=nodes.requirements[switched[0]].retry)
 
 
 def _switched_nodes(site: Evidence) -> list[str]:
@@ -288,6 +310,11 @@ class _Nodes:
     def are_all_ruled_out(self) -> bool:
         return all(node.state is State.UNPROVABLE for node in self.requirements.values())
 
+    @property
+    def first_retry(self) -> ProvingRun | None:
+        """The run that would test a node once its obstacle is gone."""
+        return next((node.retry for node in self.requirements.values() if node.retry), None)
+
     def way_to_test(self, name: str) -> ProvingRun | None:
         """Return the run that would take the node down, also if it is proven; None if no run can."""
         node, obstacle = self.requirements[name], self._obstacle(name)
@@ -344,6 +371,7 @@ def _doubt_about(site: Evidence, node: str, run: SourceRun) -> str:
 _SPEED_UP: Final = "Shorten its boot, or agree on a longer RTO in `objectives.tiers`."
 _BACK_UP: Final = "Only a backup with its present hardware can time its boot. Apply pending changes, and back it up."
 _OR_RESTART: Final = "Or allow the restart that `pveha plan --preset acceptance --consent` offers if it is safe."
+_OR_PROBE: Final = "Or give it a probe under `guests`, so that the plan can offer to restart it."
 _NO_PROMISE: Final = "If that is intended, list it under `guests` in the inventory with `ha: false`."
 
 
@@ -581,7 +609,8 @@ class _Guest:
         """Any node's turn may prove the guest, but not once all have had theirs."""
         if any(node.way is not None for node in self.nodes.requirements.values()):
             return self._guest.missing(why, QUICK)
-        return self._guest.unprovable(why, remedy, retry=QUICK)
+        retry = self.nodes.first_retry if self.nodes.are_all_ruled_out else QUICK
+        return self._guest.unprovable(why, remedy, retry=retry)
 
     def _untimed(self, why: str) -> Requirement:
         guest, home = self._guest, self.present.node or "its node"
@@ -591,7 +620,8 @@ class _Guest:
             return guest.missing(why, self._timing)
         if GuestId.of(self.sid).is_vm and not self._restarts and (ruled_out := self._without_restore):
             why = f"Only a restore can time its boot without stopping it. {ruled_out.why}"
-            return replace(ruled_out, why=why, remedy=words.joined(ruled_out.remedy, _OR_RESTART))
+            other_way = _OR_RESTART if self.present.has_agent or self._is_probed else _OR_PROBE
+            return replace(ruled_out, why=why, remedy=words.joined(ruled_out.remedy, other_way))
         was_restored = any(result.id == restore_test(self.sid) and result.is_accepted for result in self.site.fresh)
         if self._without_restore is None and not was_restored:  # a container's copy times its boot too
             return guest.missing(why, ProvingRun(restore=self.sid))
@@ -627,8 +657,11 @@ class _Guest:
         inventory = self.site.inventory
         if self.sid in inventory.asked_for.restart:
             return True
-        is_probed = any(entry.id == self.sid and entry.probes for entry in inventory.listed)
-        return (is_probed or self._restarts) and run.entry.inventory != inventory.sha256
+        return (self._is_probed or self._restarts) and run.entry.inventory != inventory.sha256
+
+    @property
+    def _is_probed(self) -> bool:
+        return any(entry.id == self.sid and entry.probes for entry in self.site.inventory.listed)
 
     @cached_property
     def _restarts(self) -> bool:
@@ -644,14 +677,14 @@ class _Guest:
         """The VM as unprovable, if no restore can time it."""
         inventory, unprovable = self.site.inventory, self._guest.unprovable
         backup, listed = inventory.model.backup, inventory.model.guest(self.sid)
-        if backup is None or backup.restore is None:
-            return unprovable("The inventory allows no restore.", "Add the block `backup.restore`.")
-        if listed is not None and backup.tiers and listed.tier not in backup.tiers:
-            return unprovable(f"Guests of tier {listed.tier} need no backup.", "Add that tier to `backup.tiers`.")
         if not self.present.has_agent:
             why = "It runs no QEMU guest agent, which would tell us when its copy has booted."
             command = f"qm set {GuestId.of(self.sid).number} --agent 1"
             return unprovable(why, f"Install the agent, run `{command}`, restart the VM, and back it up.")
+        if backup is None or backup.restore is None:
+            return unprovable("The inventory allows no restore.", "Add the block `backup.restore`.")
+        if listed is not None and backup.tiers and listed.tier not in backup.tiers:
+            return unprovable(f"Guests of tier {listed.tier} need no backup.", "Add that tier to `backup.tiers`.")
         if self.sid in inventory.never_touch:
             return unprovable("The consent protects it.", "Remove it from `consent.never_touch`.")
         excused = self.site.tests.left_out.get(restore_test(self.sid))

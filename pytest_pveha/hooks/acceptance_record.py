@@ -21,7 +21,8 @@ from pytest_pveha.results.report.plan import gap_lines
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.terminal import Styled
 from pytest_pveha.run.folder import given_key, reports
-from pytest_pveha.run.planning.gaps import NOT_TRIED, RecordOutlook
+from pytest_pveha.run.planning.gaps import RecordOutlook
+from pytest_pveha.run.planning.unseen_needs import NOT_TRIED
 from pytest_pveha.run.present import look
 from pytest_pveha.run.run import Run
 from pytest_pveha.terms.completeness import Kind, State
@@ -50,7 +51,8 @@ def outlook_of(status: Status) -> RecordOutlook:
         why = f"{needed.why} {REJECTS}" if needed.state is State.FAILED else needed.why
         gaps.append(Gap(needed.id, needed.label, why, needed.remedy))
     can_go_on = any(needed.way is not None for needed in status.due)
-    return RecordOutlook(gaps, is_begun=can_go_on and bool(status.having(State.PROVEN)))
+    can_be_signed = all(needed.way is not None for needed in status.due)
+    return RecordOutlook(gaps, is_begun=can_go_on and bool(status.having(State.PROVEN)), can_be_signed=can_be_signed)
 
 
 def _needs_a_run(status: Status) -> bool:

@@ -16,13 +16,13 @@ from pytest_pveha.passes import in_parallel
 from pytest_pveha.readiness.responding import PROCESS_ONLY
 from pytest_pveha.run.assignment import Plan, Staging
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
+from pytest_pveha.run.planning.unseen_needs import foreseen_needs
 from pytest_pveha.run.selection.covering import EVENT
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.footprint import Risk
 from pytest_pveha.scenario.takeover_steps import takeover_steps
 from pytest_pveha.scenario.target_needs import ha_guests
 from pytest_pveha.staging.moves.liveness import learn
-from pytest_pveha.staging.trials.frames import NetworkTrial
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.boot_settings import changed_settings
 from pytest_pveha.terms.finding import Finding, define
@@ -61,12 +61,6 @@ NOT_RESTARTED = define(
     "Remove that cause. Or remove the VM from consent.restart_once, so that a restore times its boot",
     "unknown",
 )
-NOT_TRIED = define(
-    "no-trial-for-guest",
-    "no trial covers its network {network}",
-    "Let test guests join that network, or give the guest a probe under `guests` in the inventory",
-    "unknown",
-)
 
 
 class RecordOutlook(NamedTuple):
@@ -74,6 +68,8 @@ class RecordOutlook(NamedTuple):
     """All that the record will lack."""
     is_begun: bool
     """Whether earlier runs have proven a part, and another run can add to it."""
+    can_be_signed: bool
+    """Whether the signer can accept all its gaps without proof."""
 
 
 def foreseen_gaps(
@@ -96,9 +92,10 @@ def foreseen_gaps(
         return dict(_not_taken_over(observer, known.inventory, tests, obstacles))
     gaps = dict(_classic_tests(tests, obstacles))
     gaps.update(_nodes(known, asked.staging, tests, obstacles))
-    untimed_vms = dict(_vms(observer, known, tests, obstacles))
+    cluster = ClusterState(observer.site)
+    untimed_vms = dict(_vms(cluster, known, tests, obstacles))
     if never_crashes(known.inventory.production):
-        gaps.update(_untried(known.inventory, asked.staging))
+        gaps.update((why.subject, why) for why in foreseen_needs(cluster, known.inventory, asked.staging))
         gaps.update(untimed_vms)
     else:
         gaps.update(_after_crashes(observer, document, obstacles, untimed_vms))
@@ -155,22 +152,12 @@ def unfit_nodes(known: DecisionFacts, tests: Sequence[SuiteTest]) -> Iterator[Fi
             yield replace(why, subject=node)
 
 
-def _untried(inventory: InventoryFile, staging: Staging) -> Iterator[tuple[str, Finding]]:
-    """Yield the guests in networks that the trial leaves out. One with a probe may show its network when it moves."""
-    probed = {guest.id for guest in inventory.listed if guest.probes}
-    for trial in staging.trials:
-        if isinstance(trial, NetworkTrial):
-            for network in trial.remains:
-                for sid in set(network.guests) - probed:
-                    yield sid, NOT_TRIED(sid, network.detail, network=network.subject)
-
-
 def _vms(
-    observer: Observer, known: DecisionFacts, tests: Sequence[SuiteTest], obstacles: Mapping[str, Finding]
+    cluster: ClusterState, known: DecisionFacts, tests: Sequence[SuiteTest], obstacles: Mapping[str, Finding]
 ) -> Iterator[tuple[str, Finding]]:
     """Yield the VMs whose boot no restore of this run will time, and that have no permission to restart."""
     restores = {test.footprint.guest: test for test in tests if test.footprint.risk is Risk.RESTORE}
-    cluster, restarting = ClusterState(observer.site), known.inventory.may_restart
+    restarting = known.inventory.may_restart
     for guest in known.inventory.model.ha_guests:
         if not GuestId.of(guest.id).is_vm or guest.id in restarting:
             continue

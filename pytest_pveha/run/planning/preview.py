@@ -12,13 +12,14 @@ import pytest
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PvehaError, SiteError
+from pytest_pveha.faults.safety.objections import backups
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.consent import price_refusal, purpose_refusal, unnamed_purpose
 from pytest_pveha.inventory.window import Window
 from pytest_pveha.results.report.plan import PlanPage
 from pytest_pveha.run.approval import needed
 from pytest_pveha.run.assignment import Plan
-from pytest_pveha.run.evacuations import MOVES_NOT_GRANTED
+from pytest_pveha.run.evacuations import MOVES_NOT_GRANTED, MUST_NOT_STOP, NO_ROOM
 from pytest_pveha.run.found_guests import unmatched
 from pytest_pveha.run.plan import canonical, digest, refusals
 from pytest_pveha.run.planning import watchdogs
@@ -66,6 +67,9 @@ from pytest_pveha.terms.run_plan import Price, RunPlan
 from pytest_pveha.terms.updates import USUAL_COMMAND
 from pytest_pveha.whole_files import rewrite
 
+_LACK_OF_ROOM = frozenset(code.name for code in (backups.NO_SPACE, backups.NO_MEMORY, NO_ROOM, MUST_NOT_STOP))
+"""The refusals that leave a gap in the record, and that keep no other test of an acceptance from running."""
+
 
 class Preview:
     """Says before a run what its tests will break, and whether consent, approval and site allow it."""
@@ -104,21 +108,24 @@ class Preview:
         risks = self._risks()
         approval_risks = also_approved(findings.document, self._tests, findings.decisions, history)
         document = replace(findings.document, risks=(*risks, *approval_risks))
-        only_due = False
+        only_due, hindered = False, findings.expects_trouble
         if findings.gaps is not None:
             record = foresee_record(findings.gaps)
             document = replace(document, stays_unproven=tuple(record.gaps))
             only_due = record.is_begun
+            if record.can_be_signed:
+                hindered = findings.has_trouble_besides(_LACK_OF_ROOM)
         checksum = self._save(document)
 
         consent_check = self._check_consent(document)
         steps = NextSteps(self._config, self._inventory, self._asked.purpose, only_due=only_due)
-        page = self._page(document, checksum, risks, consent_check, steps)
+        page = self._page(document, checksum, risks, consent_check)
+        page = replace(page, next_step=self._next_step(consent_check, steps, hindered=hindered))
         proposal = []
         if self._proposes_consent:
             proposal = ["", *as_yaml(self._proposal)]
             offers = self._useful_offers(document)
-            will_be_asked = self._hand_over(steps, document, offers)
+            will_be_asked = self._hand_over(steps, document, offers, hindered=hindered)
             page = replace(page, offers=[*findings.shortages, *_offer_lines([] if will_be_asked else offers, steps)])
         lines = page.lines(details=self._config.get_verbosity() > 0, width=width, following=proposal)
         can_run = not (consent_check.approval_problem or consent_check.lacks_consent or findings.expects_trouble)
@@ -243,14 +250,14 @@ class Preview:
                     return True
         return False
 
-    def _hand_over(self, steps: NextSteps, document: RunPlan, offers: Sequence[Offer]) -> bool:
+    def _hand_over(self, steps: NextSteps, document: RunPlan, offers: Sequence[Offer], *, hindered: bool) -> bool:
         """Pass a complete proposal to the ``pveha`` command that started pytest. Return whether that waits for one."""
         path = os.environ.get(CONSENT_FILE)
         if not path or self._proposal is None or self._plan_understates_proposal():
             return False
         needs_approval = needed(self._inventory)
-        next_step = steps.after_grant(unsigned=needs_approval, hindered=self._findings.expects_trouble)
-        consent_suffices = not (needs_approval or self._findings.expects_trouble)
+        next_step = steps.after_grant(unsigned=needs_approval, hindered=hindered)
+        consent_suffices = not (needs_approval or hindered)
         window_warning = self._short_window(document, self._proposal)
         handover = Handover("\n".join(as_yaml(self._proposal)), next_step, consent_suffices, window_warning, offers)
         Path(path).write_text(handover.dumps(), encoding="utf-8")
@@ -267,9 +274,7 @@ class Preview:
 
     # --- the page --------------------------------------------------------------------------------------------------
 
-    def _page(
-        self, document: RunPlan, checksum: str, risks: Sequence[str], consent_check: _ConsentCheck, steps: NextSteps
-    ) -> PlanPage:
+    def _page(self, document: RunPlan, checksum: str, risks: Sequence[str], consent_check: _ConsentCheck) -> PlanPage:
         """Assemble the page that ``pveha plan`` prints. A proposed consent adds the risks that it would allow."""
         findings = self._findings
         guests_before = self._asked.history.guests(when_tested=True)
@@ -297,7 +302,6 @@ class Preview:
             notices=list(self._notices(document, consent_check)),
             remarks=[*guest_remarks(self._inventory, guests_before), *findings.remarks],
             proposes=self._proposes_consent and consent_check.lacks_consent,
-            next_step=self._next_step(consent_check, steps),
         )
 
     def _estimate(self, document: RunPlan) -> Estimate:
@@ -334,7 +338,7 @@ class Preview:
         """Return whether the run needs a new consent, or the user has asked for a recurring one."""
         return consent_check.lacks_consent or bool(self._config.getoption("--pveha-plan-standing"))
 
-    def _next_step(self, consent_check: _ConsentCheck, steps: NextSteps) -> str:
+    def _next_step(self, consent_check: _ConsentCheck, steps: NextSteps, *, hindered: bool) -> str:
         """Return the advice with which the plan ends; empty if no test needs consent.
 
         If the user asked for a new consent and needs one, or asked for a recurring (standing) one, the advice is about
@@ -343,19 +347,18 @@ class Preview:
         """
         if not consent_check.needs_consent:
             return ""
-        expects_trouble = self._findings.expects_trouble
         if self._proposes_consent:
             if self._plan_understates_proposal():
                 return steps.after_limited_proposal()
             if self._advises_proposal(consent_check):
-                return steps.after_proposal(standing=self._standing_window is not None, hindered=expects_trouble)
+                return steps.after_proposal(standing=self._standing_window is not None, hindered=hindered)
         unsigned = bool(consent_check.approval_problem)
         if not consent_check.lacks_consent:
-            return steps.after_grant(unsigned=unsigned, hindered=expects_trouble)
+            return steps.after_grant(unsigned=unsigned, hindered=hindered)
         reasons = []
         for objections in consent_check.refusals.values():
             reasons += objections
-        return steps.after_refusal(reasons, consent_check.checked_at, unsigned=unsigned, hindered=expects_trouble)
+        return steps.after_refusal(reasons, consent_check.checked_at, unsigned=unsigned, hindered=hindered)
 
 
 def _offer_lines(offers: Sequence[Offer], steps: NextSteps) -> Iterator[str]:

@@ -24,7 +24,9 @@ GIB = 2**30
 DATABASE = "database"
 _DEVICES = ({"usb0": "host=046d:0825"}, {"hostpci0": "0000:3b:00.0"}, {"serial0": "/dev/ttyS0"})
 _FOR_THE_HOST = 2
-"""GiB of each node."""
+"""GiB that the system of each node uses."""
+_LEFT_FREE = 2
+"""GiB of the fullest node."""
 
 
 @dataclass(frozen=True)
@@ -122,7 +124,7 @@ def _tight_memory(site: Site, chance: Random) -> None:
     needed = _used_per_node(site) / chance.choice((0.45, 0.6, 0.75, 0.75, 0.75))
     is_outgrown = chance.random() < 0.05
     for lost in [None] if is_outgrown else site.nodes:
-        needed = max(needed, _fullest_node(site, lost) + _FOR_THE_HOST)
+        needed = max(needed, _fullest_node(site, lost) + _FOR_THE_HOST + _LEFT_FREE)
     site.simulator["node_memory"] = f"{4 * math.ceil(needed / 4)} GiB"
 
 

@@ -16,8 +16,10 @@ from pytest_pveha.run.evacuations import NO_ROOM
 from pytest_pveha.run.present import HaGuest
 from pytest_pveha.run.selection.covering import WATCHDOG
 from pytest_pveha.terms import refusals
+from pytest_pveha.terms.come_back import WOULD_MISS_RTO
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.finding import Finding
+from pytest_pveha.terms.verdicts import COME_BACK
 from tests.support.journal_builder import Entry
 from tests.unit.acceptance.conftest import NODES, POWER, Lab
 from tests.unit.acceptance.test_completeness import (
@@ -126,6 +128,26 @@ def test_a_full_cluster_lacks_what_its_plan_has_named_and_no_run_is_advised_in_v
     assert {gap.id for gap in foresee_record(lab.status(), {}).gaps}.isdisjoint(announced)
 
 
+@pytest.mark.parametrize(("full", "gaps"), [("pve1", {"pve1", "power-cut"}), ("pve2", {"pve2"})])
+def test_a_power_cut_needs_a_node_with_a_bmc_that_can_be_tested(lab: Lab, full: str, gaps: set[str]) -> None:
+    lab.blocks["backup"] = BACKUP
+    lab.blocks["simulator"]["bmcs"] = [{"node": node, "state": "absent"} for node in ("pve2", "pve3")]
+    outlook = foresee_record(lab.status(), {full: FULL[full]})
+    assert {gap.id for gap in outlook.gaps} - {"reboot"} == gaps
+    assert outlook.can_be_signed
+
+
+def test_a_record_without_any_proof_cant_be_signed(lab: Lab) -> None:
+    no_test = dict.fromkeys(("reboot", "power-cut", "network-loss", "failback"), FULL["pve1"])
+    assert not foresee_record(lab.status(), FULL | no_test).can_be_signed
+
+
+def test_a_vm_without_an_agent_is_told_what_it_takes_to_see_it(lab: Lab) -> None:
+    present = {"vm:101": HaGuest("db", "pve1", False), "vm:102": HaGuest("web", "pve1", True)}
+    remedies = {guest.id: guest.remedy for guest in lab.status(guests=present).of(Kind.GUEST)}
+    assert ["--agent 1" in remedies[sid] and "probe" in remedies[sid] for sid in GUESTS] == [True, False]
+
+
 def test_a_job_tells_the_record_once_why_it_cant_reach_a_node(lab: Lab) -> None:
     turn(lab, "pve1")
     turn(lab, "pve2")
@@ -157,6 +179,17 @@ def test_a_doubt_repeats_its_own_test(lab: Lab) -> None:
     assert lab.status().of(Kind.GUEST)[1].way == ProvingRun(restore="vm:102")
     job = due_steps(lab.status(), [*LOSSES, *map(restore_test, GUESTS)], LOSSES, NODES)
     assert (job.nodes, job.only) == ([], [restore_test("vm:102")])
+
+
+def test_a_rejected_forecast_only_times_its_guest_again(lab: Lab) -> None:
+    lab.blocks["backup"] = BACKUP
+    turns(lab)
+    late = WOULD_MISS_RTO("vm:102", rto=300, least=310).to_json()
+    tests = passed(restore_test("vm:102"), "restore_time")["tests"]
+    tests.append({"id": COME_BACK, "title": "", "verdict": "rejected", "reason": "", "findings": [late], "claims": []})
+    slow = answers(web={"expected": [310, 395], "in_time": "no", "result": "rejected"})
+    restored(lab, "vm:102", verdict="rejected", tests=tests, **slow)
+    assert {needed.way for needed in lab.status().due} == {ProvingRun(restore="vm:102")}
 
 
 @pytest.mark.parametrize(("rto", "state"), [("130 s", State.FAILED), ("5 min", State.PROVEN)])

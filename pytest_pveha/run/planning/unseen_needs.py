@@ -1,0 +1,109 @@
+"""The networks, hardware and storages of HA guests that a run won't see work on their recovery nodes.
+
+``judge/shown_on_nodes.py`` decides the same afterwards, from what the run has observed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.observe.failover.evacuation import Evacuation
+from pytest_pveha.observe.failover.model import LostParts
+from pytest_pveha.observe.site_facts.cluster_state import ClusterState
+from pytest_pveha.record.kinds import Trial
+from pytest_pveha.run.assignment import Staging
+from pytest_pveha.staging.trials.frames import NetworkTrial
+from pytest_pveha.staging.trials.hardware import HardwareTrial
+from pytest_pveha.terms.finding import Finding, define
+
+NOT_TRIED = define(
+    "no-trial-for-guest",
+    "this run won't see its {need} work on {node}, where HA would start it",
+    "Let test guests join that network. Or give the guest a probe under `guests`, which counts if it moves there",
+    "unknown",
+)
+_FOR_HARDWARE = "Run `pveha plan -v` to see why no test guest can have that hardware"
+_FOR_STORAGE = "Run an HA guest there that has an agent or a probe, and a disk on that storage"
+
+
+@dataclass(frozen=True, slots=True)
+class RecoveredGuest:
+    """A production guest that HA would start on another node."""
+
+    sid: str
+    home: str
+    recovery_nodes: Sequence[str]
+    storages: Collection[str] = ()
+    responds: bool = True
+    """Whether we see more than its process."""
+    has_network_probe: bool = False
+
+
+def foreseen_needs(cluster: ClusterState, inventory: InventoryFile, staging: Staging) -> Iterator[Finding]:
+    """Yield a finding for each need that stays unseen. Raises SiteError."""
+    untried: list[Trial] = []
+    for trial in staging.trials:
+        if isinstance(trial, NetworkTrial | HardwareTrial):
+            untried += trial.remains
+    tried_storages = {guest.storage for guest in staging.guests}
+    return unseen_needs(list(_recovered(cluster, inventory)), staging.emptied, untried, tried_storages)
+
+
+def _recovered(cluster: ClusterState, inventory: InventoryFile) -> Iterator[RecoveredGuest]:
+    watched = {guest.sid: guest for guest in cluster.site.guests if guest.sid not in inventory.own_ids}
+    for node in cluster.online:
+        for sid, outcome in cluster.failover(LostParts(frozenset({node}))).items():
+            if outcome.fate != "restarts" or sid not in watched:
+                continue
+            guest, hardware = watched[sid], cluster.hardware(sid)
+            storages = {drive.storage for drive in hardware.drives if not drive.medium} if hardware else set()
+            has_network_probe = bool(guest.probes or guest.slow_ports or guest.hosts)
+            yield RecoveredGuest(
+                sid, node, outcome.nodes, storages, not guest.shows_only_its_process, has_network_probe
+            )
+
+
+def unseen_needs(
+    guests: Sequence[RecoveredGuest],
+    emptied: Sequence[Evacuation],
+    untried: Iterable[Trial],
+    tried_storages: Collection[str],
+) -> Iterator[Finding]:
+    """Yield the same. What no test guest shows, production may show by running on that node.
+
+    Args:
+        untried: the networks and the hardware that the trials leave out.
+        tried_storages: those with a test guest.
+    """
+    targets: dict[str, str] = {}
+    restarts: set[str] = set()
+    for evacuation in emptied:
+        targets |= evacuation.moves
+        restarts.update(evacuation.restarts)
+
+    by_sid = {guest.sid: guest for guest in guests}
+    for trial in untried:
+        for guest in (by_sid[sid] for sid in trial.guests if sid in by_sid):
+            target = targets.get(guest.sid)
+            if trial.what == "network":
+                if node := _other_than(guest, target if guest.has_network_probe else None):
+                    yield NOT_TRIED(guest.sid, trial.detail, need=f"network {trial.subject}", node=node)
+            # a restored copy boots on the first recovery node
+            elif node := _other_than(guest, target if guest.sid in restarts else guest.recovery_nodes[0]):
+                yield NOT_TRIED(guest.sid, trial.detail, need="hardware", node=node).advising(_FOR_HARDWARE)
+
+    in_use: dict[str, set[str]] = {}
+    for guest in guests:
+        for storage in guest.storages if guest.responds else ():
+            in_use.setdefault(storage, set()).update((guest.home, targets.get(guest.sid, guest.home)))
+    for guest in guests:
+        for storage in sorted({*guest.storages}.difference(tried_storages)):
+            if nodes := sorted({*guest.recovery_nodes} - in_use.get(storage, set())):
+                yield NOT_TRIED(guest.sid, need=f"storage {storage}", node=nodes[0]).advising(_FOR_STORAGE)
+
+
+def _other_than(guest: RecoveredGuest, seen_on: str | None) -> str | None:
+    """Return a recovery node of the guest that isn't that one."""
+    return next((node for node in guest.recovery_nodes if node != seen_on), None)

@@ -1,0 +1,42 @@
+"""The plan names each need of a guest that neither a test guest nor production will show on its recovery node."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from pytest_pveha.observe.failover.evacuation import Evacuation
+from pytest_pveha.record.kinds import Trial
+from pytest_pveha.run.planning.unseen_needs import RecoveredGuest, unseen_needs
+
+DB = RecoveredGuest("vm:101", "pve1", ["pve2"], {"lun"}, has_network_probe=True)
+TRUNK = Trial("network", "vmbr0 VLAN 3", guests=[DB.sid])
+HARDWARE = Trial("hardware", "the TPM of vm:101", guests=[DB.sid])
+
+
+def needs(guests, target=None, untried=(), tried=("lun",), restarts=()):
+    emptied = [Evacuation("pve1", {DB.sid: target}, restarts=restarts)] if target else []
+    return [(why.subject, why.fields["need"]) for why in unseen_needs(guests, emptied, untried, tried)]
+
+
+@pytest.mark.parametrize(
+    ("has_probe", "target", "is_seen"),
+    [(True, "pve2", True), (True, "pve3", False), (True, None, False), (False, "pve2", False)],
+)
+def test_a_probe_shows_an_untried_network_only_where_its_guest_moves(has_probe, target, is_seen):
+    found = needs([replace(DB, has_network_probe=has_probe)], target, [TRUNK])
+    assert found == ([] if is_seen else [(DB.sid, "network vmbr0 VLAN 3")])
+
+
+def test_untried_hardware_counts_only_where_the_guest_or_its_copy_boots():
+    assert needs([DB], "pve3", [HARDWARE]) == []
+    assert needs([DB], "pve3", [HARDWARE], restarts=(DB.sid,)) == [(DB.sid, "hardware")]
+    assert needs([replace(DB, recovery_nodes=["pve2", "pve3"])], "pve2", [HARDWARE]) == [(DB.sid, "hardware")]
+
+
+def test_a_storage_without_a_test_guest_needs_a_responding_guest_on_that_node():
+    web = RecoveredGuest("vm:102", "pve2", ["pve1"], {"lun"})
+    assert needs([DB, web], tried=()) == []
+    assert needs([DB], "pve2", tried=()) == []
+    assert needs([DB, replace(web, responds=False)], tried=()) == [(DB.sid, "storage lun")]
