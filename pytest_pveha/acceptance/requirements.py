@@ -800,7 +800,8 @@ def _with_exceptions(requirements: Sequence[Requirement], accepted: Collection[s
         found.append(replace(requirement, state=State.EXCEPTED) if is_accepted else requirement)
     if not any(requirement.state is State.PROVEN or requirement.is_due for requirement in found):
         why = "Nothing can be proven on this cluster, and an acceptance needs at least one proof."
-        remedy = next((requirement.remedy for requirement in found if requirement.remedy), "")
+        nodes_first = sorted(found, key=lambda requirement: requirement.kind is not Kind.NODE)
+        remedy = next((requirement.remedy for requirement in nodes_first if requirement.remedy), "")
         found.append(Requirement(Kind.OTHER, ANYTHING, "At least one proof").missing(why, remedy=remedy))
     return found
 

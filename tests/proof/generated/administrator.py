@@ -153,6 +153,7 @@ class Administrator:
             words = ["update", SITE, *asking]
         else:
             words = ["plan", *asking, "--site-reset", *_options(self._case), SITE, *self._case.tests]
+            words += _permissions(self._case.site) if self._case.allows_stops else []
         ended = self._here.type(*words)
         self._log("the plan", ended.output)
         if ended.returncode == NO_TEST:
@@ -266,6 +267,14 @@ def described(site: Site, production: str) -> dict[str, Any]:
         inventory["backup"] = {**inventory["backup"], "restore": {"ids": [9000, 9009], "storage": "local-lvm"}}
         inventory["objectives"]["restore_rto"] = "1 h"
     return inventory
+
+
+def _permissions(site: Site) -> list[str]:
+    """Return the plan's options that allow each restart of an HA VM, and each shutdown of a guest without HA."""
+    vms = [guest["id"] for guest in site.kept_running if guest["id"].startswith("vm:")]
+    without_ha = [guest["id"] for guest in site.running if not guest["ha"]]
+    options = {"--may-restart": vms, "--may-shut-down": without_ha}
+    return [f"{option}={','.join(sids)}" for option, sids in options.items() if sids]
 
 
 def _options(case: Case) -> list[str]:

@@ -28,6 +28,7 @@ from tests.proof.generated.suitable import (
 COMMANDS = {"quick": 2.0, "night": 6.0, "update": 2.0}
 """A run with the quick preset, a run with a few tests of the night, and an update; each with its weight."""
 _POWER_CUTS = ("::test_power_loss_of_one_node", "::test_failback")
+_ALLOWS_STOPS = "with restart_once and stops_for_memory"
 
 
 @dataclass(frozen=True)
@@ -55,6 +56,8 @@ class Case:
     """The node that has had the new software for long, so that ``--if-due`` skips it."""
     odd_bmcs: bmcs.Bmcs | None = None
     neighbours: tuple[str, ...] = ()
+    allows_stops: bool = False
+    """Whether the consent may restart each HA VM once, and shut down each guest without HA for its memory."""
 
     @property
     def is_interrupted(self) -> bool:
@@ -87,6 +90,8 @@ class Case:
             parts.append(str(self.odd_bmcs))
         if self.neighbours:
             parts.append(neighbours.MARK + " + ".join(self.neighbours))
+        if self.allows_stops:
+            parts.append(_ALLOWS_STOPS)
         wrong = [f"defect {self.defect}"] * bool(self.defect) + [f"mishap {self.mishap}"] * bool(self.mishap)
         if wrong and self.continues:
             wrong.append("continued")
@@ -131,7 +136,16 @@ def draw_case(seed: int) -> Case:
     for name, neighbour in neighbours.NEIGHBOURS.items():
         if lots.happens(f"neighbour {name}", neighbour.share) and neighbour.suits(case) and lots.may_draw(name):
             names.append(name)
-    return replace(case, neighbours=tuple(names))
+    return replace(case, neighbours=tuple(names), allows_stops=_allows_stops(lots, case))
+
+
+def _allows_stops(lots: Lots, case: Case) -> bool:
+    """Only a run that spares production uses these permissions. Restarts leave no live migration for a mishap."""
+    if case.command == "update" or case.production != "spare":
+        return False
+    if case.mishap and MISHAPS[case.mishap.name].needs_live_migration:
+        return False
+    return lots.happens("allows stops", 0.3) and lots.may_draw(_ALLOWS_STOPS)
 
 
 def _usual_case(seed: int) -> Case:

@@ -51,6 +51,11 @@ def test_seeds_drop_blocks_and_draw_unusual_designs() -> None:
 
 
 @pytest.mark.slow
+def test_some_consents_allow_restarts_and_stops_for_memory() -> None:
+    new = [draw_case(seed) for seed in range(3000, 3060)]
+    assert {case.production for case in new if case.allows_stops} == {"spare"}
+
+
 def test_updates_are_drawn_with_their_options() -> None:
     assert any(case.begins_with for case in drawn())
     assert any(case.if_due for case in drawn())

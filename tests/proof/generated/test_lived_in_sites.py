@@ -18,8 +18,8 @@ from tests.proof.generated.lived_in_site import LivedInSite, draw, grow_disks
 from tests.support.lasting_site import lasting_site
 from tests.support.proof import keep
 
-KEPT = (2, 46, 52, 58)
-"""No backups; replicated ZFS; little memory and no BMC; Ceph."""
+KEPT = (2, 24, 28, 45)
+"""No backups; a trunk that no trial covers; Ceph; the only BMC on a node that can't be emptied."""
 
 
 def seeds() -> list[int]:
@@ -66,6 +66,7 @@ def _row(drawn: LivedInSite, acceptance: FirstAcceptance, faults: list[str]) -> 
         "nodes": len(drawn.site.nodes),
         "guests": len(drawn.site.guests),
         "signable": acceptance.is_signable,
+        "told_to_correct": acceptance.is_told_of_rejection,
         "announced": sorted(acceptance.announced),
         "exceptions": acceptance.recorded,
         "hours": round(acceptance.hours, 1),

@@ -9,7 +9,7 @@ import pytest
 from pytest_pveha.acceptance.agenda import agenda
 from pytest_pveha.acceptance.model import ProvingRun
 from pytest_pveha.acceptance.repetition import due_run, due_steps
-from pytest_pveha.acceptance.requirements import restore_test
+from pytest_pveha.acceptance.requirements import ANYTHING, restore_test
 from pytest_pveha.hooks.acceptance_record import foresee_record
 from pytest_pveha.judge.endings import ERROR
 from pytest_pveha.run.evacuations import NO_ROOM
@@ -139,7 +139,10 @@ def test_a_power_cut_needs_a_node_with_a_bmc_that_can_be_tested(lab: Lab, full: 
 
 def test_a_record_without_any_proof_cant_be_signed(lab: Lab) -> None:
     no_test = dict.fromkeys(("reboot", "power-cut", "network-loss", "failback"), FULL["pve1"])
-    assert not foresee_record(lab.status(), FULL | no_test).can_be_signed
+    outlook = foresee_record(lab.status(), FULL | no_test)
+    remedies = {gap.id: gap.remedy for gap in outlook.gaps}
+    assert not outlook.can_be_signed
+    assert remedies[ANYTHING] == remedies["pve1"]
 
 
 def test_a_vm_without_an_agent_is_told_what_it_takes_to_see_it(lab: Lab) -> None:
