@@ -19,7 +19,7 @@ from pytest_pveha.inventory.window import Window
 from pytest_pveha.results.report.plan import PlanPage
 from pytest_pveha.run.approval import needed
 from pytest_pveha.run.assignment import Plan
-from pytest_pveha.run.evacuations import MOVES_NOT_GRANTED, MUST_NOT_STOP, NO_ROOM
+from pytest_pveha.run.evacuations import MOVES_NOT_GRANTED
 from pytest_pveha.run.found_guests import unmatched
 from pytest_pveha.run.plan import canonical, digest, refusals
 from pytest_pveha.run.planning import watchdogs
@@ -67,7 +67,7 @@ from pytest_pveha.terms.run_plan import Price, RunPlan
 from pytest_pveha.terms.updates import USUAL_COMMAND
 from pytest_pveha.whole_files import rewrite
 
-_LACK_OF_ROOM = frozenset(code.name for code in (backups.NO_SPACE, backups.NO_MEMORY, NO_ROOM, MUST_NOT_STOP))
+_NO_ROOM_FOR_A_COPY = frozenset({backups.NO_SPACE.name, backups.NO_MEMORY.name})
 """The refusals that leave a gap in the record, and that keep no other test of an acceptance from running."""
 
 
@@ -114,7 +114,7 @@ class Preview:
             document = replace(document, stays_unproven=tuple(record.gaps))
             only_due = record.is_begun
             if record.can_be_signed:
-                hindered = findings.has_trouble_besides(_LACK_OF_ROOM)
+                hindered = findings.has_trouble_besides(_NO_ROOM_FOR_A_COPY)
         checksum = self._save(document)
 
         consent_check = self._check_consent(document)
