@@ -369,6 +369,9 @@ def _doubt_about(site: Evidence, node: str, run: SourceRun) -> str:
 # --- an HA guest is proven if a measured failover plus its measured boot is within its RTO
 
 _SPEED_UP: Final = "Shorten its boot, or agree on a longer RTO in `objectives.tiers`."
+_FINISH_BOOT: Final = (
+    "Find out what its boot waits for. If its copy is only slow without a network, raise `backup.restore.boot_within`."
+)
 _BACK_UP: Final = "Only a backup with its present hardware can time its boot. Apply pending changes, and back it up."
 _OR_RESTART: Final = "Or allow the restart that `pveha plan --preset acceptance --consent` offers if it is safe."
 _OR_PROBE: Final = "Or give it a probe under `guests`, so that the plan can offer to restart it."
@@ -474,6 +477,9 @@ class _Guest:
             return self._stays_down(forecast.why, is_certain=forecast.latest is None)
         if forecast.rto is None:
             return self._needs_a_run("It had no RTO in the last run.")
+        if forecast.boot is not None and forecast.boot.unfinished:
+            why = f"It was still booting when we stopped waiting, after {length(forecast.boot.high)}."
+            return guest.unprovable(why, _FINISH_BOOT, retry=self._timing)
         if forecast.in_time is InTime.MAYBE:
             why = f"Its recovery may take {length(forecast.latest)}, and its RTO is {limit(forecast.rto)}."
             return guest.unprovable(why, _SPEED_UP, retry=self._timing)
@@ -566,6 +572,8 @@ class _Guest:
 
     def _meets_present_rto(self, forecast: Forecast) -> bool:
         rto = self.site.rtos.get(self.sid)
+        if forecast.boot is not None and forecast.boot.unfinished:
+            return False
         return rto is not None and forecast.latest is not None and rto != forecast.rto and forecast.latest <= rto
 
     def _why_stale(self, answer: GuestAnswer) -> str:

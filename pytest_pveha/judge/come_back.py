@@ -49,6 +49,10 @@ class GuestRecovery:
         return self.boot.low if self.boot else 0.0
 
     @property
+    def _was_still_booting(self) -> bool:
+        return self.boot is not None and self.boot.unfinished
+
+    @property
     def _surely(self) -> float:
         """The sum of the measured lower bounds. Any node may be CRM master when it fails, so the slower case counts."""
         return self._least_boot + max((timed.low for timed in self.failovers.values()), default=0.0)
@@ -75,7 +79,7 @@ class GuestRecovery:
             return "unknown"
         if self._surely > rto:
             return "no"
-        if self.latest > rto:
+        if self.latest > rto or self._was_still_booting:
             return "maybe"
         if self.boot is None or not self.failovers or self.doubt:
             return "unknown"
@@ -99,7 +103,10 @@ class GuestRecovery:
             yield WOULD_MISS_RTO(self.sid, rto=self.guest.rto, least=round(self._surely, 1))
         elif self.in_time == "maybe":
             late = MAY_MISS_RTO(self.sid, rto=self.guest.rto, latest=round(self.latest))
-            yield late if self.boot else late.noting("plus its boot")
+            if self._was_still_booting:
+                yield late.noting("or longer, because it was still booting when we stopped waiting")
+            else:
+                yield late if self.boot else late.noting("plus its boot")
 
     def to_json(self) -> dict[str, Any]:
         """Return the guest's row in verdict.json."""

@@ -43,7 +43,7 @@ def measured(facts: RunFacts) -> RecoveryTimes:
         copy = _range_of(not_live or timings)
         if sid not in boots:
             boots[sid] = copy
-        elif copy.ended and not boots[sid].ended:
+        elif copy.shows_system and not boots[sid].shows_system:
             boots[sid] = _completed(boots[sid], copy)
     for sid in production.own(facts):
         boots.pop(sid, None)
@@ -86,10 +86,12 @@ def _newest_boot(old: Timed | None, new: Timed) -> Timed:
         return new
     is_copy_after_restart = old.by == Timed.RESTART and new.by != Timed.RESTART
     if not is_copy_after_restart:
-        if old.ended and not new.ended:
-            return replace(new, high=max(old.high, new.high))
+        if old.shows_system and not new.ended:
+            return replace(new, high=max(old.high, new.high), unfinished=old.unfinished or new.unfinished)
         return new
-    if new.ended and not old.ended:
+    if old.unfinished:
+        return old
+    if new.shows_system and not old.ended:
         return _completed(old, new)
 
     old = replace(old, settings=old.settings or new.settings)
@@ -102,18 +104,20 @@ def _newest_boot(old: Timed | None, new: Timed) -> Timed:
 
 
 def _completed(restart: Timed, copy: Timed) -> Timed:
-    """Return the boot of a guest whose restart showed only its agent, and whose copy showed the end of the boot."""
+    """Return the boot of a guest whose restart showed only its agent, and whose copy showed its system."""
     return replace(_range_of([copy, restart]), low=restart.low)
 
 
 def _range_of(timings: Sequence[Timed]) -> Timed:
     """Return one timing that covers all of these. Its run, method and settings are those of the first."""
+    has_ended = any(timed.ended for timed in timings)
     return replace(
         timings[0],
         low=min(timed.low for timed in timings),
         high=max(timed.high for timed in timings),
         nodes=sorted({node for timed in timings for node in timed.nodes}),
-        ended=any(timed.ended for timed in timings),
+        ended=has_ended,
+        unfinished=not has_ended and any(timed.unfinished for timed in timings),
     )
 
 
@@ -171,9 +175,9 @@ def _boot(test: TestFacts, sid: str, stay: ValuePeriod, *, is_serving: bool) -> 
     has_ended = levels != {"process"} if levels else is_serving
     states = [state for state in test.told(system_state(sid)) if stay.begin[0] <= state.low < stay.end[0]]
     if states and not has_ended:
-        high = max(high, states[-1].high)  # also if it was still booting when we gave up
+        high = max(high, states[-1].high)
         has_ended = states[-1].new == BOOTED
-    return replace(_between(stay.begin, (low, high)), ended=has_ended)
+    return replace(_between(stay.begin, (low, high)), ended=has_ended, unfinished=bool(states) and not has_ended)
 
 
 def _is_cold_start(test: TestFacts, sid: str, stay: ValuePeriod) -> bool:
@@ -223,12 +227,14 @@ def _boots_of_copies(test: TestFacts) -> Iterator[tuple[str, Timed]]:
         if has_only_a_shell or COPY_RUNS not in marks or COPY_BOOTS not in marks:
             continue
         responded_from, latest = marks[COPY_BOOTS]
-        for state in states:  # also if it was still booting when we gave up
+        for state in states:
             latest = max(latest, state.high)
+        has_ended = any(state.new == BOOTED for state in states)
         boot = replace(
             _between(marks[COPY_RUNS], (responded_from, latest)),
             nodes=[fault.node or ""],
-            ended=any(state.new == BOOTED for state in states),
+            ended=has_ended,
+            unfinished=bool(states) and not has_ended,
             settings=_pairs(fault.params.get("boot_settings")),
         )
         if fault.params.get("live"):

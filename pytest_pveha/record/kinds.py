@@ -1064,6 +1064,13 @@ class Timed(Shape):
     ended: Omitted[bool] = False
     """Whether the boot was timed until the system had started or a service responded. An agent or a ping responds
     earlier. Versions before 0.6 didn't record this."""
+    unfinished: Omitted[bool] = False
+    """Whether the system said that it was still booting when we stopped waiting. Then ``high`` is no upper bound."""
+
+    @property
+    def shows_system(self) -> bool:
+        """Whether we saw more of the boot than an agent's or an address's first response."""
+        return self.ended or self.unfinished
 
 
 @model

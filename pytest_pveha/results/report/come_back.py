@@ -32,6 +32,7 @@ _BOOTS: Final = {
     Timed.COPY: "Its restored copy's agent responded within {high} (run {run}).",
     Timed.LIVE_COPY: "Its copy's agent responded within {high} during a live restore (run {run}).",
 }
+_UNFINISHED: Final = "Its boot hadn't ended after {high} (run {run})."
 _BOOTED_COPY: Final = "Its restored copy booted within {high} (run {run})."
 ONLY_AGENT: Final = "Its boot was timed only until its guest agent or its address responded. It may need longer."
 _FAILOVERS: Final = {
@@ -164,7 +165,9 @@ def _shown(guest: Forecast) -> Iterator[str]:
 
 def _boot(boot: Timed | None) -> Iterator[str]:
     """Yield how its boot was timed."""
-    if boot and boot.ended and boot.by == Timed.COPY:
+    if boot and boot.unfinished:
+        yield _told(_UNFINISHED, boot)
+    elif boot and boot.ended and boot.by == Timed.COPY:
         yield _told(_BOOTED_COPY, boot)
     elif boot:
         yield _told(_BOOTS.get(boot.by, ""), boot)

@@ -186,6 +186,14 @@ def test_an_earlier_run_counts_for_the_same_recovery_node(lab: Lab, nodes: list[
     assert open_(lab) == expected
 
 
+def test_a_guest_that_was_still_booting_is_not_proven(lab: Lab) -> None:
+    boot = {"low": 20, "high": 60, "run": "r0", "by": "copy", "nodes": ["pve2"], "unfinished": True}
+    turns(lab, **answers(web={"boot": boot, "in_time": "maybe", "result": "warning"}))
+    (guest,) = (row for row in lab.record()["completeness"]["requirements"] if row["id"] == "vm:102")
+    assert guest["state"] != "proven"
+    assert guest["why"].startswith("It was still booting when we stopped waiting")
+
+
 def test_a_new_guest_reopens_it_and_the_job_only_restores_that(lab: Lab) -> None:
     lab.blocks["backup"] = BACKUP
     restore = restore_test("vm:103")

@@ -157,7 +157,22 @@ def test_a_copy_is_timed_until_its_system_has_started(sid: str, state: str, ende
     """Waits for the missing network must not reject the guest, so the lower bound stays that of its agent."""
     entries = [*restore_of(sid), seen(copy_state(sid), None, state, 311, 500)]
     boot = measured(gather(chained(entries))).boots[sid]
-    assert (boot.low, boot.high, boot.ended) == (179, 490, ended)
+    assert (boot.low, boot.high, boot.ended, boot.unfinished) == (179, 490, ended, not ended)
+
+
+STILL_BOOTING = RecoveryTimes(boots={DB: Timed(0, 30, "r0", Timed.COPY, ["pve3"], unfinished=True)})
+
+
+def test_a_boot_that_had_not_ended_proves_no_rto() -> None:
+    assert outcome(journal(STILL_BOOTING, *SHOWN)) == WARNED
+    validate(verdict(journal(STILL_BOOTING, *SHOWN)), verdict_schema())
+
+
+@pytest.mark.parametrize(("ended", "is_still_unfinished"), [(True, False), (False, True)])
+def test_only_the_end_of_a_boot_outweighs_an_unfinished_one(ended: bool, is_still_unfinished: bool) -> None:
+    restart = booted(20, 25, ended=ended)
+    for old, new in ((STILL_BOOTING, restart), (restart, STILL_BOOTING)):
+        assert updated(old, new).boots[DB].unfinished is is_still_unfinished
 
 
 @pytest.mark.parametrize(("probe", "ended"), [("tcp", True), ("http", True), ("agent", False), ("icmp", False)])
@@ -174,6 +189,7 @@ def test_a_restarted_vm_is_timed_until_its_system_has_started(state: str, ended:
         "vm:101"
     ]
     assert (boot.low, boot.high > until_agent.high + 200, boot.ended) == (until_agent.low, True, ended)
+    assert boot.unfinished is not ended
 
 
 def test_a_restore_completes_a_restart_that_showed_only_the_agent() -> None:
