@@ -1,7 +1,7 @@
 """Judges a whole run by its journal. The same journal always gives the same verdict, and no journal raises an error.
 
-The rules are in docs/explanation/method.md, "Verdicts". What a journal lacks makes the verdict worse, never better:
-nothing is accepted that was not seen.
+The rules are in docs/reference/verdicts.md, "Of a test". What a journal lacks makes the verdict worse, never
+better: nothing is accepted that was not seen.
 """
 
 from __future__ import annotations

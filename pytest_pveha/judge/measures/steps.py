@@ -1,7 +1,4 @@
-"""The steps of a runbook that people confirmed.
-
-Method: docs/explanation/method.md, "Steps of people".
-"""
+"""The steps of a runbook that people confirmed."""
 
 from __future__ import annotations
 
