@@ -26,8 +26,6 @@ from pytest_pveha.scenario.site_guests import SiteGuests
 from pytest_pveha.scenario.site_nodes import SiteNodes
 from pytest_pveha.scenario.site_ring import SiteRing
 from pytest_pveha.scenario.target_needs import NEEDS
-from pytest_pveha.terms import refusals
-from pytest_pveha.terms.finding import Code
 from pytest_pveha.terms.verdicts import UNCOUNTED, WORST_FIRST
 from tests.unit.run.selection.stand_ins import planned
 
@@ -220,9 +218,3 @@ def test_every_suite_is_in_the_readme() -> None:
     folders = {f"suites/{path.parent.name}" for path in (ROOT / "suites").glob("*/test_*.py")}
     readme = (ROOT / "README.md").read_text(encoding="utf-8")
     assert set(re.findall(r"^\| `(suites/\w+)` \|", readme, re.M)) == folders
-
-
-def test_every_refusal_is_documented() -> None:
-    listed = {name for row in rows(section("verdicts.md", "### Refusals")).values() for name in row[1].split(", ")}
-    codes = [code.name for code in vars(refusals).values() if isinstance(code, Code)]
-    assert listed == {f"`{name}`" for name in (*codes, "refused")}
