@@ -184,9 +184,11 @@ class Evidence:
     @cached_property
     def _history(self) -> _TestHistory:
         history = _TestHistory()
+        # a run injects no fault until the earlier ones are healed
+        last_fault = max((run.folder for run in self.runs if run.entry.targets and not run.watched), default="")
         for run in self.runs:
             if not run.watched:
-                history.add(run)
+                history.add(run, is_healed=run.folder < last_fault)
         history.finish(outdated_reasons(self.inventory))
         return history
 
@@ -194,6 +196,7 @@ class Evidence:
     def tests(self) -> SiteResults:
         history, found = self._history, SiteResults(selected=self._history.selected)
         found.earlier = dict.fromkeys(history.met_rebalancing, "Ceph only rebalanced, which is no defect")
+        found.earlier |= dict.fromkeys(history.healed, "the site was healed before a later run")
         found.earlier |= dict.fromkeys(self._corrected(), "its measurements meet the present objectives")
         for name in sorted({*history.results, *history.excused, *history.absent}):
             results, why = history.results.get(name, []), ""
@@ -750,12 +753,15 @@ class _TestHistory:
         """Test → why it last didn't run."""
         self.selected: set[str] = set()
         self.met_rebalancing: list[Result] = []
+        self.healed: list[Result] = []
+        """The steps that had found nothing but a dirty site."""
         self._ruled_out: dict[str, str] = {}
         """By the live site, which only a run that selects the test asks."""
 
-    def add(self, run: SourceRun) -> None:
+    def add(self, run: SourceRun, *, is_healed: bool) -> None:
         outside = self._add_selection(run)
-        for result in (*run.results, *self._implied(run)):
+        results = [*run.results, *self._implied(run)]
+        for result in self._without_dirt(results) if is_healed else results:
             if _only_met_rebalancing(result):
                 self.met_rebalancing.append(result)
                 continue
@@ -775,6 +781,15 @@ class _TestHistory:
                     self.refused[name] = result
             elif name not in self.results and (name not in outside or result.has_found(left_out.RULED_OUT)):
                 self._ruled_out[name] = result.explanation
+
+    def _without_dirt(self, results: Iterable[Result]) -> Iterator[Result]:
+        for result in results:
+            if result.outcome is not Outcome.DIRTY:
+                yield result
+            elif left := result.once_healed():
+                yield left
+            else:
+                self.healed.append(result)
 
     def finish(self, outdated: set[str]) -> None:
         """Drop the reasons for leaving a test out that the present inventory has removed."""

@@ -18,7 +18,8 @@ from pytest_pveha.errors import EvidenceError
 from pytest_pveha.judge.caveats import caveat
 from pytest_pveha.judge.classic import lacks_its_fault, named_like
 from pytest_pveha.judge.coverage import Cell
-from pytest_pveha.judge.endings import ERROR
+from pytest_pveha.judge.endings import DIRTY, ERROR
+from pytest_pveha.judge.one_test import TestVerdict
 from pytest_pveha.judge.outages import OUTAGE_MEASURES
 from pytest_pveha.judge.records import dicts, mapping, strings, text
 from pytest_pveha.judge.stand_ins import is_own
@@ -402,6 +403,25 @@ class Result:
     def on_test_guests(self) -> bool:
         """Whether test guests stood in for production. The restore of a production guest needs none."""
         return self.run.spared and bool(self.targets) and self.targets.isdisjoint(self.run.production)
+
+    def once_healed(self) -> Result | None:
+        """Return what is left of a dirty result after the site's repair; None if nothing is.
+
+        A step keeps its other findings. A test has failed if it had injected its fault, and is unclear otherwise.
+        """
+        findings = [finding for finding in self.findings if finding.verdict != Outcome.DIRTY]
+        if "::" in self.id:
+            headline = "the site needed a repair after this test"
+            finding = replace(DIRTY(message=headline), remedy="Read its run's report, and repeat the test")
+            if self.targets:
+                findings.append(replace(finding, verdict=Outcome.REJECTED.value))
+            else:
+                findings.append(replace(finding, level="unknown", verdict=Outcome.INCONCLUSIVE.value))
+        if not any(finding.counts for finding in findings):
+            return None
+        left = TestVerdict.of(self.id, self.title, findings)
+        restated = {"verdict": left.verdict, "reason": left.reason, "findings": list(map(Finding.to_json, findings))}
+        return Result.from_json(self.run, {**self.stored, **restated})
 
     def timed(self, *outcomes: Outcome) -> set[str]:
         """Return the guests whose downtime has one of these verdicts."""
