@@ -9,6 +9,7 @@ from typing import TypeVar
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import CantTell, EvidenceError, HealFailed, NotMet, NotThere, SiteError
+from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.faults.fault import Fault
 from pytest_pveha.faults.safety.dead_man import GRACE, DeadMen
 from pytest_pveha.faults.safety.interlock import SiteSurvey
@@ -555,7 +556,14 @@ class Scenario:
                 probing.enter_context(self._watch.fast())  # a migration home pauses a guest for under a second
             # a live migration whose undo failed must not end in a restart that nobody announced
             may_relocate = not self._session.unhealed
-            heal_site(self._observer, self._found, self._objectives.settle, self._without_ha, may_relocate=may_relocate)
+            heal_site(
+                self._observer,
+                self._found,
+                self._objectives.settle,
+                self._without_ha,
+                may_relocate=may_relocate,
+                keeps_migrations=self._session.kinds == {GuestRestored.kind},
+            )
 
         if self._session.unhealed:
             raise HealFailed(

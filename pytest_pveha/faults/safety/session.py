@@ -100,6 +100,8 @@ class FaultSession:
         """The faults whose heal couldn't be confirmed. They make even a site that looks healthy dirty."""
         self.touched = False
         """Whether a fault of this session is on the register, so that the site must be compared and healed."""
+        self.kinds: set[str] = set()
+        """The kinds of these faults."""
 
     def close(self) -> None:
         """Stop monitoring the cluster, at the end of the test."""
@@ -153,6 +155,7 @@ class FaultSession:
 
         # the undo is on disk before anything changes
         self.touched = True
+        self.kinds.add(fault.kind)
         self._register.opened()
         outer_incident = observer.incident.begin()
         observer.write(FaultPlan.KIND, plan)

@@ -11,10 +11,12 @@ from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.attribution import as_before_faults, as_people_left_it, keep_places, started_again
 from pytest_pveha.observe.state.snapshot import Snapshot, by_others, outline
 from pytest_pveha.observe.state.started_at_boot import left_running, started_by_people
+from pytest_pveha.observe.state.traces import read_tasks
 from pytest_pveha.record.kinds import Note
 from pytest_pveha.terms import ha_timers
+from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.placement import Placement
-from pytest_pveha.terms.tasks import ChangeKind
+from pytest_pveha.terms.tasks import MIGRATIONS, ChangeKind
 
 QUEUED = 3 * ha_timers.ROUND
 """Seconds for which HA may not have begun a migration that somebody has requested."""
@@ -44,16 +46,38 @@ def remember_peoples_changes(observer: Observer, found: Snapshot, guests: Mappin
     at_rest = {row.sid for row in changed if _is_at_rest(observer, before, now, row)}
     sids = at_rest | _shown_by_tasks(observer, found, before, now)
     if placed := {sid: now.guests[sid] for sid in sorted(sids & now.guests.keys())}:
-        rows = ", ".join(f"{sid} is {place}" for sid, place in placed.items())
-        text = f"other people have changed guests, and healing keeps that: {rows}"
         wanted = {
             one.subject: one.after or ""
             for one in changes
             if one.what == ChangeKind.HA_STATE and one.subject in at_rest
         }
-        note = Note(text, placed=placed, wanted=wanted or None, placed_at=present)
-        note.write_to(observer.write)
-        keep_places(observer, note)
+        _remember(observer, placed, wanted, present)
+
+
+def remember_migrations(observer: Observer, found: Snapshot, now: Snapshot) -> None:
+    """Record the HA guests that have migrated, after faults that can't have caused that.
+
+    HA's rebalancer and ``ha-manager migrate`` leave no task that shows a request. Raises SiteError.
+    """
+    placed = {}
+    for sid, place in as_before_faults(observer, found).guests.items():
+        was = Placement.of(place)
+        if was.state != "running" or not _runs_where_ha_wants(now, sid) or now.guests[sid] == place:
+            continue
+        tasks = read_tasks(observer.site, observer.undisturbed_until.get((sid, place), observer.opened))
+        own = [task for task in tasks if (task.id, task.node) == (GuestId.of(sid).number, was.node)]
+        if any(task.type in MIGRATIONS and not task.failed for task in own):
+            placed[sid] = now.guests[sid]
+    if placed:
+        _remember(observer, placed, {}, observer.site.clock.now().utc / SECOND)
+
+
+def _remember(observer: Observer, placed: dict[str, str], wanted: dict[str, str], seen: float) -> None:
+    rows = ", ".join(f"{sid} is {place}" for sid, place in placed.items())
+    text = f"other people have changed guests, and healing keeps that: {rows}"
+    note = Note(text, placed=placed, wanted=wanted or None, placed_at=seen)
+    note.write_to(observer.write)
+    keep_places(observer, note)
 
 
 def _is_ours(row: GuestRow) -> bool:

@@ -25,6 +25,7 @@ from pytest_pveha.observe.site_facts import routes
 from pytest_pveha.observe.site_facts.agent_locks import cannot_start
 from pytest_pveha.observe.state import configuration
 from pytest_pveha.observe.state.attribution import HealTarget, as_before_faults, as_people_left_it, settings_as_left
+from pytest_pveha.observe.state.before_a_fault import remember_migrations
 from pytest_pveha.observe.state.settings import (
     BETWEEN,
     NOTHING,
@@ -81,6 +82,7 @@ def heal_site(
     without_ha: GuestsWithoutHa | None = None,
     *,
     may_relocate: bool = True,
+    keeps_migrations: bool = False,
 ) -> Met:
     """Wait until the site is as found, and request what HA doesn't do by itself.
 
@@ -92,6 +94,7 @@ def heal_site(
         within: seconds to wait after the last progress of a migration, a guest's start or stop, or Ceph's recovery.
         without_ha: has looked after the guests without HA so far.
         may_relocate: whether a VM that can't migrate home live is restarted there.
+        keeps_migrations: no fault can have made a guest migrate, so each one that has stays where it is.
 
     Raises:
         HealFailed: the site still differs after that time; the message says how.
@@ -108,6 +111,8 @@ def heal_site(
             now = outline(observer)
             rows = differences(left.site, now, requested)
             if rows and _is_whole(observer, now):
+                if keeps_migrations:
+                    remember_migrations(observer, found, now)
                 left = as_people_left_it(observer, found, now)
                 rows = differences(left.site, now, requested)
             if not rows:  # earlier, nodes may still be booting

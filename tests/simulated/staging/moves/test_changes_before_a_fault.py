@@ -41,6 +41,16 @@ def migrate(night: Night, *targets: str) -> None:
         assert night.where(101) == target
 
 
+@pytest.mark.parametrize(("keeps_migrations", "node"), [(True, "pve3"), (False, "pve1")])
+def test_a_migration_without_a_request_stays_if_no_fault_can_have_caused_it(keeps_migrations: bool, node: str) -> None:
+    night, found = night_with()
+    night.world.crm_command("pve1", "migrate vm:101 pve3")
+    night.site.clock.sleep(25)
+    heal_site(night.observer, found, 300, keeps_migrations=keeps_migrations)
+    heal_site(healer(night, "pveha heal"), found, 300)
+    assert night.where(101) == node
+
+
 def in_a_test(night: Night, line: FaultPlan | Note) -> None:
     line.write_to(night.observer.write)
     night.lines[-1].test = "a test"
