@@ -15,6 +15,8 @@ from pytest_pveha.handles.guests.agent import Agent, AgentForbids, CannotRun, In
 
 RANDOM_PORTS: Final = 32768
 """From here on the system hands out ports, so they differ at each boot (ip_local_port_range; Windows: 49152)."""
+BOOTED: Final = ("running", "degraded")
+"""The states of a system whose boot is over."""
 
 _DENIED: Final = 126
 _NOT_FOUND: Final = (_DENIED, 127)

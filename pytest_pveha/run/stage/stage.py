@@ -74,7 +74,7 @@ class Stage:
         self._site = changes.observer.site
 
         rto = Objectives(inventory, "evacuation").rto
-        rto_of_guest = {guest.sid: rto.of(guest) for guest in (*self._site.guests, *self._site.without_ha)}
+        rto_of_guest = {guest.sid: rto.of(guest) for guest in self._site.guests}
         self._moves = GuardedMoves(changes, rto_of_guest)
         self._late_harm = LateHarm(inventory, changes, journal, self._moves)
         self.steps = Steps(self._observer, journal)

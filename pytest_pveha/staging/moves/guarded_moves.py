@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 
 from pytest_pveha.clock import SECOND, heed_interrupt
 from pytest_pveha.handles.cluster.cluster import GuestRow
+from pytest_pveha.observe.copies import BOOTS
 from pytest_pveha.observe.progress import STALLED
 from pytest_pveha.observe.site_facts import routes
 from pytest_pveha.record.kinds import AuditLine, Note, Seen
@@ -239,12 +240,16 @@ class GuardedMoves:
             AuditLine(AUDIT, "no", in_words(unseen), unseen).write_to(self._observer.write)
 
     def _start_watch(self, move: PlannedMove, settles: float, *, down: bool = False) -> MoveWatch:
-        limit = self._boot_limit(move.sid)
-        return MoveWatch(self._observer, move, settles, limit if move.restarts or down else None, limit)
+        boots = self._boot_limit(move.sid) if move.restarts or down else None
+        return MoveWatch(self._observer, move, settles, boots, self._longest_boot(move.sid))
 
     def _boot_limit(self, sid: str) -> float:
-        """Return the guest's RTO, or the longest one, but at least the time after which any work has stalled."""
-        return max(STALLED, self._rtos.get(sid) or max(self._rtos.values(), default=0.0))
+        """Return the guest's RTO, but at least the time after which any work has stalled."""
+        return max(STALLED, self._rtos.get(sid, 0.0))
+
+    def _longest_boot(self, sid: str) -> float:
+        """Return how long a guest may be silent of which we can't tell whether it boots."""
+        return self._boot_limit(sid) if self._rtos.get(sid) else BOOTS
 
     def _travel(
         self,
@@ -278,7 +283,10 @@ class GuardedMoves:
             watched = (watches | retreating).items()
             return [f"{sid} is being checked" for sid, one in watched if not (one.is_decided or can_wait(one))]
 
-        mover.reach(name, within, undecided)
+        def is_worth_waiting() -> bool:
+            return any(watch.gets_more_time for watch in (watches | retreating).values())
+
+        mover.reach(name, within, undecided, is_worth_waiting)
         trouble.failed |= mover.failed
         for sid in sorted(mover.unanswered & mover.failed.keys()):
             trouble.unseen = mover.failed[sid]
@@ -299,7 +307,7 @@ class GuardedMoves:
         is_well = watch.works and ended == silences
         is_recovering = move.source == move.target and any(harm.subject == move.sid for harm in self.harm)
         if is_well and not is_recovering and not changes.of(Created, move.sid):
-            self.moved.add(watch, self._boot_limit(move.sid))
+            self.moved.add(watch, self._longest_boot(move.sid))
 
     def _watch(
         self, mover: Mover, watches: dict[str, MoveWatch], retreating: dict[str, MoveWatch], trouble: MoveTrouble

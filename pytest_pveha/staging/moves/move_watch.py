@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
-from pytest_pveha.clock import SECOND, Deadline, Instant
+from dataclasses import replace
+
+from pytest_pveha.clock import READ, SECOND, Deadline, Instant
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.cluster.cluster import GuestRow, GuestState
+from pytest_pveha.handles.guests.guest_system import BOOTED, system_state
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.staging.moves.colleagues import interrupted_on_purpose
 from pytest_pveha.staging.moves.planned_moves import PlannedMove
+from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.finding import Code, Finding
 from pytest_pveha.terms.move_harm import CRASHED, NOT_BACK, SILENCED
 from pytest_pveha.terms.tasks import MIGRATIONS, STARTS, ChangeKind
@@ -34,7 +38,8 @@ class MoveWatch:
     Args:
         settles: seconds for which it must respond on its new node.
         boots: seconds in which it must respond if it starts anew; None for a VM that keeps running.
-        reboots: seconds for which it may be silent once it has worked, or after a snapshot or a backup.
+        reboots: seconds for which it may be silent once it has worked, after a snapshot or a backup, or while it may
+            still boot. That is longer than ``boots`` if nobody has given it an RTO.
     """
 
     def __init__(
@@ -76,6 +81,13 @@ class MoveWatch:
         return self._settled is not None and self._patience is None and not self.is_decided
 
     @property
+    def gets_more_time(self) -> bool:
+        """Whether it is overdue, but may still boot or have another good reason for its silence."""
+        if self._patience is None or self._long_patience is None or self.is_decided:
+            return False
+        return self._patience.expired() and not self._long_patience.expired()
+
+    @property
     def pid(self) -> int:
         """The VM's process on its present node; 0 if that wasn't followed."""
         return self._pids.get(self.node, 0)
@@ -88,7 +100,10 @@ class MoveWatch:
             others_restart: we have taken down another guest, which may be its router or its database.
         """
         self.theirs = self.theirs or row is None
-        if row is None or self.theirs or self.harm or (self.works and self._due and not self._due.expired()):
+        if row is None or self.theirs or self.harm:
+            return
+        is_asked_seldom = self.works or (self.gets_more_time and self._boots is not None)
+        if is_asked_seldom and self._due and not self._due.expired():
             return
         self._due = self._clock.deadline(SELDOM)
         try:
@@ -167,7 +182,24 @@ class MoveWatch:
         elif self._is_asked_for(lasting):
             self.theirs = True
         elif not (may_be_silent and (self._has_worked or self._is_asked_for(ChangeKind.SILENT))):
+            may_still_boot = self._may_still_boot(row)
+            if may_still_boot and may_be_silent:
+                return
             self._suffers(NOT_BACK if self.move.source == self.move.target else SILENCED, trouble, how=lasting)
+            if may_still_boot and self.harm is not None:
+                headline = f"we can't tell whether {row.sid} still boots on {row.node} after {length(self._reboots)}"
+                self.harm = replace(self.harm, level="unknown", verdict="inconclusive", headline=headline)
+
+    def _may_still_boot(self, row: GuestRow) -> bool:
+        """Return whether a restarted guest without an RTO runs, and nothing shows that its boot is over."""
+        if self._boots is None or self._boots >= self._reboots or self.first_good:
+            return False
+        if self._site.cluster.guest_status(row.sid, row.node) != "running":
+            return False
+        try:
+            return system_state(self._site.inside(row.sid, row.node), self._clock.deadline(READ)) not in BOOTED
+        except SiteError:  # it has no agent, or that hasn't started yet
+            return True
 
     def _trouble(self, state: GuestState) -> str:
         if state.status != "running":

@@ -77,11 +77,18 @@ class Mover:
         self._errors: dict[str, str] = {}
         self._sending = progress.Replications()
 
-    def reach(self, name: str, within: float = progress.STALLED, watch: Callable[[], list[str]] = list) -> None:
+    def reach(
+        self,
+        name: str,
+        within: float = progress.STALLED,
+        watch: Callable[[], list[str]] = list,
+        is_worth_waiting: Callable[[], bool] = lambda: False,
+    ) -> None:
         """Go on until each guest has arrived or failed, or nothing has progressed for ``within`` seconds.
 
         Args:
             watch: is called before each step, may change the goals, and returns what else to wait for.
+            is_worth_waiting: the time doesn't count while this holds.
         """
 
         def step(observer: Observer) -> Answer:
@@ -91,8 +98,11 @@ class Mover:
             waiting = [*watch(), *self._waiting(view.manager)]
             return no("; ".join(waiting)) if waiting else yes("done")
 
+        def marks(observer: Observer) -> list[Hashable]:
+            return [self._clock.now().mono] if is_worth_waiting() else self._marks(observer)
+
         try:
-            wait_until(Condition(name, step, progress=self._marks), within, self._observer, every=EVERY)
+            wait_until(Condition(name, step, progress=marks), within, self._observer, every=EVERY)
         except (NotMet, CantTell) as error:
             self.failed |= dict.fromkeys(self.goals, error.last_seen)
             if isinstance(error, CantTell):
