@@ -7,7 +7,7 @@ from pytest_pveha.judge.intervals import Span, touches
 from pytest_pveha.judge.records import RunFacts, TestFacts
 from pytest_pveha.record.kinds import NEVER
 from pytest_pveha.terms.changes import STAYS
-from pytest_pveha.terms.tasks import POWER_OFF, ChangeKind, task_type
+from pytest_pveha.terms.tasks import HARD_STOPS, POWER_OFF, ChangeKind, task_type
 
 
 def stopped_by_others(facts: RunFacts, test: TestFacts, sid: str, moment: Span) -> bool:
@@ -15,11 +15,16 @@ def stopped_by_others(facts: RunFacts, test: TestFacts, sid: str, moment: Span) 
     if _may_have_touched(facts, test, sid):
         return False
     our_changes = facts.changed_guests.get(sid)
-    if our_changes and not _was_left_alone(test, our_changes, moment):
-        return False
+    may_be_our_move = bool(our_changes and not _was_left_alone(test, our_changes, moment))
+    moves = [*history.moves(test, sid, history.ASKED_FOR), *history.tasks(test, sid, ChangeKind.MOVED)]
     for author, task in history.causes(test, sid, ChangeKind.STOPPED | ChangeKind.ASKED_OFF):
         is_backup_or_move = task_type(task.type).busy  # a crash may happen meanwhile
-        if author.by not in STAYS or not task.id or is_backup_or_move:
+        if not task.id or is_backup_or_move:
+            continue
+        # A run never stops production by force. HA changes the guest's state first, and an aborted migration stops
+        # the process on its target.
+        is_forced_by_others = task.type in HARD_STOPS and author.by != "node" and not touches(moment, moves)
+        if not is_forced_by_others and (author.by not in STAYS or may_be_our_move):
             continue
         if our_changes and task.type == POWER_OFF:  # our move may have made it power off
             continue

@@ -6,7 +6,7 @@ from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.stops_by_others import stopped_by_others
 from pytest_pveha.results.report import downtime
 from pytest_pveha.results.report.stored_verdict import StoredVerdict
-from tests.support.journal_builder import TEST, Entry, accepted_run, chained, ns, runs, task
+from tests.support.journal_builder import TEST, Entry, accepted_run, chained, ns, runs, seen, task
 
 WORKER = "vm:902"
 MOVED = Entry("change", {"change": "move-1", "state": "undone", "guest": WORKER}, None)
@@ -38,6 +38,18 @@ def test_a_stop_that_the_run_may_have_caused_is_ours(doubt):
 @pytest.mark.parametrize(("moved_at", "theirs"), [(-60, True), (90, False)])
 def test_a_colleague_may_stop_a_guest_that_was_moved_before_the_fault(moved_at, theirs):
     assert is_theirs("hastop", moved_at=moved_at) is theirs
+
+
+@pytest.mark.parametrize("moved_at", [None, -60, 90])
+def test_a_forced_stop_is_somebody_elses_while_ha_asks_for_none(moved_at):
+    """Terraform takes a VM out of HA, and stops it before it destroys it."""
+    assert is_theirs("qmstop", moved_at=moved_at)
+
+
+def test_a_forced_stop_that_ha_or_a_fault_may_have_caused_is_ours():
+    stopping = seen(f"service/{WORKER}", "started@pve2", "request_stop@pve2", 90, 92)
+    assert not is_theirs("qmstop", more=[stopping])
+    assert not is_theirs("qmstop", node="pve1")
 
 
 def test_people_read_only_what_the_run_cost():
