@@ -6,13 +6,12 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
-from pytest_pveha.clock import READ, Instant
+from pytest_pveha.clock import READ, SECOND, Instant
 from pytest_pveha.errors import NotMet, SiteError
 from pytest_pveha.handles.backup.backups import LOCKED, Backup
 from pytest_pveha.handles.backup.closed_network import ClosedBridges, connected_nics, joined, leaks, unplugged
 from pytest_pveha.handles.backup.isolation import EMPTY_DRIVE, addresses, foreign_volumes, hazards, open_links
 from pytest_pveha.handles.backup.restored_guests import TaskState
-from pytest_pveha.handles.digests import digested
 from pytest_pveha.handles.guests import guest_process
 from pytest_pveha.handles.guests.agent import AgentAway
 from pytest_pveha.handles.guests.guest import Guest
@@ -27,10 +26,6 @@ from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.refusals import COPY_NOT_ISOLATED, RESTORE_DENIED, SITE_CHANGING, STORAGE_FILLED, refusal
 from pytest_pveha.terms.startup import start_delay
 
-_DISK = re.compile(r"(?:scsi|virtio|sata|ide|mp)\d+|rootfs")
-_PASSING = frozenset({"digest", "lock", "parent", "meta"})
-"""Keys that a backup of the guest changes: it locks it, and makes a snapshot of a container (pve-container 6.1.10,
-VZDump/LXC.pm). ``meta`` is PVE's own."""
 NO_AGENT = "No QEMU guest agent configured"
 """PVE's answer for a VM that is configured without an agent: it says nothing about the copy (qemu-server)."""
 _REFUSED = frozenset({"lxc"})
@@ -49,19 +44,19 @@ BOOT_WRITES = 100
 
 @dataclass(frozen=True, slots=True)
 class Original:
-    """The guest before its copy was made: its configuration's digest, its process and its disks."""
+    """The guest before its copy was made."""
 
     node: str
-    digest: str
     process: int
-    disks: Mapping[str, str]
+    seen: float = 0.0
+    """When it had that process (epoch seconds)."""
     saved: Mapping[str, str] | None = None
     """Its configuration in the backup, if it runs at another site. Nothing else is known of it then."""
 
     @classmethod
     def saved_as(cls, settings: Mapping[str, str]) -> Original:
         """Return a guest of another site."""
-        return cls("", "", 0, {}, settings)
+        return cls("", 0, saved=settings)
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,19 +95,20 @@ class RestoredCopy:
 
 
 def original(observer: Observer, guest: Guest) -> Original:
-    """Return the guest as it is now. SiteError if a part of it cannot be read."""
+    """Return the guest as it is now. Raises SiteError, also if it doesn't run."""
     site = observer.site
     rows = site.cluster.guests()
     if guest.sid not in rows:
         raise SiteError(f"{guest.sid} is not there")
     node = rows[guest.sid].node
-    settings = site.copies.settings(guest.sid, node)
-    if settings is None:
-        raise SiteError(f"{guest.sid} has no configuration on {node}")
-    disks = {key: value for key, value in settings.items() if _DISK.fullmatch(key)}
-    pid = guest_process.pid(site.nodes[node], guest.sid)
-    lasting = sorted(f"{key}: {value}" for key, value in settings.items() if key not in _PASSING)
-    return Original(node, digested({"": "\n".join(lasting)})[""], pid, disks)
+    seen = site.clock.now().utc / SECOND
+    return Original(node, guest_process.pid(site.nodes[node], guest.sid), seen)
+
+
+def node_of_original(observer: Observer, copy: RestoredCopy) -> str:
+    """Return the node that has the original now. Somebody may have migrated it since the restore began."""
+    row = observer.site.cluster.guests().get(copy.of.sid)
+    return row.node if row else copy.original.node
 
 
 def age(observer: Observer, backup: Backup) -> tuple[float, float]:
@@ -376,7 +372,7 @@ def reaches(observer: Observer, copy: RestoredCopy, settings: Mapping[str, str])
     """Say how the copy could disturb its original or other machines; empty if it cannot."""
     site = observer.site
     if (theirs := copy.original.saved) is None:
-        theirs = site.copies.settings(copy.of.sid, copy.original.node) or {}
+        theirs = site.copies.settings(copy.of.sid, node_of_original(observer, copy)) or {}
     reasons = []
     if copy.network is not None and copy.network.node == copy.node:
         reasons += leaks(site.nodes[copy.node], copy.network)

@@ -13,7 +13,7 @@ from pytest_pveha.observe.answer import Answer, never, no, wrong, yes
 from pytest_pveha.observe.copies import RestoredCopy
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Check
-from pytest_pveha.readiness.inside_copies import BOOTED, GUEST_TIMEOUT, soon
+from pytest_pveha.readiness.inside_copies import GUEST_TIMEOUT, soon
 from pytest_pveha.record.kinds import Seen
 from pytest_pveha.terms import expectations
 from pytest_pveha.terms.expectations import NO_PROGRAMS
@@ -25,7 +25,7 @@ SYSTEMD_APPEARS: Final = 60.0
 RESTART_PATIENCE: Final = 600.0
 """Seconds for which we wait for the end of a restarted VM's boot."""
 
-_STARTED: Final = (*BOOTED, "listening")
+_STARTED: Final = (*guest_system.BOOTED, "listening")
 _RESCUE: Final = "maintenance"
 _UNFINISHED: Final = ("initializing", "starting", _RESCUE)
 _WINDOWS_PORTS = frozenset({445, 3389, 5985})

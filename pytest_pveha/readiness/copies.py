@@ -1,25 +1,27 @@
-"""Checks of a restored copy while it exists: isolation, content, and an unchanged original."""
+"""Checks of a restored copy while it exists: isolation, content, and an unharmed original."""
 
 from __future__ import annotations
 
-from dataclasses import replace
-
-from pytest_pveha.clock import Clock
+from pytest_pveha.clock import SECOND, Clock
 from pytest_pveha.errors import AuthRefused
 from pytest_pveha.handles.guests.agent import AgentForbids, CannotRun, Inside
 from pytest_pveha.handles.guests.guest_system import ProgramFailed, checksum
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
-from pytest_pveha.observe.copies import RestoredCopy, original, reaches, settings_of
+from pytest_pveha.observe.copies import RestoredCopy, node_of_original, original, reaches, settings_of
 from pytest_pveha.observe.freezes import despite_freeze
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.state.traces import as_task, read_power_offs
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.readiness.inside_copies import forbidden
 from pytest_pveha.terms.finding import define
 from pytest_pveha.terms.guest_id import GuestId
-from pytest_pveha.terms.tasks import BACKUP
+from pytest_pveha.terms.tasks import BACKUP, STARTS, ChangeKind, PveTask, task_type
 
 HASHED = 60.0
 """Seconds allowed for reading and hashing a file in a guest."""
+
+LONGEST_TASK = 3600.0
+"""Seconds before a restore in which we look for a migration or a shutdown of the original that was still under way."""
 
 LINUX_FILES = ("/etc/machine-id", "/etc/passwd", "/etc/fstab", "/etc/os-release", "/bin/sh")
 WINDOWS_FILES = (r"C:\Windows\win.ini", r"C:\Windows\System32\drivers\etc\hosts", r"C:\Windows\System32\ntoskrnl.exe")
@@ -33,8 +35,8 @@ NOT_ISOLATED = define(
 )
 ORIGINAL_CHANGED = define(
     "original-untouched",
-    "the original guest changed while its backup was restored",
-    "Look at the guest's task history to see who changed it, and repeat the test when nobody works on it",
+    "the original guest crashed while its backup was restored",
+    "Read the journal of the guest's node, and look for lack of memory or storage errors",
 )
 OTHER_CONTENT = define(
     "same-content",
@@ -58,25 +60,37 @@ def apart(copy: RestoredCopy) -> Check:
 
 
 def untouched(copy: RestoredCopy) -> Check:
-    """Return the check that the original has the same configuration, process and disks as before."""
+    """Return the check that the original hasn't crashed. Others may edit, migrate or restart it."""
+    sid, before = copy.of.sid, copy.original
 
     def ask(observer: Observer) -> Answer:
-        before, now = copy.original, original(observer, copy.of)
-        parts = (
-            ("node", before.node, now.node),
-            ("configuration", before.digest, now.digest),
-            ("process", before.process, now.process),
-            ("disks", before.disks, now.disks),
-        )
-        changed = [f"its {name}: {was} → {is_now}" for name, was, is_now in parts if was != is_now]
-        if not changed:
-            return yes(f"{copy.of.sid} has its configuration, process and disks")
-        only_process_changed = replace(now, process=before.process) == before
-        if only_process_changed and _may_have_been_backed_up(observer, copy, now.node):
-            return cant_tell(f"{copy.of.sid} has another process, but a backup in mode `stop` may have caused that")
-        return no("; ".join(changed))
+        now = original(observer, copy.of)
+        if (now.node, now.process) == (before.node, before.process):
+            return yes(f"{sid} has the same process")
+        first = min(_starts_and_ends(observer, copy), key=lambda task: task.begin, default=None)
+        if first is not None and first.type not in STARTS:
+            return yes(f"{sid} has another process, which its task {first.type} explains")
+        if _may_have_been_backed_up(observer, copy, before.node):
+            return cant_tell(f"{sid} has another process, but a backup in mode `stop` may have caused that")
+        if first is None and now.node == before.node and GuestId.of(sid).is_container:
+            return yes(f"{sid} has rebooted itself")  # only that needs no task
+        return no(f"the process of {sid} ended on {before.node}, and no task asked for that")
 
     return Check.of(ORIGINAL_CHANGED, "Original unchanged", "The original is unchanged", ask)
+
+
+def _starts_and_ends(observer: Observer, copy: RestoredCopy) -> list[PveTask]:
+    """Return the tasks and power-offs that have started or ended a process of the original on its former node."""
+    site, sid, before = observer.site, copy.of.sid, copy.original
+    now, since = site.clock.now().utc / SECOND, int(before.seen) * SECOND
+    tasks = []
+    for listed in site.cluster.guest_tasks(sid, before.node, max(0.0, before.seen - LONGEST_TASK)):
+        task, kind = as_task(listed, now), task_type(listed.type)
+        has_started = task.type in STARTS and task.begin >= since
+        ends_a_process = ChangeKind.DOWN in kind.does and kind.begun != "to ask HA"
+        if has_started or (ends_a_process and task.end >= since and not task.failed):
+            tasks.append(task)
+    return tasks + read_power_offs(site, site.nodes[before.node], [sid], before.seen, tasks, observer.tolerate)
 
 
 def _may_have_been_backed_up(observer: Observer, copy: RestoredCopy, node: str) -> bool:
@@ -90,11 +104,12 @@ def same_content(copy: RestoredCopy) -> Check:
     """Return the check that the declared file, or else the system's files, are the same in original and copy."""
 
     def ask(observer: Observer) -> Answer:
-        return despite_freeze(observer.site, copy.of.sid, copy.original.node, lambda: compare(observer))
+        node = node_of_original(observer, copy)
+        return despite_freeze(observer.site, copy.of.sid, node, lambda: compare(observer, node))
 
-    def compare(observer: Observer) -> Answer:
+    def compare(observer: Observer, node: str) -> Answer:
         site = observer.site
-        guest, restored = site.inside(copy.of.sid, copy.original.node), site.inside(copy.sid, copy.node)
+        guest, restored = site.inside(copy.of.sid, node), site.inside(copy.sid, copy.node)
         windows = restored.is_windows()
         if not copy.file or (windows and copy.file.startswith("/")):  # a path for Linux guests doesn't apply
             return _same_system_files(site.clock, guest, restored, windows=windows)

@@ -14,7 +14,7 @@ from pytest_pveha.handles.guests import guest_system
 from pytest_pveha.handles.guests.agent import AgentForbids, CannotRun, Inside
 from pytest_pveha.observe.answer import Answer, cant_tell, never, no, wrong, yes
 from pytest_pveha.observe.condition import Condition, wait_until
-from pytest_pveha.observe.copies import RestoredCopy, reaches, settings_of
+from pytest_pveha.observe.copies import RestoredCopy, node_of_original, reaches, settings_of
 from pytest_pveha.observe.freezes import despite_freeze
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Ask, Check
@@ -27,7 +27,6 @@ GUEST_TIMEOUT = 30.0
 """Seconds allowed for one of our own programs in a guest."""
 PORTS = 180.0
 """Most seconds to wait for ports. Windows starts its delayed services two minutes after the boot."""
-BOOTED = ("running", "degraded")
 """The states of systemd after a complete boot."""
 
 COMMAND_FAILED = define(
@@ -109,7 +108,7 @@ def _units(copy: RestoredCopy) -> Check:
         def booted(_: Observer) -> Answer:
             state = guest_system.system_state(restored, deadline(GUEST_TIMEOUT))
             saw = f"systemd's state in {copy.sid} is “{state}”"
-            return yes(saw) if state in BOOTED else Answer("no", saw, final=state == "maintenance")
+            return yes(saw) if state in guest_system.BOOTED else Answer("no", saw, final=state == "maintenance")
 
         boot = soon(observer, f"the copy of {copy.of.sid} has booted", booted, copy.patience)
         if boot.verdict != "yes":  # units that haven't started yet haven't failed either
@@ -149,7 +148,8 @@ def _comparing(code: Code, copy: RestoredCopy, compare: Callable[[Observer, Insi
 
     def ask(observer: Observer) -> Answer:
         site = observer.site
-        original, restored = site.inside(copy.of.sid, copy.original.node), site.inside(copy.sid, copy.node)
+        original = site.inside(copy.of.sid, node_of_original(observer, copy))
+        restored = site.inside(copy.sid, copy.node)
         try:
             answer = despite_freeze(site, original.sid, original.node, lambda: compare(observer, original, restored))
         except CannotRun as error:

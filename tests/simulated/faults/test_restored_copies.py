@@ -29,7 +29,7 @@ from tests.support.servers_kit import PlayingGate, shell, small_site
 TAG = "pveha-0a1b2c3d-guest-restored-1"
 VM, CT = (Guest(sid, "gold", None, ()) for sid in ("vm:101", "ct:102"))
 GUESTS = [{"vmid": 101, "name": "web", "node": "pve1"}, {"vmid": 102, "name": "dns", "node": "pve2", "kind": "ct"}]
-ORIGINAL = Original("pve1", "d", 1, {})
+ORIGINAL = Original("pve1", 1)
 ROLES = [("/", [*RUNS, *RESTORES])]
 UNDO_KEYS = ("sid", "copy", "node", "storage", "volume", "size", "memory", "tag", "user", "since", "settings", "live")
 """The fields that every release's undo records have."""
@@ -102,7 +102,7 @@ class Lab:
 
     def may_start(self, fault: GuestRestored, guest: Guest) -> None:
         node = self.world.guests[int(guest.sid[3:])].config_node
-        keep_apart(self.observer, RestoredCopy(fault.copy, "pve1", guest, TAG, 0, Original(node, "d", 1, {})))
+        keep_apart(self.observer, RestoredCopy(fault.copy, "pve1", guest, TAG, 0, Original(node, 1)))
 
 
 @pytest.fixture(autouse=True)

@@ -20,7 +20,6 @@ from pytest_pveha.observe.copies import (
     age,
     answers_inside,
     keep_apart,
-    original,
     reaches,
     restored,
     unlocked,
@@ -30,7 +29,7 @@ from pytest_pveha.readiness.copies import untouched
 from tests.support.fake_site import NODES, SOON, fake_api, fake_node, fake_observer, reply, rows, state
 
 TAG = "pveha-0a1b2c3d-guest-restored-1"
-COPY = RestoredCopy("vm:9000", "n1", Guest("vm:101", "gold", None, ()), TAG, 100, Original("n2", "d", 812, {}))
+COPY = RestoredCopy("vm:9000", "n1", Guest("vm:101", "gold", None, ()), TAG, 100, Original("n2", 812, 100))
 THEIRS = {"net0": "virtio=BC:24:11:00:00:01,bridge=vmbr0", "smbios1": "uuid=a"}
 APART = {"net0": "virtio=BC:24:11:00:00:02,bridge=vmbr0,link_down=1", "smbios1": "uuid=b", "onboot": "0", "tags": TAG}
 
@@ -167,25 +166,33 @@ def test_an_age_reaches_as_far_as_the_worst_clock() -> None:
     assert high == pytest.approx(exact + 1.2, abs=0.5)
 
 
+def ran(kind: str, began: int, error: str = "") -> RecentTask:
+    return RecentTask(kind, "101", "root@pam", 20, "n2", began, error)
+
+
 @pytest.mark.parametrize(
-    ("change", "pid", "task", "verdict"),
+    ("sid", "node", "pid", "tasks", "verdict"),
     [
-        ({"lock": "backup", "parent": "vzdump", "digest": "new"}, 812, "vzdump", "yes"),
-        ({"lock": "backup", "memory": "64"}, 812, "vzdump", "no"),
-        ({}, 900, "vzdump", "cant_tell"),
-        ({}, 900, "qmstart", "no"),
+        pytest.param("vm:101", "n2", 812, [], "yes", id="edited"),
+        pytest.param("vm:101", "n3", 900, [ran("qmigrate", 110)], "yes", id="migrated"),
+        pytest.param("vm:101", "n3", 900, [ran("qmigrate", 90)], "yes", id="was migrating"),
+        pytest.param("vm:101", "n2", 900, [ran("qmstart", 140), ran("qmshutdown", 110)], "yes", id="restarted"),
+        pytest.param("ct:101", "n2", 900, [], "yes", id="rebooted itself"),
+        pytest.param("vm:101", "n2", 900, [ran("vzdump", 110)], "cant_tell", id="backed up"),
+        pytest.param("vm:101", "n2", 900, [ran("qmstart", 110), ran("qmshutdown", 10)], "no", id="crashed"),
+        pytest.param("ct:101", "n2", 900, [ran("vzstart", 110)], "no", id="container crashed"),
+        pytest.param("vm:101", "n3", 900, [ran("qmigrate", 140), ran("qmstart", 110)], "no", id="crashed first"),
+        pytest.param("vm:101", "n3", 900, [ran("qmigrate", 110, "aborted")], "no", id="recovered"),
     ],
 )
-def test_a_backup_of_the_original_is_no_change(
-    monkeypatch: pytest.MonkeyPatch, change: dict[str, str], pid: int, task: str, verdict: str
+def test_only_a_crash_of_the_original_rejects(
+    monkeypatch: pytest.MonkeyPatch, sid: str, node: str, pid: int, tasks: list[RecentTask], verdict: str
 ) -> None:
-    here, pids = observer(), [pid, 812]
-    monkeypatch.setattr("pytest_pveha.handles.guests.guest_process.pid", lambda node, sid: pids.pop())
-    tasks = (RecentTask(task, "", "root@pam", node="n2"),)
-    state(here.site.cluster, guests=rows("vm:101", node="n2"), recent_tasks=tasks)
-    copy = replace(COPY, original=original(here, COPY.of))
-    state(here.site.copies, settings=THEIRS | change)
-    assert untouched(copy).ask(here).verdict == verdict
+    here = observer()
+    monkeypatch.setattr("pytest_pveha.handles.guests.guest_process.pid", lambda node, sid: pid)
+    monkeypatch.setattr("pytest_pveha.observe.state.traces.power_offs", lambda node, since: [])
+    state(here.site.cluster, guests=rows(sid, node=node), guest_tasks=tasks, recent_tasks=tuple(tasks))
+    assert untouched(replace(COPY, of=replace(COPY.of, sid=sid))).ask(here).verdict == verdict
 
 
 def test_the_boot_is_not_awaited_after_a_live_restore_has_failed() -> None:

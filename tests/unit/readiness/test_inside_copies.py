@@ -27,10 +27,10 @@ from pytest_pveha.readiness.copies import LINUX_FILES, same_content
 from pytest_pveha.readiness.inside_copies import application
 from pytest_pveha.scenario.restores import Budget
 from pytest_pveha.terms.startup import start_order
-from tests.support.fake_site import NOW, SOON, fake, fake_api, fake_observer, fake_site, reply
+from tests.support.fake_site import NOW, SOON, fake, fake_api, fake_observer, fake_site, reply, rows
 
 WEB = Guest("vm:101", "gold", None, ())
-COPY = RestoredCopy("vm:9000", "n1", WEB, "tag", 100, Original("n2", "d", 8, {}), compared=True, patience=60)
+COPY = RestoredCopy("vm:9000", "n1", WEB, "tag", 100, Original("n2", 8), compared=True, patience=60)
 COMMAND = replace(COPY, command=("mysqladmin", "-psecret", "ping"), compared=False)
 
 Output = tuple[int, str] | Exception
@@ -234,7 +234,11 @@ def system_files(digits: str) -> Programs:
     ],
 )
 def test_system_files_can_prove_a_restore_but_never_fail_it(original, restored, verdict) -> None:
-    observer = fake_observer(inside=lambda sid, node: system(sid, restored if sid == COPY.sid else original))
+    """The original has migrated to n3 meanwhile."""
+    guests = {(COPY.sid, "n1"): restored, (WEB.sid, "n3"): original}
+    observer = fake_observer(
+        cluster=dict(guests=rows(WEB.sid, node="n3")), inside=lambda sid, node: system(sid, guests[sid, node])
+    )
     assert ask(same_content(COPY).ask, observer).verdict == verdict
 
 
