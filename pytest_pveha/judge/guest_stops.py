@@ -64,7 +64,7 @@ def _row(
         harm: the findings of all audits.
     """
     stops, by_others = _count_stops(facts, sid, running)
-    codes = Counter(finding.code for finding in harm if finding.subject == sid)
+    codes = Counter(finding.code for finding in harm if finding.subject == sid and finding.level != "unknown")
     further_crashes = max(0, codes[CRASHED.name] - stops[CRASH])  # they explain as many of the unknown ends
     # a later look may show that it crashed, but not how often, nor for how long
     ended_unwatched = facts.left is not None and sid in (facts.left.unwatched_ends or ())

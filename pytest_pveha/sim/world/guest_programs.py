@@ -6,6 +6,7 @@ import hashlib
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
+from pytest_pveha.clock import SECOND
 from pytest_pveha.sim.world.configs import config_of
 from pytest_pveha.sim.world.model import Guest
 
@@ -33,6 +34,10 @@ def run(world: Core, guest: Guest, words: Sequence[str]) -> tuple[int, str, str]
     """Run an installed program in the guest; return its status, output and errors."""
     ask = world.points.ask
     is_booting = bool(guest.content) and not any(process.answering for process in guest.processes.values())
+    if guest.kind == "ct":
+        for process in guest.processes.values():
+            age = (world.timeline.now - process.booted_at) / SECOND
+            is_booting = is_booting or (not process.answering and age < process.boot_seconds)
     match list(words):
         case ["env", program, *_]:
             missing = 127, "", f"env: '{program}': No such file or directory\n"

@@ -25,6 +25,8 @@ SELDOM = 15.0
 _SAVING = ("backup", "snapshot")
 """The locks under which a guest may be silent for any time."""
 
+_LASTING = ChangeKind.DOWN | ChangeKind.PAUSED
+
 _LONGEST_MIGRATION = 3600.0
 """Seconds before the watch in which we look for the start of a migration that was still under way."""
 
@@ -175,20 +177,26 @@ class MoveWatch:
     def _judge_silence(self, row: GuestRow, trouble: str) -> None:
         """A stop or a pause lasts. A snapshot, a backup or a reboot only explains a silence that ends."""
         may_be_silent = self._long_patience is not None and not self._long_patience.expired()
-        lasting = ChangeKind.DOWN | ChangeKind.PAUSED
         if row.lock in _SAVING:
             if not may_be_silent:
                 self.unseen = f"we can't tell whether {row.sid} works on {row.node}: {trouble} during its {row.lock}"
-        elif self._is_asked_for(lasting):
+        elif self._is_asked_for(_LASTING):
             self.theirs = True
         elif not (may_be_silent and (self._has_worked or self._is_asked_for(ChangeKind.SILENT))):
-            may_still_boot = self._may_still_boot(row)
-            if may_still_boot and may_be_silent:
-                return
-            self._suffers(NOT_BACK if self.move.source == self.move.target else SILENCED, trouble, how=lasting)
-            if may_still_boot and self.harm is not None:
-                headline = f"we can't tell whether {row.sid} still boots on {row.node} after {length(self._reboots)}"
-                self.harm = replace(self.harm, level="unknown", verdict="inconclusive", headline=headline)
+            self._judge_unexplained(row, trouble, may_be_silent=may_be_silent)
+
+    def _judge_unexplained(self, row: GuestRow, trouble: str, *, may_be_silent: bool) -> None:
+        """Note the harm, unless the guest may still boot. One that has no other node to go back to may just wait."""
+        has_stayed = self.move.source == self.move.target
+        if may_be_silent and has_stayed and self._boots is not None:
+            return
+        may_still_boot = self._may_still_boot(row)
+        if may_be_silent and may_still_boot:
+            return
+        self._suffers(NOT_BACK if has_stayed else SILENCED, trouble, how=_LASTING)
+        if may_still_boot and self.harm is not None:
+            headline = f"we can't tell whether {row.sid} still boots on {row.node} after {length(self._reboots)}"
+            self.harm = replace(self.harm, level="unknown", verdict="inconclusive", headline=headline)
 
     def _may_still_boot(self, row: GuestRow) -> bool:
         """Return whether a restarted guest without an RTO runs, and nothing shows that its boot is over."""
