@@ -12,7 +12,7 @@ def booting_for(seconds, slow):
     return night
 
 
-@pytest.mark.parametrize("slow", [local(202), pytest.param(guest(202, kind="ct"), marks=pytest.mark.slow)])
+@pytest.mark.parametrize("slow", [local(202), guest(202, kind="ct")])
 def test_a_slow_boot_is_awaited(slow):
     night = booting_for(390, slow)
     assert (night.end(), night.harm, night.where(202)) == ([], [], HOME)
