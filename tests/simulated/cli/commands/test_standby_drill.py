@@ -126,7 +126,6 @@ def test_a_guest_that_no_drill_can_restore_is_last_and_can_be_accepted_by_name()
     assert record["standby"]["guests"][-1]["guest"] == "vm:101"
 
 
-@pytest.mark.usefixtures("in_process")
 def test_the_plan_names_the_guests_that_the_record_will_lack():
     first_site = [
         {"id": "vm:101", "settings": {"usb0": "host=1234:0001"}},
@@ -134,8 +133,9 @@ def test_the_plan_names_the_guests_that_the_record_will_lack():
         {"id": "vm:104", "settings": {"scsi1": "ceph:vm-104-disk-1,backup=0,size=500G"}},
     ]
     standby = BLOCKS["standby"] | {"guests": BLOCKS["standby"]["guests"] | {"vm:104": {"tier": "gold"}}}
-    with whole_run.place() as here:
-        here.inventory(BLOCKS | {"standby": standby}, **PLAYED | {"first_site": first_site})
+    names = {"site": {"name": "standby"}, "cluster": {"name": "munich"}}
+    played = PLAYED | {"first_site": first_site}
+    with lasting_site({**names, **BLOCKS, "standby": standby, "simulator": played}) as here:
         here.type("plan", SITE, "--preset", "acceptance", "--json", "plan.json")
         announced = {gap["id"] for gap in json.loads((here.folder / "plan.json").read_text())["stays_unproven"]}
         here.type("run", SITE, "--preset", "acceptance")
