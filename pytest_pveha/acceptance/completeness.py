@@ -11,6 +11,7 @@ from pytest_pveha.acceptance.next_runs import NextCommands, steps
 from pytest_pveha.acceptance.status import status_after
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.run.present import PresentSite
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Completeness
 
 
@@ -27,6 +28,9 @@ def completeness(status: Status, commands: NextCommands) -> Completeness:
     return Completeness(criteria(status), tuple(steps(status, commands)), attest(status), until)
 
 
-def after_run(folder: Path, inventory: InventoryFile) -> Completeness:
+def after_run(
+    folder: Path, inventory: InventoryFile, present: PresentSite | None = None, signing_key: Path | None = None
+) -> Completeness:
     """Return how far the site has come with the run in that folder, which needs a verdict, but no seal yet."""
-    return completeness(status_after(folder, inventory, LiveClock().utc()), NextCommands(inventory, folder.parents[1]))
+    status = status_after(folder, inventory, present, LiveClock().utc())
+    return completeness(status, NextCommands(inventory, folder.parents[1], signing_key))

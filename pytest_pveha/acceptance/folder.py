@@ -7,8 +7,9 @@ import json
 import shutil
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime
+from functools import cached_property
 from pathlib import Path
 from typing import Final
 
@@ -21,11 +22,11 @@ from pytest_pveha.acceptance.rows import Record
 from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import EvidenceError, UsageError
-from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.record.evidence.manifest import MANIFEST, RECORD, RECORDS, SIGNATURE, SOURCES, digest
 from pytest_pveha.results.history.runs import Tell
 from pytest_pveha.results.report.html import STYLE, style, templates
-from pytest_pveha.run.present import PresentSite
+from pytest_pveha.run.present import PresentSite, look
 from pytest_pveha.run.result_files import ResultFiles
 from pytest_pveha.whole_files import write_whole
 
@@ -44,6 +45,24 @@ class WrittenRecord:
     @property
     def pdf(self) -> Path:
         return self.folder / PDF
+
+
+@dataclass(frozen=True)
+class ComingRecord:
+    """The record that follows a run. The run's report is sealed first, links to it, and shares its look at the site."""
+
+    inventory_path: Path
+    signing_key: Path | None
+    name: str = field(default_factory=lambda: record_name(LiveClock().utc()))
+
+    @cached_property
+    def inventory(self) -> InventoryFile:
+        """The inventory as it is now, because the run has taken hours. Raises PvehaError."""
+        return load(self.inventory_path)
+
+    @cached_property
+    def present(self) -> PresentSite:
+        return look(self.inventory)
 
 
 def record_name(at: datetime) -> str:

@@ -149,7 +149,8 @@ def _retries(status: Status, commands: NextCommands) -> Iterator[NextStep]:
     for needed in status.unprovable:
         if needed.retry is None:
             continue
-        if needed.retry.awaits_evacuation and _is_for_one_run(status.evidence, needed.retry):
+        is_for_one_run = _wants_one_run(status.evidence) and _is_in_acceptance(status.evidence, needed.retry)
+        if needed.retry.awaits_evacuation and is_for_one_run:
             together.append(needed)
         else:
             by_way.setdefault(needed.retry, []).append(needed)
@@ -174,12 +175,18 @@ def _once_emptied(unproven: Sequence[Requirement], commands: NextCommands) -> Ne
 
 
 def _runs(status: Status, due: Sequence[Requirement]) -> Iterator[_Run]:
+    """Yield the runs. One acceptance replaces several commands, even if it needs another consent than the site has."""
     site = status.evidence
-    together = [needed for needed in due if _is_for_one_run(site, needed.way or QUICK)]
-    if together and _job_would_start(status):
+    together = [needed for needed in due if _is_in_acceptance(site, needed.way or QUICK)]
+    is_better = _wants_one_run(site) or len(list(_separate_runs(site, together))) > 1
+    if together and is_better and _job_would_start(status):
         run = _run(site, QUICK, together, 1)
         yield replace(run, options=["--preset", purposes.ACCEPTANCE], purpose=purposes.ACCEPTANCE, only_due=True)
         due = [needed for needed in due if needed not in together]
+    yield from _separate_runs(site, due)
+
+
+def _separate_runs(site: Evidence, due: Sequence[Requirement]) -> Iterator[_Run]:
     by_way: dict[ProvingRun, list[Requirement]] = {}
     has_preset = any(needed.way == QUICK for needed in due)
     for needed in sorted(due, key=lambda needed: needed.state is not State.FAILED):
@@ -200,11 +207,15 @@ def _runs(status: Status, due: Sequence[Requirement]) -> Iterator[_Run]:
         yield _restores(restores)
 
 
-def _is_for_one_run(site: Evidence, way: ProvingRun) -> bool:
-    """Return whether the preset ``acceptance`` has that run's tests, and the site has no consent for another way."""
+def _wants_one_run(site: Evidence) -> bool:
+    """Return whether the site has no consent for another way than the preset ``acceptance``."""
     consent = site.inventory.model.consent
-    is_wanted = consent.purpose == purposes.ACCEPTANCE if consent else not site.inventory.simulated
-    if not is_wanted or way.production or way.scope:
+    return consent.purpose == purposes.ACCEPTANCE if consent else not site.inventory.simulated
+
+
+def _is_in_acceptance(site: Evidence, way: ProvingRun) -> bool:
+    """Return whether the preset ``acceptance`` has that run's tests."""
+    if way.production or way.scope:
         return False
     return not way.test or any(run.is_preset and way.test in map(without_file, run.selected) for run in site.runs)
 

@@ -151,7 +151,7 @@ def _sentence(record: Record, found: Sequence[VerdictReason]) -> str:
 
 
 def _sign(record: Record) -> NextStep:
-    repeat = f"Repeat the tests after an update, and by {record.completeness.until} at the latest."
+    repeat = summary.when_to_repeat(record.completeness)
     if record.unchecked:
         return NextStep(f"To sign for the present state, write a new record once all can be checked. {repeat}", ())
     return NextStep(f"Sign this record. {repeat}", ())

@@ -110,7 +110,7 @@ def _first_page(document: AcceptanceDocument) -> list[Any]:
     page.append(_text(document.attestation, _BODY, spaceBefore=8))
     lines = [("LINEABOVE", (column, 0), (column, 0), 0.6, _INK) for column in (0, 2, 4)]
     for role, name in document.signers.items():
-        labels = (f"{role}: {name or 'name'}", "", "Place and date", "", "Signature")
+        labels = (f"{role}: {name}" if name else f"{role} (name)", "", "Place and date", "", "Signature")
         cells = [_text(label, _NOTE, _SOFT) for label in labels]
         page += [platypus.Spacer(0, 24), _grid([cells], (36, 3, 24, 3, 34), 2, *lines)]
     return page
@@ -149,7 +149,7 @@ def _measured(summary: Summary) -> Iterator[Any]:
 def _scope(summary: Summary) -> Iterator[Any]:
     rows = []
     for fact in summary.scope:
-        rows.append([_text(fact.label, _BODY), [_text(fact.value, _BODY, bold=True), *_small(fact.note)]])
+        rows.append([_text(fact.heading, _BODY), [_text(fact.value, _BODY, bold=True), *_small(fact.note)]])
     if rows:
         yield _heading(COVERS)
         yield _grid(rows, (25, 75), 1.5, _RULED)

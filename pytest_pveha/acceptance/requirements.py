@@ -37,6 +37,7 @@ from pytest_pveha.readiness.backups import NO_BACKUP
 from pytest_pveha.readiness.defaults import shutdown_policy
 from pytest_pveha.readiness.responding import PROCESS_ONLY
 from pytest_pveha.results.report import words
+from pytest_pveha.results.report.answer import stayed_down
 from pytest_pveha.results.report.come_back import ONLY_AGENT
 from pytest_pveha.results.report.values import Forecast, InTime, Outcome
 from pytest_pveha.run.present import HaGuest
@@ -458,6 +459,8 @@ class _Guest:
         guest, outlook, answer = self._guest, self.present.outlook, self._answer
         if outlook is not None and outlook.why:
             return self._stays_down(outlook.why, is_certain=not outlook.restarts)
+        if late := self._late_in_a_test():
+            return late
         if self.sid not in self.site.rtos and not self.site.inventory.lacks_guests:
             return guest.unprovable("The inventory gives it no RTO.", "List it under `guests`, or use `find_guests`.")
         if answer is None or not answer.forecast.ha:
@@ -484,6 +487,16 @@ class _Guest:
             why = f"Its recovery may take {length(forecast.latest)}, and its RTO is {limit(forecast.rto)}."
             return guest.unprovable(why, _SPEED_UP, retry=self._timing)
         return self._by_measurements(answer)
+
+    def _late_in_a_test(self) -> Requirement | None:
+        """Return it as failed if it has missed its RTO in a test whose rejection still counts."""
+        for result in self.site.fresh:
+            if not result.outcome.is_failure or self.site.is_another_guest(self.sid, result.run):
+                continue
+            for claim in result.claims:
+                if (claim.subject, claim.measure, claim.outcome) == (self.sid, "recovery_time", Outcome.REJECTED):
+                    return self._guest.failed(stayed_down("It", claim, result.id), repetition(self.site, result))
+        return None
 
     def _earlier_doubt(self) -> str:
         """Return the doubt that a failed test has cast on its forecast, for as long as that failure counts."""

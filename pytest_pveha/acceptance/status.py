@@ -67,14 +67,15 @@ def read_status(
     return evaluate(_evidence(inventory, runs, gaps, present, now), accepted)
 
 
-def status_after(folder: Path, inventory: InventoryFile, now: datetime) -> Status:
-    """Return the state with the run in that folder, which needs a verdict, but no seal yet."""
+def status_after(folder: Path, inventory: InventoryFile, present: PresentSite | None, now: datetime) -> Status:
+    """Return what ``read_status`` will return once the run in that folder is sealed. That needs its verdict."""
     reports, verdict = folder.parents[1], json.loads((folder / "verdict.json").read_bytes())
     own = SourceRun.read(folder.parent, entry(folder.name, read(folder / "journal.jsonl"), verdict))
-    present = _or_last_look(reports, inventory, None)
+    present = _or_last_look(reports, inventory, present)
     runs, gaps = read_sources(reports, DeclaredSite.by(inventory), present.runs, every=False)
     runs = [*(run for run in runs if run.folder != own.folder), own]
     gaps = [gap for gap in gaps if gap.name not in (own.folder, own.id)]
+    present = _with_open_failures(present, _last_look(reports, inventory), runs)
     return evaluate(_evidence(inventory, runs, gaps, present, now))
 
 
@@ -122,7 +123,9 @@ def _or_last_look(reports: Path, inventory: InventoryFile, present: PresentSite 
 
 def _with_open_failures(present: PresentSite, last: PresentSite | None, runs: Sequence[SourceRun]) -> PresentSite:
     """Keep what the last look found in the checks that can't tell now, unless a run has asked them since."""
-    if last is None or any(run.checks for run in runs if not last.is_newer_than(run.folder)):
+    if last is None or not present.is_live:
+        return present
+    if any(run.checks for run in runs if not last.is_newer_than(run.folder)):
         return present
     untold = {check.id for check in map(lasting_answer, present.checks) if not check.is_answered}
     kept = [check for check in last.checks if check.id in untold and _objects(lasting_answer(check))]

@@ -7,23 +7,21 @@ from dataclasses import dataclass
 
 import pytest
 
-from pytest_pveha.acceptance.folder import WrittenRecord, write_record
+from pytest_pveha.acceptance.folder import ComingRecord, WrittenRecord, write_record
 from pytest_pveha.acceptance.model import QUICK, Status
 from pytest_pveha.acceptance.requirements import evaluate
 from pytest_pveha.errors import PvehaError
 from pytest_pveha.hooks.conclusion import UNRECORDED, evidence
 from pytest_pveha.hooks.progress import Progress
-from pytest_pveha.inventory import InventoryFile, load
 from pytest_pveha.judge.verdict import exit_code
 from pytest_pveha.results.report import last_screen
 from pytest_pveha.results.report.last_screen import Need, Part
 from pytest_pveha.results.report.plan import gap_lines
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.terminal import Styled
-from pytest_pveha.run.folder import given_key, reports
+from pytest_pveha.run.folder import reports
 from pytest_pveha.run.planning.gaps import RecordOutlook
 from pytest_pveha.run.planning.unseen_needs import NOT_TRIED
-from pytest_pveha.run.present import look
 from pytest_pveha.run.run import Run
 from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.finding import Finding
@@ -67,13 +65,12 @@ class FinalRecord:
     """Why it couldn't be written."""
 
     @classmethod
-    def write(cls, config: pytest.Config, inventory: InventoryFile, progress: Progress, name: str) -> FinalRecord:
-        """Do what ``pveha acceptance`` does. The guests are read again, because the run has taken hours."""
+    def write(cls, config: pytest.Config, coming: ComingRecord, progress: Progress) -> FinalRecord:
+        """Do what ``pveha acceptance`` does."""
         try:
-            with progress.busy("reading the cluster, and writing the acceptance record"):
-                current = load(inventory.path)
-                key = given_key(config)
-                return cls(write_record(reports(config), current, look(current), signing_key=key, name=name))
+            with progress.busy("writing the acceptance record"):
+                folder, key = reports(config), coming.signing_key
+                return cls(write_record(folder, coming.inventory, coming.present, signing_key=key, name=coming.name))
         except PvehaError as error:
             return cls(None, str(error))
 

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from pytest_pveha.acceptance.completeness import after_run
-from pytest_pveha.acceptance.folder import link_from_run
+from pytest_pveha.acceptance.folder import ComingRecord, link_from_run
 from pytest_pveha.errors import PvehaError, printable
 from pytest_pveha.faults import update_command
 from pytest_pveha.hooks.progress import Progress
@@ -32,7 +32,7 @@ from pytest_pveha.run.result_files import ResultFiles
 from pytest_pveha.run.run import Run
 from pytest_pveha.run.selection import rest
 from pytest_pveha.staging.moves import rebalancing
-from pytest_pveha.terms.completeness import NextStep
+from pytest_pveha.terms.completeness import Completeness, NextStep
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.estimates import as_range
 from pytest_pveha.terms.expectations import REBOOT_ENDS
@@ -57,18 +57,18 @@ SUMMARY = pytest.StashKey[Summary]()
 
 
 def outlook(
-    progress: Progress, run: Run, verdict: Verdict, arguments: Sequence[str], record: str | None
+    progress: Progress, run: Run, verdict: Verdict, arguments: Sequence[str], record: ComingRecord | None
 ) -> dict[str, Any]:
     """Return for environment.json how complete the site's acceptance is with this run, and what to do next.
 
     Args:
         arguments: pytest's.
-        record: the name of the acceptance record that the session writes next. That has the further steps.
+        record: the acceptance record that the session writes next. That has the further steps.
     """
     completeness = None
     if run.asked.destructive and not run.declared.updating:
         with contextlib.suppress(OSError, ValueError, LookupError, TypeError, PvehaError):  # that spoils no run
-            completeness = after_run(run.folder, run.declared)
+            completeness = _completeness(progress, run, record)
     steps = _how_to_continue(run, verdict, arguments, progress.path(run.folder))
     if _is_updating(run, verdict):  # its command isn't stored, because it may hold a secret
         steps.append(NextStep("Continue the update: repeat its command with --continue.", ()))
@@ -77,8 +77,15 @@ def outlook(
     return {
         "completeness": completeness and completeness.to_json(),
         "next": [asdict(step) for step in steps],
-        "record": record and link_from_run(record),
+        "record": record and link_from_run(record.name),
     }
+
+
+def _completeness(progress: Progress, run: Run, record: ComingRecord | None) -> Completeness:
+    if record is None:
+        return after_run(run.folder, run.declared)
+    with progress.busy("reading the cluster for the acceptance record"):
+        return after_run(run.folder, record.inventory, record.present, record.signing_key)
 
 
 def conclude(

@@ -12,7 +12,7 @@ from typing import Any, NoReturn
 
 import pytest
 
-from pytest_pveha.acceptance.folder import record_name
+from pytest_pveha.acceptance.folder import ComingRecord
 from pytest_pveha.acceptance.overview import list_site
 from pytest_pveha.acceptance.repetition import DueRun, due_run, due_steps
 from pytest_pveha.clock import LiveClock
@@ -39,7 +39,7 @@ from pytest_pveha.results.report.words import clean
 from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.crash_notice import type_heal, unhealed_notice
 from pytest_pveha.run.current import OPEN_RUN
-from pytest_pveha.run.folder import RunFolder, signing_key
+from pytest_pveha.run.folder import RunFolder, given_key, signing_key
 from pytest_pveha.run.notify import notify_verdict
 from pytest_pveha.run.plan import found_scene
 from pytest_pveha.run.planning.coming_guests import scene_with
@@ -105,7 +105,7 @@ class RunSession:
         self._tests_began = False
         self._verdict: Verdict | None = None
         self._environment: dict[str, Any] = {}
-        self._record_name: str | None = None
+        self._coming_record: ComingRecord | None = None
         self._run_folder: RunFolder | None = None
         if inventory is not None and not config.option.collectonly:
             self._run_folder = RunFolder(config, inventory)
@@ -425,8 +425,8 @@ class RunSession:
     def _conclude(self, session: pytest.Session, run: Run, verdict: Verdict, sealed: list[str]) -> None:
         """Write the record if one follows, pass the verdict on, and print the summary."""
         progress, estimate, record = self._progress, self._outcomes.estimate, None
-        if self._record_name is not None:
-            record = FinalRecord.write(self._config, run.declared, progress, self._record_name)
+        if self._coming_record is not None:
+            record = FinalRecord.write(self._config, self._coming_record, progress)
             if session.exitstatus in (0, conclusion.REGRESSION, conclusion.WARNED):
                 session.exitstatus = record.exit_code or session.exitstatus
         stored = StoredRun.read(verdict.to_json(), self._environment)
@@ -480,9 +480,9 @@ class RunSession:
         self._renewals += unknown_certificates(run.site)
         self._progress.clear()
         typed = [str(word) for word in self._config.invocation_params.args]
-        if self._ends_with_record(verdict):  # the report is sealed first, and links to it
-            self._record_name = record_name(LiveClock().utc())
-        outlook = partial(conclusion.outlook, self._progress, run, verdict, typed, self._record_name)
+        if self._ends_with_record(verdict):
+            self._coming_record = ComingRecord(run.declared.path, given_key(self._config))
+        outlook = partial(conclusion.outlook, self._progress, run, verdict, typed, self._coming_record)
         add_entries(self._config, verdict)
         self._environment = run_folder.write(run, verdict, LiveClock().now().iso(), outlook)
         summary = self._config.stash[conclusion.SUMMARY] = summarise(

@@ -10,6 +10,8 @@ from dataclasses import dataclass, field, fields, is_dataclass
 from types import MappingProxyType
 from typing import Any, Final
 
+from pytest_pveha.terms.finding import Finding
+
 SCHEMA: Final = 1
 
 _OPTIONAL: Final = MappingProxyType({"optional": True})
@@ -193,6 +195,10 @@ class LeftOutTest:
     reason: str = ""
     finding: Mapping[str, Any] | None = field(default=None, metadata=_OPTIONAL)
     """The reason, as ``Finding.to_json`` returns it."""
+
+    @property
+    def remedy(self) -> str:
+        return Finding.from_json(self.finding).remedy if self.finding else ""
 
 
 @dataclass(frozen=True, slots=True)

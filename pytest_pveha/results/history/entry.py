@@ -12,7 +12,7 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.judge import recovery_times
 from pytest_pveha.judge.coverage import Cell, Proof, proofs
 from pytest_pveha.judge.gathering import gather
-from pytest_pveha.judge.records import RunFacts, TestFacts, dicts, integer, mapping, strings, text
+from pytest_pveha.judge.records import RunFacts, TestFacts, dicts, mapping, strings, text
 from pytest_pveha.judge.tested_nodes import node_verdicts
 from pytest_pveha.record.journal import Line, of_kind
 from pytest_pveha.record.kinds import EventLine, Note, PlanLine, RecoveryTimes, TestClose, TestOpen
@@ -57,10 +57,6 @@ class HistoryEntry:
     past: PastRun
     inventory: str = ""
     """The SHA-256 of the inventory file."""
-    proven: int = 0
-    """Number of proven cells of the coverage map after the run."""
-    provable: int = 0
-    """Number of all cells of that map."""
     proofs: tuple[Proof, ...] = ()
     """What this run proved."""
     seconds: Mapping[str, float] = field(default_factory=dict)
@@ -123,7 +119,6 @@ class HistoryEntry:
             "simulated": self.simulated,
             "past": self.past.to_json(),
             "inventory": self.inventory,
-            "coverage": [self.proven, self.provable],
             "proofs": [proof.to_json() for proof in self.proofs],
             "seconds": dict(self.seconds),
             "accepted": list(self.accepted),
@@ -160,8 +155,6 @@ class HistoryEntry:
             simulated=content["simulated"],
             past=PastRun(past["run"], past["at"], past["verdict"], past["pve"], past["whole"]),
             inventory=content["inventory"],
-            proven=content["coverage"][0],
-            provable=content["coverage"][1],
             proofs=tuple(
                 Proof(Cell(row["fault"], row["role"], row["subject"]), row["at"], row["run"], row["test"])
                 for row in content["proofs"]
@@ -209,7 +202,6 @@ def entry(folder: str, lines: list[Line], verdict: Mapping[str, Any]) -> History
     facts = gather(lines)
     opened = facts.opened
     tests = [_Judged(text(row.get("id")), text(row.get("verdict"))) for row in dicts(verdict.get("tests"))]
-    coverage = mapping(verdict.get("coverage"))
     return HistoryEntry(
         folder=folder,
         site=opened.site,
@@ -217,8 +209,6 @@ def entry(folder: str, lines: list[Line], verdict: Mapping[str, Any]) -> History
         simulated=opened.simulated,
         past=_past(facts, verdict, tests),
         inventory=opened.inventory_sha256,
-        proven=integer(coverage.get("proven")) or 0,
-        provable=integer(coverage.get("of")) or 0,
         proofs=tuple(proofs(tests, facts)),
         seconds=_seconds(lines, tests),
         accepted=tuple(plain(test.id) for test in tests if test.verdict == "accepted"),

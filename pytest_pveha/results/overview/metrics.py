@@ -31,8 +31,8 @@ def write_metrics(path: Path, standings: Iterable[SiteStatus], now: datetime) ->
     look = gauge("last_run_timestamp_seconds", "When the last run began, also if it broke nothing")
     recovery = gauge("recovery_seconds", "Headline figures of the last destructive run", "figure")
     regression = gauge("regression", "1 if the last destructive run was worse than its baseline, otherwise 0")
-    proven = gauge("coverage_proven", "Combinations of fault, role and target that were ever proven")
-    provable = gauge("coverage_total", "All combinations of fault, role and target of the site")
+    proven = gauge("coverage_proven", "Classic tests, nodes and HA guests that are proven now")
+    provable = gauge("coverage_total", "Classic tests, nodes and HA guests that the acceptance needs")
     due = gauge("due_timestamp_seconds", "When the site must be tested again")
     for status in standings:
         site = clean(status.declared.site), str(status.declared.simulated).lower()

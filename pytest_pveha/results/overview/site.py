@@ -91,6 +91,7 @@ class SiteStatus:
     """When the run began that gave the newest proof (ISO 8601, UTC)."""
     proven: int = 0
     provable: int = 0
+    """These two count what the acceptance needs: classic tests, nodes and HA guests."""
     due: tuple[DueFaults, ...] = ()
     """What must be tested again, the most urgent first. Empty if nothing was ever tested."""
     uncounted: int = 0

@@ -41,6 +41,9 @@ class Answer:
     """The seconds that the lead promises; None if it promises nothing."""
     rto: float | None = None
     """The RTO of the guest that takes so long."""
+    late_guest: str = ""
+    at_least: float | None = None
+    """These two are set if the lead calculates that a guest would miss its RTO."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +82,7 @@ class _Late(NamedTuple):
 def answer(site: KnownSite) -> Answer | None:
     """Return the answer; None if nothing is known about guests under HA. After any failure, it promises nothing."""
     if late := _late_guests(site.failed_tests):
-        return _stayed_down(late, site.names)
+        return _after_late_recovery(late, site.names)
     has_ha_guests = site.of(Kind.GUEST) and site.of(Kind.NODE)  # a standby needs guests, and loses no node
     if not site.forecasts and not has_ha_guests:
         return None
@@ -143,7 +146,7 @@ def _basis(site: KnownSite, proven: Sequence[_Proven]) -> str:
 
 
 def _failover(site: KnownSite) -> str:
-    failover = "the failover of test guests" if site.on_test_guests else "the failover"
+    failover = "the time until HA restarted " + ("a test guest" if site.on_test_guests else "a guest")
     if not site.failovers:
         return failover
     return f"{failover} (up to {length(math.ceil(max(timed.high for timed in site.failovers.values())))})"
@@ -187,11 +190,15 @@ def _late_guests(tests: Sequence[JudgedTest]) -> list[_Late]:
     return sorted(late, key=lambda recovery: (recovery.claim.test_guest, -recovery.claim.at_worst))
 
 
-def _stayed_down(late: Sequence[_Late], names: GuestNames) -> Answer:
+def stayed_down(guest: str, claim: Claim, test: str) -> str:
+    """Return the sentences about a recovery that missed its RTO in the test with that id."""
+    allowed = "" if claim.objective is None else f"You allow {limit(claim.objective)}."
+    return words.joined(f"{guest} stayed down for {claim.figure} in the test “{results.name(test)}”.", allowed)
+
+
+def _after_late_recovery(late: Sequence[_Late], names: GuestNames) -> Answer:
     test, claim = late[0]
-    lead = names.sentence(f"{claim.subject} stayed down for {claim.figure} in the test “{results.name(test.id)}”")
-    if claim.objective is not None:
-        lead += f" You allow {limit(claim.objective)}."
+    lead = names.sentence(stayed_down(claim.subject, claim, test.id))
     others = {recovery.claim.subject for recovery in late} - {claim.subject}
     also = f"{words.count(len(others), 'other guest')} missed the limit too." if others else ""
     return Answer(lead, _why_late(test, names), words.joined(also, _NO_PROMISE))
@@ -208,9 +215,34 @@ def _why_late(test: JudgedTest, names: GuestNames) -> str:
     return words.joined(names.sentence(cause.headline), names.sentence(words.short(cause.details, _LONGEST_DETAILS)))
 
 
+def _too_slow(site: KnownSite, failed: Sequence[AcceptanceCriterion]) -> Answer | None:
+    """Return the answer about the slowest of these guests; None unless each is calculated to miss its RTO."""
+    forecasts, seconds = {forecast.sid: forecast for forecast in site.forecasts}, {}
+    for guest in failed:
+        forecast, rto = forecasts.get(guest.id), site.rtos.get(guest.id)
+        if forecast is None or forecast.boot is None or forecast.expected is None:
+            return None
+        if rto is None or forecast.expected[0] <= rto:
+            return None
+        seconds[guest.id] = math.floor(forecast.expected[0])
+    slowest = max(failed, key=lambda guest: seconds[guest.id])
+    at_least, rto = seconds[slowest.id], site.rtos[slowest.id]
+    others = [guest.name for guest in failed if guest is not slowest]
+    return Answer(
+        lead=f"If a node fails, {slowest.name} would be down for at least {length(at_least)}. You allow {limit(rto)}.",
+        basis="That is calculated from the time that HA needs to restart it, and from its measured boot.",
+        limits=f"{listed(others, _MOST_NAMED)} would be late too." if others else "",
+        rto=rto,
+        late_guest=slowest.name,
+        at_least=at_least,
+    )
+
+
 def _failure(site: KnownSite) -> Answer:
     """Return the answer if no recovery was measured to be late."""
     if guests := [guest for guest in site.of(Kind.GUEST) if guest.state is State.FAILED]:
+        if too_slow := _too_slow(site, guests):
+            return too_slow
         lead = (
             f"If a node fails, {listed([guest.name for guest in guests], _MOST_NAMED)} would not come back as promised."
         )

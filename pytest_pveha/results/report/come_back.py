@@ -14,7 +14,7 @@ from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind
 from pytest_pveha.terms.durations import length, limit, span
 from pytest_pveha.terms.lists import listed
 
-COLUMNS: Final = {"Guest": 15, "Result": 20, "RTO": 7, "Expected time": 19, "Recovery node": 10, "What was seen": 29}
+COLUMNS: Final = {"Guest": 20, "Result": 19, "RTO": 7, "Expected time": 19, "Recovery node": 9, "What was seen": 26}
 """Heading → percent of the width."""
 
 _WORST_FIRST: Final = (

@@ -20,7 +20,6 @@ class CoverageRow:
     """Nodes and guests with an accepted proof, each with its age."""
     never: tuple[str, ...]
     """Nodes and guests without one, each with this run's verdict if there is one."""
-    was_tried: bool
 
     @property
     def name(self) -> str:
@@ -34,7 +33,7 @@ def name(fault: str, role: str) -> str:
 
 
 def rows(coverage: CoverageMap) -> list[CoverageRow]:
-    """Return the map's rows in its order."""
+    """Return the faults that some run has tried, in the map's order. The others belong to further tests."""
     groups: dict[tuple[str, str], list[CoverageCell]] = {}
     for cell in coverage.cells:
         groups.setdefault((cell.fault, cell.role), []).append(cell)
@@ -44,15 +43,10 @@ def rows(coverage: CoverageMap) -> list[CoverageRow]:
             role,
             tuple(f"{cell.subject} {age(cell)}" for cell in cells if cell.proven is not None),
             tuple(f"{cell.subject}{_here(cell)}" for cell in cells if cell.proven is None),
-            was_tried=any(cell.proven or cell.here for cell in cells),
         )
         for (fault, role), cells in groups.items()
+        if any(cell.proven or cell.here for cell in cells)
     ]
-
-
-def told(coverage: CoverageMap) -> str:
-    """Return how many cells of the map are proven, in words."""
-    return f"{coverage.proven} of {coverage.of} proven"
 
 
 def age(cell: CoverageCell) -> str:
@@ -67,13 +61,13 @@ def _here(cell: CoverageCell) -> str:
 
 
 def lines(coverage: CoverageMap) -> Sequence[str]:
-    """Return a line for each row, for the terminal. Gaps come first, since they need attention."""
+    """Return a line for each row, for the terminal."""
     texts = []
     for row in rows(coverage):
         parts = []
-        if row.never:
-            parts.append(f"NEVER {', '.join(row.never)}")
         if row.proven:
-            parts.append(", ".join(row.proven))
+            parts.append(f"passed on {', '.join(row.proven)}")
+        if row.never:
+            parts.append(f"never on {', '.join(row.never)}")
         texts.append(f"{row.name}: {'; '.join(parts)}")
     return texts

@@ -274,12 +274,11 @@ def _versions(of_nodes: Mapping[str, str]) -> str:
 
 
 def _coverage(coverage_map: CoverageMap) -> dict[str, Any] | None:
-    """Return the faults that some run has tried; None if there are none. The others belong to further tests."""
+    """Return the faults that some run has tried; None if there are none."""
     rows = []
     for row in coverage.rows(coverage_map):
-        if row.was_tried:
-            proven, never = abridged(row.proven, _MOST_NAMES), abridged(row.never, _MOST_NAMES)
-            rows.append({"fault": row.fault.replace("-", " "), "role": row.role, "proven": proven, "never": never})
+        proven, never = abridged(row.proven, _MOST_NAMES), abridged(row.never, _MOST_NAMES)
+        rows.append({"fault": row.fault.replace("-", " "), "role": row.role, "proven": proven, "never": never})
     if not rows and not coverage_map.uncounted:
         return None
     return {"rows": rows, "uncounted": coverage_map.uncounted}

@@ -341,7 +341,7 @@ def _left_out_in_short(document: RunPlan, cut: Cut) -> Iterator[str]:
 
 def not_granted(rows: Sequence[LeftOutTest]) -> Iterator[str]:
     """Yield the tests that are left out for want of a consent of their own, and how to ask for it."""
-    for reason, remedy in dict.fromkeys((row.reason, (row.finding or {}).get("remedy")) for row in rows):
+    for reason, remedy in dict.fromkeys((row.reason, row.remedy) for row in rows):
         yield f"not covered, because {reason}: {_names([row.id for row in rows if row.reason == reason])}"
         yield f"  what to do: {remedy}"
 

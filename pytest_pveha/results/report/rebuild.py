@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from markupsafe import Markup
 
@@ -17,19 +17,29 @@ from pytest_pveha.terms import durations, figures
 _PHASES: Final = {BEFORE: "Before the fault", DEGRADED: "OSD down, not yet out", REBUILDING: "During the rebuild"}
 
 
+class _PhaseRow(NamedTuple):
+    name: str
+    length: str
+    writes: str
+    throughput: str
+    median: str
+    p99: str
+    longest: str
+
+
 def section(anchor: str, test: JudgedTest, rebuild: RebuildTimeline) -> dict[str, Any]:
     """Return the template's variables."""
     claims = {(claim.measure, claim.subject): claim for claim in test.claims}
     phases = [
-        {
-            "name": _PHASES[phase],
-            "length": durations.length(writes.seconds),
-            "writes": f"{writes.took.total():,}",
-            "throughput": f"{writes.throughput:.2f} MiB/s",
-            "median": _milliseconds(writes.percentile(50)),
-            "p99": _milliseconds(writes.percentile(99)),
-            "longest": _milliseconds(writes.percentile(100)),
-        }
+        _PhaseRow(
+            name=_PHASES[phase],
+            length=durations.length(writes.seconds),
+            writes=f"{writes.took.total():,}",
+            throughput=f"{writes.throughput:.2f} MiB/s",
+            median=_milliseconds(writes.percentile(50)),
+            p99=_milliseconds(writes.percentile(99)),
+            longest=_milliseconds(writes.percentile(100)),
+        )
         for phase, writes in rebuild.phases
     ]
     rows = [(claims[name, subject], remark) for name, subject, remark in rebuild.remarks if (name, subject) in claims]
@@ -67,7 +77,7 @@ def _milliseconds(measured: Measured) -> str:
     )
 
 
-def _chart(anchor: str, rebuild: RebuildTimeline, phases: list[dict[str, str]]) -> Markup | None:
+def _chart(anchor: str, rebuild: RebuildTimeline, phases: list[_PhaseRow]) -> Markup | None:
     if len(rebuild.windows) < 2:
         return None
     slowest = tuple((at, ms.value or ms.low) for at, writes in rebuild.windows for ms in [writes.percentile(99)])
@@ -75,6 +85,6 @@ def _chart(anchor: str, rebuild: RebuildTimeline, phases: list[dict[str, str]]) 
         svg.Curve("Throughput, MiB/s", tuple((at, writes.throughput) for at, writes in rebuild.windows)),
         svg.Curve("99th-percentile latency, ms", slowest, logarithmic=True),
     )
-    described = "; ".join(f"{row['name']}: {row['throughput']}, 99th percentile {row['p99']}" for row in phases)
+    described = "; ".join(f"{row.name}: {row.throughput}, 99th percentile {row.p99}" for row in phases)
     band = svg.Segment(*rebuild.rebuilding, "rebuild") if rebuild.rebuilding else None
     return svg.curves(f"{anchor}-load", "The load before and during the rebuild", f"{described}.", curves, band)

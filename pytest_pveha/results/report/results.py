@@ -173,7 +173,7 @@ def word_of_classic(row: ClassicTest, progress: Completeness | None) -> str:
 
 
 def of_classic(row: ClassicTest, progress: Completeness | None) -> ResultRow:
-    """Return the result of a classic test. Why it failed is told elsewhere, among the causes."""
+    """Return the result of a classic test. If no figure shows why it failed, the note does."""
     said, claim = word_of_classic(row, progress), row.claim
     note = row.note if row.verdict in (Outcome.ACCEPTED, Outcome.STALE, Outcome.WAIVED) else ""
     if row.verdict is Outcome.WAIVED:
@@ -187,6 +187,8 @@ def of_classic(row: ClassicTest, progress: Completeness | None) -> ResultRow:
             note = BY_EARLIER_RUN
     if claim and claim.outcome is Outcome.ACCEPTED and row.verdict is not Outcome.ACCEPTED:
         claim = None  # a figure that was met must not adorn a failure
+    if needed and said == FAILED and claim is None:
+        note = words.short(needed.why, _LONGEST_WHY)
     return _result(row.name, said, claim, row.felt, note)
 
 

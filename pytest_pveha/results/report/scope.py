@@ -17,7 +17,7 @@ NODES: Final = "Nodes tested"
 
 _PRODUCTION: Final = "Production"
 _STATES: Final = {results.PROVEN: State.PROVEN, results.FAILED: State.FAILED}
-_SEVERAL: Final = "A classic test may consist of several."
+_SEVERAL: Final = "Each part of a classic test counts, once for each node or guest that it tested."
 _FORECAST: Final = "This is a forecast from each guest's own boot."
 _NOT_PROVEN: Final = (State.FAILED, State.MISSING, State.UNPROVABLE, State.EXCEPTED)
 
@@ -32,6 +32,11 @@ class Fact(NamedTuple):
     @property
     def is_about_production(self) -> bool:
         return self.label == _PRODUCTION
+
+    @property
+    def heading(self) -> str:
+        """Its label on a page, where nobody may take the tests' outages for those of a failure."""
+        return "Production during the tests" if self.is_about_production else self.label
 
 
 @dataclass(frozen=True, slots=True)

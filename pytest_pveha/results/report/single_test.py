@@ -6,7 +6,7 @@ A chart or table shows the worst guests of a large site, and the page counts the
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from markupsafe import Markup
 
@@ -41,6 +41,14 @@ _MOST_DRAWN: Final = 16
 """How many bars or lanes a chart has."""
 _MOST_ROWS: Final = 40
 """How many rows a table has."""
+
+
+class _OutageRow(NamedTuple):
+    subject: str
+    start: str
+    end: str
+    text: str
+    kind: str
 
 
 def has_details(test: JudgedTest, timeline: TestTimeline | None) -> bool:
@@ -194,7 +202,7 @@ class _Test:
             for number, phase in enumerate(self._phases_in_order(), start=1)
         ]
         shown = self._outages()[:_MOST_ROWS]
-        described = "; ".join(f"{outage['subject']}: {outage['text']}" for outage in shown)
+        described = "; ".join(f"{outage.subject}: {outage.text}" for outage in shown)
         return svg.lanes(
             f"{self._anchor}-lanes",
             f"Who responded when: {self._test.title}",
@@ -210,18 +218,15 @@ class _Test:
         name = self._name(words.clean(probe.subject))
         return f"{name} {words.clean(probe.what or probe.probe)}" if several else name
 
-    def _outages(self) -> list[dict[str, str]]:
-        return [
-            {
-                "subject": self._lane_name(probe),
-                "from": durations.duration(gap.start),
-                "to": durations.duration(gap.end) if gap.end is not None else f"not by {durations.duration(gap.last)}",
-                "text": _gap_text(gap),
-                "kind": ("" if gap.known else "unknown: ") + (words.clean(gap.saw) or "no good response"),
-            }
-            for probe in self._shown_probes()
-            for gap in gaps(probe)
-        ]
+    def _outages(self) -> list[_OutageRow]:
+        rows = []
+        for probe in self._shown_probes():
+            for gap in gaps(probe):
+                end = f"not by {durations.duration(gap.last)}" if gap.end is None else durations.duration(gap.end)
+                kind = ("" if gap.known else "unknown: ") + (words.clean(gap.saw) or "no good response")
+                start = durations.duration(gap.start)
+                rows.append(_OutageRow(self._lane_name(probe), start, end, _gap_text(gap), kind))
+        return rows
 
     # --- what was expected
 

@@ -169,8 +169,6 @@ class UncountedRun(Shape):
 
 @model
 class CoverageMap(Shape):
-    proven: int = 0
-    of: int = 0
     cells: Sequence[CoverageCell] = ()
     uncounted: Sequence[UncountedRun] = ()
 

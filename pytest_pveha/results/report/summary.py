@@ -154,7 +154,7 @@ def summarise(run: StoredRun) -> Summary:
         left_out=left_out(rows) if ran else "",
         timeline=timeline(rows, names, told),
         causes=tuple(found),
-        steps=_steps(run.environment, signable=verdict.is_accepted and bool(ran)),
+        steps=_steps(run, signable=verdict.is_accepted and bool(ran)),
         notes=tuple(_notes(run, names)),
         facts=_facts(verdict, run.environment),
         is_interim=verdict.is_accepted and lacks_proofs and bool(run.environment.record),
@@ -196,6 +196,10 @@ def how_complete(progress: Completeness) -> str:
     if excepted := [need.name for need in progress.open]:
         return f"The acceptance is complete, and the signer accepts {listed(excepted)} without proof."
     return "The acceptance is complete."
+
+
+def when_to_repeat(progress: Completeness) -> str:
+    return f"Repeat the tests after an update, and by {progress.until} at the latest."
 
 
 def still_open(progress: Completeness) -> str:
@@ -366,8 +370,13 @@ def _of_whole_run(item: Unproven, names: GuestNames) -> VerdictReason:
 # --- the rest of the page
 
 
-def _steps(environment: Environment, *, signable: bool) -> tuple[NextStep, ...]:
-    """Return the steps that the run has stored. Runs of earlier versions have none."""
+def _steps(run: StoredRun, *, signable: bool) -> tuple[NextStep, ...]:
+    """Return the steps that the run has stored, or those of its record. Runs of earlier versions have none."""
+    environment, progress = run.environment, run.completeness
+    if environment.record and progress is not None and progress.steps:
+        return progress.steps
+    if environment.record and progress is not None and progress.is_complete and not environment.next:
+        return (NextStep(f"Sign the acceptance record. {when_to_repeat(progress)}", ()),)
     if environment.next is None and signable:
         command = f"pveha acceptance {shell_word(environment.inventory or 'INVENTORY')}"
         return (NextStep("See what the cluster's acceptance still needs:", (command,)),)

@@ -121,9 +121,10 @@ def _statements(verdict: StoredVerdict) -> Iterator[str]:
 
 
 def _coverage(verdict: StoredVerdict) -> Iterator[str]:
-    if verdict.coverage.cells:
-        yield f"coverage by this run and earlier ones{_simulated(verdict)}: {coverage.told(verdict.coverage)}"
-    for line in coverage.lines(verdict.coverage):
+    lines = coverage.lines(verdict.coverage)
+    if lines or verdict.coverage.uncounted:
+        yield f"faults that this run and earlier ones have tried{_simulated(verdict)}:"
+    for line in lines:
         yield f"  {line}"
     for run in verdict.coverage.uncounted:
         yield f"  not counted: {run.run}: {run.reason}"

@@ -25,6 +25,7 @@ from tests.unit.acceptance.conftest import NODES, POWER, Lab
 from tests.unit.acceptance.test_completeness import (
     BACKUP,
     CONSENT,
+    JOB,
     SEEN,
     UNTIMED,
     add_container,
@@ -45,7 +46,6 @@ from tests.unit.acceptance.test_what_counts import refuse
 __all__ = ["spared"]
 
 GUESTS = ("vm:101", "vm:102")
-JOB = "pveha run lab.yml --preset acceptance --if-due"
 UPDATED = {"pve": dict.fromkeys(NODES, "9.2.1")}
 FULL = {node: NO_ROOM(node, guests=["vm:101"], gib=8) for node in NODES}
 IN_PRESET = [{"id": KILLED, "finding": {"code": "outside-preset"}}]

@@ -27,6 +27,7 @@ from tests.unit.acceptance.conftest import NODES, NOW, OTHERS, POWER, Lab
 from tests.unit.acceptance.test_record import KILLED
 
 QUICK = "pveha run lab.yml --preset quick"
+JOB = "pveha run lab.yml --preset acceptance --if-due"
 SEEN = {"hardware": "passed", "network": "passed", "storage": "passed"}
 UNTIMED = {"boot": None, "in_time": "unknown", "result": "not shown"}
 BACKUP = {"storage": "pbs", "restore": {"ids": [9000, 9009], "storage": "local-lvm"}}
@@ -236,6 +237,15 @@ def test_a_command_that_the_consent_lacks_comes_with_the_plan(lab: Lab, consent:
     assert commands(lab) == ["pveha plan lab.yml --preset quick --consent"] * asks + [QUICK]
 
 
+@pytest.mark.parametrize(("consent", "first"), [(None, []), (CONSENT, ["plan"])])
+def test_one_acceptance_replaces_several_commands(lab: Lab, consent: dict[str, Any] | None, first: list[str]) -> None:
+    lab.blocks |= {"consent": consent} if consent else {}
+    turn(lab, "pve1")
+    add_container(lab)
+    *before, last = commands(lab, guests={"ct:200": HaGuest("dns", "pve2")})
+    assert ([command.split()[1] for command in before], last) == (first, JOB)
+
+
 def test_restoring_several_guests_is_wider_than_a_quick_consent(lab: Lab) -> None:
     lab.blocks |= {"consent": CONSENT, "backup": BACKUP}
     turn(lab, "pve1", judged=answers(UNTIMED, UNTIMED))
@@ -299,7 +309,7 @@ def test_any_other_bad_result_keeps_it_open(lab: Lab, audit: str, state: str) ->
 def test_the_preset_repeats_each_test_that_judges_its_events(lab: Lab) -> None:
     preset = [left_out.row(KILLED, "", left_out.OUTSIDE_PRESET(preset="quick"))]
     lab.run("no", test="suites/storage/test_ceph_host_loss.py::test_x[other-1]", node="pve2", not_selected=preset)
-    assert commands(lab) == [f"{QUICK} --node pve2", QUICK]
+    assert commands(lab) == [JOB]
 
 
 def test_a_rejected_readiness_check_is_repeated_without_a_consent(lab: Lab) -> None:
@@ -310,8 +320,9 @@ def test_a_rejected_readiness_check_is_repeated_without_a_consent(lab: Lab) -> N
 
 
 def test_a_rejected_test_is_repeated_on_its_node(lab: Lab) -> None:
+    turns(lab)
     turn(lab, "pve2", "no")
-    assert commands(lab)[0] == f"{QUICK} --node pve2"
+    assert commands(lab) == [f"{QUICK} --node pve2"]
     assert "is not accepted" in finish(lab).attestation
 
 

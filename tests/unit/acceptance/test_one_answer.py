@@ -14,9 +14,11 @@ from pypdf import PdfReader
 
 from pytest_pveha.acceptance.completeness import after_run
 from pytest_pveha.acceptance.document import document
-from pytest_pveha.acceptance.folder import link_from_run, write_record
+from pytest_pveha.acceptance.folder import ComingRecord, link_from_run, write_record
 from pytest_pveha.acceptance.overview import standing
 from pytest_pveha.acceptance.pdf import pdf
+from pytest_pveha.acceptance.record import combine
+from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.cli.commands.status import table
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.results.report import files, last_screen
@@ -118,6 +120,48 @@ def test_a_classic_test_that_an_earlier_run_proved_is_proven_in_a_run_that_could
     alone, with_the_site = (summarise(StoredRun.read(verdict, known)).results[0] for known in ({}, environment))
     assert (alone.word, with_the_site.word) == ("not proven yet", "proven")
     assert "earlier run" in with_the_site.note
+
+
+def test_a_run_and_its_record_share_one_look_at_the_site(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
+    acceptance(lab)
+    looks = [PresentSite(), PresentSite(pve=dict.fromkeys(NODES, "9.2.1"))]
+    monkeypatch.setattr("pytest_pveha.acceptance.folder.look", lambda inventory: looks.pop())
+    coming = ComingRecord(lab.inventory().path, None)
+    run, _, without_a_look = last_run(lab)
+    of_run = after_run(run, coming.inventory, coming.present)
+    of_record = combine(lab.reports, read_status(lab.reports, coming.inventory, coming.present, NOW)).completeness
+    assert without_a_look["completeness"]["complete"]
+    assert (of_run, of_run.is_complete) == (of_record, False)
+
+
+def test_a_runs_page_has_the_next_step_of_its_record(lab: Lab) -> None:
+    def steps() -> tuple[NextStep, ...]:
+        _, verdict, environment = last_run(lab, record=link_from_run("last"))
+        return summarise(StoredRun.read(verdict, environment)).steps
+
+    turn(lab, "pve1")
+    assert steps() == lab.combined().completeness.steps != ()
+    acceptance(lab)
+    assert [step.text.partition(".")[0] for step in steps()] == ["Sign the acceptance record"]
+
+
+def test_a_guest_that_stayed_down_has_failed_until_its_test_passes(lab: Lab) -> None:
+    lab.promise("2 min").run()
+    late, other = lab.status().of(Kind.GUEST)
+    assert (late.state, other.state) == (State.FAILED, State.MISSING)
+    assert late.way == lab.status().of(Kind.TEST)[0].way
+    (rows,) = (table.rows for table in document(lab.combined(), grouped=True).tables if table.whole)
+    assert (rows[0][0], rows[0][1].partition("\n")[0]) == ("vm:101", "failed")
+    lab.promise("5 min").run()
+    assert lab.status().of(Kind.GUEST)[0].state is not State.FAILED
+
+
+def test_the_metrics_count_what_the_acceptance_needs(lab: Lab) -> None:
+    turn(lab, "pve1")
+    row = standing(lab.reports, lab.inventory(), NOW)
+    assert (row.proven, row.provable) == (4, 6)
+    acceptance(lab)
+    assert standing(lab.reports, lab.inventory(), NOW).proven == 6
 
 
 def test_status_knows_what_the_signer_accepted_without_proof(lab: Lab) -> None:

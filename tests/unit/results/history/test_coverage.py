@@ -54,14 +54,14 @@ def test_a_run_covers_what_it_proved_and_shows_what_it_did_not() -> None:
         ("power-cut", "crm-master", "pve3"): (None, None),
     }
     shown = in_words(verdict)
-    assert shown == ["guest-killed: NEVER vm:101", "power-cut as crm-master: NEVER pve2, pve3; pve1 now"]
+    assert shown == ["power-cut as crm-master: passed on pve1 now; never on pve2, pve3"]
 
 
 def test_what_was_not_accepted_proves_nothing() -> None:
     """A rejected test leaves the gap, and says that it was tried; a trial or a fault that was never made, nothing."""
     missed = changed(a_run(), "audit", answer="no")
     assert squares(judge(chained(missed)))["power-cut", "crm-master", "pve1"] == (None, "rejected")
-    assert "pve1 (rejected in this run)" in in_words(judge(chained(missed)))[1]
+    assert "pve1 (rejected in this run)" in in_words(judge(chained(missed)))[0]
     tried = replaced(a_run(), "fault.plan", lambda entry: Entry(entry.kind, entry.data | {"trial": True}, TEST))
     assert squares(judge(chained(tried)))["power-cut", "crm-master", "pve1"] == (None, None)
 
@@ -74,7 +74,7 @@ def test_earlier_proofs_count_with_their_age() -> None:
     verdict = judge(chained(a_run(earlier={"proofs": [told, older, *odd, 7], "uncounted": [{"run": "x"}]})))
     assert squares(verdict)["power-cut", "crm-master", "pve2"] == ("r0", None)
     assert squares(verdict)["power-cut", "crm-master", "pve3"] == (None, None)
-    assert "pve2 30 days ago" in in_words(verdict)[1]
+    assert "pve2 30 days ago" in in_words(verdict)[0]
     assert verdict.coverage.uncounted == (("x", ""),)
 
 

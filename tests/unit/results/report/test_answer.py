@@ -36,7 +36,7 @@ def test_the_time_is_that_of_the_slowest_guest_and_rounded_up():
     told = answer(site(forecast("web", 150), forecast("db")))
     assert told.lead == "If a node fails, your guests are back within 3 min 38 s. You allow 5 min."
     assert (told.within, told.rto) == (218, 300)
-    assert all(part in told.basis for part in ("test guests", "2 min 18 s", "13 s", "calculated"))
+    assert all(part in told.basis for part in ("a test guest", "2 min 18 s", "13 s", "calculated"))
 
 
 @pytest.mark.parametrize("state", [State.MISSING, State.UNPROVABLE, State.EXCEPTED])
@@ -68,6 +68,14 @@ def test_the_limits_name_untested_nodes_and_guests_of_which_only_the_agent_was_s
 def test_nothing_is_promised_without_a_proof_or_after_a_failure(states):
     told = answer(site(forecast("web"), states=states))
     assert (told.within, "within" in told.lead) == (None, False)
+
+
+def test_a_guest_that_is_calculated_to_be_late_comes_with_its_time():
+    guests = forecast("web", expected=[320.9, 400]), forecast("db", expected=[375.9, 460]), forecast("mail")
+    told = answer(site(*guests, states={"web": State.FAILED, "db": State.FAILED}))
+    assert told.lead == "If a node fails, db would be down for at least 6 min 15 s. You allow 5 min."
+    assert (told.within, told.late_guest, told.at_least, "web" in told.limits) == (None, "db", 375, True)
+    assert answer(site(*guests, states={"db": State.FAILED, "mail": State.FAILED})).at_least is None
 
 
 def test_a_standby_has_no_answer_about_a_failed_node():

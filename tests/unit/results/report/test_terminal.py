@@ -121,8 +121,8 @@ def test_details_list_questions_and_coverage() -> None:
         "  Further tests, which weren't part of this run, would show: Backups restore completely and in time.",
     ]
     assert lines[at + 3 : at + 6] == [
-        "coverage by this run and earlier ones (SIMULATED): 1 of 2 proven",
-        "  power-cut as crm-master: NEVER pve2 (rejected in this run); pve1 32 days ago",
+        "faults that this run and earlier ones have tried (SIMULATED):",
+        "  power-cut as crm-master: passed on pve1 32 days ago; never on pve2 (rejected in this run)",
         "  not counted: 20251101T080000Z-deadbeef: changed since it was sealed",
     ]
     assert any(line.startswith("drawn by --pveha-campaign 2 --pveha-seed 7; ") for line in lines)
