@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from pytest_pveha.acceptance.agenda import due_tests
-from pytest_pveha.acceptance.evidence import Evidence
+from pytest_pveha.acceptance.evidence import TRIES, Evidence
 from pytest_pveha.acceptance.model import QUICK, READINESS, READY, ProvingRun, Requirement, Status
 from pytest_pveha.acceptance.repetition import due_steps
 from pytest_pveha.acceptance.requirements import ACCEPT, ANYTHING
@@ -178,6 +178,7 @@ def _runs(status: Status, due: Sequence[Requirement]) -> Iterator[_Run]:
     """Yield the runs. One acceptance replaces several commands, even if it needs another consent than the site has."""
     site = status.evidence
     together = [needed for needed in due if _is_in_acceptance(site, needed.way or QUICK)]
+    together = [needed for needed in together if not _is_given_up(site, needed.way or QUICK)]
     is_better = _wants_one_run(site) or len(list(_separate_runs(site, together))) > 1
     if together and is_better and _job_would_start(status):
         run = _run(site, QUICK, together, 1)
@@ -218,6 +219,11 @@ def _is_in_acceptance(site: Evidence, way: ProvingRun) -> bool:
     if way.production or way.scope:
         return False
     return not way.test or any(run.is_preset and way.test in map(without_file, run.selected) for run in site.runs)
+
+
+def _is_given_up(site: Evidence, way: ProvingRun) -> bool:
+    """Return whether ``--if-due`` would leave that run's node out."""
+    return bool(way.node) and site.tries_in_vain(way.node) >= TRIES
 
 
 def _job_would_start(status: Status) -> bool:

@@ -149,7 +149,7 @@ def _proven(states: dict[str, str]) -> set[str]:
 
 
 def _run_and_record(run: Path, folder: Path, *, healthy: bool) -> Iterator[Violation]:
-    """The record reads the site again. Only on a site that isn't healthy may it learn something new from that."""
+    """Only after a mishap may the record know more than the run, which judges its folder before the seal."""
     report, record = _html(run / "report.html"), _html(folder / "acceptance.html")
     states = _states(folder / "acceptance.json")
     if _proven(_states(run / "environment.json")) != _proven(states):

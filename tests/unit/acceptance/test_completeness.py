@@ -240,7 +240,7 @@ def test_a_command_that_the_consent_lacks_comes_with_the_plan(lab: Lab, consent:
 @pytest.mark.parametrize(("consent", "first"), [(None, []), (CONSENT, ["plan"])])
 def test_one_acceptance_replaces_several_commands(lab: Lab, consent: dict[str, Any] | None, first: list[str]) -> None:
     lab.blocks |= {"consent": consent} if consent else {}
-    turn(lab, "pve1")
+    turn(lab, "pve2")
     add_container(lab)
     *before, last = commands(lab, guests={"ct:200": HaGuest("dns", "pve2")})
     assert ([command.split()[1] for command in before], last) == (first, JOB)
