@@ -108,7 +108,7 @@ pipeline {
                     }
                     archiveArtifacts(artifacts: 'pveha-build/**', allowEmptyArchive: true)
                     publishHTML(target: [
-                        reportName: 'HA report', reportDir: 'pveha-build', reportFiles: '*/2*/report.html, */acceptance/*/acceptance.html',
+                        reportName: 'HA report', reportDir: 'pveha-build', reportFiles: '*/2*/report.html,*/acceptance/*/acceptance.html',
                         keepAll: true, alwaysLinkToLastBuild: true, allowMissing: true,
                     ])
                 }
@@ -138,7 +138,7 @@ String inWords(Integer code, boolean ran) {
 
 String advice(Integer code) {
     boolean ended = code in 0..10 && code != 7
-    return ended ? "The build's log has the details." : "If a fault may still be active, run: pveha heal ${params.INVENTORY}"
+    return ended ? 'To run the tests again, build the job. The build has the report and the log:' : "If a fault may still be active, run: pveha heal ${params.INVENTORY}"
 }
 
 boolean wrote(String file) {

@@ -66,7 +66,7 @@ def _pin(old: Path, *, pin: bool) -> None:
 def _compare(old: Path, new: Path) -> int:
     from pytest_pveha.results.comparison.comparison import between
     from pytest_pveha.results.history import read_runs
-    from pytest_pveha.results.report.compared import row_in_words, since
+    from pytest_pveha.results.report.compared import row_in_words, since, word
     from pytest_pveha.results.report.stored_run import StoredComparison
 
     before, after = _entry(old), _entry(new)
@@ -78,7 +78,7 @@ def _compare(old: Path, new: Path) -> int:
     comparison = between(new, after, old, before, same)
     content = StoredComparison.from_json(comparison.to_json())
     for compared in content.rows:
-        row(compared.state, row_in_words(compared))
+        row(word(compared), row_in_words(compared))
     for change in comparison.changes:
         row("changed", change)
     if (short := since(content, after.past.verdict)) is not None:

@@ -14,6 +14,9 @@ from pytest_pveha.terms.lists import abridged
 _ROWS: Final = 3
 _CHANGES: Final = 4
 _CHANGE: Final = 90
+_ALIKE: Final = 10
+"""A figure is called the same if it differs by at most so many percent."""
+_UNCLEAR: Final = "unclear"
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,8 +81,8 @@ def table(comparison: StoredComparison | None) -> dict[str, Any] | None:
         return None
     rows = []
     for row in comparison.rows:
-        before, now = _value(row.before, row.unit), _value(row.now, row.unit)
-        rows.append({"name": words.measure(row.of), "state": row.state, "before": before, "now": now})
+        before, now = value(row.before, row.unit), value(row.now, row.unit)
+        rows.append({"name": words.measure(row.of), "state": word(row), "before": before, "now": now})
     return {
         "run": comparison.baseline.run,
         "day": day(comparison.baseline.finished),
@@ -94,16 +97,24 @@ def day(moment: str) -> str:
     return words.moment(moment).partition(",")[0]
 
 
+def word(row: ComparedFigure) -> str:
+    """Return the row's result. The state ``same`` also has large differences that don't count as a change."""
+    is_alike = row.before == row.now or (row.percent is not None and abs(row.percent) <= _ALIKE)
+    return _UNCLEAR if row.state == "same" and not is_alike else row.state
+
+
 def row_in_words(row: ComparedFigure) -> str:
     """Return a phase or measure with its values: ``guest start 26.0 s instead of 20.0 s (+30 %)``."""
-    name, before, now = words.measure(row.of), _value(row.before, row.unit), _value(row.now, row.unit)
+    name, before, now = words.measure(row.of), value(row.before, row.unit), value(row.now, row.unit)
     if row.now is None:
         return f"{name} {before}"
     if row.before is None:
         return f"{name} {now}"
+    if word(row) == _UNCLEAR:
+        return f"{name} {now} instead of {before}, which may be chance"
     percent = "" if row.percent is None else f" ({row.percent:+d} %)"
     return f"{name} {now} instead of {before}{percent}"
 
 
-def _value(value: float | None, unit: str) -> str:
-    return "–" if value is None else quantity(value, unit)
+def value(number: float | None, unit: str) -> str:
+    return "–" if number is None else quantity(number, unit)

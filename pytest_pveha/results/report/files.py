@@ -26,7 +26,9 @@ def reports(verdict: Mapping[str, Any], lines: Sequence[Line], environment: Mapp
     """
     run = StoredRun.read(verdict, environment)
     page = render(run, timelines(lines))
-    short = markdown.page(summarise(run), [*remarks(run), f"run: {run.verdict.run}"])
+    summary = summarise(run)
+    more = remarks(run, with_comparison=summary.change is None)
+    short = markdown.page(summary, [*more, f"run: {run.verdict.run}"])
     return {
         "report.html": page.encode("utf-8", "replace"),
         STYLE: style().encode(),

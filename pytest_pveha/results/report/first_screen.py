@@ -1,4 +1,4 @@
-"""The bars and the picture of page one, and the trends of key figures, as inline SVG.
+"""The bars and the picture of page one, as inline SVG.
 
 Their colours come from the page's style sheet; the attributes count where that is blocked.
 """
@@ -7,13 +7,9 @@ from __future__ import annotations
 
 from markupsafe import Markup
 
-from pytest_pveha.results.report.key_figures import KeyFigure
 from pytest_pveha.results.report.picture import FONT_SIZE, PAINTS, WIDTH, Rule
 from pytest_pveha.results.report.power_cut import LossTimeline
 from pytest_pveha.results.report.values import Claim
-from pytest_pveha.terms.figures import quantity
-
-_TREND_WIDTH, _TREND_HEIGHT, _EDGE = 120.0, 20.0, 4.0
 
 
 def bar(claim: Claim | None) -> Markup:
@@ -59,40 +55,3 @@ def _bar(end: float, css: str, limit: float) -> Markup:
         '<rect class="first-bar {}" fill="#888" width="{:.1%}" height="100%"/>'
         '<rect class="first-objective" fill="#222" x="{:.1%}" width="2" height="100%"/></svg>'
     ).format(css.replace(" ", "-"), max(end, 0.006) if end else 0.0, limit)
-
-
-def trend(headline: KeyFigure) -> Markup | None:
-    """Return the figure in the last runs as a line, with a dashed line at each update; None without earlier runs."""
-    known = [point.value for point in headline.trend if point.value is not None]
-    if not known:
-        return None
-    low, high, unit = min(known), max(known), "s"
-    step = (_TREND_WIDTH - 2 * _EDGE) / (len(headline.trend) - 1)
-
-    def y(value: float) -> float:
-        share = (value - low) / (high - low) if high > low else 0.5
-        return _TREND_HEIGHT - _EDGE - share * (_TREND_HEIGHT - 2 * _EDGE)
-
-    places = [(_EDGE + step * number, point) for number, point in enumerate(headline.trend)]
-    line = " ".join(f"{x:.1f},{y(point.value):.1f}" for x, point in places if point.value is not None)
-    parts = [
-        Markup(
-            '<line class="first-update" stroke="#57606a" stroke-dasharray="2 2" x1="{0}" x2="{0}" y2="{1}"/>'
-        ).format(f"{x - step / 2:.1f}", _TREND_HEIGHT)
-        for x, point in places
-        if point.updated
-    ]
-    parts.append(Markup('<polyline class="first-line" fill="none" stroke="#4a86c5" points="{}"/>').format(line))
-    parts += [
-        Markup('<circle class="first-point" fill="#4a86c5" cx="{}" cy="{}" r="2"><title>{}</title></circle>').format(
-            f"{x:.1f}", f"{y(point.value):.1f}", f"{quantity(point.value, unit)}: {point.about}"
-        )
-        for x, point in places
-        if point.value is not None
-    ]
-    title = (
-        f"{headline.name} in the last {len(headline.trend)} runs, from {quantity(low, unit)} to {quantity(high, unit)}"
-    )
-    return Markup('<svg class="first-trend" viewBox="0 0 {} {}" role="img" aria-label="{}">{}</svg>').format(
-        _TREND_WIDTH, _TREND_HEIGHT, title, Markup("").join(parts)
-    )

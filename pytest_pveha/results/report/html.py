@@ -40,7 +40,7 @@ from pytest_pveha.results.report import (
 )
 from pytest_pveha.results.report.badges import WARNING, answer, badge, of_test
 from pytest_pveha.results.report.findings import findings
-from pytest_pveha.results.report.first_screen import bar, failover, trend
+from pytest_pveha.results.report.first_screen import bar, failover
 from pytest_pveha.results.report.gaps import gaps
 from pytest_pveha.results.report.glossary import GLOSSARY
 from pytest_pveha.results.report.key_figures import key_figures
@@ -49,6 +49,7 @@ from pytest_pveha.results.report.statements import Statement, further, statement
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.stored_verdict import CoverageMap, JudgedTest, SiteAtEnd, StoredVerdict
 from pytest_pveha.results.report.summary import COVERS, NEXT, NOTHING_NEXT, OPTIONAL, summarise
+from pytest_pveha.results.report.trend_chart import trend_chart
 from pytest_pveha.results.report.watched_update import steps, updated_nodes
 from pytest_pveha.terms import durations
 from pytest_pveha.terms.left_out import UNASKED
@@ -96,7 +97,7 @@ def templates() -> Environment:
         lstrip_blocks=True,
         keep_trailing_newline=True,
     )
-    environment.globals |= {"badge_of": badge, "bar_of": bar, "failover_of": failover}
+    environment.globals |= {"badge_of": badge, "bar_of": bar, "failover_of": failover, "trend_of": trend_chart}
     environment.globals |= {"COVERS": COVERS, "NEXT": NEXT, "NOTHING_NEXT": NOTHING_NEXT, "OPTIONAL": OPTIONAL}
     return environment
 
@@ -128,7 +129,6 @@ class _Page:
             "guest_changes": verdict.guest_changes,
             "updated_nodes": updated_nodes(verdict),
             "compared": compared.table(environment.comparison),
-            "trend_of": trend,
             "simulated": verdict.simulated,
             "site": verdict.site or "unknown site",
             "run": verdict.run,

@@ -29,9 +29,9 @@ class TrendPoint:
     """A key figure in one of the last runs."""
 
     value: float | None
-    about: str
-    updated: bool
-    """Whether the site's software changed since the run before."""
+    finished: str
+    updates: Sequence[str]
+    """The software that changed since the run before."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +48,8 @@ class KeyFigure:
     change: str = ""
     """How it differs from the run that this one is compared with; empty if there is none, or it didn't measure this."""
     measure: str = ""
+    limit: float | None = None
+    """The objective as a number."""
     trend: tuple[TrendPoint, ...] = ()
     """The figure in the last runs and this one, oldest first; empty if fewer than two measured it."""
 
@@ -93,7 +95,7 @@ def _with_past(figure: KeyFigure, comparison: StoredComparison) -> KeyFigure:
     for run in comparison.trend:
         is_this_run = run is comparison.trend[-1]
         value = figure.value if is_this_run else run.figures.get(figure.name)
-        points.append(TrendPoint(value, "; ".join([day(run.finished), *run.updates]), bool(run.updates)))
+        points.append(TrendPoint(value, run.finished, run.updates))
         if run.run == comparison.baseline.run:
             change = _change(figure, run.figures.get(figure.name), comparison.baseline)
     measured = [point for point in points if point.value is not None]
@@ -136,7 +138,8 @@ def _slowest(name: str, measure: str, tests: Sequence[JudgedTest], names: Mappin
         about += f"; observed: {worst.observed}"
     if ended_early and verdict == "accepted":
         verdict, about = "inconclusive", f"{about}; another test ended before it could measure it"
-    return KeyFigure(name, verdict, worst.figure, worst.objective_text, about, worst.value, measure=measure)
+    figure = KeyFigure(name, verdict, worst.figure, worst.objective_text, about, worst.value)
+    return replace(figure, measure=measure, limit=worst.objective)
 
 
 def _lost_or_twice(tests: Sequence[JudgedTest], names: Mapping[str, str]) -> KeyFigure:

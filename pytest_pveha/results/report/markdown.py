@@ -1,4 +1,4 @@
-"""summary.md: page one in Markdown, for the change ticket."""
+"""summary.md: page one in Markdown, for the change ticket and the job's mail."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Sequence
 
 from pytest_pveha.results.report import words
+from pytest_pveha.results.report.before_and_after import BeforeAndAfter
 from pytest_pveha.results.report.summary import COVERS, NEXT, NOTHING_NEXT, Summary
 
 
@@ -23,13 +24,15 @@ def _lines(summary: Summary, more: Sequence[str]) -> Iterator[str]:
         yield from ("", f"[Open the acceptance record.]({summary.record})")
     if summary.simulated:
         yield from ("", "**The cluster was simulated. This proves nothing about a real cluster.**")
-    yield from _list(COVERS, [words.joined(f"{fact.label}: {fact.value}.", fact.note) for fact in summary.scope])
+    if summary.change:
+        yield from _change(summary.change)
     remedies = [words.joined(*pair) for pair in summary.remedies()]
     yield from _list(NEXT, remedies if remedies or summary.steps else [NOTHING_NEXT])
     if not remedies and summary.steps:
         yield from ("", f"## {NEXT}")
     for step in summary.steps:
         yield from ("", _text(step.text), *(f"\n    {command}" for command in step.commands))
+    yield from _list(COVERS, [words.joined(f"{fact.label}: {fact.value}.", fact.note) for fact in summary.scope])
     if summary.results:
         yield from ("", "## What was measured", "", "| | result | measured | note |", "| --- | --- | --- | --- |")
     for row in summary.results:
@@ -38,10 +41,19 @@ def _lines(summary: Summary, more: Sequence[str]) -> Iterator[str]:
         yield from ("", summary.left_out)
     if timeline := summary.timeline:
         yield from _list(timeline.title, [f"{stage.name}: {stage.time}" for stage in timeline.stages])
-    untold = [line for line in more if not any(line.strip() in note for note in summary.notes)]
-    yield from _list("Also worth knowing", [*summary.notes, *untold])
+    yield from _list("Also worth knowing", [*summary.notes, *more])
     yield from _list("About this run", [f"{name}: {value}" for name, value in summary.facts.items()])
     yield from ("", "The evidence is in the run's folder: report.html has the details, MANIFEST the checksums.")
+
+
+def _change(change: BeforeAndAfter) -> Iterator[str]:
+    """Yield lists, because a mail shows a table as plain text."""
+    yield from ("", f"## {change.title}", "", _text(change.sentence))
+    if change.rows:
+        yield ""
+    for row in change.rows:
+        yield "- " + _text(f"{row.name}: {row.before} before, {row.now} now ({row.result})")
+    yield from _list("What has changed", change.changes or ["Nothing that the runs record."])
 
 
 def _list(title: str, items: Sequence[str]) -> list[str]:

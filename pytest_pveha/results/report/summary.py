@@ -14,8 +14,8 @@ from pytest_pveha.judge import endings
 from pytest_pveha.judge.verdict import NOT_RUN
 from pytest_pveha.results.report import badges, come_back, power_cut, results, scope, watched_update, words
 from pytest_pveha.results.report.answer import Answer, KnownSite, answer
+from pytest_pveha.results.report.before_and_after import BeforeAndAfter, before_and_after
 from pytest_pveha.results.report.causes import GuestNames, VerdictReason, causes
-from pytest_pveha.results.report.compared import since
 from pytest_pveha.results.report.key_figures import key_figures
 from pytest_pveha.results.report.results import ResultRow
 from pytest_pveha.results.report.stored_run import Environment, StoredRun
@@ -92,6 +92,7 @@ class Summary:
     """A run's link to its record."""
     questions: tuple[ResultRow, ...] = ()
     """A record's answers that inform the signer, and decide nothing."""
+    change: BeforeAndAfter | None = None
 
     @property
     def title(self) -> str:
@@ -126,6 +127,8 @@ class Summary:
         yield from dict.fromkeys(pairs)
         if more := own[MOST_CAUSES:]:
             yield "", f"Read the {words.count(len(more), 'other cause')} on the following pages."
+        if not own and self.change is not None and self.change.is_regression:
+            yield "", "Find out what has made the figures above worse, before they miss your limits."
 
 
 def summarise(run: StoredRun) -> Summary:
@@ -161,6 +164,7 @@ def summarise(run: StoredRun) -> Summary:
         answer=told,
         acceptance=words.joined(how_complete(progress), still_open(progress)) if progress else "",
         record=run.environment.record,
+        change=before_and_after(run),
     )
 
 
@@ -404,9 +408,6 @@ def _notes_of_own_tests(verdict: StoredVerdict) -> Iterator[str]:
 def _notes(run: StoredRun, names: GuestNames) -> Iterator[str]:
     verdict, owner = run.verdict, run.environment.findings.owner
     yield from _notes_of_own_tests(verdict)
-    compared = since(run.environment.comparison, verdict.verdict)
-    if compared is not None and compared.state == "worse":
-        yield words.joined(words.as_sentence(compared.sentence), words.as_sentence(compared.changes))
     if verdict.levels_of_site:
         yield f"The inventory changes the level of {words.count(len(verdict.levels_of_site), 'finding')}."
     if any("isolation" in test.means for test in verdict.tests):

@@ -193,7 +193,7 @@ def _warnings(run: StoredRun, *, brief: bool) -> Iterator[Styled]:
         yield Styled(f"  and in the report: {words.short(', '.join(more))}")
 
 
-def remarks(run: StoredRun) -> list[str]:
+def remarks(run: StoredRun, *, with_comparison: bool = True) -> list[str]:
     """Return a line each about alerts, restores, repairs, and what has changed."""
     verdict = run.verdict
     levels = [f"{changed.code} ({changed.level}): {changed.reason}" for changed in verdict.levels_of_site]
@@ -206,7 +206,7 @@ def remarks(run: StoredRun) -> list[str]:
     }
     lines = restores.lines(verdict.restores)
     lines += [f"{label}: {text}" for label, text in told.items() if text]
-    if compared := since(run.environment.comparison, verdict.verdict):
+    if with_comparison and (compared := since(run.environment.comparison, verdict.verdict)):
         lines.append(f"{compared.sentence}.")
         if compared.changes:
             lines.append(f"  {compared.changes}.")

@@ -408,7 +408,7 @@ def test_the_change_since_an_earlier_run() -> None:
                 claim |= {name: claim[name] + 12 for name in ("value", "low", "high")}
     master = headline(verdict, "CRM master", comparison=comparison(before))
     assert master.change == "12 s slower than on 2 January 2026, which Proxmox's timers can explain"
-    assert [(point.value, point.updated) for point in master.trend] == [
+    assert [(point.value, bool(point.updates)) for point in master.trend] == [
         (before[master.name], False),
         (before[master.name] + 12, True),
     ]
@@ -429,7 +429,6 @@ def test_a_regression_names_phase_and_update() -> None:
     assert said in markdown.page(summarise(StoredRun.read(verdict, environment)))
     page = report_html(verdict, [], environment)
     assert said in page
-    assert update in page
     assert page.count('class="first-trend"') == 0
     assert "Compared with run r0 of 2 January 2026</h2>" in page
     assert all(f"<li>{change}</li>" in page for change in changes)
