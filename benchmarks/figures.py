@@ -30,7 +30,7 @@ for folder in (ROOT, ROOT / "tests" / "daemons"):
 import measured as on_a_clock  # noqa: E402
 from measured import Outcome, Told  # noqa: E402
 
-from benchmarks import presets  # noqa: E402
+from benchmarks import large, presets  # noqa: E402
 from pytest_pveha.results.comparison.noise import compare  # noqa: E402
 from pytest_pveha.results.history import HistoryEntry, read_runs  # noqa: E402
 from pytest_pveha.results.history.folder import read_folder, stamp  # noqa: E402
@@ -39,7 +39,7 @@ from pytest_pveha.terms.site_size import MOST_GUESTS, MOST_NODES  # noqa: E402
 from tests import oracle  # noqa: E402
 from tests.oracle.claims import Claim, measured  # noqa: E402
 from tests.simulated.cli.incident import incident_kit  # noqa: E402
-from tests.simulated.observe.test_fence_path_time import large  # noqa: E402
+from tests.simulated.observe.test_fence_path_time import large as large_site  # noqa: E402
 from tests.support import large_sites, request_budget, whole_run  # noqa: E402
 from tests.support.ceph_kit import CephSite  # noqa: E402
 from tests.support.ha_kit import Site, guest  # noqa: E402
@@ -66,6 +66,8 @@ PARTS = (
     "transcript",
     "reading",
     "largest",
+    "plan",
+    "acceptance",
 )
 EARLIER = 1000
 RECORDED = 200
@@ -253,7 +255,7 @@ def paths() -> bool:
     with whole_run.place() as here:
         os.environ.update(PVEHA_STATE=str(here.state), PVEHA_RUNTIME=str(here.folder / "run"))
         begin = time.monotonic()
-        took, asked = large(here)
+        took, asked = large_site(here)
         wall = time.monotonic() - begin
     alone = sum(path["after"] - path["before"] for path in asked) / 1e9
     say(
@@ -414,6 +416,27 @@ def reading(nodes: int, guests: int, goal: float | None, *only: str) -> bool:
     return good
 
 
+def plan() -> bool:
+    """CPU time of the plan for an acceptance of the largest supported site, with a restore of each guest."""
+    cost = large.of_plan(MOST_NODES, MOST_GUESTS)
+    say(
+        f"plan, {MOST_NODES} nodes and {MOST_GUESTS:,} guests: {cost.cpu:.1f} s of CPU without the simulator's (goal: "
+        f"under 30), {cost.requests:,} requests and {cost.tests:,} tests; exit code {cost.exit_code}"
+    )
+    return cost.cpu < 30 and cost.exit_code == 0
+
+
+def acceptance() -> bool:
+    """A whole acceptance of a large site, with a restore of each guest."""
+    cost = large.of_run(nodes=16, guests=300)
+    say(
+        f"acceptance, 16 nodes and 300 guests: {cost.hours:.1f} simulated hours in {cost.cpu:.0f} s of CPU and "
+        f"{cost.megabytes:.0f} MB, including the simulator; exit code {cost.exit_code}; the record is complete: "
+        f"{'yes' if cost.is_complete else 'NO'}"
+    )
+    return cost.is_complete and cost.exit_code == 0
+
+
 def incident() -> bool:
     """``pveha incident`` on a million lines: a real night of nine outages, again and again."""
     good, nights = True, 1 + 1_000_000 // len(incident_kit.night())
@@ -529,6 +552,8 @@ def main() -> int:
         "transcript": transcript,
         "reading": lambda: all([reading(3, 30, 15), reading(16, 1000, 60)]),
         "largest": lambda: reading(MOST_NODES, MOST_GUESTS, None, "check"),
+        "plan": plan,
+        "acceptance": acceptance,
     }
     results = {name: parts[name]() for name in given.only}
     missed = [name for name, good in results.items() if not good]

@@ -31,6 +31,15 @@ def ordinary_site(nodes: int, guests: int, storage: str = "rbd", links: int = 2)
     return site
 
 
+def site_to_accept(nodes: int, guests: int) -> dict[str, Any]:
+    """Return the same site with all that a complete acceptance needs: restores, room, and migrations for a reboot."""
+    site = ordinary_site(nodes, guests)
+    site["test_guests"] = {"ids": [9100, 9199]}
+    site["backup"]["restore"] = {"ids": [9200, 9209], "storage": "vms"}
+    site["simulator"] |= {"node_memory": "1024 GiB", "backup": {"space": "900000 GiB"}, "shutdown_policy": "migrate"}
+    return site
+
+
 def _guest(number: int, node: str) -> dict[str, Any]:
     """Return a guest in one of four VLANs. Every fifth is a container, and VMs have all kinds of hardware."""
     common = {"node": node, "storage": "vms", "memory": "8 GiB", "vlan": 10 + number % 4}

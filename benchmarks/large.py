@@ -1,0 +1,72 @@
+"""What the acceptance of a large site costs: its plan, and the run itself."""
+
+from __future__ import annotations
+
+import json
+import resource
+import subprocess
+import sys
+from typing import NamedTuple
+
+from pytest_pveha.clock import SECOND
+from pytest_pveha.record.journal import read
+from tests.support import whole_run
+from tests.support.lasting_site import SITE, lasting_site
+from tests.support.ordinary_site import site_to_accept
+from tests.support.warm_start import COLD
+
+LIMIT = 8 * 3600
+"""Real seconds after which the run hangs."""
+
+
+class PlanCost(NamedTuple):
+    exit_code: int
+    tests: int
+    requests: int
+    cpu: float
+    """Seconds of the plan's own process, from its start. The simulator has another one."""
+
+
+class RunCost(NamedTuple):
+    exit_code: int
+    is_complete: bool
+    """Whether the record that the run has written is."""
+    hours: float
+    """Of the site's time."""
+    cpu: float
+    megabytes: float
+    """These two are of one process, which plays the run, its simulated site, the judge and the record."""
+
+
+def of_plan(nodes: int, guests: int) -> PlanCost:
+    """Plan the acceptance and its consent, over real sockets."""
+    with whole_run.place() as here:
+        inventory, counts, plan = (here.folder / name for name in (SITE, "counted.json", "plan.json"))
+        inventory.write_text(json.dumps(site_to_accept(nodes, guests)))
+        words = [sys.executable, "-m", "pytest", "-p", "benchmarks.counted", "-p", "no:cacheprovider", "-qq"]
+        words += [f"--pveha-inventory={inventory}", "-m", "destructive", "--pveha-preset=acceptance"]
+        words += ["--pveha-plan", "--pveha-plan-consent", f"--pveha-plan-json={plan}"]
+        environment = {**here.environment, **COLD, "PVEHA_COUNTED": str(counts)}
+        done = subprocess.run(words, cwd=here.folder, env=environment, capture_output=True, text=True, check=False)
+        assert plan.is_file(), done.stdout + done.stderr
+        counted, tests = json.loads(counts.read_text()), json.loads(plan.read_text())["tests"]
+    return PlanCost(done.returncode, len(tests), counted["API requests"] + counted["SSH commands"], counted["cpu"])
+
+
+def of_run(nodes: int, guests: int) -> RunCost:
+    """Play the acceptance. The oracle holds it to the promises."""
+    with lasting_site(site_to_accept(nodes, guests)) as site:
+        ended = site.type("run", SITE, "--preset", "acceptance", limit=LIMIT)
+        cpu, megabytes = site.call(_used)
+        records = list(site.reports.glob("*/acceptance/*/acceptance.json"))
+        assert records, ended.output
+        is_complete = json.loads(records[0].read_bytes())["completeness"]["complete"]
+        if not is_complete:
+            print(ended.output)
+        first, *_, last = read(site.latest / "journal.jsonl")
+    return RunCost(ended.returncode, is_complete, (last.mono - first.mono) / SECOND / 3600, cpu, megabytes)
+
+
+def _used(_: object) -> tuple[float, float]:
+    used = resource.getrusage(resource.RUSAGE_SELF)
+    return used.ru_utime + used.ru_stime, used.ru_maxrss * 1024 / 1e6
