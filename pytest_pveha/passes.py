@@ -9,7 +9,8 @@ is open, the clients of API and SSH send each read only once, so checks simply a
 These rules keep old answers from code that needs the present:
 
 * Only the thread that opened the pass uses it, and the workers of its ``in_parallel``. Watchers never do.
-* A pass begins empty, also inside of another one. That other one forgets its answers.
+* A pass begins empty, also inside of another one. That other one forgets its answers. Only a plan, which permits
+  nothing, is a single pass with all those inside of it.
 * It forgets them when its thread sleeps, waits for a condition, or sends anything that may change the site.
 * It keeps no answer for longer than ``KEPT``, and never that a node was unreachable.
 * Code that notes when something was true takes that moment from the reply, or from ``as_of``.
@@ -55,10 +56,15 @@ class _Answer:
 
 
 class Pass:
-    """The answers of one pass. It can be opened again, as the readiness tests of a run do one after the other."""
+    """The answers of one pass. It can be opened again, as the readiness tests of a run do one after the other.
 
-    def __init__(self, clock: _Clock) -> None:
+    Args:
+        includes_inner: whether passes that are opened inside of it share its answers. No fault may rely on such a pass.
+    """
+
+    def __init__(self, clock: _Clock, *, includes_inner: bool = False) -> None:
         self.clock = clock
+        self.includes_inner = includes_inner
         self.answers: dict[Hashable, _Answer] = {}
         self.reused: list[Instant] = []
         """For each answer that was given again, when the site had been asked for it."""
@@ -66,6 +72,9 @@ class Pass:
     @contextmanager
     def open(self) -> Iterator[None]:
         """While open, this thread's reads are answered from the pass."""
+        if _thread.open is not None and _thread.open.includes_inner:
+            yield
+            return
         if _thread.latest is not self:
             forget()
             self.answers = {}
@@ -143,6 +152,22 @@ def once_per_pass(question: Hashable, ask: Callable[[], T]) -> T:
         raise answer.refusal
     value: T = answer.value
     return value
+
+
+def is_planning() -> bool:
+    """Return whether the open pass is a plan's. It only predicts, so one answer may stand for several."""
+    return _thread.open is not None and _thread.open.includes_inner
+
+
+def once_per_plan(question: Hashable, ask: Callable[[], T]) -> T:
+    """Return what ``ask`` returns. Only a plan's pass repeats that answer, and it never repeats an error."""
+    if (current := _thread.open) is None or not current.includes_inner:
+        return ask()
+    try:
+        return once_per_pass(question, ask)
+    except (AuthRefused, ProtocolError):
+        current.answers.pop(question, None)
+        raise
 
 
 def as_of(clock: _Clock, ask: Callable[[], T]) -> tuple[Instant, T]:

@@ -6,6 +6,7 @@ import re
 from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 from math import inf
 
 from pytest_pveha.clock import READ, SECOND
@@ -486,7 +487,9 @@ def _has_space(usage: StorageUsage, size: int) -> bool:
 def _id_of_copy(observer: Observer, guest: Guest, terms: Restore, node: str) -> str:
     site = observer.site
     assert site.backups is not None
-    if (number := _vacant(observer, site.backups, terms, node)) is None:
+    # a plan asks this for each guest
+    number = once_per_pass((site.cluster, _vacant, node), partial(_vacant, observer, site.backups, terms, node))
+    if number is None:
         first, last = terms.ids
         hint = next_id.policy(site.cluster).hint
         raise refusal(NO_FREE_ID, f"no number from {first} to {last}{hint} is free; widen backup.restore.ids")

@@ -46,6 +46,11 @@ API_PORT = 8006
 
 def connect(inventory: InventoryFile, clock: Clock) -> Site:
     """Return the site's handles, each with its client."""
+    return site_over(inventory, *clients(inventory, clock), clock)
+
+
+def clients(inventory: InventoryFile, clock: Clock) -> tuple[PveApi, Nodes]:
+    """Return the site's API and its nodes. They are the same whichever guests the inventory knows."""
     proxmox = inventory.model.cluster.proxmox
     endpoints = _endpoints(inventory) if proxmox else []
     api: PveApi = _api(inventory, endpoints, clock) if proxmox else NoApi()
@@ -54,7 +59,7 @@ def connect(inventory: InventoryFile, clock: Clock) -> Site:
         _node(inventory, name, block, clock, next((e for e in endpoints if e.name == name), None), refusals)
         for name, block in inventory.model.nodes.items()
     )
-    return site_over(inventory, api, nodes, clock)
+    return api, nodes
 
 
 def site_over(inventory: InventoryFile, api: PveApi, nodes: Nodes, clock: Clock) -> Site:

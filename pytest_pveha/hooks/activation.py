@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -32,6 +33,7 @@ from pytest_pveha.run.found_guests import as_last_seen, with_found_guests
 from pytest_pveha.run.planning.alerts import check_expected
 from pytest_pveha.run.planning.codes import check_levels
 from pytest_pveha.run.planning.planner import only_plans
+from pytest_pveha.run.read_only import one_reading
 from pytest_pveha.run.selection import acceptance
 from pytest_pveha.run.selection.suite_files import default_paths
 from pytest_pveha.run.selection.suite_test import INVENTORY
@@ -91,6 +93,10 @@ def activate(config: pytest.Config, path: Path | None) -> None:
             refuse_unsafe_plugins(config)
             if update is None and (notice := crash_notice(inventory)):  # `pveha update` has said it
                 sys.stderr.write(f"{clean(notice)}\n")
+        if only_plans(config):
+            reading = ExitStack()
+            config.add_cleanup(reading.close)
+            reading.enter_context(one_reading(inventory))
         try:
             with early_step("reading the cluster's guests"):
                 inventory = _with_guests(config, inventory)

@@ -357,10 +357,11 @@ class SelectedTests:
                 if backup in needs_of(function):
                     self._systems[name] = site.systems()
                 now = self._guests(function, suits)
-                if gone := [test.item for test in tests if test.params["guest"] in {*before} - {*now}]:
+                dropped, added = {*before} - {*now}, {*now} - {*before}
+                if gone := [test.item for test in tests if test.params["guest"] in dropped]:
                     self._unsuited[name] = unsuited
                     new = suite_tests(parametrised_again(function))
-                    taken = [test.item for test in new if test.params["guest"] in {*now} - {*before}]
+                    taken = [test.item for test in new if test.params["guest"] in added]
                     self._interpret(self._config, taken)
                     place = items.index(gone[0])
                     items[place:] = [*taken, *(item for item in items[place:] if item not in gone)]

@@ -20,6 +20,7 @@ from pytest_pveha.observe import limits, progress
 from pytest_pveha.observe.answer import Answer, cant_tell, never, no, yes
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
+from pytest_pveha.passes import once_per_pass
 from pytest_pveha.terms.expectations import COPY_BOOTS, COPY_RUNS
 from pytest_pveha.terms.finding import carrying, define
 from pytest_pveha.terms.guest_id import GuestId
@@ -116,7 +117,7 @@ def age(observer: Observer, backup: Backup) -> tuple[float, float]:
     seconds."""
     site, clock = observer.site, observer.site.clock
     asked: Instant = clock.now()
-    offsets = [node.clock_offset() for node in site.nodes]
+    offsets = once_per_pass((site.nodes, age), lambda: [node.clock_offset() for node in site.nodes])
     answered = clock.now()
     behind, ahead = (
         min(offset.offset - offset.error for offset in offsets),

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from pytest_pveha.faults.safety.objections.survey import Terms
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.passes import once_per_pass
 from pytest_pveha.readiness.check import REGISTERED, CheckResult
+from pytest_pveha.readiness.checks import blocking_checks
 from pytest_pveha.readiness.cluster import NO_SUCH_GUEST, NOT_RUNNING, UNMANAGED
 from pytest_pveha.readiness.placed import SECOND_FAILURE
 from pytest_pveha.terms.finding import Finding
@@ -57,3 +60,8 @@ def site_terms(inventory: InventoryFile, gate: Gate | None = None) -> Terms:
         stay_down=frozenset(consent.stay_down if consent else ()),
         safe={one.subject: frozenset(one.fields["safe"]) for one in gate.warnings if one.code == SECOND_FAILURE.name},
     )
+
+
+def shared_checks(observer: Observer) -> Sequence[CheckResult]:
+    """Return the results of the blocking checks. Several steps of a plan need them, and share one result."""
+    return once_per_pass((observer.site.nodes, blocking_checks), lambda: blocking_checks(observer))

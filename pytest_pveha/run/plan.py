@@ -10,6 +10,7 @@ import json
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from datetime import datetime
+from functools import cached_property
 from typing import Any
 
 from pydantic import TypeAdapter, ValidationError
@@ -71,7 +72,7 @@ class PlacedGuest:
     ha: bool
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class PlanScene:
     """The site as a plan needs it."""
 
@@ -90,6 +91,24 @@ class PlanScene:
     """The guests that may have a disk on Ceph."""
     stay_down: frozenset[str] = frozenset()
     """The HA guests whose rules leave them no other node."""
+
+    def guests_on(self, node: str) -> Sequence[PlacedGuest]:
+        return self._by_node.get(node, ())
+
+    def guest(self, sid: str) -> PlacedGuest | None:
+        """Return that guest if it runs."""
+        return self._by_id.get(sid)
+
+    @cached_property
+    def _by_node(self) -> dict[str | None, list[PlacedGuest]]:
+        guests: dict[str | None, list[PlacedGuest]] = {}
+        for guest in self.guests:
+            guests.setdefault(guest.node, []).append(guest)
+        return guests
+
+    @cached_property
+    def _by_id(self) -> dict[str, PlacedGuest]:
+        return {guest.id: guest for guest in reversed(self.guests)}
 
 
 def proves(kind: str) -> tuple[str, str]:
@@ -154,6 +173,7 @@ def plan(inventory: InventoryFile, scene: PlanScene, scope: str, subjects: Seque
     consent = inventory.model.consent
     tests = tuple(_tests(inventory, scene, subjects))
     hit = set[str]().union(*(test.target_names for test in tests))
+    listed = inventory.own_ids.union(guest.id for guest in inventory.model.guests)
     planned = RunPlan(
         site=inventory.name,
         simulated=inventory.simulated,
@@ -167,7 +187,7 @@ def plan(inventory: InventoryFile, scene: PlanScene, scope: str, subjects: Seque
         recurring=str(consent.window) if consent and consent.window else None,
         scope=scope,
         tests=tests,
-        down={name: _down(inventory, scene, name) for name in sorted(hit)},
+        down={name: _down(inventory, scene, name, listed) for name in sorted(hit)},
         expected_seconds=sum({test.event_id: test.expected_seconds for test in tests}.values()),
         unplaced=tuple(sorted(guest.id for guest in scene.guests if guest.node is None)),
     )
@@ -303,8 +323,8 @@ def _targets(
     if taken.guest:
         if taken.kinds and {"guest", "restore"}.issuperset(taken.families):
             return [taken.guest]
-        where = next((guest.node for guest in scene.guests if guest.id == taken.guest), None)
-        return [where] if where is not None else nodes
+        guest = scene.guest(taken.guest)
+        return [guest.node] if guest is not None and guest.node is not None else nodes
     return nodes
 
 
@@ -323,14 +343,13 @@ def permitted(inventory: InventoryFile, sid: str) -> bool:
     return (named is None or sid in named) and sid not in inventory.never_touch
 
 
-def _down(inventory: InventoryFile, scene: PlanScene, target: str) -> tuple[HitGuest, ...]:
+def _down(inventory: InventoryFile, scene: PlanScene, target: str, listed: Collection[str]) -> tuple[HitGuest, ...]:
     """Return the guests that go down with the target, which is a node or a guest."""
     own, guests = inventory.own_ids, []
-    for guest in scene.guests:
-        if target in (guest.node, guest.id):
-            is_listed = guest.id in own or inventory.model.guest(guest.id) is not None
-            is_permitted = permitted(inventory, guest.id)
-            guests.append(HitGuest(guest.id, guest.name, guest.ha, is_listed, is_permitted, guest.id in own))
+    itself = scene.guest(target)
+    for guest in [itself] if itself else scene.guests_on(target):
+        is_permitted = permitted(inventory, guest.id)
+        guests.append(HitGuest(guest.id, guest.name, guest.ha, guest.id in listed, is_permitted, guest.id in own))
     return tuple(guests)
 
 

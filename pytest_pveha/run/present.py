@@ -22,14 +22,14 @@ from pytest_pveha.observe.watchers.agents import lacks_agent
 from pytest_pveha.passes import in_parallel, one_pass
 from pytest_pveha.readiness import organisation
 from pytest_pveha.readiness.check import REGISTERED, CheckResult
-from pytest_pveha.readiness.checks import blocking_checks
 from pytest_pveha.readiness.silent import each_node_asked
 from pytest_pveha.record.kinds import GateCheck, GuestOutlook, RecoveryTimes, TakeoverTurn
 from pytest_pveha.run import run_list
 from pytest_pveha.run.forecast.outlook import outlook
 from pytest_pveha.run.found_guests import is_test_guest, keeps_running, with_found_guests
+from pytest_pveha.run.gate import shared_checks
 from pytest_pveha.run.interlock_check import INTERLOCK
-from pytest_pveha.run.read_only import visited
+from pytest_pveha.run.read_only import unrecorded_observer, visited
 from pytest_pveha.run.ready_checks import interlock_objections, other_checks, standby_checks
 from pytest_pveha.scenario.takeover_steps import planned_turn, takeover_steps
 from pytest_pveha.terms.finding import Finding
@@ -166,7 +166,7 @@ def unseen(inventory: InventoryFile, why: str) -> PresentSite:
 
 def read_site(inventory: InventoryFile, site: Site) -> PresentSite:
     """Read a connected site. The inventory must have the guests that its rules select. Raises SiteError."""
-    members, observer = site.cluster.membership(), Observer(site, lambda kind, data: None)
+    members, observer = site.cluster.membership(), unrecorded_observer(site)
     if members.cluster != inventory.model.cluster.name:
         return unseen(inventory, f"the site responds as cluster {members.cluster}")
     online = [node for node, is_online in members.online.items() if is_online]
@@ -224,6 +224,8 @@ def _work_in_progress(observer: Observer) -> str:
     """Return the passing condition under which a healthy site fails some checks, as a clause; empty without one."""
     if nodes := sorted(observer.site.cluster.manager().maintenance):
         return f"a node is in maintenance ({', '.join(nodes)})"
+    if ask(nobody_moves().ask, observer).verdict == "yes":  # a wait would make a plan read the whole site again
+        return ""
     try:
         wait_until(nobody_moves(), _ARRIVES, observer)
     except (NotMet, CantTell):
@@ -235,7 +237,7 @@ def _work_in_progress(observer: Observer) -> str:
 def _checks(
     inventory: InventoryFile, observer: Observer, takeovers: Sequence[TakeoverTurn], *, is_at_rest: bool
 ) -> Iterator[CheckAnswer]:
-    for result in (*blocking_checks(observer), *other_checks(inventory, observer, interlock=False)):
+    for result in (*shared_checks(observer), *other_checks(inventory, observer, interlock=False)):
         yield replace(CheckAnswer.of(result.row), during_work=not is_at_rest)
     for result in standby_checks(inventory, observer, [turn.guest for turn in takeovers]):
         yield replace(CheckAnswer.of(result.row), blocks=True)

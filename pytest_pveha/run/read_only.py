@@ -3,16 +3,85 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
+from dataclasses import dataclass
 
-from pytest_pveha.clock import LiveClock
-from pytest_pveha.errors import UsageError
-from pytest_pveha.handles.connect import connect
+from pytest_pveha.clock import Clock, LiveClock
+from pytest_pveha.errors import SiteError, UsageError
+from pytest_pveha.handles.connect import clients, site_over
+from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.sim_client.process import attach, start
 from pytest_pveha.handles.site import Site
+from pytest_pveha.handles.wire.pve_api import PveApi
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.observe.ceph_facts.ceph_map import settled
+from pytest_pveha.observe.ceph_facts.ceph_memory import CephMemory
+from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.agents import by_process_without_agent
+from pytest_pveha.passes import Pass
 from pytest_pveha.record.lease import Lease
+
+
+@dataclass(frozen=True, slots=True)
+class _Connection:
+    clock: Clock
+    api: PveApi
+    nodes: Nodes
+    answers: Pass
+
+
+class _Stay:
+    """Connects at the first visit, and keeps the connection until that stack is closed."""
+
+    def __init__(self, stack: ExitStack) -> None:
+        self._stack = stack
+        self._connection: _Connection | None = None
+        self._ceph_memory: CephMemory | None = None
+
+    def site(self, inventory: InventoryFile, *, begin: bool) -> tuple[Site, Pass]:
+        """Return the handles for that inventory, and the pass that the visits can share."""
+        if self._connection is None:
+            with ExitStack() as stack:
+                inventory, clock = _reachable(inventory, stack, begin=begin)
+                self._connection = _Connection(clock, *clients(inventory, clock), Pass(clock, includes_inner=True))
+                self._stack.push(stack.pop_all())
+        elif inventory.simulated:
+            if (embedded := attach(inventory)) is None:
+                raise SiteError("the simulated site has ended")
+            inventory = embedded.inventory
+        connection = self._connection
+        site = site_over(inventory, connection.api, connection.nodes, connection.clock)
+        self._stack.callback(site.close)
+        return site, connection.answers
+
+    def wait_for_ceph(self, site: Site) -> None:
+        """Watch Ceph until its status counts, but only once. A later wait would make the pass forget all guests."""
+        if self._ceph_memory is None:
+            observer = unrecorded_observer(site)
+            self._ceph_memory = observer.ceph_memory
+            with suppress(SiteError):  # the readiness checks say why
+                if site.has_ceph:
+                    settled(observer)
+
+    def ceph_memory_of(self, site: Site) -> CephMemory | None:
+        is_ours = self._connection is not None and self._connection.nodes is site.nodes
+        return self._ceph_memory if is_ours else None
+
+
+_of_plans: dict[str, _Stay] = {}
+"""By the key of their site."""
+
+
+@contextmanager
+def one_reading(inventory: InventoryFile) -> Iterator[None]:
+    """While open, all visits of the site share their connections and one pass. This is for plans, never for runs.
+
+    A plan visits the site at each step, with an inventory that knows more guests each time.
+    """
+    with ExitStack() as stack:
+        _of_plans[inventory.key] = _Stay(stack)
+        stack.callback(_of_plans.pop, inventory.key)
+        yield
 
 
 @contextmanager
@@ -27,30 +96,36 @@ def visited(inventory: InventoryFile, *, begin: bool = True, probes: bool = True
         SiteBusy: the site is simulated, and a run is on it.
         UsageError: a file or secret that the inventory names cannot be used.
     """
-    if not inventory.simulated:
-        site = connect(inventory, LiveClock())
-        try:
+    shared = _of_plans.get(inventory.key)
+    with ExitStack() as stack:
+        site, answers = (shared or _Stay(stack)).site(inventory, begin=begin)
+        with answers.open() if shared else nullcontext():
+            if shared and probes:
+                shared.wait_for_ceph(site)
             yield by_process_without_agent(site) if probes else site
-        finally:
-            site.close()
-        return
+
+
+def unrecorded_observer(site: Site) -> Observer:
+    """Return an observer that writes no journal. In a plan, it knows what earlier visits have seen of Ceph."""
+    observer = Observer(site, lambda kind, data: None)
+    for stay in _of_plans.values():
+        observer.ceph_memory = stay.ceph_memory_of(site) or observer.ceph_memory
+    return observer
+
+
+def _reachable(inventory: InventoryFile, stack: ExitStack, *, begin: bool) -> tuple[InventoryFile, Clock]:
+    """Return the inventory with the site's addresses, and its clock. A simulated site runs until the stack closes."""
+    if not inventory.simulated:
+        return inventory, LiveClock()
     lease = Lease(inventory.key)
     lease.take()
-    try:
-        running = attach(inventory)
-        if running is None and not begin:
+    stack.callback(lease.give_back)
+    embedded = attach(inventory)
+    if embedded is None:
+        if not begin:
             raise UsageError(f"{inventory.path}: this simulated site does not run; nobody is on it")
-        embedded = running or start(inventory)
-        try:
-            clock = embedded.clock()
-            site = connect(embedded.inventory, clock)
-            try:
-                yield by_process_without_agent(site) if probes else site
-            finally:
-                site.close()
-                clock.close()
-        finally:
-            if running is None:
-                embedded.stop()
-    finally:
-        lease.give_back()
+        embedded = start(inventory)
+        stack.callback(embedded.stop)
+    clock = embedded.clock()
+    stack.callback(clock.close)
+    return embedded.inventory, clock

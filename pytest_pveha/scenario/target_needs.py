@@ -45,7 +45,7 @@ class TargetSurvey:
 
     def guest(self, sid: str) -> Guest:
         """Return the inventory's HA guest with that id."""
-        return next(guest for guest in self.guests if guest.sid == sid)
+        return self.guests[sid]
 
     def storage(self, name: str) -> Served:
         """Return the shared storage as the nodes have it now."""

@@ -19,7 +19,7 @@ from pytest_pveha.handles.wire.ssh import Ssh, SshTarget
 from pytest_pveha.observe.answer import Answer, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.passes import KEPT, Pass, as_of, in_parallel, once_per_pass, one_pass
+from pytest_pveha.passes import KEPT, Pass, as_of, in_parallel, once_per_pass, once_per_plan, one_pass
 from tests.support.fake_site import ManualClock, fake_api, fake_node, fake_observer, reply
 
 CLOCK = LiveClock()
@@ -48,6 +48,34 @@ def test_a_pass_inside_another_begins_empty_and_the_outer_one_forgets(ask: Ask) 
         assert [ask(), ask()] == [3, 3]
         CLOCK.sleep(0)
         assert ask() == 4
+
+
+def test_the_pass_of_a_plan_includes_inner_ones_until_its_thread_sleeps(ask: Ask) -> None:
+    with Pass(CLOCK, includes_inner=True).open():
+        assert ask() == 1
+        with one_pass(CLOCK):
+            assert ask() == 1
+            CLOCK.sleep(0)
+            assert ask() == 2
+        assert ask() == 2
+    with one_pass(CLOCK):
+        assert ask() == 3
+
+
+def test_only_a_plan_lets_one_answer_stand_for_several_and_never_an_error() -> None:
+    sent = count(1)
+
+    def ask() -> int:
+        if (number := next(sent)) == 3:
+            raise ProtocolError("busy")
+        return number
+
+    with one_pass(CLOCK):
+        assert [once_per_plan("ping", ask), once_per_plan("ping", ask)] == [1, 2]
+    with Pass(CLOCK, includes_inner=True).open():
+        with pytest.raises(ProtocolError):
+            once_per_plan("ping", ask)
+        assert [once_per_plan("ping", ask), once_per_plan("ping", ask)] == [4, 4]
 
 
 def test_a_pass_goes_on_when_it_is_opened_again_unless_its_thread_slept(ask: Ask) -> None:

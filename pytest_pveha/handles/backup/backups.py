@@ -11,15 +11,17 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from functools import partial
 
 from pytest_pveha.clock import Deadline
-from pytest_pveha.errors import AuthRefused, ProtocolError
+from pytest_pveha.errors import AuthRefused, ProtocolError, SiteError
 from pytest_pveha.handles.backup.isolation import addresses
 from pytest_pveha.handles.cluster import access
 from pytest_pveha.handles.json_reply import JsonObject, an_object, kind, some_rows
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.wire.pve_api import PveApi, api_path
 from pytest_pveha.inventory.storage import Backup as Block
+from pytest_pveha.passes import is_planning, once_per_plan
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.identity import identity
 
@@ -139,6 +141,26 @@ class Backups:
         Args:
             sid: ask only for that guest's number, which is much faster on a large datastore.
         """
+        if sid and is_planning() and self.shared(deadline):  # it asks about each guest, and on several nodes
+            key = self._api, self.block.storage
+            once_per_plan((*key, node), lambda: self._listed(node, deadline, sid))  # the node reaches the storage
+            by_number = once_per_plan(key, lambda: self._by_number(node))
+            if by_number is not None:
+                return tuple(by_number.get(GuestId.of(sid).number, ()))
+        return self._listed(node, deadline, sid)
+
+    def _by_number(self, node: str) -> dict[str, list[Backup]] | None:
+        """Return all backups by their guest's number; None if the storage doesn't list them at once."""
+        try:
+            listed = self._listed(node, None, "")
+        except SiteError:  # pveproxy gives up on a large datastore
+            return None
+        by_number: dict[str, list[Backup]] = {}
+        for backup in listed:
+            by_number.setdefault(GuestId.of(backup.sid).number, []).append(backup)
+        return by_number
+
+    def _listed(self, node: str, deadline: Deadline | None, sid: str) -> tuple[Backup, ...]:
         path = api_path("nodes", node, "storage", self.block.storage, "content")
         only = {"vmid": GuestId.of(sid).number} if sid else {}
         rows = some_rows(self._api.get(path, deadline=deadline, content="backup", **only).value, f"GET {path}")
@@ -176,6 +198,11 @@ class Backups:
 
     def contents(self, backup: Backup, node: str, deadline: Deadline | None = None) -> Contents:
         """Return the guest's configuration in the backup, and which of its drives were saved."""
+        read = partial(self._contents, backup, node, deadline)
+        # a file's name may be in the folders of several nodes, but a snapshot is the same on all
+        return read() if backup.is_file else once_per_plan((self._api, backup.volume), read)
+
+    def _contents(self, backup: Backup, node: str, deadline: Deadline | None) -> Contents:
         path = api_path("nodes", node, "vzdump", "extractconfig")
         text = self._api.get(path, deadline=deadline, volume=backup.volume).value
         if not isinstance(text, str):

@@ -6,13 +6,13 @@ above, so a path says nothing certain about those below it.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import TypeAlias
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.handles.json_reply import JsonObject, an_object, some_rows
 from pytest_pveha.handles.wire.pve_api import PveApi
-from pytest_pveha.passes import in_parallel
+from pytest_pveha.passes import AT_ONCE, in_parallel, once_per_pass
 from pytest_pveha.terms.guest_id import GuestId
 
 Right: TypeAlias = tuple[str, str]
@@ -28,11 +28,15 @@ def privileges(api: PveApi, path: str, deadline: Deadline | None = None) -> dict
 
     PVE lists only privileges that the token has. A query of the whole tree would omit paths without any privilege.
     """
-    reply = an_object(api.get("/access/permissions", deadline=deadline, path=path).value, "GET /access/permissions")
-    return _held(reply.part(path))
+
+    def read() -> dict[str, bool]:
+        reply = an_object(api.get("/access/permissions", deadline=deadline, path=path).value, "GET /access/permissions")
+        return _held(reply.part(path))
+
+    return dict(once_per_pass((api, privileges, path), read))
 
 
-def privileges_on(api: PveApi, paths: Iterable[str], listed: Iterable[str]) -> dict[str, dict[str, bool]]:
+def privileges_on(api: PveApi, paths: Iterable[str], listed: Collection[str]) -> dict[str, dict[str, bool]]:
     """Return the token's ``privileges`` on each path, without a request for each guest.
 
     The whole tree has every path with a role or a pool of its own, unless the token has no privilege there. It has one
@@ -41,15 +45,25 @@ def privileges_on(api: PveApi, paths: Iterable[str], listed: Iterable[str]) -> d
     Args:
         listed: the guests that the API lists to our token, by service id.
     """
-    wanted, guests = sorted(set(paths)), {f"/vms/{GuestId.of(sid).number}" for sid in listed}
+    wanted = sorted(set(paths))
     known: dict[str, dict[str, bool]] = {}
-    if len(guests.intersection(wanted)) > 1:
-        tree = an_object(api.get("/access/permissions", deadline=None).value, "GET /access/permissions")
-        known = {path: _held(rights) for path, rights in tree.parts()}
+    if guests := [path for path in wanted if _is_listed(path, listed)]:
+        known = dict(once_per_pass((api, _tree), lambda: _tree(api)))
         if (above := known.get("/vms")) and all(above.values()):
             known = dict.fromkeys(guests, above) | known
-    known |= in_parallel([path for path in wanted if path not in known], lambda path: privileges(api, path))
-    return {path: known[path] for path in wanted}
+    if len(unknown := [path for path in wanted if path not in known]) > AT_ONCE:  # a few aren't worth threads
+        known |= in_parallel(unknown, lambda path: privileges(api, path))
+    return {path: known[path] if path in known else privileges(api, path) for path in wanted}
+
+
+def _is_listed(path: str, listed: Collection[str]) -> bool:
+    number = path.removeprefix("/vms/")
+    return str(GuestId.vm(number)) in listed or str(GuestId.container(number)) in listed
+
+
+def _tree(api: PveApi) -> dict[str, dict[str, bool]]:
+    tree = an_object(api.get("/access/permissions", deadline=None).value, "GET /access/permissions")
+    return {path: _held(rights) for path, rights in tree.parts()}
 
 
 def expiries(api: PveApi) -> dict[str, int]:

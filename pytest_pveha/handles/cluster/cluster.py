@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from http import HTTPStatus
 from math import ceil
-from typing import Any, ClassVar
+from typing import Any, ClassVar, TypeVar, cast
 
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import AuthRefused, ProtocolError
@@ -68,6 +68,8 @@ __all__ = [
     "Totem",
 ]
 
+T = TypeVar("T")
+
 MAX_WORKERS = 4
 """How many guests an LRM starts or migrates at a time by default (datacenter.cfg(5))."""
 
@@ -92,8 +94,7 @@ class Cluster:
         self._node_handles = tuple(nodes)
         self._resolved: dict[str, str] = {}
         self._groups_are_gone = False
-        self._last_guests: tuple[Reply, dict[str, GuestRow]] | None = None
-        """The last list of guests with its reply. A pass repeats that reply, often once for each guest."""
+        self._last_parsed: dict[Callable[[Reply, str], Any], tuple[Reply, Any]] = {}
 
     def __repr__(self) -> str:
         return "<cluster>"
@@ -157,7 +158,7 @@ class Cluster:
                 the view of the wrong node.
         """
         path = "/cluster/status"
-        return parse_membership(self._api.get(path, deadline=deadline, at=at), f"GET {path}")
+        return self._parsed(parse_membership, self._api.get(path, deadline=deadline, at=at), path)
 
     def addresses(self, deadline: Deadline | None = None) -> dict[str, str]:
         """Return the nodes' addresses for everything but corosync: what each node's name resolves to there (pmxcfs)."""
@@ -250,7 +251,7 @@ class Cluster:
     def manager(self, deadline: Deadline | None = None, at: str | None = None) -> Manager:
         """Return the HA manager's status, without nodes that were removed from the cluster."""
         path = "/cluster/ha/status/manager_status"
-        return parse_manager(self._api.get(path, deadline=deadline, at=at), f"GET {path}")
+        return self._parsed(parse_manager, self._api.get(path, deadline=deadline, at=at), path)
 
     def leading(self, deadline: Deadline | None = None) -> Manager:
         """Return the HA manager's status, for choosing nodes by it; ``NOBODY`` on a site without an HA manager.
@@ -274,6 +275,9 @@ class Cluster:
         node can still create one. Such a group shows at the resources that use it (pve-ha-manager 5.2,
         API2/HA/Groups.pm and Resources.pm).
         """
+        return once_per_pass((self._api, Rules), lambda: self._read_rules(deadline))
+
+    def _read_rules(self, deadline: Deadline | None) -> Rules:
         rule_rows = self._rows_if_supported("/cluster/ha/rules", deadline)
         resources = settings_by_name(self._rows("/cluster/ha/resources", deadline), "sid")
         uses_group = any("group" in resource for resource in resources.values())
@@ -308,12 +312,7 @@ class Cluster:
         5.2, Manager.pm, manage). ``enabled`` is an old word for ``started`` (Resources.pm).
         """
         path = "/cluster/ha/resources"
-        states = []
-        for row in self._rows(path, deadline):
-            sid = row.word("sid")
-            state = row.word("state", "started")
-            states.append((sid, "started" if state == "enabled" else state))
-        return once(states, f"GET {path}")
+        return dict(self._parsed(_parse_wanted, self._api.get(path, deadline=deadline), path))
 
     def options(self, deadline: Deadline | None = None, *names: str) -> dict[str, str | dict[str, str]]:
         """Return these datacenter options, each as a text or as its parts, without those that aren't set.
@@ -493,11 +492,7 @@ class Cluster:
     def guests(self, deadline: Deadline | None = None) -> dict[str, GuestRow]:
         """Return all guests of the cluster, with and without HA, by service id (``vm:101``)."""
         path = "/cluster/resources"
-        reply, last = self._api.get(path, deadline=deadline, type="vm"), self._last_guests
-        if last is None or last[0] is not reply:
-            guests = map(parse_guest, of_type(some_rows(reply.value, f"GET {path}"), "qemu", "lxc"))
-            self._last_guests = last = reply, once(((guest.sid, guest) for guest in guests), f"GET {path}")
-        return dict(last[1])
+        return dict(self._parsed(_parse_guests, self._api.get(path, deadline=deadline, type="vm"), path))
 
     def guest_status(self, sid: str, node: str, deadline: Deadline | None = None) -> str:
         """Return ``running``, ``stopped``, ``paused`` or ``io-error``, as the guest's own node sees it now."""
@@ -579,7 +574,7 @@ class Cluster:
             config = self._object(_guest_path(sid, node, "config"), deadline)
             return hardware(config.texts(without=("lxc", "pending")), config.pairs("lxc"))
 
-        return once_per_pass((self, hardware, sid, node), read)
+        return once_per_pass((self._api, hardware, sid, node), read)
 
     def running_hardware(self, sid: str, node: str, deadline: Deadline | None = None) -> Hardware:
         """Return the guest's ``hardware`` without its pending changes."""
@@ -627,7 +622,7 @@ class Cluster:
         """Return when our token and its user expire, by their ids, in seconds since 1970."""
         return access.expiries(self._api)
 
-    def privileges_on(self, paths: Iterable[str], listed: Iterable[str]) -> dict[str, dict[str, bool]]:
+    def privileges_on(self, paths: Iterable[str], listed: Collection[str]) -> dict[str, dict[str, bool]]:
         """Return the ``privileges`` on each of these paths. ``listed`` are the ids from ``guests``."""
         return access.privileges_on(self._api, paths, listed)
 
@@ -689,6 +684,13 @@ class Cluster:
 
     # --- reading replies -------------------------------------------------------------------------------------------
 
+    def _parsed(self, parse: Callable[[Reply, str], T], reply: Reply, path: str) -> T:
+        """Return the parsed reply. Don't modify it: a pass repeats a reply, often once for each guest."""
+        last = self._last_parsed.get(parse)
+        if last is None or last[0] is not reply:
+            last = self._last_parsed[parse] = reply, parse(reply, f"GET {path}")
+        return cast("T", last[1])
+
     def _rows(self, path: str, deadline: Deadline | None, **params: str) -> list[JsonObject]:
         return some_rows(self._api.get(path, deadline=deadline, **params).value, f"GET {path}")
 
@@ -703,6 +705,20 @@ class Cluster:
 
     def _object(self, path: str, deadline: Deadline | None, **params: str) -> JsonObject:
         return an_object(self._api.get(path, deadline=deadline, **params).value, f"GET {path}")
+
+
+def _parse_guests(reply: Reply, request: str) -> dict[str, GuestRow]:
+    guests = map(parse_guest, of_type(some_rows(reply.value, request), "qemu", "lxc"))
+    return once(((guest.sid, guest) for guest in guests), request)
+
+
+def _parse_wanted(reply: Reply, request: str) -> dict[str, str]:
+    states = []
+    for row in some_rows(reply.value, request):
+        sid = row.word("sid")
+        state = row.word("state", "started")
+        states.append((sid, "started" if state == "enabled" else state))
+    return once(states, request)
 
 
 def _cards_path(sid: str, node: str) -> str:

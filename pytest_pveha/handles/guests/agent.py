@@ -26,7 +26,7 @@ from pytest_pveha.handles.shell import into, quote
 from pytest_pveha.handles.wire import transcript
 from pytest_pveha.handles.wire.pve_api import PveApi, Reply, api_path
 from pytest_pveha.handles.wire.ssh import CommandResult, killed_after
-from pytest_pveha.passes import awaiting_answers
+from pytest_pveha.passes import awaiting_answers, once_per_plan
 from pytest_pveha.terms.guest_id import GuestId
 
 LARGEST_WRITE: Final = 61440
@@ -132,7 +132,7 @@ class Agent:
         self._api = api
 
     def ping(self, deadline: Deadline | None = None) -> None:
-        self._query("ping", deadline)
+        once_per_plan((self._api, self._path("ping")), lambda: self._query("ping", deadline))
 
     def time(self, deadline: Deadline | None = None) -> tuple[int, Instant, Instant]:
         """Return the guest's wall clock (ns since 1970), and the moments by our clock between which it was read."""

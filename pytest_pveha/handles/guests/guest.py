@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import KW_ONLY, dataclass, field
+from functools import cached_property
 from types import MappingProxyType
 from typing import SupportsIndex, overload
 
@@ -134,8 +135,6 @@ class Guests(tuple[Guest, ...]):
     So is ``guests[100]``, unless there are so many guests that the number is a position.
     """
 
-    __slots__ = ()
-
     def __new__(cls, members: Iterable[Guest]) -> Guests:
         return super().__new__(cls, tuple(members))
 
@@ -150,18 +149,22 @@ class Guests(tuple[Guest, ...]):
             key = next((guest.sid for guest in self if guest.vmid == key), str(key))
         if not isinstance(key, str):
             return super().__getitem__(key)
-        if key not in self.sids:
+        if key not in self._by_sid:
             raise UsageError(f"{key} is not among these guests: {', '.join(self.sids) or 'none'}")
-        return self[self.sids.index(key)]
+        return self._by_sid[key]
 
     def __contains__(self, guest: object) -> bool:
         if isinstance(guest, str):
-            return guest in self.sids
+            return guest in self._by_sid
         return super().__contains__(guest)
 
-    @property
+    @cached_property
     def sids(self) -> tuple[str, ...]:
         return tuple(guest.sid for guest in self)
+
+    @cached_property
+    def _by_sid(self) -> dict[str, Guest]:
+        return {guest.sid: guest for guest in reversed(tuple(self))}
 
     @property
     def canaries(self) -> Guests:

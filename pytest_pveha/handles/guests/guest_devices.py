@@ -6,6 +6,7 @@ import hashlib
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import NamedTuple
 
 from pytest_pveha.handles.guests.guest_paths import HostPath, host_paths, passed_through
@@ -13,6 +14,7 @@ from pytest_pveha.handles.nodes.processor_types import inherited_features, neede
 from pytest_pveha.terms.boot_settings import CORES, MEMORY
 from pytest_pveha.terms.property_strings import main_value, options_of
 from pytest_pveha.terms.replaced_guests import is_replaced
+from pytest_pveha.terms.site_size import MOST_GUESTS
 from pytest_pveha.terms.system import System
 
 _DRIVE = re.compile(r"(?:scsi|virtio|sata|ide|mp)\d+|efidisk0|tpmstate0|rootfs")
@@ -173,6 +175,12 @@ def hardware(config: Mapping[str, str], raw: Iterable[tuple[str, str]] = ()) -> 
         config: the guest's settings.
         raw: a container's own lines for LXC, such as ``lxc.mount.entry``.
     """
+    return _parsed(tuple(config.items()), tuple(raw))
+
+
+@lru_cache(maxsize=3 * MOST_GUESTS)  # a guest's present configuration, its pending one, and that of its backup
+def _parsed(settings: tuple[tuple[str, str], ...], raw: tuple[tuple[str, str], ...]) -> Hardware:
+    config = dict(settings)
     drives, devices, mapped = [], [], set[tuple[str, str]]()
     for key, value in sorted(config.items()):
         first, options = value.partition(",")[0], options_of(value)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import ChainMap
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
@@ -146,6 +147,7 @@ def evacuation(
     restarting = sorted(allowed.restarts.intersection(moves))
     not_restarted = _against_restarts(facts, {sid: moves[sid] for sid in restarting}, together, alike)
     stuck = _stuck(facts, [sid for sid in moves if GuestId.of(sid).is_container], immovable)
+    homes = state.running | moves
     return Evacuation(
         node,
         moves={sid: target for sid, target in moves.items() if sid not in stuck},
@@ -154,7 +156,7 @@ def evacuation(
         together=together,
         kept=tuple(sid for sid in state.ha.recovered_from([node]) if sid not in own and _must_stay(facts, sid)),
         stuck=stuck,
-        crowded=tuple(sid for sid in moves if moves[sid] in _nodes_of_peers([sid], services, state.running | moves)),
+        crowded=tuple(sid for sid in moves if moves[sid] in _nodes_of_peers([sid], services, homes)),
         for_memory=tuple(sid for sid in for_memory if sid not in stuck),
         restarts=tuple(sid for sid in restarting if sid not in not_restarted),
         not_restarted=not_restarted,
@@ -306,7 +308,7 @@ def _place(
         largest = max(needs(state.guests[sid]) for sid in group)  # QEMU asks for all of it at once
         large_enough = [target for target in choices[group] if largest <= totals.get(target, 0)]
         fitting = [target for target in large_enough if sizes[group] <= left[target]]
-        taken = _nodes_of_peers(group, services, state.running | moves)
+        taken = _nodes_of_peers(group, services, ChainMap(moves, state.running))
         return [target for target in fitting if target not in taken] or fitting
 
     for group in sorted(choices, key=lambda group: _Turn(choices=len(best(group)), smallness=-sizes[group])):

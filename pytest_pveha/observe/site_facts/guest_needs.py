@@ -17,6 +17,8 @@ from pytest_pveha.observe.storages import PATIENT
 
 T = TypeVar("T")
 
+_NOT_ASKED = object()
+
 _OF_FILES = frozenset({"dir", "btrfs", "nfs", "cifs", "cephfs"})
 """The types of storages whose volumes can be deleted while a guest has them open."""
 
@@ -30,12 +32,14 @@ class Needs:
 
     def once(self, ask: Callable[..., T], *args: Any) -> T:
         """Return the first answer to that question."""
-        if (ask, args) not in self._answers:
+        answer = self._answers.get((ask, args), _NOT_ASKED)
+        if answer is _NOT_ASKED:
             try:
-                self._answers[ask, args] = ask(*args)
+                answer = ask(*args)
             except SiteError as error:
-                self._answers[ask, args] = error
-        if isinstance(answer := self._answers[ask, args], SiteError):
+                answer = error
+            self._answers[ask, args] = answer
+        if isinstance(answer, SiteError):
             raise answer
         return cast("T", answer)
 
@@ -46,7 +50,7 @@ class Needs:
 
     def troubles(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
         """Yield a clause for each thing that the guest wouldn't find on that node. What needs SSH comes last."""
-        if not {home, node} <= {*self._site.nodes.names}:
+        if home not in self._site.nodes or node not in self._site.nodes:
             return
         yield from (f"it needs {what}, missing on {node}" for what in self._lacking(hardware, home, node))
         for folder in self._used(hardware, home):

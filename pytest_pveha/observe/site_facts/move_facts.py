@@ -46,13 +46,19 @@ class MoveFacts:
             in_parallel(sids, self.preconditions)
 
     def hardware(self, sid: str) -> Hardware:
+        return self._once(self._hardware, sid)
+
+    def _hardware(self, sid: str) -> Hardware:
         if guest_volumes.has_pending(self._file(sid)):
-            return self._once(self._site.cluster.running_hardware, sid, self._home(sid))
+            return self._site.cluster.running_hardware(sid, self._home(sid))
         if (hardware := self._cluster.hardware(sid)) is None:
             raise SiteError(f"the configuration of {sid} couldn't be read")
         return hardware
 
     def volumes(self, sid: str) -> list[ConfiguredVolume]:
+        return self._once(self._volumes, sid)
+
+    def _volumes(self, sid: str) -> list[ConfiguredVolume]:
         return guest_volumes.parse(self._file(sid))
 
     def pending(self, sid: str) -> tuple[str, ...]:
@@ -73,6 +79,9 @@ class MoveFacts:
         return self._once(guest_process.held_memory, self._site.nodes[self._home(sid)], sid)
 
     def vanished(self, sid: str) -> list[Drive]:
+        return self._once(self._vanished, sid)
+
+    def _vanished(self, sid: str) -> list[Drive]:
         home, storages = self._home(sid), self._cluster.storages
         return [drive for drive in self.hardware(sid).drives if self._needs.is_gone(drive, home, storages)]
 
@@ -100,7 +109,7 @@ class MoveFacts:
     def is_runner(self, sid: str) -> bool:
         guest = {sid: self._cluster.guests[sid]}
         marks = self._site.cluster.guest_identities(lambda: self._site.clock.deadline(_PATIENCE), guest)
-        return not own_marks().isdisjoint(marks)
+        return not self._once(own_marks).isdisjoint(marks)
 
     def needed(self, sids: Collection[str]) -> dict[str, str]:
         return served_by(self._site, {sid: self._home(sid) for sid in sids})

@@ -147,7 +147,7 @@ def by_process_without_agent(site: Site) -> Site:
     """Return the site with a probe of the process for each VM that has only an agent probe, and no agent configured."""
     alone = [one.sid for one in (*site.guests, *site.without_ha) if one.agent and not one.on_network]
     lacking = set[str]()
-    if vms := [sid for sid in alone if GuestId.of(sid).is_vm]:
+    if vms := {sid for sid in alone if GuestId.of(sid).is_vm}:
         with suppress(SiteError):  # the readiness checks say why
             for sid, row in site.cluster.guests().items():
                 if sid in vms and row.status == "running" and not site.cluster.guest_state(sid, row.node).agent:

@@ -152,7 +152,7 @@ class DecisionFacts:
         """Return why the test's faults would be refused on that node; nothing if they may be injected."""
         if test.declared is None:
             return ()
-        there = [guest.id for guest in self.scene.guests if guest.node == node]
+        there = [guest.id for guest in self.scene.guests_on(node)]
         if self.inventory.model.consent and (spared := [sid for sid in there if not permitted(self.inventory, sid)]):
             return (GUESTS_NOT_GRANTED(node, guests=spared),)
         if failed := tuple(why for why in self._watchdogs_failed(test, ()) if why.subject == node):
@@ -222,7 +222,9 @@ class DecisionFacts:
 
     def _against_moves(self, test: SuiteTest, stops: Sequence[Finding]) -> tuple[Finding, ...]:
         """Return the reasons about guests that would have to leave their node for the test."""
-        leaving = {guest.id for guest in self.scene.guests if test.pin.emptied and guest.node == test.pin.node}
+        if not test.pin.emptied:
+            return ()
+        leaving = {guest.id for guest in self.scene.guests_on(test.pin.node)}
         return _each_once(why for why in stops if why.subject in leaving - self.inventory.own_ids)
 
     def _against(self, way: Way, stops: Sequence[Finding], *, asks: bool) -> Iterator[Finding]:

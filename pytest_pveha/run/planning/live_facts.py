@@ -16,10 +16,9 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.ceph_facts.ceph_clients import guests_on_ceph, has_one_network
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import one_pass
-from pytest_pveha.readiness.checks import blocking_checks
 from pytest_pveha.readiness.silent import each_node_asked
 from pytest_pveha.results.history import History
-from pytest_pveha.run.gate import Gate, site_terms
+from pytest_pveha.run.gate import Gate, shared_checks, site_terms
 from pytest_pveha.run.plan import PlanScene, found_scene, live_scene, plan
 from pytest_pveha.run.planning.coming_guests import lacked, remaining, scene_with
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
@@ -28,17 +27,12 @@ from pytest_pveha.run.planning.pace import Pace
 from pytest_pveha.run.planning.planned_tests import decide_all, running_tests, subjects_of
 from pytest_pveha.run.planning.preflights import Preflights
 from pytest_pveha.run.planning.targets import sharing_a_storage
-from pytest_pveha.run.read_only import visited
+from pytest_pveha.run.read_only import unrecorded_observer, visited
 from pytest_pveha.run.run import Run
 from pytest_pveha.run.selection.suite_test import SuiteTest
 from pytest_pveha.scenario.ceph import osds_on, outlook, read_osd_map
 from pytest_pveha.scenario.target_needs import TargetSurvey
 from pytest_pveha.staging.provision.layout import OwnGuest
-
-
-def unrecorded_observer(site: Site) -> Observer:
-    """Return an observer that writes no journal."""
-    return Observer(site, lambda kind, data: None)
 
 
 def with_ceph(scene: PlanScene, observer: Observer, tests: Iterable[SuiteTest]) -> PlanScene:
@@ -109,7 +103,7 @@ def studied(
         observer = unrecorded_observer(site)
         scene = scene_with(live_scene(site), test_guests)
         with each_node_asked(observer):
-            gate = Gate.of(blocking_checks(observer), inventory)
+            gate = Gate.of(shared_checks(observer), inventory)
             yield site, live_facts(inventory, history, observer, scene, gate, coming_guests=test_guests)
 
 

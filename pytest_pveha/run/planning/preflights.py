@@ -60,7 +60,7 @@ def _guest(faults: Faults, sid: str) -> Guest:
     site = faults.run.site
     if site.standby is not None:
         return Guest(sid, site.standby.guests[sid].tier, None, ())
-    return next(guest for guest in site.guests if guest.sid == sid)
+    return site.guests[sid]
 
 
 def _served(faults: Faults, name: str) -> tuple[Served, SiteNodes]:
@@ -214,9 +214,11 @@ class Preflights:
 
     def _is(self, kind: Kind, target: str, test: SuiteTest) -> bool:
         site = self._observer.site
-        guests = site.guests.sids if site.standby is None else list(site.standby.guests)
-        of_kind = {"node": site.nodes.names, "guest": guests, "storage": [test.params.get("served")]}
-        return kind == "cluster" or target in of_kind[kind]
+        if kind == "guest":
+            return target in (site.guests if site.standby is None else site.standby.guests)
+        if kind == "node":
+            return target in site.nodes
+        return kind == "cluster" or target == test.params.get("served")
 
     def _ask(self, make: Make, target: str, variant: object) -> Iterator[Finding]:
         dry = _DryRun(self._observer)

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import asdict, dataclass
 from functools import reduce
-from itertools import product
 from operator import or_
 
 from pytest_pveha.faults.fault import Effect
@@ -138,15 +137,17 @@ def price(strikes: Iterable[Strike], rates: Rates, emptied: Iterable[tuple[Evacu
     for strike in strikes:
         stalls += strike.stalls
         with_node, all_with_nodes = _with_their_nodes(strike, rates)
-        aimed = {guest.id: rates.of_guest_fault(guest, strike) for guest in guests if guest.id in strike.guests}
+        targets = filter(None, map(rates.scene.guest, strike.guests))
+        aimed = {guest.id: rates.of_guest_fault(guest, strike) for guest in targets}
         for sid in with_node.keys() | aimed.keys():
             one, other = with_node.get(sid, Cost()), aimed.get(sid, Cost())
             each[sid] += one | other if strike.taken.combined else one + other
         total += all_with_nodes + Cost.worst(aimed.values(), 1 if strike.taken.combined else len(aimed))
-    for (evacuation, seconds), guest in product(emptied, guests):
-        cost = rates.of_evacuation(guest, evacuation, seconds)
-        each[guest.id] += cost
-        total += cost
+    for evacuation, seconds in emptied:
+        for guest in filter(None, map(rates.scene.guest, evacuation.guests)):
+            cost = rates.of_evacuation(guest, evacuation, seconds)
+            each[guest.id] += cost
+            total += cost
     rows = tuple(GuestPrice(id=guest.id, name=guest.name, ha=guest.ha, **asdict(each[guest.id])) for guest in guests)
     on_ceph = tuple(guest.id for guest in guests if guest.id in rates.scene.on_ceph)
     return Price(rows, total, Stalls(stalls, STALL, on_ceph) if stalls and on_ceph else None)

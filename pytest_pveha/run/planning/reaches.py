@@ -104,5 +104,9 @@ def _beside(
 def touched(reach: Reach, scene: PlanScene) -> frozenset[str]:
     """Return the nodes and guests that such a fault takes down, empties or moves."""
     emptied = reach.guests.emptied
-    guests = (guest.id for guest in scene.guests if guest.node in reach.nodes or (guest.ha and guest.node in emptied))
-    return frozenset({*reach.nodes, *emptied, *reach.guests.down, *guests})
+    names = {*reach.nodes, *emptied, *reach.guests.down}
+    for node in reach.nodes:
+        names.update(guest.id for guest in scene.guests_on(node))
+    for node in emptied:
+        names.update(guest.id for guest in scene.guests_on(node) if guest.ha)
+    return frozenset(names)

@@ -131,7 +131,7 @@ class Strikes:
 
     def _may_hit(self, target: str) -> bool:
         """Return whether the consent lets a fault hit that node or guest. Without one, the plan is for asking."""
-        there = [guest.id for guest in self.scene.guests if guest.node == target]
+        there = [guest.id for guest in self.scene.guests_on(target)]
         if self.new_consent or self.inventory.model.consent is None:
             return self.inventory.never_touch.isdisjoint([target, *there])
         return grants(self.inventory, target=target) and all(permitted(self.inventory, sid) for sid in there)

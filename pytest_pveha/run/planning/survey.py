@@ -12,17 +12,16 @@ from pytest_pveha.errors import UnsafeTarget, UsageError
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.renewals import renewals
-from pytest_pveha.readiness.checks import blocking_checks
 from pytest_pveha.readiness.silent import each_node_asked
 from pytest_pveha.run.assignment import Plan
-from pytest_pveha.run.gate import Gate
+from pytest_pveha.run.gate import Gate, shared_checks
 from pytest_pveha.run.plan import PlanScene, declared_scene, live_scene
 from pytest_pveha.run.planning.answer import PreflightAnswer
 from pytest_pveha.run.planning.coming_guests import armed_watchdogs, scene_with
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
 from pytest_pveha.run.planning.gaps import foreseen_gaps
 from pytest_pveha.run.planning.handover import Offer
-from pytest_pveha.run.planning.live_facts import live_facts, unrecorded_observer, with_ceph
+from pytest_pveha.run.planning.live_facts import live_facts, with_ceph
 from pytest_pveha.run.planning.losses import with_failovers
 from pytest_pveha.run.planning.notices import avoided_nodes, next_backup, replication_mails
 from pytest_pveha.run.planning.offers import Offers
@@ -43,7 +42,7 @@ from pytest_pveha.run.planning.readiness import ask_configuration, risks_of_vers
 from pytest_pveha.run.planning.rights import ask_rights
 from pytest_pveha.run.planning.room import room_for_drill
 from pytest_pveha.run.planning.trials import risks_of
-from pytest_pveha.run.read_only import visited
+from pytest_pveha.run.read_only import unrecorded_observer, visited
 from pytest_pveha.run.selection import acceptance
 from pytest_pveha.run.selection.suite_test import NODE_OPTION, SuiteTest
 from pytest_pveha.staging.moves.liveness import unseen
@@ -177,7 +176,7 @@ class PlanSurvey:
 
     def _add_readiness(self, findings: PlanFindings, observer: Observer) -> Gate:
         """Add the results of the readiness checks, and return the gate that a run would meet."""
-        gate = Gate.of(blocking_checks(observer), self._inventory)
+        gate = Gate.of(shared_checks(observer), self._inventory)
         findings.scene, gate = with_failovers(findings.scene, gate, self._inventory, observer)
         findings.warnings = gate.warnings
         answers = list(ask_configuration(self._inventory, observer))

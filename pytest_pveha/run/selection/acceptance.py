@@ -113,4 +113,5 @@ def restores_last(
     late = restores[1:] if one_first else restores
     for test in late:
         test.pin = Pin(all_at_home=True)
-    return [test for test in tests if test not in late] + late
+    postponed = set(late)
+    return [test for test in tests if test not in postponed] + late

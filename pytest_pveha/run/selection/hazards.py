@@ -90,7 +90,7 @@ def hazards(test: SuiteTest, earlier: Sequence[EarlierResult], sharing: Sharing)
     A reason whose subject is a guest stops only the faults that take this guest down.
     """
     found: dict[str, Finding] = {}
-    for result in earlier:
+    for result in (result for result in earlier if result.findings):
         if test.event is None or test.event != result.test.event:  # otherwise the fault is over already
             for why in _against(test, result, sharing):
                 found.setdefault(why.subject, why)
@@ -99,6 +99,8 @@ def hazards(test: SuiteTest, earlier: Sequence[EarlierResult], sharing: Sharing)
 
 def still_failed(earlier: Sequence[EarlierResult], history: History) -> list[EarlierResult]:
     """Return the last failure of each test that this run has repeated without a result. What it disproved stands."""
+    if not history.failed:
+        return []
     failures = [(result.test, history.failed.get(plain(result.test.id))) for result in earlier if result.is_open]
     return [EarlierResult(test, _in_an_earlier_run(findings[0]), findings) for test, findings in failures if findings]
 

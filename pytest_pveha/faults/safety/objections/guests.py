@@ -125,15 +125,17 @@ class GuestSurvey(FaultSurvey):
 
 def hit(guests: Mapping[str, GuestRow], reach: Reach) -> list[GuestRow]:
     """Return the guests that would go down: all that are not known to be stopped."""
-    return [
-        guest
-        for sid, guest in sorted(guests.items())
-        if not guest.template and guest.status != "stopped" and (guest.node in reach.nodes or sid in reach.guests.down)
-    ]
+    sids = {sid for sid in reach.guests.down if sid in guests}
+    if reach.nodes:
+        sids.update(sid for sid, guest in guests.items() if guest.node in reach.nodes)
+    reached = (guests[sid] for sid in sorted(sids))
+    return [guest for guest in reached if not guest.template and guest.status != "stopped"]
 
 
 def evacuated(survey: GuestSurvey, reach: Reach) -> list[GuestRow]:
     """Return the guests that HA moves away from nodes that it is to empty. Guests without HA stay there."""
+    if not reach.guests.emptied:
+        return []
     on_them = [guest for _, guest in sorted(survey.guests.items()) if guest.node in reach.guests.emptied]
     return [
         guest for guest in on_them if guest.sid in survey.moving and not guest.template and guest.status != "stopped"

@@ -47,6 +47,11 @@ class ManagerSurvey(GuestSurvey):
         return {sid: row.state for sid, row in self._manager.services.items() if row.state not in SETTLED}
 
     @cached_property
+    def locked(self) -> Mapping[str, GuestRow]:
+        """The guests with a lock that a task should hold, sorted."""
+        return {sid: guest for sid, guest in sorted(self.guests.items()) if guest.lock not in IDLE_LOCKS}
+
+    @cached_property
     def tasks(self) -> tuple[RunningTask, ...]:
         return self.site.cluster.running_tasks(self.deadline()) if self.proxmox else ()
 
@@ -150,8 +155,8 @@ def busy(survey: ManagerSurvey, reach: Reach) -> Objections:
     """Work that is under way refuses every fault. A lock without a task endangers only its own guest."""
     tasks = filter(survey.terms.waits_for, survey.tasks)
     yield from (TASK(task.node, task=f"{task.type} {task.id}".strip()) for task in tasks)
-    for sid, guest in sorted(survey.guests.items()):
-        if guest.lock in IDLE_LOCKS or survey.terms.finishing not in ("", guest.node):
+    for sid, guest in survey.locked.items():
+        if survey.terms.finishing not in ("", guest.node):
             continue
         stale = stale_lock(guest, survey.tasks)
         if stale is None:

@@ -1,0 +1,76 @@
+"""A plan reads the site once, and a further guest adds only work about that guest. `make bench` has the largest site.
+
+This file is also the plugin that counts.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from collections import Counter
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pytest_pveha.handles.json_reply import JsonObject
+from pytest_pveha.handles.wire.pve_api import PveApi
+from tests.support import whole_run
+from tests.support.ordinary_site import site_to_accept
+from tests.support.warm_start import IN_PROCESS, run_pytest
+
+FEW, MORE = 6, 12
+PER_GUEST = 7
+"""API requests that a guest with a restore may add."""
+LISTS_OF_GUESTS = (
+    "GET /cluster/resources [4]",
+    "GET /cluster/ha/resources [4]",
+    "GET /cluster/ha/status/manager_status",
+)
+"""A place in each reply that grows with the site."""
+
+
+def pytest_load_initial_conftests(early_config: pytest.Config) -> None:
+    sent, parsed = Counter[str](), Counter[str]()
+    send, parse = PveApi._exchange, JsonObject.__init__
+
+    def counted_send(api: PveApi, line: Any, method: str, path: str, *words: Any, **named: Any) -> Any:
+        sent[f"{method} {path}"] += 1
+        return send(api, line, method, path, *words, **named)
+
+    def counted_parse(row: JsonObject, where: str, values: Any) -> None:
+        parsed[where] += 1
+        parse(row, where, values)
+
+    patch = pytest.MonkeyPatch()
+    patch.setattr(PveApi, "_exchange", counted_send)
+    patch.setattr(JsonObject, "__init__", counted_parse)
+    early_config.add_cleanup(lambda: Path(os.environ["COUNTS"]).write_text(json.dumps([sent, parsed])))
+
+
+def counts_of_a_plan(guests: int) -> tuple[Counter[str], Counter[str]]:
+    """Return how often each request was sent, and how often each object in a reply was parsed."""
+    with whole_run.place() as here:
+        inventory, counts = here.folder / "site.yml", here.folder / "counts.json"
+        inventory.write_text(json.dumps(site_to_accept(3, guests)))
+        words = [f"--pveha-inventory={inventory}", "-m", "destructive", "--pveha-preset=acceptance", "-v"]
+        words += ["--pveha-plan", "--pveha-plan-consent", "-p", "tests.simulated.run.test_growth_of_a_plan"]
+        done = run_pytest(words, env={**here.environment, **IN_PROCESS, "COUNTS": str(counts)}, cwd=here.folder)
+        assert done.returncode == 0, done.output
+        assert f"test_restored_beside_itself[vm:{100 + guests}]" in done.output
+        sent, parsed = json.loads(counts.read_text())
+    return Counter(sent), Counter(parsed)
+
+
+def test_a_further_guest_adds_only_work_about_itself() -> None:
+    (few_sent, few_parsed), (sent, parsed) = counts_of_a_plan(FEW), counts_of_a_plan(MORE)
+    added = MORE - FEW
+
+    about_a_guest = {
+        request: count for request, count in sent.items() if re.match(r"GET .*/(qemu|lxc)/1\d\d/", request)
+    }
+    assert set(about_a_guest.values()) == {1}, about_a_guest
+    assert sent.total() - few_sent.total() <= PER_GUEST * added, sent - few_sent
+    for place in LISTS_OF_GUESTS:
+        assert 0 < parsed[place] < few_parsed[place] + added, place
