@@ -24,7 +24,7 @@ class PlanCost(NamedTuple):
     tests: int
     requests: int
     cpu: float
-    """Seconds of the plan's own process, from its start. The simulator has another one."""
+    """Seconds of the pytest that plans, from its start. The simulator has a process of its own."""
 
 
 class RunCost(NamedTuple):
@@ -43,10 +43,11 @@ def of_plan(nodes: int, guests: int) -> PlanCost:
     with whole_run.place() as here:
         inventory, counts, plan = (here.folder / name for name in (SITE, "counted.json", "plan.json"))
         inventory.write_text(json.dumps(site_to_accept(nodes, guests)))
-        words = [sys.executable, "-m", "pytest", "-p", "benchmarks.counted", "-p", "no:cacheprovider", "-qq"]
-        words += [f"--pveha-inventory={inventory}", "-m", "destructive", "--pveha-preset=acceptance"]
-        words += ["--pveha-plan", "--pveha-plan-consent", f"--pveha-plan-json={plan}"]
-        environment = {**here.environment, **COLD, "PVEHA_COUNTED": str(counts)}
+        words = [sys.executable, "-m", "pytest_pveha", "plan", SITE, "--preset=acceptance", "--consent"]
+        words += [f"--json={plan}"]
+        environment = (
+            here.environment | COLD | {"PVEHA_COUNTED": str(counts), "PYTEST_ADDOPTS": "-p benchmarks.counted"}
+        )
         done = subprocess.run(words, cwd=here.folder, env=environment, capture_output=True, text=True, check=False)
         assert plan.is_file(), done.stdout + done.stderr
         counted, tests = json.loads(counts.read_text()), json.loads(plan.read_text())["tests"]

@@ -18,7 +18,7 @@ from pytest_pveha.handles.json_reply import JsonObject
 from pytest_pveha.handles.wire.pve_api import PveApi
 from tests.support import whole_run
 from tests.support.ordinary_site import site_to_accept
-from tests.support.warm_start import IN_PROCESS, run_pytest
+from tests.support.warm_start import IN_PROCESS, run
 
 FEW, MORE = 6, 12
 PER_GUEST = 7
@@ -54,9 +54,9 @@ def counts_of_a_plan(guests: int) -> tuple[Counter[str], Counter[str]]:
     with whole_run.place() as here:
         inventory, counts = here.folder / "site.yml", here.folder / "counts.json"
         inventory.write_text(json.dumps(site_to_accept(3, guests)))
-        words = [f"--pveha-inventory={inventory}", "-m", "destructive", "--pveha-preset=acceptance", "-v"]
-        words += ["--pveha-plan", "--pveha-plan-consent", "-p", "tests.simulated.run.test_growth_of_a_plan"]
-        done = run_pytest(words, env={**here.environment, **IN_PROCESS, "COUNTS": str(counts)}, cwd=here.folder)
+        counting = {"COUNTS": str(counts), "PYTEST_ADDOPTS": "-p tests.simulated.run.test_growth_of_a_plan"}
+        words = ["plan", inventory.name, "--preset", "acceptance", "--consent", "-v"]
+        done = run("pytest_pveha", words, env=here.environment | IN_PROCESS | counting, cwd=here.folder)
         assert done.returncode == 0, done.output
         assert f"test_restored_beside_itself[vm:{100 + guests}]" in done.output
         sent, parsed = json.loads(counts.read_text())
