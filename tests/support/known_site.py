@@ -111,5 +111,6 @@ def codes(findings: Iterable[Finding]) -> list[str]:
 def replace(thing: T, **changes: Any) -> T:
     """``dataclasses.replace``, for a known site as well."""
     if isinstance(thing, KnownSite):
-        return type(thing)(**{name: one for name, one in vars(thing).items() if name != "_outcomes"} | changes)
+        given = {name: answer for name, answer in vars(thing).items() if name not in ("_outcomes", "locked")}
+        return type(thing)(**given | changes)
     return dataclasses.replace(thing, **changes)  # type: ignore[type-var]
