@@ -11,6 +11,7 @@ import zlib
 from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from http.client import HTTPS_PORT, HTTPConnection, HTTPException, HTTPResponse, IncompleteRead
+from ssl import SSLSocket
 from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode
 
@@ -128,5 +129,6 @@ def _unpacked(content: bytes, most: int) -> bytes:
 class _Connection(HTTPConnection):
     """http.client's connection, over a socket that we opened, checked and can break."""
 
+    sock: SSLSocket | None
     default_port = HTTPS_PORT
     auto_open = 0
