@@ -27,7 +27,6 @@ GUEST_TIMEOUT = 30.0
 """Seconds allowed for one of our own programs in a guest."""
 PORTS = 180.0
 """Most seconds to wait for ports. Windows starts its delayed services two minutes after the boot."""
-"""The states of systemd after a complete boot."""
 
 COMMAND_FAILED = define(
     "copy-command-failed",
