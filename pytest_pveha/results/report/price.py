@@ -29,6 +29,7 @@ _SECOND_FAILURE: Final = "A failed test, or a second failure during a test, can 
 _SITE_RESET: Final = (
     f"ALL guests may be down at once (site_reset), and after a loss of quorum for up to {length(WITHOUT_QUORUM)}."
 )
+_LOST_MACHINE: Final = "If this machine fails during a test, a shutdown can last about an hour longer."
 _UNLISTED: Final = "Guests that the inventory doesn't list are missing here, and may go down too."
 _ESTIMATED: Final = "The downtime is an estimate; a test still accepts a guest's whole RTO."
 
@@ -184,6 +185,8 @@ def _shutdowns(document: RunPlan, cut: Cut) -> Iterator[str]:
         return
     for sid, emptied in off.items():
         yield f"for the tests of {emptied.node}, {sid} is SHUT DOWN: {emptied.stops[sid]}"
+    if off:
+        yield _LOST_MACHINE
 
 
 def _restarts(document: RunPlan) -> Iterator[str]:

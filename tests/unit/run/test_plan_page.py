@@ -80,6 +80,12 @@ def test_the_details_name_every_guest_and_test() -> None:
     assert [words for words in wanted if words not in text] == []
 
 
+@pytest.mark.parametrize(("sid", "warns"), [(SHUT_DOWN[0], True), (RESTARTED[0], False)])
+def test_a_plan_says_that_a_lost_test_machine_prolongs_a_shutdown(sid: str, warns: bool) -> None:
+    lines = PlanPage(document([guest(sid, restarts=1, downtime=1500)], ["power-cut"]), "").lines()
+    assert any("this machine fails" in line for line in lines) is warns
+
+
 def test_a_plan_without_downtime_says_nowhere_that_production_is_down() -> None:
     lines = PlanPage(document([guest("vm:101", migrations=2)], ["clean-reboot", "power-cut"]), "").lines()
     assert "none goes down" in lines[1]
