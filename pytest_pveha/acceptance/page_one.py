@@ -101,7 +101,8 @@ def _state_of_its_classic(progress: Completeness, test: str) -> State | None:
 
 
 def _scope(record: Record, classics: int, names: GuestNames) -> Iterator[scope.Fact]:
-    tests = list(_words_of_tests(record))
+    # beside several classic tests, a count of their parts would match nothing on the page
+    tests = [] if classics > 1 else list(_words_of_tests(record))
     for fact in scope.facts(tests, classics, record.completeness.requirements, record.forecasts):
         yield fact
         if fact.label == scope.NODES and record.lost_as_master:

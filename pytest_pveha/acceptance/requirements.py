@@ -39,6 +39,7 @@ from pytest_pveha.readiness.responding import PROCESS_ONLY
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.answer import stayed_down
 from pytest_pveha.results.report.come_back import ONLY_AGENT
+from pytest_pveha.results.report.results import with_target
 from pytest_pveha.results.report.values import Forecast, InTime, Outcome
 from pytest_pveha.run.present import HaGuest
 from pytest_pveha.run.selection.waivers import in_force
@@ -774,7 +775,9 @@ def _other_tests(site: Evidence) -> Iterator[Requirement]:
         if result.id == verdicts.GATE and site.objections:
             continue
         name = words.capital(words.scenario(result.id))
-        if result.targets:
+        if "::" not in result.id and target_of(result.id):  # a step, such as evacuation[pve1]
+            name = words.capital(with_target(result.id))
+        elif result.targets:
             name = f"{name} ({', '.join(sorted(result.targets))})"
         test = Requirement(Kind.OTHER, without_file(result.id), name)
         why = words.joined(as_sentence(result.reason), site.tests.counted[result])

@@ -8,7 +8,7 @@ from pytest_pveha.terms.finding import define
 
 QUESTION: Final = "Would it come back?"
 
-_FASTER: Final = "Shorten its boot and measure that again, or agree on a longer RTO"
+_FASTER: Final = "Shorten the boot of {subject} and measure that again, or agree on a longer RTO"
 
 WOULD_MISS_RTO: Final = define(
     "would-miss-rto",

@@ -14,8 +14,8 @@ FONT_SIZE: Final = 12.0
 
 _CHARACTER: Final = 6.9
 """The mean width of a character in the widest font that draws the picture."""
-_LEFT, _RIGHT = 130.0, WIDTH - 24.0
-_NAME: Final = 18
+_LEFT, _RIGHT = 144.0, WIDTH - 24.0
+_NAME: Final = 20
 _TIER, _ROW, _BAR, _AXIS, _GAP = 15.0, 25.0, 19.0, 17.0, 4.0
 _TICKS: Final = (10, 30, 60, 120, 300, 600, 1200, 3600, 7200, 21600, 86400)
 _MOST_TICKS: Final = 7

@@ -69,7 +69,7 @@ def timeline(row: ClassicTest, names: GuestNames, answer: Answer | None) -> Loss
     if answer is not None and answer.within is not None:
         within = durations.length(answer.within)
         promised = Bar(0.0, answer.within, "calculated", (f"calculated: back within {within}", within))
-        lanes.append(Lane("Your slowest guest", (promised,), answer.rto))
+        lanes.append(Lane("Slowest proven guest", (promised,), answer.rto))
     if answer is not None and answer.at_least is not None:
         at_least = durations.length(answer.at_least)
         late = Bar(0.0, answer.at_least, "calculated", (f"calculated: down for at least {at_least}", at_least))

@@ -126,11 +126,20 @@ def production(harm: Harm, names: Mapping[str, str]) -> list[Fact]:
     return [Fact(_PRODUCTION, ", ".join(parts), note)]
 
 
+def _was_only_shut_down(sid: str, stops: Sequence[GuestStops]) -> bool:
+    own = [row for row in stops if row.guest == sid]
+    return any(row.ours.restarts for row in own) and not any(row.ours.crashes or row.silences for row in own)
+
+
 def _about_production(harm: Harm) -> Iterator[str]:
+    if crashed := sorted({row.guest for row in harm.stops if row.ours.crashes}):
+        yield f"{listed(crashed)} crashed."
     # only an outage that surely happened is named
     if certain := [outage for outage in downtime.ours(harm.outages) if outage.low]:
         longest = max(certain, key=downtime.middle)
         yield f"The longest outage was that of {longest.guest}: {downtime.length([longest])}."
+        if _was_only_shut_down(longest.guest, harm.stops):
+            yield "That was a clean shutdown, and no failover."
     if by_others := sorted({row.guest for row in harm.stops if row.by_others}):
         yield f"Somebody else stopped {listed(by_others)}, which isn't counted here."
     if silenced := [row.guest for row in harm.stops if row.silences]:

@@ -121,7 +121,10 @@ def test_a_complete_record_is_not_partial(lab: Lab) -> None:
 
 def test_page_one_counts_no_part_of_a_settled_test_as_open(lab: Lab) -> None:
     def counted(*accepted: str) -> str:
-        return document(lab.combined(*accepted), grouped=True).summary.scope[0].value
+        record = lab.combined(*accepted)
+        assert document(record, grouped=True).summary.scope[0].label != "Tests"  # it lists two classic tests
+        only_restore = replace(record, classic=[row for row in record.classic if row.id == "restore"])
+        return document(only_restore, grouped=True).summary.scope[0].value
 
     lab.blocks["backup"] = BACKUP
     turns(lab)

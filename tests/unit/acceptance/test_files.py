@@ -77,7 +77,7 @@ def test_page_one_of_a_rejection_has_its_cause_and_remedy_before_the_steps(lab: 
     page = document(replace(lab.combined(), stops=[], downtime=[]), grouped=True)
     first, (cause,) = pages(pdf(page, ""))[0], page.summary.causes[:1]
     assert cause.sentence.startswith("A test guest responded again only after 2 min 27 s")
-    order = ["Rejected", cause.sentence, cause.remedy, page.summary.steps[0].text, page.attestation, "Signature"]
+    order = ["Rejected", cause.sentence, cause.remedy, page.summary.steps[0].text, page.attestation, "and date"]
     places = [first.index(text) for text in order]
     assert places == sorted(places)
     assert re.findall(r"vm:\d|other-1|shown", first) == []

@@ -5,6 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_pveha.results.report import scope
+from pytest_pveha.results.report.stored_verdict import GuestStops, Outage
 from pytest_pveha.terms.completeness import AcceptanceCriterion, Kind, State
 
 WEB = AcceptanceCriterion(Kind.GUEST, "vm:101", "web", State.PROVEN)
@@ -22,3 +23,10 @@ PVE1 = AcceptanceCriterion(Kind.NODE, "pve1", "pve1", State.PROVEN)
 def test_only_the_return_of_ha_guests_is_a_forecast(needs, forecasts, is_forecast):
     *_, guests = scope.facts([], 0, needs, forecasts)
     assert (guests.value, "forecast" in guests.note) == ("1 of 1", is_forecast)
+
+
+@pytest.mark.parametrize(("crashes", "named", "excused"), [(0, False, True), (1, True, False)])
+def test_a_crash_names_its_guest_and_only_a_shutdown_is_called_no_failover(crashes, named, excused):
+    stops = [GuestStops(guest="vm:105", crashes=crashes, restarts=1, complete=True)]
+    (fact,) = scope.production(scope.Harm(stops, [Outage(guest="vm:105", low=529, high=530)]), {"vm:105": "wiki"})
+    assert ("wiki crashed." in fact.note, "no failover" in fact.note) == (named, excused)
