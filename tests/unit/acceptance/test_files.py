@@ -159,7 +159,7 @@ def test_four_pages_have_every_list_however_long(lab: Lab) -> None:
         lists[key] = [replace(row, id=f"a.py::test_{n}", reason=f"{n} long " * 60) for n in range(50)]
     page = document(replace(record, **lists, unfinished_tests=[row.id for row in lists["results"]]), grouped=True)
     first, *rest = pages(pdf(page, ""))
-    assert (first.count("Signature"), len(rest)) == (2, 3)
+    assert (first.count("Place and date"), len(rest)) == (2, 3)
     assert " ".join(rest).count("more in acceptance.html") == 7
 
 
