@@ -84,7 +84,7 @@ exit codes:
   1    no: not ready, different, worse, not intact
   2    the command line is wrong
   4    the inventory or a file named on the command line cannot be used
-  6    can't tell: the cluster is unreachable or in use, or a record is unreadable
+  6    can't tell: the cluster is unreachable or busy, or a record is unreadable
   7    a fault is left unhealed
   130  interrupted (143: by SIGTERM, 129: by SIGHUP)
 """

@@ -32,7 +32,7 @@ _KEYS = ("id_ed25519", "id_ecdsa", "id_rsa")
 def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = commands.add_parser(
         "init",
-        help="write a cluster's inventory, or show what has changed on the cluster",
+        help="write a cluster's inventory, or show what has changed there",
         description=(
             "Reads a cluster through its API and its nodes, writes its inventory, and overwrites no file. Without an "
             "API token it prints the commands that make one. Guesses are marked `guess:`, and what no machine knows is "

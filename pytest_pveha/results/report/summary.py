@@ -116,14 +116,21 @@ class Summary:
         """Title and sentence, for places that have one line."""
         return f"{self.title}. {self.sentence}"
 
+    @property
+    def _can_be_continued(self) -> bool:
+        """Whether a step has the command for the remaining tests. That replaces the advice to run all again."""
+        return any("--pveha-continue" in " ".join(step.commands) for step in self.steps)
+
     def remedies(self) -> Iterator[tuple[str, str]]:
         """Yield each cause that the sentence doesn't tell, with its remedy, as far as page one has room."""
         # tests that proved nothing beside a failure were mostly cancelled by it
         own = [cause for cause in self.causes if cause.verdict != "not proven"] or self.causes
-        pairs = [
-            ("" if cause.sentence in self.sentence else cause.label + cause.sentence, cause.remedy)
-            for cause in own[:MOST_CAUSES]
-        ]
+        pairs = []
+        for cause in own[:MOST_CAUSES]:
+            untold = "" if cause.sentence in self.sentence else cause.label + cause.sentence
+            is_replaced = self._can_be_continued and cause.remedy.lower().endswith("run again.")
+            if untold or not is_replaced:
+                pairs.append((untold, "" if is_replaced else cause.remedy))
         yield from dict.fromkeys(pairs)
         if more := own[MOST_CAUSES:]:
             yield "", f"Read the {words.count(len(more), 'other cause')} on the following pages."

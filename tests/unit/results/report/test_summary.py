@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -13,6 +14,7 @@ from pytest_pveha.judge.registry import MEASURES
 from pytest_pveha.judge.verdict import NOT_RUN, UNFINISHED
 from pytest_pveha.results.report import junit, markdown, results
 from pytest_pveha.results.report.badges import of_test
+from pytest_pveha.results.report.causes import VerdictReason
 from pytest_pveha.results.report.compared import since
 from pytest_pveha.results.report.findings import findings
 from pytest_pveha.results.report.gaps import gaps
@@ -24,7 +26,7 @@ from pytest_pveha.results.report.summary import Summary, classics_passed, summar
 from pytest_pveha.results.report.terminal import summary_lines
 from pytest_pveha.results.report.values import ClassicTest, Outcome
 from pytest_pveha.terms import left_out
-from pytest_pveha.terms.completeness import AcceptanceCriterion, Completeness, Kind, State
+from pytest_pveha.terms.completeness import AcceptanceCriterion, Completeness, Kind, NextStep, State
 from pytest_pveha.terms.finding import Code
 from pytest_pveha.terms.levels import OF_UPDATE, Levels
 from tests.support import report_samples as samples
@@ -476,3 +478,11 @@ def test_the_page_for_the_ticket() -> None:
     assert r"mail\|\<b\>\*x\*" in text
     assert "## What does that cover?\n\n- Tests: 1 proven, 1 failed.\n" in text
     assert f"## What do I do next?\n\n- {MEASURES['recovery_time'].remedy}.\n" in text
+
+
+def test_the_command_for_the_remaining_tests_replaces_the_advice_to_run_again() -> None:
+    cut_off = VerdictReason("not proven", (), "The run was cut off.", "Run “pveha heal”, then run again.")
+    page = replace(summary(samples.run()[0]), causes=(cut_off,), steps=())
+    assert list(page.remedies()) == [(cut_off.sentence, cut_off.remedy)]
+    step = NextStep("Continue with the tests that are left:", ("pytest --pveha-continue=RUN",))
+    assert list(replace(page, steps=(step,)).remedies()) == [(cut_off.sentence, "")]
