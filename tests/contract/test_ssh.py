@@ -48,7 +48,7 @@ class Server:
         self.authorized.write_bytes(user_key.export_public_key())
         self.path = f"{folder}:{os.environ['PATH']}"
         self.commands: list[str] = []
-        self.logins = 0
+        self._logins = 0
         self.port = 0
         self.cut_after: str | None = None
         self.login_shell = ["/bin/sh", "-c"]
@@ -60,6 +60,12 @@ class Server:
         self._thread = threading.Thread(target=self._serve, args=(ready,), daemon=True)
         self._thread.start()
         assert ready.wait(10)
+
+    @property
+    def logins(self) -> int:
+        """The server confirms a login before it counts it, so this lets its thread finish that."""
+        asyncio.run_coroutine_threadsafe(asyncio.sleep(0), self._loop).result(10)
+        return self._logins
 
     def _serve(self, ready: threading.Event) -> None:
         asyncio.set_event_loop(self._loop)
@@ -75,7 +81,7 @@ class Server:
                 outer._connections.append(conn)
 
             def auth_completed(self) -> None:
-                outer.logins += 1
+                outer._logins += 1
 
             def connection_requested(self, host: str, port: int, *origin: Any) -> bool:
                 return port != 1
