@@ -6,6 +6,7 @@ import math
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
+from typing import NamedTuple
 
 from pytest_pveha.clock import Clock
 from pytest_pveha.errors import InventoryError, UsageError
@@ -49,7 +50,12 @@ def connect(inventory: InventoryFile, clock: Clock) -> Site:
     return site_over(inventory, *clients(inventory, clock), clock)
 
 
-def clients(inventory: InventoryFile, clock: Clock) -> tuple[PveApi, Nodes]:
+class Clients(NamedTuple):
+    api: PveApi
+    nodes: Nodes
+
+
+def clients(inventory: InventoryFile, clock: Clock) -> Clients:
     """Return the site's API and its nodes. They are the same whichever guests the inventory knows."""
     proxmox = inventory.model.cluster.proxmox
     endpoints = _endpoints(inventory) if proxmox else []
@@ -59,7 +65,7 @@ def clients(inventory: InventoryFile, clock: Clock) -> tuple[PveApi, Nodes]:
         _node(inventory, name, block, clock, next((e for e in endpoints if e.name == name), None), refusals)
         for name, block in inventory.model.nodes.items()
     )
-    return api, nodes
+    return Clients(api, nodes)
 
 
 def site_over(inventory: InventoryFile, api: PveApi, nodes: Nodes, clock: Clock) -> Site:

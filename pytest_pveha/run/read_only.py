@@ -8,11 +8,9 @@ from dataclasses import dataclass
 
 from pytest_pveha.clock import Clock, LiveClock
 from pytest_pveha.errors import SiteError, UsageError
-from pytest_pveha.handles.connect import clients, site_over
-from pytest_pveha.handles.guests.guest import Nodes
+from pytest_pveha.handles.connect import Clients, clients, site_over
 from pytest_pveha.handles.sim_client.process import attach, start
 from pytest_pveha.handles.site import Site
-from pytest_pveha.handles.wire.pve_api import PveApi
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.ceph_facts.ceph_map import settled
 from pytest_pveha.observe.ceph_facts.ceph_memory import CephMemory
@@ -25,8 +23,7 @@ from pytest_pveha.record.lease import Lease
 @dataclass(frozen=True, slots=True)
 class _Connection:
     clock: Clock
-    api: PveApi
-    nodes: Nodes
+    clients: Clients
     answers: Pass
 
 
@@ -43,14 +40,14 @@ class _Stay:
         if self._connection is None:
             with ExitStack() as stack:
                 inventory, clock = _reachable(inventory, stack, begin=begin)
-                self._connection = _Connection(clock, *clients(inventory, clock), Pass(clock, includes_inner=True))
+                self._connection = _Connection(clock, clients(inventory, clock), Pass(clock, includes_inner=True))
                 self._stack.push(stack.pop_all())
         elif inventory.simulated:
             if (embedded := attach(inventory)) is None:
                 raise SiteError("the simulated site has ended")
             inventory = embedded.inventory
         connection = self._connection
-        site = site_over(inventory, connection.api, connection.nodes, connection.clock)
+        site = site_over(inventory, *connection.clients, connection.clock)
         self._stack.callback(site.close)
         return site, connection.answers
 
@@ -64,7 +61,7 @@ class _Stay:
                     settled(observer)
 
     def ceph_memory_of(self, site: Site) -> CephMemory | None:
-        is_ours = self._connection is not None and self._connection.nodes is site.nodes
+        is_ours = self._connection is not None and self._connection.clients.nodes is site.nodes
         return self._ceph_memory if is_ours else None
 
 

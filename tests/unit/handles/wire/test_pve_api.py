@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import requests
 
 from pytest_pveha.clock import Deadline, Instant, LiveClock
 from pytest_pveha.errors import ProtocolError, TimedOut, Unreachable, UsageError
+from pytest_pveha.handles.wire.form_client import Response
 from pytest_pveha.handles.wire.pve_api import Endpoint, PveApi, Trust, _plain, _Serializer, _words
 from pytest_pveha.handles.wire.ssh import Ssh, SshTarget, quote
 from pytest_pveha.handles.wire.tcp import Hold
@@ -125,9 +125,8 @@ def test_only_a_reply_about_ceph_may_have_a_bare_nan() -> None:
     """Ceph writes floats that JSON doesn't have."""
 
     def loaded(path: str) -> Any:
-        response = requests.Response()
-        response.status_code, response.url = 200, f"https://n1:8006/api2/json{path}"
-        response._content = b'{"data": {"progress": -nan, "epoch": 7}}'
+        content = b'{"data": {"progress": -nan, "epoch": 7}}'
+        response = Response(200, "OK", content, f"https://n1:8006/api2/json{path}")
         return _Serializer("n1", "PVE").loads(response)
 
     assert loaded("/cluster/ceph/status")["epoch"] == 7
