@@ -123,7 +123,7 @@ def test_what_was_proven_is_remembered_with_its_age(years: tuple[Bench, dict[str
     assert (cell["fault"], cell["role"], cell["here"]) == ("power-cut", "other", None)
     assert cell["run"] == runs["first"].verdict["run"]
     assert 19 <= cell["age"] / 86400 <= 20
-    assert re.search(r"^  power-cut as other: pve\d 19 days ago$", runs["soon"].out, re.M), runs["soon"].out
+    assert re.search(r"^  power-cut as other: passed on pve\d 19 days ago$", runs["soon"].out, re.M), runs["soon"].out
 
 
 @pytest.mark.slow
