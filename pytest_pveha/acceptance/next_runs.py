@@ -227,7 +227,10 @@ def _is_given_up(site: Evidence, way: ProvingRun) -> bool:
 
 
 def _job_would_start(status: Status) -> bool:
-    """Ask the job about the preset's tests. Once it has given up, only a command without ``--if-due`` helps."""
+    """Ask the job about the preset's tests. Once it has given up, only a command without ``--if-due`` helps.
+
+    A job that has given up a part of its work replaces other commands only for a site that has its consent.
+    """
     site = status.evidence
     presets = [run for run in site.runs if run.is_preset]
     if not presets:
@@ -236,7 +239,8 @@ def _job_would_start(status: Status) -> bool:
     for run in presets:
         tests.update(run.selected)
     nodes = [node.id for node in status.of(Kind.NODE) if node.is_due or node.state is State.PROVEN]
-    return bool(due_steps(status, sorted(tests), (), nodes).reasons)
+    due = due_steps(status, sorted(tests), (), nodes)
+    return bool(due.reasons) and (_wants_one_run(site) or not due.given_up)
 
 
 def _only_lacks_a_run(requirement: Requirement) -> bool:
