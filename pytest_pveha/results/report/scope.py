@@ -17,7 +17,7 @@ NODES: Final = "Nodes tested"
 
 _PRODUCTION: Final = "Production"
 _STATES: Final = {results.PROVEN: State.PROVEN, results.FAILED: State.FAILED}
-_SEVERAL: Final = "Each part of a classic test counts, once for each node or guest that it tested."
+_SEVERAL: Final = "A classic test may consist of several, and each counts once for each node or guest."
 _FORECAST: Final = "This is a forecast from each guest's own boot."
 _NOT_PROVEN: Final = (State.FAILED, State.MISSING, State.UNPROVABLE, State.EXCEPTED)
 
