@@ -115,7 +115,7 @@ class BlindSpots:
         return was_there and missed_a_question and not self._had_cause_for_silence(node, begin, end)
 
     def _had_cause_for_silence(self, node: str, begin: int, end: int) -> bool:
-        """Return whether the node rebooted in that time, or a fault was to take it down."""
+        """Return whether the node rebooted in that time, or a fault was aimed at it."""
         for boot in [*self.seen.get(f"boots/{node}", ()), *self.seen.get(f"boot_id/{node}", ())]:
             if boot.is_change and boot.low <= end and begin <= boot.high:
                 return True

@@ -320,7 +320,8 @@ def server_agrees(observer: Observer) -> Answer:
     absent, why_hidden = _of_protected(observer).missing(sids)
 
     findings = [NO_BACKUP(sid) for sid in absent]
-    for backup in (listed.newest[sid] for sid in sids if sid in listed.newest):
+    newest = [listed.newest[sid] for sid in sids if sid in listed.newest]
+    for backup in newest:
         sid = backup.sid
         snapshot = snapshots.get((sid, backup.taken))
         if snapshot is None:

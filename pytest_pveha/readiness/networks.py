@@ -142,7 +142,7 @@ class _HeavyTraffic:
                 self._ceph_addresses.update((osd.public, osd.back))
 
     def on(self, node: Node, wired: RingWiring) -> Iterator[tuple[str, frozenset[str]]]:
-        """Yield each kind of traffic on the node with its NICs; with none if they are unknown."""
+        """Yield each kind of traffic on the node with its NICs. The set is empty if they are unknown."""
         if self._migration_network:
             yield "migration", wired.cards(wired.link_in(self._migration_network))
         else:

@@ -208,7 +208,7 @@ def luns_alike(observer: Observer, seen: _Seen) -> Answer:
 
 
 def _lacking_volumes(storage: Defined, sans: Mapping[str, San]) -> list[tuple[str, str]]:
-    """Return each node that lacks a physical volume which another node has of the storage, with a sentence.
+    """Return the nodes that lack one of the storage's physical volumes, and say which node has it.
 
     A physical volume's UUID says whether it is the same data. Its WWID may differ if the SAN mirrors it.
     """

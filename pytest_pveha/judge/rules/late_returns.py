@@ -42,7 +42,7 @@ def late_returns(test: TestFacts) -> Iterator[Breach]:
 
 
 def _free_to_return(test: TestFacts, absence: ValuePeriod) -> int:
-    """Return from when a node's absence counts: the last of the first fault, its leaving, and the heals meanwhile."""
+    """Return when the node could have come back. That is after it left, and after the last heal in its absence."""
     (_, left_by), (_, back_by) = absence.begin, absence.end
     heals = [fault.heal_at for fault in test.faults if fault.heal_at is not None and fault.heal_at < back_by]
     return max([scene.begin_of_faults(test) or 0, left_by, *heals])

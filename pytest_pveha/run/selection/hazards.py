@@ -90,7 +90,8 @@ def hazards(test: SuiteTest, earlier: Sequence[EarlierResult], sharing: Sharing)
     A reason whose subject is a guest stops only the faults that take this guest down.
     """
     found: dict[str, Finding] = {}
-    for result in (result for result in earlier if result.findings):
+    with_findings = [result for result in earlier if result.findings]
+    for result in with_findings:
         if test.event is None or test.event != result.test.event:  # otherwise the fault is over already
             for why in _against(test, result, sharing):
                 found.setdefault(why.subject, why)
