@@ -9,7 +9,7 @@ import sys
 from typing import NamedTuple
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.record.journal import read
+from pytest_pveha.logbook.journal import read
 from tests.support import whole_run
 from tests.support.lasting_site import SITE, lasting_site
 from tests.support.ordinary_site import site_to_accept

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.inventory import parse_duration
-from pytest_pveha.record.journal import read
+from pytest_pveha.logbook.journal import read
 from tests.support.lasting_site import SITE, lasting_site
 from tests.support.ordinary_site import ordinary_site
 from tests.support.spared_site import moves

@@ -16,8 +16,8 @@ import pytest
 from pytest_pveha import plugin
 from pytest_pveha.hooks import fixtures
 from pytest_pveha.inventory import FAULT_KINDS
+from pytest_pveha.logbook.kinds import KINDS
 from pytest_pveha.observe.logs.news import HEADLINES
-from pytest_pveha.record.kinds import KINDS
 from pytest_pveha.run.site_checks import SiteChecks
 from pytest_pveha.scenario.site_ceph import SiteCeph
 from pytest_pveha.scenario.site_guests import SiteGuests

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from pytest_pveha.acceptance.evidence import TRIES, Evidence
 from pytest_pveha.acceptance.model import ProvingRun, Status
 from pytest_pveha.acceptance.repetition import restores_in_vain
 from pytest_pveha.acceptance.requirements import restore_test
+from pytest_pveha.acceptance.what_counts import TRIES, Evidence
 from pytest_pveha.faults.crash import DaemonKilled, DaemonsFrozen
 from pytest_pveha.results.history import History
 from pytest_pveha.results.history.agenda import Agenda

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from pytest_pveha.acceptance.evidence import Evidence
 from pytest_pveha.acceptance.model import Requirement, Status
+from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.results.history.software import PROXMOX
 from pytest_pveha.results.report import words
 from pytest_pveha.terms.completeness import Kind, State

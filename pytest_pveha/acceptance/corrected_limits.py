@@ -11,10 +11,10 @@ from typing import Any, Final
 from pytest_pveha.acceptance.sources import SourceRun
 from pytest_pveha.acceptance.stored import Json
 from pytest_pveha.judge.verdict import dump, judge
-from pytest_pveha.record.evidence.manifest import extended_by_heal
-from pytest_pveha.record.journal import Line, read
-from pytest_pveha.record.kinds import ClaimLine, OutlookLine
-from pytest_pveha.record.rules import RULES
+from pytest_pveha.logbook.evidence.manifest import extended_by_heal
+from pytest_pveha.logbook.journal import Line, read
+from pytest_pveha.logbook.kinds import ClaimLine, OutlookLine
+from pytest_pveha.logbook.rules import RULES
 from pytest_pveha.results.history.entry import entry
 from pytest_pveha.results.report.values import Claim, InTime, Outcome
 from pytest_pveha.scenario.objectives import tier_of_test_guest

@@ -23,7 +23,7 @@ from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import EvidenceError, UsageError
 from pytest_pveha.inventory import InventoryFile, load
-from pytest_pveha.record.evidence.manifest import MANIFEST, RECORD, RECORDS, SIGNATURE, SOURCES, digest
+from pytest_pveha.logbook.evidence.manifest import MANIFEST, RECORD, RECORDS, SIGNATURE, SOURCES, digest
 from pytest_pveha.results.history.runs import Tell
 from pytest_pveha.results.report.html import STYLE, style, templates
 from pytest_pveha.run.present import PresentSite, look

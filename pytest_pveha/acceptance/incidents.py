@@ -11,8 +11,8 @@ from typing import Any, Final
 from pytest_pveha.acceptance.rows import Incident
 from pytest_pveha.acceptance.sources import MissingRun, SourceRun
 from pytest_pveha.errors import EvidenceError
-from pytest_pveha.record.evidence.manifest import INCIDENT, INCIDENTS
-from pytest_pveha.record.evidence.verify import verify_run
+from pytest_pveha.logbook.evidence.manifest import INCIDENT, INCIDENTS
+from pytest_pveha.logbook.evidence.verify import verify_run
 from pytest_pveha.results.overview.site import DeclaredSite
 
 _SAME: Final = 60.0

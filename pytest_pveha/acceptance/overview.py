@@ -18,7 +18,7 @@ from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import PvehaError
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.record.evidence.manifest import RECORD, RECORDS
+from pytest_pveha.logbook.evidence.manifest import RECORD, RECORDS
 from pytest_pveha.results.overview.index import INDEX, write_index
 from pytest_pveha.results.overview.site import AcceptanceState, DeclaredSite, DueFaults, RunSummary, SiteStatus
 from pytest_pveha.results.report import results, words

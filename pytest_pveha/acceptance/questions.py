@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from pytest_pveha.acceptance.evidence import Evidence
 from pytest_pveha.acceptance.model import as_sentence
 from pytest_pveha.acceptance.rows import Question
+from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.inventory.power import controls
-from pytest_pveha.judge.requirements import is_named
+from pytest_pveha.judge.statements import is_named
 from pytest_pveha.results.report import results, words
 from pytest_pveha.results.report.values import Outcome
 from pytest_pveha.terms.finding import Finding

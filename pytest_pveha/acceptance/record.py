@@ -12,7 +12,6 @@ from pytest_pveha.acceptance.answer import owners_answer
 from pytest_pveha.acceptance.changes import SiteState, differences
 from pytest_pveha.acceptance.completeness import completeness
 from pytest_pveha.acceptance.concessions import lowered, relaxed
-from pytest_pveha.acceptance.evidence import ClassicResult, Evidence
 from pytest_pveha.acceptance.incidents import read_incidents
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.next_runs import NextCommands
@@ -20,10 +19,11 @@ from pytest_pveha.acceptance.questions import questions
 from pytest_pveha.acceptance.rows import Record, stamp
 from pytest_pveha.acceptance.sources import Result, SourceRun
 from pytest_pveha.acceptance.stored import Json
+from pytest_pveha.acceptance.what_counts import ClassicResult, Evidence
 from pytest_pveha.build import build
 from pytest_pveha.errors import EvidenceError
-from pytest_pveha.record.evidence import sshsig
-from pytest_pveha.record.evidence.manifest import MANIFEST, SIGNATURE, digest
+from pytest_pveha.logbook.evidence import sshsig
+from pytest_pveha.logbook.evidence.manifest import MANIFEST, SIGNATURE, digest
 from pytest_pveha.results.overview.site import DeclaredSite
 from pytest_pveha.results.report.files import environment_of
 from pytest_pveha.results.report.results import caveat

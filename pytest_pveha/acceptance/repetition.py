@@ -7,11 +7,11 @@ from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import NamedTuple
 
-from pytest_pveha.acceptance.evidence import CANNOT_BE_EMPTIED, TRIES, Evidence
 from pytest_pveha.acceptance.model import QUICK, READY, Requirement, Status
 from pytest_pveha.acceptance.requirements import evaluate, restore_test
 from pytest_pveha.acceptance.sources import Result, SourceRun
 from pytest_pveha.acceptance.stored import same_id
+from pytest_pveha.acceptance.what_counts import CANNOT_BE_EMPTIED, TRIES, Evidence
 from pytest_pveha.inventory import grants
 from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.results.report.values import Outcome

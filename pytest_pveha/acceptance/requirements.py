@@ -1,6 +1,6 @@
 """The rules for what is proven: the state of each requirement, and the step that would change it.
 
-``evidence.py`` decides which results count. The numbers are those of docs/reference/acceptance.md.
+``what_counts.py`` decides which results count. The numbers are those of docs/reference/acceptance.md.
 """
 
 from __future__ import annotations
@@ -13,7 +13,10 @@ from typing import Final
 
 from pytest_pveha import __version__
 from pytest_pveha.acceptance import standby
-from pytest_pveha.acceptance.evidence import (
+from pytest_pveha.acceptance.model import QUICK, READINESS, READY, Proof, ProvingRun, Requirement, Status, as_sentence
+from pytest_pveha.acceptance.sources import Result, SourceRun
+from pytest_pveha.acceptance.stored import Setting, Topic
+from pytest_pveha.acceptance.what_counts import (
     CANNOT_BE_EMPTIED,
     OF_A_FAILOVER,
     OF_A_FORECAST,
@@ -25,14 +28,11 @@ from pytest_pveha.acceptance.evidence import (
     is_loss,
     rules_out_a_node,
 )
-from pytest_pveha.acceptance.model import QUICK, READINESS, READY, Proof, ProvingRun, Requirement, Status, as_sentence
-from pytest_pveha.acceptance.sources import Result, SourceRun
-from pytest_pveha.acceptance.stored import Setting, Topic
 from pytest_pveha.errors import UsageError
 from pytest_pveha.inventory.power import controls, means_of
 from pytest_pveha.judge import caveats
 from pytest_pveha.judge.classic import CLASSICS, RESTORE, Classic
-from pytest_pveha.judge.requirements import is_named
+from pytest_pveha.judge.statements import is_named
 from pytest_pveha.readiness.backups import NO_BACKUP
 from pytest_pveha.readiness.defaults import shutdown_policy
 from pytest_pveha.readiness.responding import PROCESS_ONLY

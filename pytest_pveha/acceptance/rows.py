@@ -8,7 +8,7 @@ from typing import Any, Final, TypedDict
 
 from pytest_pveha.acceptance.sources import SourceRun
 from pytest_pveha.acceptance.stored import Json
-from pytest_pveha.record.evidence import timestamp
+from pytest_pveha.logbook.evidence import timestamp
 from pytest_pveha.results.report.answer import Answer
 from pytest_pveha.results.report.values import Claim, ClassicTest, Forecast, Outcome
 from pytest_pveha.terms.completeness import Completeness, Kind

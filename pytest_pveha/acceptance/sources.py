@@ -24,9 +24,9 @@ from pytest_pveha.judge.outages import OUTAGE_MEASURES
 from pytest_pveha.judge.records import dicts, mapping, strings, text
 from pytest_pveha.judge.stand_ins import is_own
 from pytest_pveha.judge.tested_nodes import NO_TURN
-from pytest_pveha.record.evidence.manifest import MANIFEST, digest, extended_by_heal, is_plain_file
-from pytest_pveha.record.journal import read
-from pytest_pveha.record.kinds import GateCheck, RecoveryTimes, TakeoverTurn
+from pytest_pveha.logbook.evidence.manifest import MANIFEST, digest, extended_by_heal, is_plain_file
+from pytest_pveha.logbook.journal import read
+from pytest_pveha.logbook.kinds import GateCheck, RecoveryTimes, TakeoverTurn
 from pytest_pveha.results.comparison.changes import opening
 from pytest_pveha.results.history import history
 from pytest_pveha.results.history.entry import HistoryEntry

@@ -7,13 +7,13 @@ from dataclasses import replace
 from typing import Final
 
 from pytest_pveha.acceptance.attestation import closing, cluster_of
-from pytest_pveha.acceptance.evidence import Evidence
 from pytest_pveha.acceptance.model import QUICK, Proof, Requirement, Status, as_sentence
 from pytest_pveha.acceptance.rows import Record, StandbyGuest, Takeovers, stamp
 from pytest_pveha.acceptance.sources import Result
 from pytest_pveha.acceptance.takeovers import GuestInDrill, guest_in_drill, present_limit, why_time_is_stale
+from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.inventory.standby import ALL_TIERS, SCENARIO
-from pytest_pveha.record.kinds import TakeoverTurn
+from pytest_pveha.logbook.kinds import TakeoverTurn
 from pytest_pveha.results.report import results, words
 from pytest_pveha.results.report.values import Claim
 from pytest_pveha.terms.completeness import Kind, State

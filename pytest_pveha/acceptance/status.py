@@ -12,12 +12,12 @@ from pathlib import Path
 from typing import Final
 
 from pytest_pveha.acceptance.corrected_limits import with_present_limits
-from pytest_pveha.acceptance.evidence import Evidence, lasting_answer
 from pytest_pveha.acceptance.model import Status
 from pytest_pveha.acceptance.requirements import evaluate
 from pytest_pveha.acceptance.sources import MissingRun, SourceRun, read_sources
+from pytest_pveha.acceptance.what_counts import Evidence, lasting_answer
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.record.journal import read
+from pytest_pveha.logbook.journal import read
 from pytest_pveha.results.history.entry import entry
 from pytest_pveha.results.history.runs import Tell
 from pytest_pveha.results.overview.site import DeclaredSite

@@ -8,7 +8,7 @@ from typing import Final
 
 from pytest_pveha.acceptance.sources import Result
 from pytest_pveha.clock import SECOND
-from pytest_pveha.record.kinds import TakeoverTurn
+from pytest_pveha.logbook.kinds import TakeoverTurn
 from pytest_pveha.results.report.values import Claim, Outcome
 from pytest_pveha.terms.finding import Finding
 

@@ -157,7 +157,7 @@ def _tell_crashes(options: argparse.Namespace) -> None:
     paths = inventories_of(options)
     if not paths or options.command_name in _TELL_CRASHES_THEMSELVES:
         return
-    from pytest_pveha.record.unsealed import has_any_entry
+    from pytest_pveha.logbook.unsealed import has_any_entry
 
     if not has_any_entry(os.environ):  # the usual case needs no inventory
         return

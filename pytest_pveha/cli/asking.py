@@ -19,6 +19,9 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.pdu import Pdu
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile, consent_refusal, grants
+from pytest_pveha.logbook.healer import waited_for
+from pytest_pveha.logbook.lease import Lease
+from pytest_pveha.logbook.open_runs import open_runs
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.identity import BMC, own_bmc
@@ -27,9 +30,6 @@ from pytest_pveha.passes import one_pass
 from pytest_pveha.readiness.checks import blocking_checks, checks_about
 from pytest_pveha.readiness.organisation import date_of
 from pytest_pveha.readiness.silent import each_node_asked
-from pytest_pveha.record.healer import waited_for
-from pytest_pveha.record.lease import Lease
-from pytest_pveha.record.open_runs import open_runs
 from pytest_pveha.run.found_guests import unmatched, with_found_guests
 from pytest_pveha.run.gate import Gate
 from pytest_pveha.run.planning.alerts import ask_alerts

@@ -16,8 +16,8 @@ from pytest_pveha.cli.describe.yaml_text import YamlText
 from pytest_pveha.cli.output import prose, say
 from pytest_pveha.handles.sim_client.process import Embedded, start, start_or_attach
 from pytest_pveha.inventory import InventoryFile, load
-from pytest_pveha.record.lease import Lease
-from pytest_pveha.record.open_runs import open_runs
+from pytest_pveha.logbook.lease import Lease
+from pytest_pveha.logbook.open_runs import open_runs
 
 _HEAD = (
     "The simulated cluster of `pveha demo`, as `pveha init` described it. Nothing real is touched.",

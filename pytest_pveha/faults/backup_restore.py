@@ -30,6 +30,7 @@ from pytest_pveha.handles.storage import shared_lvm
 from pytest_pveha.handles.storage.storages import HOLDS_GUESTS, LVM
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.inventory.storage import Restore
+from pytest_pveha.logbook.kinds import BackupLine, Note
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.copies import Original, RestoredCopy, age, original, restore_failed
 from pytest_pveha.observe.failover.memory import free_memory
@@ -40,7 +41,6 @@ from pytest_pveha.observe.site_facts.cluster_state import ClusterState
 from pytest_pveha.observe.site_facts.free_numbers import places, vacant
 from pytest_pveha.observe.site_facts.standby import Takeover
 from pytest_pveha.passes import once_per_pass
-from pytest_pveha.record.kinds import BackupLine, Note
 from pytest_pveha.terms.finding import Finding, carrying
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.identity import without_identity

@@ -18,13 +18,13 @@ from pytest_pveha.handles.ceph.scratch_image import ScratchImage, check_tools
 from pytest_pveha.handles.shell import quote, whatever_comes
 from pytest_pveha.inventory import Inventory, parse_duration
 from pytest_pveha.inventory.storage import Ceph
+from pytest_pveha.logbook.kinds import LoadLine
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.ceph_facts import ceph_map
 from pytest_pveha.observe.ceph_facts.ceph_map import ASK, told_by
 from pytest_pveha.observe.ceph_facts.ceph_prediction import CephMap, without
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.load_writes import LoadWrites
-from pytest_pveha.record.kinds import LoadLine
 from pytest_pveha.terms.refusals import LEFT_OVER, refusal
 
 LEASE = 900.0

@@ -19,9 +19,9 @@ from pytest_pveha.handles.shell import ShellLine
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import FAULT_KINDS
 from pytest_pveha.inventory.people import Consent
+from pytest_pveha.logbook.kinds import AboutFault, AlertTarget
 from pytest_pveha.observe.answer import Answer
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.record.kinds import AboutFault, AlertTarget
 from pytest_pveha.terms.alerts import DEVICE
 from pytest_pveha.terms.refusals import TEST_INCOMPLETE, refusal
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from pytest_pveha.clock import READ
+from pytest_pveha.logbook.kinds import Note
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.record.kinds import Note
 
 
 def request(observer: Observer, sid: str, state: str) -> None:

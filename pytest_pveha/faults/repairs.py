@@ -6,10 +6,10 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
 from pytest_pveha.clock import SECOND
+from pytest_pveha.logbook.kinds import Note
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.observe.watchers.cluster_tasks import first_failure
-from pytest_pveha.record.kinds import Note
 
 
 def note_repair(observer: Observer, text: str) -> None:

@@ -34,11 +34,11 @@ from pytest_pveha.handles.shell import ShellLine, all_of, detached, each_of, quo
 from pytest_pveha.handles.shell_reading import whatever_printed
 from pytest_pveha.handles.storage.storages import HOLDS_GUESTS, ISCSI
 from pytest_pveha.inventory.people import Consent
+from pytest_pveha.logbook.kinds import NicLoad
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.ceph_facts.ceph_map import ASK, told_by
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import one_pass
-from pytest_pveha.record.kinds import NicLoad
 from pytest_pveha.terms.finding import carrying
 from pytest_pveha.terms.left_out import NOT_APPLICABLE
 from pytest_pveha.terms.packages import PGREP, PKILL, SYSTEMD_RUN

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from pytest_pveha.handles.node import Node
-from pytest_pveha.record.private import private_directory
+from pytest_pveha.logbook.private import private_directory
 from pytest_pveha.site_commands import without_secrets
 from pytest_pveha.terms.updates import COMMAND, PLACEHOLDER
 

@@ -19,9 +19,9 @@ from _pytest.assertion import rewrite
 
 from pytest_pveha.handles.shown_values import without_secrets
 from pytest_pveha.judge import violations
+from pytest_pveha.logbook.journal import Line
+from pytest_pveha.logbook.kinds import AuditLine, FaultInject
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.record.journal import Line
-from pytest_pveha.record.kinds import AuditLine, FaultInject
 from pytest_pveha.results.report.words import short
 from pytest_pveha.run.current import OPEN_RUN
 from pytest_pveha.run.selection.suite_test import SuiteTest, suite_test

@@ -18,9 +18,9 @@ from pytest_pveha.errors import PvehaError, printable
 from pytest_pveha.faults import update_command
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.judge.verdict import Verdict
-from pytest_pveha.record.journal import of_kind, read
-from pytest_pveha.record.kinds import FaultInject, NodeUpdate, RunClose
-from pytest_pveha.record.open_runs import open_changes, open_faults
+from pytest_pveha.logbook.journal import of_kind, read
+from pytest_pveha.logbook.kinds import FaultInject, NodeUpdate, RunClose
+from pytest_pveha.logbook.open_runs import open_changes, open_faults
 from pytest_pveha.results.report import last_screen, terminal, words
 from pytest_pveha.results.report.last_screen import Need, Part
 from pytest_pveha.results.report.stored_run import StoredRun

@@ -14,8 +14,8 @@ import pytest
 from pytest_pveha.clock import SECOND
 from pytest_pveha.hooks.conclusion import SUMMARY
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.record.journal import Line, of_kind
-from pytest_pveha.record.kinds import EventLine
+from pytest_pveha.logbook.journal import Line, of_kind
+from pytest_pveha.logbook.kinds import EventLine
 from pytest_pveha.results.report import junit, words
 from pytest_pveha.run.current import OPEN_RUN
 

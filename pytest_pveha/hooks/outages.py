@@ -9,8 +9,8 @@ from typing import Literal
 from pytest_pveha.clock import SECOND
 from pytest_pveha.judge.guest_outages import probed_outages
 from pytest_pveha.judge.records import TestFacts
-from pytest_pveha.record.journal import Line, of_kind
-from pytest_pveha.record.kinds import Samples, WatchLine
+from pytest_pveha.logbook.journal import Line, of_kind
+from pytest_pveha.logbook.kinds import Samples, WatchLine
 from pytest_pveha.run.run import Run
 from pytest_pveha.scenario.objectives import Objectives
 from pytest_pveha.terms.durations import length

@@ -14,8 +14,8 @@ from pytest_pveha.hooks.interruptions import Interruptions
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.hooks.selected_tests import SelectedTests, suite_tests
 from pytest_pveha.hooks.terminal_prompt import Prompt
+from pytest_pveha.logbook.kinds import PlanLine
 from pytest_pveha.passes import one_pass
-from pytest_pveha.record.kinds import PlanLine
 from pytest_pveha.results.report.junit import message, properties
 from pytest_pveha.results.report.results import of_test, target, word
 from pytest_pveha.results.report.stored_verdict import JudgedTest

@@ -20,8 +20,8 @@ from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.errors import printable
 from pytest_pveha.hooks import outages
 from pytest_pveha.hooks.closed_output import Outlet
-from pytest_pveha.record.journal import Line
-from pytest_pveha.record.kinds import AboutFault, FaultClose, FaultInject, FaultPlan
+from pytest_pveha.logbook.journal import Line
+from pytest_pveha.logbook.kinds import AboutFault, FaultClose, FaultInject, FaultPlan
 from pytest_pveha.results.report import results
 from pytest_pveha.results.report.junit import PROPERTY
 from pytest_pveha.results.report.stored_verdict import JudgedTest

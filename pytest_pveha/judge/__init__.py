@@ -1,6 +1,6 @@
 """Judges runs by their journals alone.
 
-Whatever decides a verdict belongs here. It may import only ``record``, so anybody can repeat a verdict.
+Whatever decides a verdict belongs here. It may import only ``logbook``, so anybody can repeat a verdict.
 """
 
 from pytest_pveha.judge.measures import *  # noqa: F403  its __all__ has the measures alone

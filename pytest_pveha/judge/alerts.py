@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from pytest_pveha.judge.records import SECOND, AlertFacts, FaultRecord, RunFacts
-from pytest_pveha.record.kinds import NEVER, AlertLine, AlertTarget
+from pytest_pveha.logbook.kinds import NEVER, AlertLine, AlertTarget
 from pytest_pveha.terms.alerts import ONE_STORAGE, TOPICS, UPKEEP, WHOLE
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.finding import Code, Finding, define, some

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from itertools import chain
 from typing import Any, Final, Protocol
 
-from pytest_pveha.record.kinds import NEVER, Samples, Seen, WatchLine
+from pytest_pveha.logbook.kinds import NEVER, Samples, Seen, WatchLine
 from pytest_pveha.terms.placement import node_in, seen_name
 
 THROUGH_ITS_NODE: Final = ("agent", "process")

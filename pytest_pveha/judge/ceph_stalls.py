@@ -16,7 +16,7 @@ from pytest_pveha.judge.intervals import Span, spells_of, touches
 from pytest_pveha.judge.measured import seconds_down, seconds_up
 from pytest_pveha.judge.measures.writes import STEP, lives_of, since_last_write
 from pytest_pveha.judge.records import SECOND, FaultRecord, RunFacts, TestFacts
-from pytest_pveha.record.kinds import NEVER
+from pytest_pveha.logbook.kinds import NEVER
 
 _CUT: Final = "ceph-network-cut"
 _TAKE_OSDS: Final = ("osd-killed", "osd-lost", _CUT)

@@ -12,7 +12,7 @@ from pytest_pveha.judge.outages import OUTAGE_MEASURES, only_its_process_returne
 from pytest_pveha.judge.records import TestFacts, text
 from pytest_pveha.judge.registry import MEASURES, UNWATCHED
 from pytest_pveha.judge.scene import left_down
-from pytest_pveha.record.kinds import ClaimLine
+from pytest_pveha.logbook.kinds import ClaimLine
 from pytest_pveha.terms import figures
 from pytest_pveha.terms.finding import Code, Finding, define, literal
 

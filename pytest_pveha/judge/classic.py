@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from pytest_pveha.judge.caveats import IN_PART, NO_MIGRATION, NO_REBUILD, PARTLY_WAIVED, caveat
 from pytest_pveha.judge.claims import BOOT_UNSEEN
-from pytest_pveha.judge.requirements import NOT_APPLICABLE, NOT_PROVEN, WARNING, is_named
+from pytest_pveha.judge.statements import NOT_APPLICABLE, NOT_PROVEN, WARNING, is_named
 from pytest_pveha.terms import figures, verdicts
 from pytest_pveha.terms.pytest_ids import without_target
 

@@ -15,7 +15,7 @@ from pytest_pveha.judge.measures.durations import recovery_time
 from pytest_pveha.judge.one_test import TestVerdict
 from pytest_pveha.judge.records import RunFacts
 from pytest_pveha.judge.shown_on_nodes import FAILED, UNSEEN, ShownOnNodes
-from pytest_pveha.record.kinds import GuestOutlook, RecoveryTimes, Timed
+from pytest_pveha.logbook.kinds import GuestOutlook, RecoveryTimes, Timed
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.boot_settings import changed_settings
 from pytest_pveha.terms.come_back import MAY_MISS_RTO, NOTHING_UNDER_HA, QUESTION, WOULD_MISS_RTO

@@ -13,7 +13,7 @@ from typing import Any, Final, Protocol
 
 from pytest_pveha.judge.records import FaultRecord, RunFacts, TestFacts, mapping
 from pytest_pveha.judge.watched_update import reboots
-from pytest_pveha.record.kinds import EarlierProof, HistoryLine
+from pytest_pveha.logbook.kinds import EarlierProof, HistoryLine
 from pytest_pveha.terms.pytest_ids import without_target
 from pytest_pveha.terms.updates import CLEAN
 from pytest_pveha.terms.verdicts import WORST_FIRST, worst

@@ -6,8 +6,8 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import Final
 
-from pytest_pveha.record.journal import Line, of_kind
-from pytest_pveha.record.kinds import (
+from pytest_pveha.logbook.journal import Line, of_kind
+from pytest_pveha.logbook.kinds import (
     AuditLine,
     ChangeLine,
     FaultClose,

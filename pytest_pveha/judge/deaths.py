@@ -15,7 +15,7 @@ from pytest_pveha.judge.intervals import changes
 from pytest_pveha.judge.measured import seconds_up
 from pytest_pveha.judge.outages import away_by
 from pytest_pveha.judge.records import TestFacts, known
-from pytest_pveha.record.kinds import Samples
+from pytest_pveha.logbook.kinds import Samples
 
 
 class Death(NamedTuple):

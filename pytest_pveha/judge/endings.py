@@ -9,7 +9,7 @@ from typing import Final
 from pytest_pveha import errors
 from pytest_pveha.judge import old_lines, recorded
 from pytest_pveha.judge.records import TestFacts
-from pytest_pveha.record.kinds import TestClose
+from pytest_pveha.logbook.kinds import TestClose
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Code, Finding, Premise, define
 

@@ -7,7 +7,7 @@ from typing import Final
 
 from pytest_pveha.judge.endings import HEAL
 from pytest_pveha.judge.records import SECOND, FaultRecord, TestFacts
-from pytest_pveha.record.kinds import SWITCHED_POWER, FaultFired, Seen
+from pytest_pveha.logbook.kinds import SWITCHED_POWER, FaultFired, Seen
 from pytest_pveha.terms.finding import Finding, define
 
 _SELF_HEAL_TIME: Final = 300 * SECOND

@@ -13,7 +13,7 @@ from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.measures.durations import recovery
 from pytest_pveha.judge.phases import first_start
 from pytest_pveha.judge.records import SECOND, FaultRecord, TestFacts
-from pytest_pveha.record.kinds import ForecastGuest, ForecastLine, Seen
+from pytest_pveha.logbook.kinds import ForecastGuest, ForecastLine, Seen
 from pytest_pveha.terms.durations import duration, span
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.placement import Placement

@@ -11,7 +11,7 @@ from pytest_pveha.judge.endings import DIRTY
 from pytest_pveha.judge.one_test import TestVerdict, causes_of
 from pytest_pveha.judge.recorded import NOT_THERE
 from pytest_pveha.judge.records import RunFacts
-from pytest_pveha.record.kinds import GateCheck
+from pytest_pveha.logbook.kinds import GateCheck
 from pytest_pveha.terms.finding import Finding, define, in_words, some
 from pytest_pveha.terms.found_guests import Found, found_from_json, left_ha
 from pytest_pveha.terms.levels import Levels

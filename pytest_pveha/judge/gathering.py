@@ -9,9 +9,9 @@ from typing import Final
 from pytest_pveha.judge import old_plans
 from pytest_pveha.judge.crash import lines_that_count
 from pytest_pveha.judge.records import AlertFacts, FaultRecord, RunFacts, TestFacts
-from pytest_pveha.record import kinds
-from pytest_pveha.record.journal import Line, of_kind
-from pytest_pveha.record.kinds import (
+from pytest_pveha.logbook import kinds
+from pytest_pveha.logbook.journal import Line, of_kind
+from pytest_pveha.logbook.kinds import (
     KINDS,
     AnswerLine,
     AuditLine,
@@ -38,7 +38,7 @@ from pytest_pveha.record.kinds import (
     Took,
     WatchLine,
 )
-from pytest_pveha.record.open_runs import open_changes
+from pytest_pveha.logbook.open_runs import open_changes
 
 _COUNT_IF_DAMAGED: Final = (kinds.TestOpen, kinds.EventLine, ExpectLine, ClaimLine, AuditLine, TestClose, SceneLine)
 """The readable rest of such a line may still fail its test. Nothing is measured from a damaged observation."""

@@ -26,8 +26,8 @@ from pytest_pveha.judge.outages import (
 )
 from pytest_pveha.judge.records import RunFacts, TestFacts
 from pytest_pveha.judge.stops_by_others import stopped_by_others
-from pytest_pveha.record.journal import Line
-from pytest_pveha.record.kinds import NEVER, TaskRecord
+from pytest_pveha.logbook.journal import Line
+from pytest_pveha.logbook.kinds import NEVER, TaskRecord
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.move_harm import CRASHED, SILENCED
 from pytest_pveha.terms.placement import Placement, seen_name

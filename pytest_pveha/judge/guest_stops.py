@@ -15,7 +15,7 @@ from pytest_pveha.judge.guest_outages import broken_tests, live_migrations, stay
 from pytest_pveha.judge.intervals import Span, ValuePeriod, changes, touches
 from pytest_pveha.judge.records import PROCESSES, SECOND, FaultRecord, RunFacts, TestFacts
 from pytest_pveha.judge.stops_by_others import stopped_by_others
-from pytest_pveha.record.kinds import NEVER, TaskRecord
+from pytest_pveha.logbook.kinds import NEVER, TaskRecord
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.move_harm import CRASHED, NOT_BACK, SILENCED, UNSEEN

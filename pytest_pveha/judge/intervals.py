@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from itertools import product
 
 from pytest_pveha.judge.records import TestFacts
-from pytest_pveha.record.kinds import NEVER, Seen
+from pytest_pveha.logbook.kinds import NEVER, Seen
 
 Span = tuple[int, int]
 """The bounds of a moment, or a begin and an end (mono ns)."""

@@ -8,7 +8,7 @@ from pytest_pveha.judge import scene
 from pytest_pveha.judge.measured import seconds_down
 from pytest_pveha.judge.outages import NOTICED
 from pytest_pveha.judge.records import TestFacts
-from pytest_pveha.record.kinds import NEVER
+from pytest_pveha.logbook.kinds import NEVER
 from pytest_pveha.terms.finding import Finding, define
 
 NETWORK_LOST: Final = define(

@@ -9,7 +9,7 @@ import re
 from dataclasses import replace
 from typing import Final
 
-from pytest_pveha.record.kinds import ExpectLine, GateCheck, ListedTest, SnapshotLine, TestClose
+from pytest_pveha.logbook.kinds import ExpectLine, GateCheck, ListedTest, SnapshotLine, TestClose
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.finding import Code, Finding, literal
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from pytest_pveha.record.kinds import AboutFault, FaultPlan
+from pytest_pveha.logbook.kinds import AboutFault, FaultPlan
 
 BITES_WHEN_SEEN: Final = frozenset(
     {

@@ -26,7 +26,7 @@ from pytest_pveha.judge.phases import Phase, phases
 from pytest_pveha.judge.recorded import NOT_THERE
 from pytest_pveha.judge.records import TestFacts, text
 from pytest_pveha.judge.rules.harm_found_by_audits import harm_found_by_audits
-from pytest_pveha.record.kinds import ClaimLine, TakeoverTurn
+from pytest_pveha.logbook.kinds import ClaimLine, TakeoverTurn
 from pytest_pveha.terms.durations import VAGUE
 from pytest_pveha.terms.finding import Finding, define, in_words, some
 from pytest_pveha.terms.left_out import RULED_OUT

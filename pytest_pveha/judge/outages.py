@@ -13,7 +13,7 @@ from typing import Final
 from pytest_pveha.judge.blind_spots import THROUGH_ITS_NODE
 from pytest_pveha.judge.intervals import Span, ValuePeriod, touches
 from pytest_pveha.judge.records import SECOND, TestFacts, known
-from pytest_pveha.record.kinds import NEVER, Samples
+from pytest_pveha.logbook.kinds import NEVER, Samples
 from pytest_pveha.terms.placement import seen_name
 
 NOTICED: Final = 5 * SECOND

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 
 from pytest_pveha.extensions import usable
 from pytest_pveha.judge.registry import MEASURES, MODULES
-from pytest_pveha.record.journal import Line, of_kind
-from pytest_pveha.record.kinds import ClaimLine
+from pytest_pveha.logbook.journal import Line, of_kind
+from pytest_pveha.logbook.kinds import ClaimLine
 
 
 def origin(measure: str) -> dict[str, str]:

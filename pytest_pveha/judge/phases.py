@@ -12,7 +12,7 @@ from pytest_pveha.judge.incident import begin_of, effect_of
 from pytest_pveha.judge.measured import seconds_down
 from pytest_pveha.judge.measures.durations import recovery
 from pytest_pveha.judge.records import FaultRecord, TestFacts, strings
-from pytest_pveha.record.kinds import Seen
+from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.terms.expectations import WHOLE_QUORUM
 from pytest_pveha.terms.placement import Placement, node_in, seen_name
 

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from pytest_pveha.judge.endings import HEAL
 from pytest_pveha.judge.records import RunFacts
-from pytest_pveha.record.open_runs import awaited_node
+from pytest_pveha.logbook.open_runs import awaited_node
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.production import never_crashes
 

@@ -12,7 +12,7 @@ from pytest_pveha.judge.measures import rebuilds
 from pytest_pveha.judge.measures.rebuilds import BEFORE, DEGRADED, REBUILDING, Writes, rebuild_of, writes_in
 from pytest_pveha.judge.records import SECOND, TestFacts
 from pytest_pveha.judge.registry import MODULES
-from pytest_pveha.record.kinds import LoadLine
+from pytest_pveha.logbook.kinds import LoadLine
 
 
 @dataclass(frozen=True, slots=True)

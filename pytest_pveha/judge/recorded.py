@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Final
 
 from pytest_pveha.judge import old_lines
-from pytest_pveha.record.kinds import AuditLine, ExpectLine, GateCheck, ListedTest, RunOpen
+from pytest_pveha.logbook.kinds import AuditLine, ExpectLine, GateCheck, ListedTest, RunOpen
 from pytest_pveha.terms import expectations
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.levels import Levels

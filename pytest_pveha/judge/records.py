@@ -10,9 +10,9 @@ from dataclasses import dataclass, field
 from typing import Any, Final, TypeVar
 
 from pytest_pveha.judge.blind_spots import BlindSpots
-from pytest_pveha.record import kinds
-from pytest_pveha.record.journal import Line
-from pytest_pveha.record.kinds import (
+from pytest_pveha.logbook import kinds
+from pytest_pveha.logbook.journal import Line
+from pytest_pveha.logbook.kinds import (
     AnswerLine,
     AuditLine,
     BackupLine,

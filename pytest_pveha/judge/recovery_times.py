@@ -17,7 +17,7 @@ from pytest_pveha.judge.measured import seconds_down, seconds_up
 from pytest_pveha.judge.outages import OBSERVES, asked_by, readdressed, timing_probes
 from pytest_pveha.judge.phases import first_start, reassigned
 from pytest_pveha.judge.records import RunFacts, TestFacts, strings
-from pytest_pveha.record.kinds import NEVER, RecoveryTimes, Timed
+from pytest_pveha.logbook.kinds import NEVER, RecoveryTimes, Timed
 from pytest_pveha.terms.boot_settings import changed_settings
 from pytest_pveha.terms.expectations import BOOTED, COPY_BOOTS, COPY_RUNS, copy_state, system_state
 from pytest_pveha.terms.guest_id import GuestId

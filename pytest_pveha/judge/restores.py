@@ -10,7 +10,7 @@ from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.measures.restores import restore_time, tier_restore, tier_restore_time
 from pytest_pveha.judge.one_test import TestVerdict
 from pytest_pveha.judge.records import RunFacts, strings
-from pytest_pveha.record.kinds import LastRestore
+from pytest_pveha.logbook.kinds import LastRestore
 from pytest_pveha.terms.verdicts import WORST_FIRST, worst
 
 

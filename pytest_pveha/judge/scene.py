@@ -6,7 +6,7 @@ from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge.intervals import changes
 from pytest_pveha.judge.records import TestFacts
-from pytest_pveha.record.kinds import Seen
+from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.terms.placement import Placement
 
 

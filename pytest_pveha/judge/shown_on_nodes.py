@@ -11,7 +11,7 @@ from pytest_pveha.judge.intervals import ValuePeriod, touches
 from pytest_pveha.judge.outages import asked_by
 from pytest_pveha.judge.records import RunFacts, TestFacts
 from pytest_pveha.judge.recovery_times import undamaged
-from pytest_pveha.record.kinds import GuestOutlook, OutlookLine, Timed
+from pytest_pveha.logbook.kinds import GuestOutlook, OutlookLine, Timed
 
 FAILED: Final = "failed"
 UNSEEN: Final = "unknown"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pytest_pveha.judge import guest_history as history
 from pytest_pveha.judge.intervals import Span, touches
 from pytest_pveha.judge.records import RunFacts, TestFacts
-from pytest_pveha.record.kinds import NEVER
+from pytest_pveha.logbook.kinds import NEVER
 from pytest_pveha.terms.changes import STAYS
 from pytest_pveha.terms.tasks import HARD_STOPS, POWER_OFF, ChangeKind, task_type
 

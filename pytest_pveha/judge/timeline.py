@@ -11,8 +11,8 @@ from pytest_pveha.judge.outages import observed
 from pytest_pveha.judge.phases import phases, zero_of
 from pytest_pveha.judge.rebuild_timeline import RebuildTimeline, rebuild_timeline
 from pytest_pveha.judge.records import PROCESSES, TestFacts
-from pytest_pveha.record.journal import Line
-from pytest_pveha.record.kinds import ExpectLine, PathLine, Samples
+from pytest_pveha.logbook.journal import Line
+from pytest_pveha.logbook.kinds import ExpectLine, PathLine, Samples
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from pytest_pveha.judge import recorded
-from pytest_pveha.record.kinds import RunOpen, Trial
+from pytest_pveha.logbook.kinds import RunOpen, Trial
 from pytest_pveha.terms.finding import Finding, define, some
 from pytest_pveha.terms.production import GUEST_TRIALS, NETWORK_TRIALS
 

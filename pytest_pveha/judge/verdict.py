@@ -23,13 +23,13 @@ from pytest_pveha.judge.guest_stops import guest_stops
 from pytest_pveha.judge.one_test import ABSENT, TestVerdict, causes_of, judged
 from pytest_pveha.judge.recorded import NOT_THERE
 from pytest_pveha.judge.records import RunFacts
-from pytest_pveha.judge.requirements import Answered, answers
 from pytest_pveha.judge.restores import restores
+from pytest_pveha.judge.statements import Answered, answers
 from pytest_pveha.judge.tested_nodes import NO_TURN, node_verdicts
 from pytest_pveha.judge.time_spent import TimeSpent, spent
-from pytest_pveha.record.journal import Line
-from pytest_pveha.record.kinds import Draw, GateCheck, NodeUpdate, RecordedApproval, SnapshotLine, UpdatedSoftware
-from pytest_pveha.record.rules import UNNUMBERED
+from pytest_pveha.logbook.journal import Line
+from pytest_pveha.logbook.kinds import Draw, GateCheck, NodeUpdate, RecordedApproval, SnapshotLine, UpdatedSoftware
+from pytest_pveha.logbook.rules import UNNUMBERED
 from pytest_pveha.terms import verdicts
 from pytest_pveha.terms.finding import Code, Finding, define, in_words
 from pytest_pveha.terms.found_guests import guest_changes

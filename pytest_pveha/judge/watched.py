@@ -6,7 +6,7 @@ from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.incident import begin_of, effect_of
 from pytest_pveha.judge.measured import seconds_up
 from pytest_pveha.judge.records import TestFacts
-from pytest_pveha.record.kinds import Samples
+from pytest_pveha.logbook.kinds import Samples
 from pytest_pveha.terms.watching import BLIND
 
 

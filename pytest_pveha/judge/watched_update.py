@@ -15,7 +15,7 @@ from pytest_pveha.judge.intervals import Span, changes, touches
 from pytest_pveha.judge.measured import Measured, between
 from pytest_pveha.judge.outages import outages_of
 from pytest_pveha.judge.records import SECOND, RunFacts, TestFacts
-from pytest_pveha.record.kinds import NEVER, Seen, TaskRecord
+from pytest_pveha.logbook.kinds import NEVER, Seen, TaskRecord
 from pytest_pveha.terms.changes import SLACK
 from pytest_pveha.terms.finding import Finding, define
 from pytest_pveha.terms.guest_id import GuestId

@@ -13,8 +13,8 @@ from dataclasses import replace
 from pytest_pveha.clock import SECOND, Clock, Instant, Task
 from pytest_pveha.errors import EvidenceError, PvehaError
 from pytest_pveha.handles.monitoring import Alert, Monitoring
-from pytest_pveha.record.journal import Write
-from pytest_pveha.record.kinds import NEVER, AlertEnd, AlertLine, AlertsOpen, AlertsRead
+from pytest_pveha.logbook.journal import Write
+from pytest_pveha.logbook.kinds import NEVER, AlertEnd, AlertLine, AlertsOpen, AlertsRead
 from pytest_pveha.terms.alerts import NameFinder, topics_in
 
 HELD_UP = 10 * SECOND

@@ -15,6 +15,8 @@ from pytest_pveha.handles.cluster.cluster import Manager, Membership
 from pytest_pveha.handles.guests.guest import Guests
 from pytest_pveha.handles.node import Node, Processes
 from pytest_pveha.handles.site import Site
+from pytest_pveha.logbook.journal import Write
+from pytest_pveha.logbook.kinds import Note, Seen
 from pytest_pveha.observe.answer import Answer, cant_tell, not_there
 from pytest_pveha.observe.ceph_facts.ceph_memory import CephMemory
 from pytest_pveha.observe.fault_times import FaultTimes
@@ -23,8 +25,6 @@ from pytest_pveha.observe.process_tables import ANEW, UnwatchedEnds, begun
 from pytest_pveha.observe.questions import Contact, Questions
 from pytest_pveha.observe.state.healed_run import HealedRun
 from pytest_pveha.passes import as_of, no_pass
-from pytest_pveha.record.journal import Write
-from pytest_pveha.record.kinds import Note, Seen
 from pytest_pveha.terms.changes import Change, ChangeAuthor
 from pytest_pveha.terms.placement import Placement, seen_name
 

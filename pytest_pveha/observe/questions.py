@@ -9,9 +9,9 @@ from typing import Protocol
 from pytest_pveha.clock import SECOND, Clock
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.rack_operator import RackOperator
-from pytest_pveha.record.journal import Write
-from pytest_pveha.record.kinds import AnswerLine, AskLine, Note
-from pytest_pveha.record.operator_questions import MEANINGS, OperatorAnswer, OperatorInbox, Question, Word, login
+from pytest_pveha.logbook.journal import Write
+from pytest_pveha.logbook.kinds import AnswerLine, AskLine, Note
+from pytest_pveha.logbook.operator_questions import MEANINGS, OperatorAnswer, OperatorInbox, Question, Word, login
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.refusals import NO_UNDO, refusal
 

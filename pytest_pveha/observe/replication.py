@@ -12,11 +12,11 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage import replication
 from pytest_pveha.handles.storage.replicas import Replicas
 from pytest_pveha.handles.storage.replication import Status
+from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.observe import ha, limits, progress
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, each_of, expectation
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.record.kinds import Seen
 from pytest_pveha.terms.counts import guests_are
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.placement import seen_name

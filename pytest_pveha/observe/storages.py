@@ -13,12 +13,12 @@ from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage import multipath
 from pytest_pveha.handles.storage.storage_server import Served
 from pytest_pveha.handles.storage.storages import HOLDS_GUESTS
+from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.observe import limits
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import in_parallel
-from pytest_pveha.record.kinds import Seen
 from pytest_pveha.terms.guest_id import GuestId
 
 PATIENT = 60.0

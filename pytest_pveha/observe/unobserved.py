@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from pytest_pveha.logbook.kinds import ExpectLine
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.record.kinds import ExpectLine
 
 
 def note_unobserved(observer: Observer, what: str, why: str) -> None:

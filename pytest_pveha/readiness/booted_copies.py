@@ -9,12 +9,12 @@ from typing import Final
 from pytest_pveha.errors import AuthRefused
 from pytest_pveha.handles.guests import guest_system
 from pytest_pveha.handles.guests.agent import AgentForbids, CannotRun, Inside
+from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.observe.answer import Answer, never, no, wrong, yes
 from pytest_pveha.observe.copies import RestoredCopy
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Check
 from pytest_pveha.readiness.inside_copies import GUEST_TIMEOUT, soon
-from pytest_pveha.record.kinds import Seen
 from pytest_pveha.terms import expectations
 from pytest_pveha.terms.expectations import NO_PROGRAMS
 from pytest_pveha.terms.finding import Finding, define

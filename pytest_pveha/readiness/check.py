@@ -8,9 +8,9 @@ from typing import Any
 
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.site import Site
+from pytest_pveha.logbook.kinds import GateCheck
 from pytest_pveha.observe.answer import Answer
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.record.kinds import GateCheck
 from pytest_pveha.terms.finding import CODES, Code, Finding, Level, literal
 
 Ask = Callable[[Observer], Answer]

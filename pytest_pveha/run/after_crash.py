@@ -15,15 +15,15 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.crash import CRASHED, is_by_healer
 from pytest_pveha.judge.own_measures import lacking
 from pytest_pveha.judge.verdict import Verdict, judge
+from pytest_pveha.logbook.evidence.manifest import digest
+from pytest_pveha.logbook.journal import Journal, Line, of_kind, read
+from pytest_pveha.logbook.kinds import GateLine, RunClose, SnapshotLine
+from pytest_pveha.logbook.rules import other_rules, rules_of
+from pytest_pveha.logbook.unsealed import UnsealedRun, UnsealedRuns
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import at_the_end
 from pytest_pveha.observe.state.snapshot import take_with_retries
 from pytest_pveha.readiness.again import RepeatedChecks
-from pytest_pveha.record.evidence.manifest import digest
-from pytest_pveha.record.journal import Journal, Line, of_kind, read
-from pytest_pveha.record.kinds import GateLine, RunClose, SnapshotLine
-from pytest_pveha.record.rules import other_rules, rules_of
-from pytest_pveha.record.unsealed import UnsealedRun, UnsealedRuns
 from pytest_pveha.results.report.files import environment_of
 from pytest_pveha.run import closing, run_list
 from pytest_pveha.run.plan import canonical, parse

@@ -14,9 +14,9 @@ from pathlib import Path
 
 from pytest_pveha.errors import BadSignature, EvidenceError, PvehaError, UnsafeTarget, UsageError
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.record.evidence import sshsig
-from pytest_pveha.record.evidence.approved import NAMESPACE, PLAN, SUFFIX
-from pytest_pveha.record.evidence.manifest import write_durably
+from pytest_pveha.logbook.evidence import sshsig
+from pytest_pveha.logbook.evidence.approved import NAMESPACE, PLAN, SUFFIX
+from pytest_pveha.logbook.evidence.manifest import write_durably
 from pytest_pveha.run.plan import digest, parse, period_of
 from pytest_pveha.terms.run_plan import ConsentPeriod, PlanEntry, RunPlan
 

@@ -6,9 +6,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.observe.failover.evacuation import Evacuation
 from pytest_pveha.observe.state.snapshot import Snapshot
-from pytest_pveha.record.kinds import Trial
 from pytest_pveha.results.history import History
 from pytest_pveha.staging.moves.changes import Change
 from pytest_pveha.staging.provision.layout import OwnGuest

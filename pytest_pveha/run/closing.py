@@ -6,12 +6,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any, NamedTuple
 
+from pytest_pveha.logbook.journal import Line, of_kind
+from pytest_pveha.logbook.kinds import AuditLine, ChangeLine, FaultPlan, Note, Readiness, RunOpen, SnapshotLine
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state import at_the_end, configuration, software
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.readiness.again import NOT_AS_READY, RepeatedChecks
-from pytest_pveha.record.journal import Line, of_kind
-from pytest_pveha.record.kinds import AuditLine, ChangeLine, FaultPlan, Note, Readiness, RunOpen, SnapshotLine
 from pytest_pveha.results.comparison.changes import updates
 from pytest_pveha.results.history.software import software_of
 from pytest_pveha.run.opening import read_versions

@@ -7,10 +7,10 @@ from pathlib import Path
 
 from pytest_pveha.errors import EvidenceError
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.record.healer import waited_for
-from pytest_pveha.record.lease import Lease
-from pytest_pveha.record.open_runs import open_runs
-from pytest_pveha.record.unsealed import UnsealedRuns
+from pytest_pveha.logbook.healer import waited_for
+from pytest_pveha.logbook.lease import Lease
+from pytest_pveha.logbook.open_runs import open_runs
+from pytest_pveha.logbook.unsealed import UnsealedRuns
 from pytest_pveha.terms.pasting import shell_word
 from pytest_pveha.terms.sealed import is_sealed
 

@@ -26,8 +26,8 @@ from pytest_pveha.handles.nodes.disk import Disk
 from pytest_pveha.handles.nodes.units import Units
 from pytest_pveha.handles.pdu import Pdu
 from pytest_pveha.handles.storage.storage_failover import Failover
+from pytest_pveha.logbook.kinds import Note
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.record.kinds import Note
 from pytest_pveha.run.permission import Permission
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.staging.healing.direct_undos import DirectUndo, as_it_is, undo_all

@@ -7,10 +7,10 @@ from collections.abc import Sequence, Set
 from pytest_pveha.errors import PreflightRefused, StopAsked
 from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.logbook.journal import of_kind
+from pytest_pveha.logbook.kinds import FaultInject, FaultPlan
 from pytest_pveha.observe.operator import ask_operator
 from pytest_pveha.observe.questions import Terminal
-from pytest_pveha.record.journal import of_kind
-from pytest_pveha.record.kinds import FaultInject, FaultPlan
 from pytest_pveha.results.history import History
 from pytest_pveha.run.run import Run
 from pytest_pveha.scenario.footprint import loses_a_node

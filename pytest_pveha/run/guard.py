@@ -23,12 +23,12 @@ from pytest_pveha.faults.safety.objections.survey import Terms
 from pytest_pveha.faults.storage import StorageCut
 from pytest_pveha.handles.rack_operator import call
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.logbook.kinds import ForecastGuest, Note, ProductionLine
 from pytest_pveha.observe.answer import Answer, never, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.ha import PASSING, nobody_moves
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import one_pass
-from pytest_pveha.record.kinds import ForecastGuest, Note, ProductionLine
 from pytest_pveha.results.history import History
 from pytest_pveha.run.announced_targets import AnnouncedTargets
 from pytest_pveha.run.forecast.before_fault import Forecaster

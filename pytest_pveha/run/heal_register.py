@@ -10,9 +10,9 @@ from pytest_pveha.errors import Unrecorded
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.faults.safety.heal_fault import record_fired
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.logbook.open_runs import OpenRuns, open_changes, open_faults
+from pytest_pveha.logbook.operator_questions import OperatorAnswer, Question
 from pytest_pveha.observe.state.snapshot import Snapshot
-from pytest_pveha.record.open_runs import OpenRuns, open_changes, open_faults
-from pytest_pveha.record.operator_questions import OperatorAnswer, Question
 from pytest_pveha.run.run_journal import RunJournal
 from pytest_pveha.staging.healing import supervisor
 

@@ -10,11 +10,7 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.site_facts.cluster_state import ClusterState
-from pytest_pveha.observe.state import software
-from pytest_pveha.passes import one_pass
-from pytest_pveha.record.kinds import (
+from pytest_pveha.logbook.kinds import (
     Draw,
     EarlierRuns,
     HistoryLine,
@@ -24,6 +20,10 @@ from pytest_pveha.record.kinds import (
     RecordedApproval,
     RunOpen,
 )
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.site_facts.cluster_state import ClusterState
+from pytest_pveha.observe.state import software
+from pytest_pveha.passes import one_pass
 from pytest_pveha.results.history import History
 from pytest_pveha.results.history.samples import RESTORE
 from pytest_pveha.run.assignment import Plan

@@ -10,6 +10,7 @@ from pytest_pveha.errors import CantTell, NotMet, PvehaError, SiteError
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge import recorded
+from pytest_pveha.logbook.kinds import GateCheck, GuestOutlook, RecoveryTimes, TakeoverTurn
 from pytest_pveha.observe.condition import ask, wait_until
 from pytest_pveha.observe.ha import nobody_moves
 from pytest_pveha.observe.observer import Observer
@@ -23,7 +24,6 @@ from pytest_pveha.passes import in_parallel, one_pass
 from pytest_pveha.readiness import organisation
 from pytest_pveha.readiness.check import REGISTERED, CheckResult
 from pytest_pveha.readiness.silent import each_node_asked
-from pytest_pveha.record.kinds import GateCheck, GuestOutlook, RecoveryTimes, TakeoverTurn
 from pytest_pveha.run import run_list
 from pytest_pveha.run.forecast.outlook import outlook
 from pytest_pveha.run.found_guests import is_test_guest, keeps_running, with_found_guests

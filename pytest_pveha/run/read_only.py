@@ -12,12 +12,12 @@ from pytest_pveha.handles.connect import Clients, clients, site_over
 from pytest_pveha.handles.sim_client.process import attach, start
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.logbook.lease import Lease
 from pytest_pveha.observe.ceph_facts.ceph_map import settled
 from pytest_pveha.observe.ceph_facts.ceph_memory import CephMemory
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.agents import by_process_without_agent
 from pytest_pveha.passes import Pass
-from pytest_pveha.record.lease import Lease
 
 
 @dataclass(frozen=True, slots=True)

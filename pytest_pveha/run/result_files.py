@@ -17,11 +17,11 @@ from pytest_pveha.build import build
 from pytest_pveha.errors import PvehaError, Unrecorded
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.verdict import Verdict, dump
-from pytest_pveha.record.evidence import sshsig, timestamp
-from pytest_pveha.record.evidence.seal import NO_KEY, seal
-from pytest_pveha.record.journal import Line, read
-from pytest_pveha.record.private import private_file
-from pytest_pveha.record.unsealed import UnsealedRun, UnsealedRuns
+from pytest_pveha.logbook.evidence import sshsig, timestamp
+from pytest_pveha.logbook.evidence.seal import NO_KEY, seal
+from pytest_pveha.logbook.journal import Line, read
+from pytest_pveha.logbook.private import private_file
+from pytest_pveha.logbook.unsealed import UnsealedRun, UnsealedRuns
 from pytest_pveha.results.comparison.baseline import choose
 from pytest_pveha.results.comparison.comparison import compared
 from pytest_pveha.results.comparison.trend import trend

@@ -26,6 +26,11 @@ from pytest_pveha.handles.change_log import ChangeLog
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.verdict import Verdict
+from pytest_pveha.logbook.evidence.manifest import digest
+from pytest_pveha.logbook.healer import take as take_lease
+from pytest_pveha.logbook.kinds import GateLine, Note, RunClose, SnapshotLine, TestClose, TestOpen, UpdatedSoftware
+from pytest_pveha.logbook.open_runs import awaited_node
+from pytest_pveha.logbook.operator_questions import OperatorInbox
 from pytest_pveha.observe.alerts import AlertListener
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.questions import Contact, Terminal
@@ -39,11 +44,6 @@ from pytest_pveha.passes import Pass
 from pytest_pveha.readiness.check import CheckResult
 from pytest_pveha.readiness.checks import run_checks
 from pytest_pveha.readiness.silent import each_node_asked
-from pytest_pveha.record.evidence.manifest import digest
-from pytest_pveha.record.healer import take as take_lease
-from pytest_pveha.record.kinds import GateLine, Note, RunClose, SnapshotLine, TestClose, TestOpen, UpdatedSoftware
-from pytest_pveha.record.open_runs import awaited_node
-from pytest_pveha.record.operator_questions import OperatorInbox
 from pytest_pveha.results.history import History
 from pytest_pveha.run import closing
 from pytest_pveha.run.assignment import Plan
@@ -56,12 +56,12 @@ from pytest_pveha.run.guard import Guard
 from pytest_pveha.run.heal_register import HealRegister
 from pytest_pveha.run.opening import history_line, opening_line, read_versions, write_outlook
 from pytest_pveha.run.permission import Permission
+from pytest_pveha.run.preparation import Stage
 from pytest_pveha.run.ready_checks import other_checks
 from pytest_pveha.run.run_journal import RunJournal, writing_for
 from pytest_pveha.run.run_list import ListedRun
 from pytest_pveha.run.site_access import SiteAccess
 from pytest_pveha.run.site_states import SiteStates, first_snapshot, shared_snapshot, wait_for_moving_services
-from pytest_pveha.run.stage import Stage
 from pytest_pveha.run.steering import Steering, without_changes
 from pytest_pveha.run.stop_requests import StopRequests
 from pytest_pveha.scenario.destructive_marker import Declared

@@ -11,8 +11,8 @@ from typing import Any
 from pytest_pveha.clock import Clock, LiveClock
 from pytest_pveha.errors import Unrecorded, UsageError
 from pytest_pveha.judge.verdict import Verdict, judge
-from pytest_pveha.record.journal import Journal, Line, of_kind, read
-from pytest_pveha.record.kinds import ChangeLine, EventLine, FaultArm, FaultPlan, ProductionLine, RunOpen
+from pytest_pveha.logbook.journal import Journal, Line, of_kind, read
+from pytest_pveha.logbook.kinds import ChangeLine, EventLine, FaultArm, FaultPlan, ProductionLine, RunOpen
 from pytest_pveha.terms.sealed import sealed_around
 
 

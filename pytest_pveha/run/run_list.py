@@ -20,8 +20,8 @@ from pytest_pveha.handles.cluster.cluster_lease import ACT
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.record.open_runs import state_home
-from pytest_pveha.record.private import private_directory
+from pytest_pveha.logbook.open_runs import state_home
+from pytest_pveha.logbook.private import private_directory
 from pytest_pveha.whole_files import write_whole
 
 NAME: Final = "pveha-runs"

@@ -12,9 +12,9 @@ from pytest_pveha.handles.sim_client.clock import SiteClock
 from pytest_pveha.handles.sim_client.process import Embedded, start_or_attach
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.logbook.lease import Lease
+from pytest_pveha.logbook.open_runs import OpenRuns, open_runs
 from pytest_pveha.observe.watchers.agents import by_process_without_agent
-from pytest_pveha.record.lease import Lease
-from pytest_pveha.record.open_runs import OpenRuns, open_runs
 
 
 class SiteAccess:

@@ -9,6 +9,7 @@ from functools import partial
 
 from pytest_pveha.errors import CantTell, NotMet
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.logbook.kinds import SnapshotLine
 from pytest_pveha.observe.condition import ask, wait_until
 from pytest_pveha.observe.ha import all_known, nobody_moves
 from pytest_pveha.observe.observer import Observer
@@ -17,7 +18,6 @@ from pytest_pveha.observe.state.addresses import Addresses
 from pytest_pveha.observe.state.snapshot import Snapshot, by_others, differences, take, take_with_retries, with_settings
 from pytest_pveha.passes import once_per_pass
 from pytest_pveha.readiness.check import CheckResult
-from pytest_pveha.record.kinds import SnapshotLine
 from pytest_pveha.run.heal_register import HealRegister
 from pytest_pveha.scenario.as_before import Baseline
 from pytest_pveha.terms.placement import Placement

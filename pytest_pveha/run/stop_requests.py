@@ -7,7 +7,7 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.safety.dead_man import STOP, STORE
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
-from pytest_pveha.record.lease import Lease
+from pytest_pveha.logbook.lease import Lease
 
 ASK_NODES = 5.0
 """Seconds between two questions to the nodes."""

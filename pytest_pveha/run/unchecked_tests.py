@@ -6,9 +6,9 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from pytest_pveha.judge.stand_ins import is_own
-from pytest_pveha.record.journal import Line, of_kind
-from pytest_pveha.record.kinds import ChangeLine, FaultPlan, SnapshotLine, TestClose, TestOpen, Trial
-from pytest_pveha.record.open_runs import open_changes
+from pytest_pveha.logbook.journal import Line, of_kind
+from pytest_pveha.logbook.kinds import ChangeLine, FaultPlan, SnapshotLine, TestClose, TestOpen, Trial
+from pytest_pveha.logbook.open_runs import open_changes
 from pytest_pveha.staging.moves.changes import Moved
 from pytest_pveha.staging.trials.frames import NetworkTrial
 

@@ -9,8 +9,8 @@ from typing import Any
 
 from pytest_pveha.judge.measured import Measured
 from pytest_pveha.judge.measures.slowness import ENOUGH, FEW, NEAR, QUICK, answer_ratio, median_of
-from pytest_pveha.record.journal import Write
-from pytest_pveha.record.kinds import Took
+from pytest_pveha.logbook.journal import Write
+from pytest_pveha.logbook.kinds import Took
 
 WIDE = 1.25
 """The median is known well enough if its upper bound is at most this multiple of the lower one. Two such medians

@@ -12,9 +12,9 @@ from pytest_pveha.judge import Measure
 from pytest_pveha.judge.outages import OUTAGE_MEASURES
 from pytest_pveha.judge.own_measures import origin
 from pytest_pveha.judge.registry import MEASURES, UNWATCHED
+from pytest_pveha.logbook.kinds import ClaimLine, Note
 from pytest_pveha.observe.audits import CLUSTER
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.record.kinds import ClaimLine, Note
 from pytest_pveha.scenario.objectives import UNSET, Default, Objective, Unset
 
 _PER_SECOND = {"s": 1, "ms": 1000}

@@ -22,6 +22,7 @@ from pytest_pveha.handles.backup.closed_network import ClosedBridges, leaks, seg
 from pytest_pveha.handles.backup.isolation import configured_memory
 from pytest_pveha.handles.guests.guest import Guest, Guests
 from pytest_pveha.inventory import InventoryFile, grants
+from pytest_pveha.logbook.kinds import Note, TakeoverTurn
 from pytest_pveha.observe.answer import Answer, wrong
 from pytest_pveha.observe.condition import Condition, ask
 from pytest_pveha.observe.copies import (
@@ -42,7 +43,6 @@ from pytest_pveha.readiness.check import Check
 from pytest_pveha.readiness.copies import NOT_ISOLATED, apart
 from pytest_pveha.readiness.inside_copies import COMMAND_FAILED, command_check
 from pytest_pveha.readiness.standby import checks_of_backups, checks_of_room
-from pytest_pveha.record.kinds import Note, TakeoverTurn
 from pytest_pveha.scenario.scenario import Scenario
 from pytest_pveha.scenario.standby import first_steps
 from pytest_pveha.scenario.takeover_steps import TakeoverStep, planned_turn, takeover_steps

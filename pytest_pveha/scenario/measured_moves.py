@@ -7,11 +7,11 @@ from contextlib import ExitStack, contextmanager
 
 from pytest_pveha.handles.guests.guest import Guests
 from pytest_pveha.judge import downtime, violations
+from pytest_pveha.logbook.kinds import AuditLine
 from pytest_pveha.observe.failover.evacuation import Evacuation
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.addresses import Addresses
 from pytest_pveha.observe.state.snapshot import Snapshot
-from pytest_pveha.record.kinds import AuditLine
 from pytest_pveha.scenario.claims import Claims
 from pytest_pveha.scenario.objectives import Default, Objectives
 from pytest_pveha.scenario.watch import Watch

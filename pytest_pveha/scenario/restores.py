@@ -9,9 +9,9 @@ import pytest
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.handles.guests.guest import Guest, Guests
+from pytest_pveha.logbook.kinds import Note
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.backups import newest_backups
-from pytest_pveha.record.kinds import Note
 from pytest_pveha.terms.durations import limit
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.startup import start_order

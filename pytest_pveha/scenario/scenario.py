@@ -23,6 +23,7 @@ from pytest_pveha.handles.storage.storage_server import Served
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.judge import Measure, violations
 from pytest_pveha.judge.registry import UNWATCHED
+from pytest_pveha.logbook.kinds import AuditLine, ExpectLine, Note, Played
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.arbiters import MonWitness
 from pytest_pveha.observe.audits import Audit, asked, audit
@@ -42,7 +43,6 @@ from pytest_pveha.observe.watchers.storage_reads import timed
 from pytest_pveha.observe.watchers.witness import Witness
 from pytest_pveha.passes import Pass
 from pytest_pveha.readiness.check import Check
-from pytest_pveha.record.kinds import AuditLine, ExpectLine, Note, Played
 from pytest_pveha.scenario.as_before import Baseline
 from pytest_pveha.scenario.audits import CANARIES_CLEARED, FinishedScene
 from pytest_pveha.scenario.claims import Claims

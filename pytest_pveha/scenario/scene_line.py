@@ -7,10 +7,10 @@ from collections.abc import Iterable
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.handles.site import Site
+from pytest_pveha.logbook.kinds import SceneCanary, SceneGuest, SceneLine, SceneService
 from pytest_pveha.observe.audits import CLUSTER
 from pytest_pveha.observe.ceph_facts.ceph_clients import guests_on_ceph
 from pytest_pveha.observe.state.snapshot import Snapshot
-from pytest_pveha.record.kinds import SceneCanary, SceneGuest, SceneLine, SceneService
 from pytest_pveha.scenario.objectives import Default, Objectives
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.placement import Placement

@@ -11,9 +11,9 @@ from pytest_pveha.faults.safety.objections.backups import NEARFULL, NO_MEMORY, N
 from pytest_pveha.faults.safety.objections.ourselves import AGENT_ASKED, AGENT_USED
 from pytest_pveha.handles.backup.isolation import configured_memory, kept_volumes
 from pytest_pveha.inventory.workload import Objectives
+from pytest_pveha.logbook.kinds import TakeoverTurn
 from pytest_pveha.observe.failover.memory import free_memory
 from pytest_pveha.observe.site_facts.standby import Takeover
-from pytest_pveha.record.kinds import TakeoverTurn
 from pytest_pveha.terms.finding import Finding, carried_by
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.refusals import COPY_NOT_ISOLATED, RESTORE_DENIED, refusal

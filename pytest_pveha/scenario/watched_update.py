@@ -13,6 +13,8 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import CantTell, NotMet, SiteError
 from pytest_pveha.handles.guests.guest import Guest, Guests
 from pytest_pveha.judge import downtime, write_stall
+from pytest_pveha.logbook.journal import Line, of_kind
+from pytest_pveha.logbook.kinds import AuditLine, Seen, UpdateLine
 from pytest_pveha.observe.answer import Answer, cant_tell, no, unless, wrong, yes
 from pytest_pveha.observe.audits.guests import STUCK
 from pytest_pveha.observe.condition import Condition, ask, wait_until
@@ -22,8 +24,6 @@ from pytest_pveha.observe.state.addresses import Addresses
 from pytest_pveha.observe.state.snapshot import Snapshot, take
 from pytest_pveha.readiness.again import NOT_AS_READY, RepeatedChecks
 from pytest_pveha.readiness.releases import HALF_UPGRADED, warnings_of
-from pytest_pveha.record.journal import Line, of_kind
-from pytest_pveha.record.kinds import AuditLine, Seen, UpdateLine
 from pytest_pveha.scenario.audits import LEFT_IN_GUEST
 from pytest_pveha.scenario.claims import Claims
 from pytest_pveha.scenario.objectives import Objectives

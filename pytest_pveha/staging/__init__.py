@@ -1,4 +1,4 @@
 """Prepares a site for faults, and puts it back: test guests, their trials, moves of production, and healing.
 
-``run/stage/`` decides when. Each subpackage says what it may import.
+``run/preparation/`` decides when. Each subpackage says what it may import.
 """

@@ -20,10 +20,10 @@ from pytest_pveha.handles.guests.canary import LEASE, MARK, TAG, Canary, WriterS
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.judge.measures import writes
 from pytest_pveha.judge.records import FaultRecord, TestFacts
+from pytest_pveha.logbook.kinds import LedgerLine
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers import canary_writes
 from pytest_pveha.observe.watchers.canary_writes import CanaryWrites
-from pytest_pveha.record.kinds import LedgerLine
 from tests.contract.test_guest_programs import Agent, perl, serving
 from tests.support.fake_site import fake_site
 from tests.support.proof import quick_first

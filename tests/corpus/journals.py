@@ -19,7 +19,7 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.record.journal import Line, read
+from pytest_pveha.logbook.journal import Line, read
 from pytest_pveha.sim.defects import DEFECTS
 from pytest_pveha.terms.verdicts import UNCOUNTED
 

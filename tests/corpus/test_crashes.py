@@ -8,8 +8,8 @@ from dataclasses import replace
 import pytest
 
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.record.journal import Line
-from pytest_pveha.record.open_runs import open_faults
+from pytest_pveha.logbook.journal import Line
+from pytest_pveha.logbook.open_runs import open_faults
 from tests.corpus.journals import journal
 
 pytestmark = pytest.mark.slow

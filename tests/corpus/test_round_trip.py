@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_pveha.record.journal import canonical_json
-from pytest_pveha.record.kinds import KINDS
+from pytest_pveha.logbook.journal import canonical_json
+from pytest_pveha.logbook.kinds import KINDS
 from tests.corpus.journals import cases, journal
 
 

@@ -29,9 +29,9 @@ from typing import Any
 
 from pytest_pveha.clock import SECOND, LiveClock
 from pytest_pveha.judge.outages import Outage, outages
+from pytest_pveha.logbook.kinds import Samples
 from pytest_pveha.observe.watchers.sampler import FAST, PortTarget
 from pytest_pveha.observe.watchers.sampler_process import FIRST, SamplerProcess
-from pytest_pveha.record.kinds import Samples
 
 PORT = 4711
 SHORTEST, LONGEST = 0.2, 5.0

@@ -19,10 +19,10 @@ from pytest_pveha.handles.guests.agent import Agent, CannotRun
 from pytest_pveha.handles.guests.guest import Guest
 from pytest_pveha.judge.measures import writes
 from pytest_pveha.judge.records import FaultRecord, TestFacts
+from pytest_pveha.logbook.kinds import LedgerLine
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers import canary_writes
 from pytest_pveha.observe.watchers.canary_writes import CanaryWrites
-from pytest_pveha.record.kinds import LedgerLine
 from tests.support.fake_site import fake_site
 
 REAL = [pytest.mark.daemons, needs("qemu-system-x86_64", "busybox", "cpio", "mke2fs", "apt-get")]

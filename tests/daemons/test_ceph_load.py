@@ -27,11 +27,11 @@ from pytest_pveha.inventory.storage import Ceph
 from pytest_pveha.judge.measures import rebuilds
 from pytest_pveha.judge.measures.rebuilds import BEFORE, REBUILDING, Writes
 from pytest_pveha.judge.records import FaultRecord, TestFacts
+from pytest_pveha.logbook.kinds import LoadLine, LoadWindow, Seen
 from pytest_pveha.observe.ceph_facts import ceph_map
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.ceph_witness import CephWitness
 from pytest_pveha.observe.watchers.load_writes import LoadWrites
-from pytest_pveha.record.kinds import LoadLine, LoadWindow, Seen
 from pytest_pveha.scenario.ceph import osds_on, outlook
 
 pytestmark = [

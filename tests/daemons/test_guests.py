@@ -19,11 +19,11 @@ from pytest_pveha.inventory import load
 from pytest_pveha.judge.measures.resets import judge_reset_after_last_feed, which_watchdog
 from pytest_pveha.judge.outages import Outage, outages
 from pytest_pveha.judge.records import FaultRecord, TestFacts
+from pytest_pveha.logbook.kinds import Samples, Seen
 from pytest_pveha.observe import life
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.sampler import PortTarget
 from pytest_pveha.observe.watchers.sampler_process import SamplerProcess
-from pytest_pveha.record.kinds import Samples, Seen
 
 pytestmark = [pytest.mark.daemons, needs("qemu-system-x86_64", "busybox", "cpio", "sshd", "ssh-keygen", "apt-get")]
 

@@ -30,8 +30,8 @@ from pytest_pveha.judge.measures.services import judge_service_downtime
 from pytest_pveha.judge.outages import observed
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.rules import RULES
+from pytest_pveha.logbook.kinds import SceneLine, SceneService
 from pytest_pveha.observe.state.snapshot import Snapshot
-from pytest_pveha.record.kinds import SceneLine, SceneService
 from pytest_pveha.scenario.objectives import Objectives
 from pytest_pveha.scenario.watch import Watch
 from tests.support.fake_site import fake_observer

@@ -14,8 +14,8 @@ from urllib.parse import urlsplit
 import pytest
 from packages import PACKAGES, lacks
 
-from pytest_pveha.record.evidence.seal import seal
-from pytest_pveha.record.evidence.sshsig import throwaway_key
+from pytest_pveha.logbook.evidence.seal import seal
+from pytest_pveha.logbook.evidence.sshsig import throwaway_key
 from tests.support import report_samples
 from tests.support.report_samples import report_html
 

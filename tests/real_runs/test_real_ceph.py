@@ -21,7 +21,7 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.hooks.outages import longest_outage
 from pytest_pveha.judge import caveats
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.record.journal import Line, read
+from pytest_pveha.logbook.journal import Line, read
 from pytest_pveha.results.report import results, stalls
 from pytest_pveha.results.report.stored_verdict import JudgedTest, Stall, StoredVerdict
 from pytest_pveha.run.planning.price import STALL

@@ -13,7 +13,7 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.record.journal import read
+from pytest_pveha.logbook.journal import read
 from pytest_pveha.terms.versions import version_numbers
 
 HERE = Path(__file__).with_name("playbook")

@@ -14,9 +14,9 @@ import pytest
 
 from pytest_pveha.judge import caveats, classic
 from pytest_pveha.judge.gathering import gather
-from pytest_pveha.judge.requirements import REQUIREMENTS, answers
+from pytest_pveha.judge.statements import REQUIREMENTS, answers
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.record.journal import Line, read
+from pytest_pveha.logbook.journal import Line, read
 from pytest_pveha.results.history.samples import NODE_BOOT, samples
 from pytest_pveha.terms.price import STOPS
 

@@ -61,8 +61,8 @@ def tables() -> Interface:
     """The words that the journal, the consent, the marks and the exit codes know."""
     from pytest_pveha.faults.catalogue import FAULTS
     from pytest_pveha.judge.verdict import exit_code
+    from pytest_pveha.logbook.kinds import KINDS
     from pytest_pveha.observe.logs.news import HEADLINES
-    from pytest_pveha.record.kinds import KINDS
     from pytest_pveha.terms.verdicts import UNCOUNTED, WORST_FIRST
 
     return {

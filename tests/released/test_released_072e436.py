@@ -18,7 +18,7 @@ from pytest_pveha.cli.init_update import CHANGED, UNCHANGED, update
 from pytest_pveha.errors import UnsafeTarget
 from pytest_pveha.inventory import load
 from pytest_pveha.judge.schema import verdict_schema
-from pytest_pveha.record.rules import other_rules
+from pytest_pveha.logbook.rules import other_rules
 from pytest_pveha.results.comparison.baseline import choose
 from pytest_pveha.results.history import history
 from pytest_pveha.run.approval import approved

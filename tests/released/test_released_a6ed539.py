@@ -14,8 +14,8 @@ from test_released_suite import shape
 from pytest_pveha.acceptance.agenda import agenda
 from pytest_pveha.acceptance.status import read_status
 from pytest_pveha.inventory import load
-from pytest_pveha.record.journal import read
-from pytest_pveha.record.open_runs import open_faults
+from pytest_pveha.logbook.journal import read
+from pytest_pveha.logbook.open_runs import open_faults
 from pytest_pveha.results.history import history
 from tests.simulated.cli.commands.cli_kit import Shell
 from tests.simulated.plugin.plugin_kit import Bench

@@ -14,8 +14,8 @@ from pytest_pveha.faults import rules
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.sim_client.process import start
 from pytest_pveha.inventory import load
-from pytest_pveha.record.journal import read
-from pytest_pveha.record.open_runs import open_faults
+from pytest_pveha.logbook.journal import read
+from pytest_pveha.logbook.open_runs import open_faults
 from pytest_pveha.results.history import history
 from pytest_pveha.run.forecast.track_record import TrackRecord, measured, track_record
 from tests.simulated.cli.commands.cli_kit import Shell

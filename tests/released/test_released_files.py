@@ -13,8 +13,8 @@ from pytest_pveha.faults.catalogue import from_plan
 from pytest_pveha.faults.fault import params
 from pytest_pveha.inventory import load
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.record.kinds import KINDS
-from pytest_pveha.record.open_runs import open_faults
+from pytest_pveha.logbook.kinds import KINDS
+from pytest_pveha.logbook.open_runs import open_faults
 from tests.support.journal_builder import TEST, accepted_run, chained, changed, replaced
 
 INVENTORIES = [

@@ -18,11 +18,11 @@ from pytest_pveha.handles.sim_client.process import start
 from pytest_pveha.inventory import load
 from pytest_pveha.judge.schema import verdict_schema
 from pytest_pveha.judge.verdict import judge
+from pytest_pveha.logbook.evidence.manifest import write_manifest
+from pytest_pveha.logbook.evidence.verify import VerifyReport, verify_run
+from pytest_pveha.logbook.journal import Line, digest, read
+from pytest_pveha.logbook.rules import RULES, rules_of
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.record.evidence.manifest import write_manifest
-from pytest_pveha.record.evidence.verify import VerifyReport, verify_run
-from pytest_pveha.record.journal import Line, digest, read
-from pytest_pveha.record.rules import RULES, rules_of
 from pytest_pveha.results import history as earlier
 from pytest_pveha.results.history import folder
 from tests.simulated.cli.commands.cli_kit import Shell

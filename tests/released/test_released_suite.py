@@ -13,8 +13,8 @@ from benches import new_bench
 from interface import lost
 from releases import COLLECTED_ON, RELEASES, of, unpack, unpacked
 
-from pytest_pveha.record.journal import Line, read
-from pytest_pveha.record.rules import RULES
+from pytest_pveha.logbook.journal import Line, read
+from pytest_pveha.logbook.rules import RULES
 from tests.simulated.plugin.plugin_kit import Bench, Result
 
 PLAYED = ("test_looks", "test_power_loss")

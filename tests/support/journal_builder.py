@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from pytest_pveha.record.journal import FIRST, Line, digest
-from pytest_pveha.record.rules import RULES
+from pytest_pveha.logbook.journal import FIRST, Line, digest
+from pytest_pveha.logbook.rules import RULES
 
 S = 1_000_000_000
 FAULT_AT = 1_000.0

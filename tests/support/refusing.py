@@ -17,7 +17,7 @@ from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.sim_client import process as simulator_process
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import load
-from pytest_pveha.record.journal import read
+from pytest_pveha.logbook.journal import read
 from pytest_pveha.run.assignment import Plan
 from pytest_pveha.run.run import Run
 from pytest_pveha.scenario.destructive_marker import Declared

@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from pytest_pveha.faults.safety.objections.codes import CAUSES, ObjectionKind
-from pytest_pveha.record.journal import Line
-from pytest_pveha.record.kinds import Foreseen, PlanLine
+from pytest_pveha.logbook.journal import Line
+from pytest_pveha.logbook.kinds import Foreseen, PlanLine
 from pytest_pveha.run.selection.targets import ROLE
 
 UNFORESEEABLE = {"no-consent", "site-busy", "not-healed-yet"} | {

@@ -21,7 +21,7 @@ from xml.etree import ElementTree
 
 from ruamel.yaml import YAML, YAMLError
 
-from pytest_pveha.record.journal import Line, read
+from pytest_pveha.logbook.journal import Line, read
 from tests import oracle
 from tests.support import warm_start
 from tests.support.true_plan import disagreements

@@ -16,7 +16,7 @@ Key = TypeVar("Key")
 PACKAGE = Path(__file__).parents[2] / "pytest_pveha"
 
 INSIDE = {
-    "record": {"evidence"},
+    "logbook": {"evidence"},
     "handles": {"wire", "drivers", "sim_client", "programs"},
     "observe": {"failover"},
     "staging": {"provision", "moves", "trials", "healing"},
@@ -29,7 +29,7 @@ INSIDE = {
 EVERYBODY = {"errors", "clock", "passes", "extensions", "whole_files", "site_commands", "linux", "terms", "programs"}
 """What every part may import; ``clock`` itself needs errors and passes alone."""
 
-FIELD = {"inventory", "handles", "failover", "observe", "record"}
+FIELD = {"inventory", "handles", "failover", "observe", "logbook"}
 """What acts on a site and remembers it. The wire is reached through handles alone."""
 
 RESULTS = {"judge", "evidence", "report", "history", "comparison"}
@@ -38,6 +38,7 @@ RESULTS = {"judge", "evidence", "report", "history", "comparison"}
 ALLOWED: dict[str, set[str]] = {
     "__init__": set(),
     "build": set(),
+    "record": {"logbook"},
     "errors": set(),
     "clock": set(),
     "passes": set(),
@@ -52,10 +53,10 @@ ALLOWED: dict[str, set[str]] = {
     "handles": {"inventory", "wire"},
     "drivers": {"inventory", "wire", "handles"},
     "describe": {"inventory", "wire", "handles"},
-    "record": set(),
-    "sim_client": {"inventory", "record"},
+    "logbook": set(),
+    "sim_client": {"inventory", "logbook"},
     "failover": {"handles"},
-    "observe": {"inventory", "handles", "failover", "record"},
+    "observe": {"inventory", "handles", "failover", "logbook"},
     "readiness": FIELD,
     "faults": FIELD,
     "staging": set(),
@@ -63,12 +64,12 @@ ALLOWED: dict[str, set[str]] = {
     "moves": {*FIELD, "provision", "faults"},
     "trials": {*FIELD, "provision", "moves"},
     "healing": {*FIELD, "moves", "faults", "sim_client"},
-    "judge": {"record"},
-    "evidence": {"record"},
+    "judge": {"logbook"},
+    "evidence": {"logbook"},
     "results": set(),
-    "report": {"record", "judge", "evidence"},
-    "history": {"record", "judge", "evidence"},
-    "forecast": {"handles", "failover", "observe", "record", "history"},
+    "report": {"logbook", "judge", "evidence"},
+    "history": {"logbook", "judge", "evidence"},
+    "forecast": {"handles", "failover", "observe", "logbook", "history"},
     "comparison": {"judge", "history", "report"},
     "overview": {"inventory", "evidence", "report"},
     "scenario": {*FIELD, "moves", "readiness", "faults", "healing", "judge"},
@@ -88,7 +89,7 @@ ALLOWED: dict[str, set[str]] = {
     "runbook": {"inventory", "handles", "failover", "observe", "readiness", "forecast", "history", "scenario"},
     "incident": {"inventory", "handles", "observe", "forecast", "evidence", "report", "run", "__init__"},
     "acceptance": {
-        *RESULTS, "inventory", "record", "observe", "readiness", "faults", "overview", "scenario", "selection", "run",
+        *RESULTS, "inventory", "logbook", "observe", "readiness", "faults", "overview", "scenario", "selection", "run",
         "build", "__init__",
     },
     "update": {*FIELD, "faults", "moves", "healing", "scenario", "selection", "run", "planning", "readiness", "trials"},
@@ -238,11 +239,11 @@ def test_packages_at_the_top_have_no_circle() -> None:
 
 def test_planted_circle_of_packages_is_found(tmp_path: Path) -> None:
     """A subpackage's imports count for its package."""
-    files = {"record/evidence/seal.py": "judge", "judge/verdict.py": "record.journal", "cli/verify.py": "judge"}
+    files = {"logbook/evidence/seal.py": "judge", "judge/verdict.py": "logbook.journal", "cli/verify.py": "judge"}
     for name, imported in files.items():
         (tmp_path / name).parent.mkdir(parents=True)
         (tmp_path / name).write_text(f"import pytest_pveha.{imported}\n")
-    assert packages_in_circles(tmp_path) == ["judge", "record"]
+    assert packages_in_circles(tmp_path) == ["judge", "logbook"]
 
 
 def test_files_of_a_part_do_not_import_each_other_in_a_circle() -> None:
@@ -277,9 +278,9 @@ def test_planted_circle_is_found(tmp_path: Path, text: str, circles: dict[str, l
         ("wire/ssh.py", "def late():\n    import pytest_pveha.handles\n", "wire/ssh.py:2: wire imports handles"),
         ("sim/site.py", "from ..inventory import load\n", "sim/site.py:1: sim imports inventory"),
         ("history.py", "from pytest_pveha import sim\n", "history.py:1: history imports sim"),
-        ("errors.py", "from . import record\n", "errors.py:1: errors imports record"),
+        ("errors.py", "from . import logbook\n", "errors.py:1: errors imports logbook"),
         ("hooks.py", "from pytest_pveha.cli import main\n", "hooks.py:1: hooks imports cli"),
-        ("strange.py", "from pytest_pveha import record\n", "strange.py:1: strange imports record"),
+        ("strange.py", "from pytest_pveha import logbook\n", "strange.py:1: strange imports logbook"),
         ("wire/tls.py", "from pytest_pveha.errors import UsageError\nfrom pytest_pveha.wire import tcp\n", None),
         ("handles/wire/tcp.py", "from .. import site\n", "handles/wire/tcp.py:1: wire imports handles"),
         ("cli/sim.py", "from pytest_pveha.sim.defects import DEFECTS\n", None),
@@ -287,7 +288,7 @@ def test_planted_circle_is_found(tmp_path: Path, text: str, circles: dict[str, l
 )
 def test_planted_import_is_found(tmp_path: Path, file: str, text: str, found: str | None) -> None:
     """Each kind of import, at any depth of a file, is seen when it breaks a rule, and only then."""
-    for each in ("wire", "handles", "handles/wire", "judge", "sim", "cli", "inventory", "record"):
+    for each in ("wire", "handles", "handles/wire", "judge", "sim", "cli", "inventory", "logbook"):
         (tmp_path / each).mkdir()
     for name in ("errors.py", file):
         (tmp_path / name).write_text("")

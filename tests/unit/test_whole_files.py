@@ -13,7 +13,7 @@ import pytest
 
 from pytest_pveha.cli.describe.files import replace, write_new
 from pytest_pveha.errors import UsageError
-from pytest_pveha.record.evidence.manifest import write_durably
+from pytest_pveha.logbook.evidence.manifest import write_durably
 from pytest_pveha.results.comparison.baseline import pin
 from pytest_pveha.whole_files import rewrite, write_whole
 

@@ -44,7 +44,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Store the answer where the run looks for it."""
-    from pytest_pveha.record.operator_questions import MEANINGS, OperatorInbox, login
+    from pytest_pveha.logbook.operator_questions import MEANINGS, OperatorInbox, login
 
     desk = OperatorInbox(Path(options.asks).name.rpartition("-")[2])
     if options.inventory is not None:

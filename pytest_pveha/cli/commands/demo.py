@@ -109,7 +109,7 @@ def _plan_and_consent() -> int:
 
 def _results(site: Path) -> dict[Path, str]:
     """Return the reports and records of the site, each with what it is."""
-    from pytest_pveha.record.evidence.manifest import RECORDS
+    from pytest_pveha.logbook.evidence.manifest import RECORDS
 
     reports = [file for file in sorted(site.glob("*/report.html")) if not file.parent.is_symlink()]
     return dict.fromkeys(reports, "report:") | dict.fromkeys(sorted(site.glob(f"{RECORDS}/*/*.pdf")), "record:")
@@ -156,7 +156,7 @@ def _selected_tests(cluster: str, selection: list[str], *, with_record: bool) ->
 
 def _key() -> Path:
     """Return the key for those runs, and create it the first time. It stays, because the printed commands name it."""
-    from pytest_pveha.record.evidence.sshsig import throwaway_key
+    from pytest_pveha.logbook.evidence.sshsig import throwaway_key
 
     key = REPORTS / "demo.signing-key"
     if not key.exists():

@@ -221,7 +221,7 @@ class _Site:
     def offer_signing_key(self, draft: Draft, inventory: Path) -> None:
         """Create a key that signs the evidence, unless the user declines. A key of an earlier attempt is kept."""
         from pytest_pveha.cli.describe.files import keep_out_of_git
-        from pytest_pveha.record.evidence import sshsig
+        from pytest_pveha.logbook.evidence import sshsig
 
         asks = not self.options.no_questions
         if asks and not confirm("Create a key that signs the evidence of each run?", default=True):

@@ -43,8 +43,8 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 def run(options: argparse.Namespace) -> int:
     """Compare the verdicts; return the exit code."""
     from pytest_pveha.judge.verdict import dump
-    from pytest_pveha.record.evidence.manifest import extended_by_heal
-    from pytest_pveha.record.rules import other_rules, rules_of
+    from pytest_pveha.logbook.evidence.manifest import extended_by_heal
+    from pytest_pveha.logbook.rules import other_rules, rules_of
     from pytest_pveha.results.report.stored_run import StoredRun
     from pytest_pveha.results.report.terminal import summary_lines
     from pytest_pveha.results.report.verbose import detail_lines
@@ -103,7 +103,7 @@ def run(options: argparse.Namespace) -> int:
 
 def _write_report(folder: Path, verdict: Verdict) -> None:
     """Write the reports from the journal and, if it exists, environment.json, unless the page or a seal is there."""
-    from pytest_pveha.record.journal import read
+    from pytest_pveha.logbook.journal import read
     from pytest_pveha.results.report.files import environment_of, reports
 
     if _bytes(folder / "report.html") or is_sealed(folder):
@@ -139,7 +139,7 @@ def judged(folder: Path) -> Verdict:
     """
     from pytest_pveha.extensions import load_usable
     from pytest_pveha.judge.verdict import judge
-    from pytest_pveha.record.evidence.manifest import read_as_sealed
+    from pytest_pveha.logbook.evidence.manifest import read_as_sealed
 
     load_usable(complain)
     try:
@@ -154,7 +154,7 @@ def judged(folder: Path) -> Verdict:
 def lacking_for(folder: Path) -> str:
     """Return which measures of the folder's journal aren't installed here, and what to do; empty if all are."""
     from pytest_pveha.judge.own_measures import lacking
-    from pytest_pveha.record.evidence.manifest import read_as_sealed
+    from pytest_pveha.logbook.evidence.manifest import read_as_sealed
 
     return lacking(read_as_sealed(folder))
 

@@ -52,7 +52,7 @@ def run(options: argparse.Namespace) -> int:
     from pytest_pveha.extensions import load_usable
     from pytest_pveha.judge.own_measures import lacking
     from pytest_pveha.judge.verdict import dump, judge
-    from pytest_pveha.record.evidence.manifest import (
+    from pytest_pveha.logbook.evidence.manifest import (
         MANIFEST,
         RENDERED,
         SIGNATURE,
@@ -60,7 +60,7 @@ def run(options: argparse.Namespace) -> int:
         SIMULATED_TEXT,
         read_as_sealed,
     )
-    from pytest_pveha.record.journal import being_written
+    from pytest_pveha.logbook.journal import being_written
     from pytest_pveha.results.report.files import environment_of, reports
 
     if options.pdf:
@@ -99,7 +99,7 @@ def run(options: argparse.Namespace) -> int:
 
 def _rendered(folder: Path, verdict: Verdict, now: str, *, sealed: bool) -> str:
     """Return when and from what the reports were created again, and what differs from the sealed ones."""
-    from pytest_pveha.record.rules import other_rules, rules_of
+    from pytest_pveha.logbook.rules import other_rules, rules_of
     from pytest_pveha.results.report import words
 
     text = f"{words.moment(now)}, from the journal, by pytest-pveha {__version__}"

@@ -107,7 +107,7 @@ def _calls(method: str, points: Mapping[str, Point], *first: str) -> dict[str, s
 def _site(path: Path, speed: float | None) -> int:
     from pytest_pveha.handles.sim_client.process import attach, start
     from pytest_pveha.inventory import load
-    from pytest_pveha.record.lease import Lease
+    from pytest_pveha.logbook.lease import Lease
 
     inventory = load(path)
     simulator = inventory.model.simulator

@@ -30,7 +30,7 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     from pytest_pveha.inventory import load
-    from pytest_pveha.record.lease import Lease
+    from pytest_pveha.logbook.lease import Lease
 
     inventory = load(options.inventory)
     lease = Lease(inventory.key)

@@ -36,8 +36,8 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def run(options: argparse.Namespace) -> int:
     """Add a timestamp to the run; return the exit code."""
-    from pytest_pveha.record.evidence import timestamp
-    from pytest_pveha.record.evidence.manifest import AUTHORITY, TIMESTAMP, document_in
+    from pytest_pveha.logbook.evidence import timestamp
+    from pytest_pveha.logbook.evidence.manifest import AUTHORITY, TIMESTAMP, document_in
 
     folder = options.run_folder if document_in(options.run_folder) else folder_of(options.run_folder)
     url = options.url or timestamp.expected_authority(folder)
@@ -72,7 +72,7 @@ def run(options: argparse.Namespace) -> int:
 
 def _valid(folder: Path) -> object | None:
     """Return the run's timestamp if it has a valid one."""
-    from pytest_pveha.record.evidence.timestamp import stored
+    from pytest_pveha.logbook.evidence.timestamp import stored
 
     try:
         return stored(folder)
@@ -81,7 +81,7 @@ def _valid(folder: Path) -> object | None:
 
 
 def _write_query(options: argparse.Namespace, url: str | None, query: bytes, *, needs_ca: bool) -> int:
-    from pytest_pveha.record.evidence.timestamp import MEDIA_TYPE
+    from pytest_pveha.logbook.evidence.timestamp import MEDIA_TYPE
 
     try:
         rewrite(options.query, query)

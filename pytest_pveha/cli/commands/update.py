@@ -100,8 +100,8 @@ def _check_command(words: list[str]) -> None:
 
 def _hand_over(inventory: InventoryFile, continued: Path) -> None:
     """Heal the stopped update, but leave production off its failed node. The new run takes that over."""
-    from pytest_pveha.record.lease import Lease
-    from pytest_pveha.record.open_runs import open_runs
+    from pytest_pveha.logbook.lease import Lease
+    from pytest_pveha.logbook.open_runs import open_runs
     from pytest_pveha.run.update.record import can_be_taken_over
     from pytest_pveha.staging.healing.heal_all import heal_site
 

@@ -52,8 +52,8 @@ def add(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 def run(options: argparse.Namespace) -> int:
     """Print the findings; return the exit code."""
     from pytest_pveha.judge.verdict import dump
-    from pytest_pveha.record.evidence.manifest import document_in
-    from pytest_pveha.record.evidence.verify import verify_run
+    from pytest_pveha.logbook.evidence.manifest import document_in
+    from pytest_pveha.logbook.evidence.verify import verify_run
 
     given: Path = options.run_folder
     # a folder without its journal is a finding, not a usage error

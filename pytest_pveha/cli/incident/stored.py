@@ -18,7 +18,7 @@ from pytest_pveha.cli.incident.outages import Incident, OutageStep
 from pytest_pveha.cli.incident.page import page
 from pytest_pveha.cli.incident.troubles import LoggedTrouble
 from pytest_pveha.errors import UsageError, printable
-from pytest_pveha.record.evidence.manifest import INCIDENT, INCIDENTS, write_durably
+from pytest_pveha.logbook.evidence.manifest import INCIDENT, INCIDENTS, write_durably
 from pytest_pveha.run.result_files import ResultFiles
 
 

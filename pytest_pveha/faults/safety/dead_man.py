@@ -24,8 +24,8 @@ from pytest_pveha.handles.nodes.leftovers import LASTING
 from pytest_pveha.handles.nodes.units import acted_for_good
 from pytest_pveha.handles.shell import into, quote
 from pytest_pveha.handles.site import Site
+from pytest_pveha.logbook.operator_questions import OperatorAnswer, Question
 from pytest_pveha.observe.second_try import Tolerate
-from pytest_pveha.record.operator_questions import OperatorAnswer, Question
 from pytest_pveha.terms.finding import Code
 from pytest_pveha.terms.packages import SYSTEMD_RUN, Program, program_named
 from pytest_pveha.terms.refusals import NO_UNDO, OUT_OF_REACH, installing, refusal

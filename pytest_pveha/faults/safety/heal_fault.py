@@ -16,20 +16,20 @@ from pytest_pveha.errors import (
 )
 from pytest_pveha.faults.fault import Danger, Fault
 from pytest_pveha.faults.safety.dead_man import DeadMen, Fired
-from pytest_pveha.observe.answer import no
-from pytest_pveha.observe.condition import Condition, Met, wait_until
-from pytest_pveha.observe.observer import Observer
-from pytest_pveha.observe.progress import STALLED
-from pytest_pveha.observe.site_facts.boots import boot_time
-from pytest_pveha.observe.site_facts.reachable import responding
-from pytest_pveha.record.journal import Write
-from pytest_pveha.record.kinds import (
+from pytest_pveha.logbook.journal import Write
+from pytest_pveha.logbook.kinds import (
     SWITCHED_POWER,
     FaultClose,
     FaultFired,
     FaultHeal,
     FaultHealed,
 )
+from pytest_pveha.observe.answer import no
+from pytest_pveha.observe.condition import Condition, Met, wait_until
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.observe.progress import STALLED
+from pytest_pveha.observe.site_facts.boots import boot_time
+from pytest_pveha.observe.site_facts.reachable import responding
 
 HEAL_WITHIN = 60.0
 """Seconds after which an unconfirmed undo is repeated."""

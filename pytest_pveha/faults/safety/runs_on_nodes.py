@@ -12,7 +12,7 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.safety.dead_man import ABOUT, ACT, ASKED, CHANGES, STOP, STORE
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
-from pytest_pveha.record.operator_questions import WORDS, OperatorAnswer, is_step
+from pytest_pveha.logbook.operator_questions import WORDS, OperatorAnswer, is_step
 
 _RUN_ID = re.compile(r"[0-9a-f]{8}")
 """A run's id. Nothing else in the store is ours."""

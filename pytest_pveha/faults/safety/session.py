@@ -23,11 +23,7 @@ from pytest_pveha.faults.fault import Danger, Fault, Reach, planned
 from pytest_pveha.faults.safety.dead_man import GRACE, Armed, DeadMen, Fired
 from pytest_pveha.faults.safety.heal_fault import HEAL_PATIENCE, heal, record_fired
 from pytest_pveha.faults.safety.sentinel import Sentinel
-from pytest_pveha.observe.answer import Answer, cant_tell
-from pytest_pveha.observe.condition import Condition, Met, wait_until
-from pytest_pveha.observe.observer import Observer, View
-from pytest_pveha.observe.site_facts.boots import learn_boot_times
-from pytest_pveha.record.kinds import (
+from pytest_pveha.logbook.kinds import (
     SWITCHED_POWER,
     FaultArm,
     FaultClose,
@@ -37,6 +33,10 @@ from pytest_pveha.record.kinds import (
     FaultPlan,
     Note,
 )
+from pytest_pveha.observe.answer import Answer, cant_tell
+from pytest_pveha.observe.condition import Condition, Met, wait_until
+from pytest_pveha.observe.observer import Observer, View
+from pytest_pveha.observe.site_facts.boots import learn_boot_times
 from pytest_pveha.terms.refusals import NO_UNDO, refusal
 
 EFFECT_WITHIN = 60.0

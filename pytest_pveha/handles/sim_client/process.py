@@ -30,8 +30,8 @@ from pytest_pveha.inventory.rules import named_switches
 from pytest_pveha.inventory.simulated import served_probes, simulates_pdu, speaks_tls
 from pytest_pveha.inventory.storage import StorageFailover
 from pytest_pveha.inventory.workload import Probe
-from pytest_pveha.record.open_runs import open_runs
-from pytest_pveha.record.unsealed import UnsealedRuns
+from pytest_pveha.logbook.open_runs import open_runs
+from pytest_pveha.logbook.unsealed import UnsealedRuns
 
 ENDS = 10
 """Real seconds that a site may take to end."""

@@ -16,7 +16,7 @@ from pytest_pveha.judge.records import SECOND, TestFacts, strings
 from pytest_pveha.judge.registry import UNWATCHED, Definition, Measure
 from pytest_pveha.judge.scene import begin_of_faults
 from pytest_pveha.judge.watched import inside
-from pytest_pveha.record.kinds import INACTIVE_GROUPS, NOT_LISTED, Samples, Seen
+from pytest_pveha.logbook.kinds import INACTIVE_GROUPS, NOT_LISTED, Samples, Seen
 from pytest_pveha.terms.finding import Premise
 
 BLIND: Final = 45 * SECOND

@@ -26,7 +26,7 @@ from pytest_pveha.judge.outages import (
 )
 from pytest_pveha.judge.records import SECOND, TestFacts, known
 from pytest_pveha.judge.registry import Definition, HasSid, Measure
-from pytest_pveha.record.kinds import Samples
+from pytest_pveha.logbook.kinds import Samples
 from pytest_pveha.terms.changes import OTHERS
 from pytest_pveha.terms.finding import Premise
 from pytest_pveha.terms.placement import Placement

@@ -23,7 +23,7 @@ from pytest_pveha.judge.outages import (
 )
 from pytest_pveha.judge.records import TestFacts, known
 from pytest_pveha.judge.registry import Definition, HasSid, Measure
-from pytest_pveha.record.kinds import SWITCHED_POWER, Samples
+from pytest_pveha.logbook.kinds import SWITCHED_POWER, Samples
 from pytest_pveha.terms.finding import Premise
 from pytest_pveha.terms.placement import Placement, seen_name
 

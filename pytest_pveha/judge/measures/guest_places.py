@@ -14,7 +14,7 @@ from pytest_pveha.judge.measured import Measured, at_least, between, counted, ou
 from pytest_pveha.judge.measures import durations
 from pytest_pveha.judge.records import FaultRecord, TestFacts, mapping, strings, text
 from pytest_pveha.judge.registry import UNWATCHED, Definition, HasName, HasSid, Measure
-from pytest_pveha.record.kinds import Seen
+from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.terms.finding import Premise
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.placement import Placement, node_in, seen_name

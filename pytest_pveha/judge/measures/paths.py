@@ -11,7 +11,7 @@ from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.measured import Measured, counted
 from pytest_pveha.judge.records import TestFacts, strings
 from pytest_pveha.judge.registry import Definition, HasName, Measure
-from pytest_pveha.record.kinds import PathLine
+from pytest_pveha.logbook.kinds import PathLine
 from pytest_pveha.terms.finding import Premise
 from pytest_pveha.terms.lists import abridged
 

@@ -18,7 +18,7 @@ from pytest_pveha.judge.measured import Measured, between, counted
 from pytest_pveha.judge.records import FaultRecord, TestFacts, strings
 from pytest_pveha.judge.registry import Definition, HasName, Measure, names
 from pytest_pveha.judge.watched import answered_since, inside, watched_since
-from pytest_pveha.record.kinds import Seen
+from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.terms.finding import Premise
 from pytest_pveha.terms.placement import node_in, seen_name
 from pytest_pveha.terms.watching import BLIND

@@ -17,8 +17,8 @@ from pytest_pveha.judge.measured import Measured, between
 from pytest_pveha.judge.measures.writes import mean_of, write_ratio
 from pytest_pveha.judge.records import SECOND, TestFacts, integer
 from pytest_pveha.judge.registry import UNWATCHED, Definition, Measure
-from pytest_pveha.record import latency
-from pytest_pveha.record.kinds import LoadWindow, Seen
+from pytest_pveha.logbook import latency
+from pytest_pveha.logbook.kinds import LoadWindow, Seen
 from pytest_pveha.terms.finding import Premise
 from pytest_pveha.terms.sizes import gib
 

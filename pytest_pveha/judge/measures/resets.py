@@ -19,7 +19,7 @@ from pytest_pveha.judge.records import SECOND, TestFacts, strings, text
 from pytest_pveha.judge.registry import Definition, HasName, Measure, names
 from pytest_pveha.judge.scene import reset_since
 from pytest_pveha.judge.watched import answered_since
-from pytest_pveha.record.kinds import Seen
+from pytest_pveha.logbook.kinds import Seen
 
 STAMP_AFTER_FEED: Final = round(0.3 * SECOND)
 """How long after an LRM fed its watchdog its status is in the cluster's file system (LRM.pm: lock, feed, status)."""

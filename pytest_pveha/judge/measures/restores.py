@@ -10,7 +10,7 @@ from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.measured import Measured, at_least, between, seconds_up, sum_of
 from pytest_pveha.judge.records import SECOND, TestFacts, integer, real, strings
 from pytest_pveha.judge.registry import Definition, HasName, HasSid, Measure
-from pytest_pveha.record.kinds import ExpectLine
+from pytest_pveha.logbook.kinds import ExpectLine
 from pytest_pveha.terms.durations import length
 
 MIB: Final = 1 << 20

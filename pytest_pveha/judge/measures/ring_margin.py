@@ -12,7 +12,7 @@ from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.measured import Measured, number
 from pytest_pveha.judge.records import TestFacts, strings
 from pytest_pveha.judge.registry import Definition, HasName, Measure, names
-from pytest_pveha.record.kinds import RingLine
+from pytest_pveha.logbook.kinds import RingLine
 from pytest_pveha.terms.finding import Premise
 
 _OWN_LINK = "Give corosync a link without other traffic"

@@ -14,7 +14,7 @@ from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.measured import Measured, greatest, number
 from pytest_pveha.judge.records import TestFacts, strings, text
 from pytest_pveha.judge.registry import Definition, Measure
-from pytest_pveha.record.kinds import Echo
+from pytest_pveha.logbook.kinds import Echo
 from pytest_pveha.terms.lists import abridged
 
 NAMED: Final = 3

@@ -18,7 +18,7 @@ from pytest_pveha.judge.measured import Measured, at_least, outage_between, seco
 from pytest_pveha.judge.outages import covered_time, hidden, outages, outages_of
 from pytest_pveha.judge.records import SECOND, TestFacts, known
 from pytest_pveha.judge.registry import Definition, Measure
-from pytest_pveha.record.kinds import NEVER, Samples
+from pytest_pveha.logbook.kinds import NEVER, Samples
 from pytest_pveha.terms.finding import Premise
 
 OVERWHELMED: Final = "overwhelmed"

@@ -15,8 +15,8 @@ from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.measured import Measured, number
 from pytest_pveha.judge.records import SECOND, TestFacts
 from pytest_pveha.judge.registry import UNWATCHED, Definition, HasSid, Measure
-from pytest_pveha.record.kinds import NEVER, Took
-from pytest_pveha.record.latency import span
+from pytest_pveha.logbook.kinds import NEVER, Took
+from pytest_pveha.logbook.latency import span
 from pytest_pveha.terms.finding import Premise
 
 ENOUGH: Final = 30

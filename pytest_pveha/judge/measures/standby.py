@@ -15,7 +15,7 @@ from pytest_pveha.judge.measures.restores import judge_backup_age, judge_restore
 from pytest_pveha.judge.measures.steps import is_done, taken
 from pytest_pveha.judge.records import SECOND, TestFacts, real, strings
 from pytest_pveha.judge.registry import Definition, HasName, HasSid, Measure
-from pytest_pveha.record.kinds import TakeoverTurn
+from pytest_pveha.logbook.kinds import TakeoverTurn
 from pytest_pveha.terms.backup_gaps import RPO_UNPROVEN
 from pytest_pveha.terms.durations import length
 

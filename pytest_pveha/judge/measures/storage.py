@@ -17,7 +17,7 @@ from pytest_pveha.judge.measured import Measured, between, counted
 from pytest_pveha.judge.records import SECOND, TestFacts, strings
 from pytest_pveha.judge.registry import UNWATCHED, Definition, HasName, HasSid, Measure, names
 from pytest_pveha.judge.watched import answered_since
-from pytest_pveha.record.kinds import Seen
+from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.terms.finding import Premise
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.placement import node_in, seen_name

@@ -24,7 +24,7 @@ from pytest_pveha.judge.phases import first_start
 from pytest_pveha.judge.records import SECOND, TestFacts, known, mapping, strings, text
 from pytest_pveha.judge.registry import Definition, HasName, HasSid, Measure
 from pytest_pveha.judge.watched import inside, watched_since
-from pytest_pveha.record.kinds import Seen
+from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.terms.finding import Premise
 from pytest_pveha.terms.placement import Placement
 

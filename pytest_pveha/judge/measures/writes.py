@@ -19,7 +19,7 @@ from pytest_pveha.judge.measured import Measured, at_least, counted, greatest, n
 from pytest_pveha.judge.measures.process_overlaps import ran_on
 from pytest_pveha.judge.records import SECOND, TestFacts, text
 from pytest_pveha.judge.registry import UNWATCHED, Definition, HasSid, Measure
-from pytest_pveha.record.kinds import MOST, NEVER, LedgerCheck, LedgerLine, LedgerRead, LedgerSilent, LedgerStart
+from pytest_pveha.logbook.kinds import MOST, NEVER, LedgerCheck, LedgerLine, LedgerRead, LedgerSilent, LedgerStart
 from pytest_pveha.terms.finding import Premise
 from pytest_pveha.terms.placement import Placement, node_in, seen_name
 

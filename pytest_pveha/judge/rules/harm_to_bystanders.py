@@ -17,7 +17,7 @@ from pytest_pveha.judge.outages import timing_probes
 from pytest_pveha.judge.records import SECOND, TestFacts
 from pytest_pveha.judge.rules.rule import NoSubject, rule
 from pytest_pveha.judge.rules.unsteady_vms import unsteady
-from pytest_pveha.record.kinds import NEVER
+from pytest_pveha.logbook.kinds import NEVER
 from pytest_pveha.terms.finding import Finding, Premise, define
 from pytest_pveha.terms.guest_id import GuestId
 

@@ -14,7 +14,7 @@ from pytest_pveha.judge.measured import seconds_down, seconds_up
 from pytest_pveha.judge.outages import OUTAGE_MEASURES, is_secondary, timing_probes, unasked
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.rules.rule import Breach, NoSubject, rule
-from pytest_pveha.record.kinds import NEVER
+from pytest_pveha.logbook.kinds import NEVER
 from pytest_pveha.terms.finding import Premise
 from pytest_pveha.terms.placement import Placement
 

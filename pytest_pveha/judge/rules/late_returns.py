@@ -10,7 +10,7 @@ from pytest_pveha.judge.intervals import ValuePeriod, spells_of
 from pytest_pveha.judge.measured import seconds_down, seconds_up
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.rules.rule import Breach, NoSubject, rule
-from pytest_pveha.record.kinds import NEVER
+from pytest_pveha.logbook.kinds import NEVER
 from pytest_pveha.terms.finding import Premise
 
 

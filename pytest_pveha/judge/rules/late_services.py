@@ -11,7 +11,7 @@ from pytest_pveha.judge.claims import UNMEASURED, ClaimVerdict, evaluate
 from pytest_pveha.judge.measures.services import OVERWHELMED, overwhelmed, periods, service_downtime
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.rules.rule import NoSubject, rule
-from pytest_pveha.record.kinds import ClaimLine
+from pytest_pveha.logbook.kinds import ClaimLine
 from pytest_pveha.terms import figures
 from pytest_pveha.terms.finding import define
 

@@ -12,7 +12,7 @@ from pytest_pveha.judge.intervals import Span, touches
 from pytest_pveha.judge.records import SECOND, TestFacts
 from pytest_pveha.judge.rules.rule import Breach, rule
 from pytest_pveha.judge.rules.unsteady_vms import unsteady
-from pytest_pveha.record.kinds import NEVER
+from pytest_pveha.logbook.kinds import NEVER
 from pytest_pveha.terms.finding import Finding, Premise, define
 from pytest_pveha.terms.tasks import ChangeKind
 

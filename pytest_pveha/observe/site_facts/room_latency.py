@@ -15,8 +15,8 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.layout import DEVICE, RoomConnections
 from pytest_pveha.handles.network.link_latency import PING_TIMEOUT, Echoes, LinkLatency, echoes, latencies, links_down
 from pytest_pveha.handles.node import Node
+from pytest_pveha.logbook.kinds import Echo
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.record.kinds import Echo
 
 COUNT = 400
 """Echoes on each way. From 368 on, the 99th percentile has an upper bound with 95 % confidence (order statistics)."""

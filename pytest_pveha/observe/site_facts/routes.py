@@ -14,10 +14,10 @@ from pytest_pveha.clock import READ
 from pytest_pveha.errors import CantTell, SiteError
 from pytest_pveha.handles.nodes.software import installed
 from pytest_pveha.handles.site import Site
+from pytest_pveha.logbook.kinds import RunOpen
 from pytest_pveha.observe.answer import Answer, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.record.kinds import RunOpen
 from pytest_pveha.terms.identity import one_way
 from pytest_pveha.terms.versions import version_numbers
 

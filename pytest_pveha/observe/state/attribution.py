@@ -8,13 +8,13 @@ from functools import cache, partial
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import SiteError
+from pytest_pveha.logbook.kinds import Note
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.second_try import twice
 from pytest_pveha.observe.state import settings
 from pytest_pveha.observe.state.healed_run import HealedRun
 from pytest_pveha.observe.state.snapshot import Snapshot
 from pytest_pveha.observe.state.traces import read_history, read_power_offs, read_requests, read_tasks
-from pytest_pveha.record.kinds import Note
 from pytest_pveha.terms.changes import SLACK, STAYS, Change, ChangeAuthor, ChangeClues, who_did
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.placement import Placement

@@ -13,10 +13,10 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.bmc import SelEntry
 from pytest_pveha.handles.node import Node
+from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.observe.beside import ask_beside
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.polling import EVERY
-from pytest_pveha.record.kinds import Seen
 
 WITHIN = 20.0
 """Seconds to read one log: some have thousands of entries, which are read one by one."""

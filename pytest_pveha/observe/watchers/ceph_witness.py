@@ -10,12 +10,12 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ceph.maps import OsdMap
 from pytest_pveha.handles.ceph.status import CephStatus, serves, whole
+from pytest_pveha.logbook.kinds import INACTIVE_GROUPS, NOT_LISTED
 from pytest_pveha.observe.ceph import COPIES, LOST
 from pytest_pveha.observe.ceph_facts.ceph_map import ASK, dated
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.watchers.canary_writes import REBUILDING
 from pytest_pveha.observe.watchers.streaks import Streaks
-from pytest_pveha.record.kinds import INACTIVE_GROUPS, NOT_LISTED
 
 EVERY = 2 * SECOND
 """Nanoseconds between two questions."""

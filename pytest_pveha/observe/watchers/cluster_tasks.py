@@ -10,9 +10,9 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.cluster.cluster import RecentTask
 from pytest_pveha.handles.node import Node
+from pytest_pveha.logbook.kinds import TaskRecord, TasksLine
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.state.traces import as_task, read_power_offs
-from pytest_pveha.record.kinds import TaskRecord, TasksLine
 from pytest_pveha.terms.changes import SHUTS_DOWN, SLACK
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.tasks import MIGRATIONS, ChangeKind, PveTask, starts_or_moves, task_type

@@ -13,7 +13,7 @@ from typing import Final
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.handles.guests.canary import CENTI, Write, WriterStatus, parse
-from pytest_pveha.record.kinds import LedgerCheck, LedgerRead
+from pytest_pveha.logbook.kinds import LedgerCheck, LedgerRead
 
 LONG: Final = SECOND
 """Nanoseconds from which on a gap between two acknowledged writes is written by itself."""

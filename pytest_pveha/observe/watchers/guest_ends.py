@@ -7,8 +7,8 @@ from contextlib import suppress
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
+from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.observe.audits import Scene
-from pytest_pveha.record.kinds import Seen
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.placement import seen_name
 

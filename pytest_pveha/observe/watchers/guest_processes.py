@@ -9,12 +9,12 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError, Unreachable
 from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.node import Node, Processes
+from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.process_tables import ANEW, begun
 from pytest_pveha.observe.site_facts.reachable import responding
 from pytest_pveha.observe.watchers.registry import Watchers, watcher
 from pytest_pveha.observe.watchers.streaks import Streaks
-from pytest_pveha.record.kinds import Seen
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.placement import seen_name
 

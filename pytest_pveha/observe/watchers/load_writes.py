@@ -10,9 +10,9 @@ from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import EvidenceError, SiteError
 from pytest_pveha.handles.ceph.scratch_image import ScratchImage
 from pytest_pveha.handles.node import Node
+from pytest_pveha.logbook import latency
+from pytest_pveha.logbook.kinds import LoadWindow, Note
 from pytest_pveha.observe.observer import Observer, View
-from pytest_pveha.record import latency
-from pytest_pveha.record.kinds import LoadWindow, Note
 
 EVERY = 30 * SECOND
 """Nanoseconds between two readings. The node keeps the log, so a reading that fails loses nothing."""

@@ -6,8 +6,8 @@ from collections.abc import Collection
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
+from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.record.kinds import Seen
 
 ACKNOWLEDGED = "fencing: acknowledged - got agent lock for node '{node}'"
 """The CRM has fenced a node (wording: pve-ha-manager 5.2, Manager.pm)."""

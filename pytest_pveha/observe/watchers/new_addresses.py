@@ -13,12 +13,12 @@ from functools import cache
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.guests.guest import Guest
+from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.reachable import answering
 from pytest_pveha.observe.state.addresses import Addresses
 from pytest_pveha.observe.watchers.guest_processes import GuestProcesses, guest_processes
 from pytest_pveha.observe.watchers.registry import Watchers, watcher
-from pytest_pveha.record.kinds import Seen
 from pytest_pveha.terms.placement import Placement
 
 EVERY = 2 * SECOND

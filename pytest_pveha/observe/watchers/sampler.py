@@ -18,10 +18,10 @@ from dataclasses import dataclass, replace
 
 from pytest_pveha.clock import SECOND, Clock, Task
 from pytest_pveha.handles.network.port_probe import OURS, knock, learn
+from pytest_pveha.logbook.journal import Write
+from pytest_pveha.logbook.kinds import Took, WatchLine
+from pytest_pveha.logbook.latency import counts, step
 from pytest_pveha.observe.watchers.streaks import Streak
-from pytest_pveha.record.journal import Write
-from pytest_pveha.record.kinds import Took, WatchLine
-from pytest_pveha.record.latency import counts, step
 
 SLOW = SECOND
 FAST = SECOND // 10

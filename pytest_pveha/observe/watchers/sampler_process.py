@@ -18,9 +18,9 @@ from dataclasses import asdict
 from typing import Any, Protocol
 
 from pytest_pveha.clock import SECOND, Clock, LiveClock
+from pytest_pveha.logbook.journal import Write
+from pytest_pveha.logbook.kinds import Note
 from pytest_pveha.observe.watchers.sampler import FAST, SLOW, PortTarget, Sampler
-from pytest_pveha.record.journal import Write
-from pytest_pveha.record.kinds import Note
 from pytest_pveha.site_commands import without_secrets
 
 FIRST = -10

@@ -11,8 +11,8 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.storage import multipath, timed_reads
 from pytest_pveha.handles.storage.storage_server import Served
+from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.record.kinds import Seen
 
 LONGEST = 3600.0
 """Seconds after which a node stops reading by itself, in case we died."""

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from pytest_pveha.record.journal import Write
-from pytest_pveha.record.kinds import Samples, WatchLine
+from pytest_pveha.logbook.journal import Write
+from pytest_pveha.logbook.kinds import Samples, WatchLine
 
 PLAINLY = {"good": "answered", "bad": "no answer", "unknown": "it could not be asked"}
 """What was seen, if an answer says no more than its kind."""

@@ -12,8 +12,8 @@ from contextlib import suppress
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.node import ClockOffset, JournalLine, Node
+from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.record.kinds import Seen
 
 _PAUSE, _TIMEOUT = 2.0, 3.0
 """Seconds between two reads, and for each. A node lives for nine seconds after its watchdog has expired."""

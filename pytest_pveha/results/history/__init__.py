@@ -1,6 +1,6 @@
 """What earlier runs of a site proved and measured. A store keeps it, so that only new run folders are read.
 
-It may import ``record`` and ``judge``.
+It may import ``logbook`` and ``judge``.
 """
 
 from pytest_pveha.results.history.entry import HistoryEntry, PastRun, plain

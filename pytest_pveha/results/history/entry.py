@@ -14,8 +14,8 @@ from pytest_pveha.judge.coverage import Cell, Proof, proofs
 from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.records import RunFacts, TestFacts, dicts, mapping, strings, text
 from pytest_pveha.judge.tested_nodes import node_verdicts
-from pytest_pveha.record.journal import Line, of_kind
-from pytest_pveha.record.kinds import EventLine, Note, PlanLine, RecoveryTimes, TestClose, TestOpen
+from pytest_pveha.logbook.journal import Line, of_kind
+from pytest_pveha.logbook.kinds import EventLine, Note, PlanLine, RecoveryTimes, TestClose, TestOpen
 from pytest_pveha.results.history.samples import GUEST_START, Sample, samples
 from pytest_pveha.results.history.software import software_of
 from pytest_pveha.terms.finding import Finding

@@ -13,9 +13,9 @@ from pytest_pveha.errors import EvidenceError
 from pytest_pveha.judge.own_measures import lacking
 from pytest_pveha.judge.records import mapping
 from pytest_pveha.judge.verdict import dump, judge
-from pytest_pveha.record.evidence.manifest import MANIFEST, SIGNATURE, check_manifest, extended_by_heal, is_plain_file
-from pytest_pveha.record.evidence.verify import verify_run
-from pytest_pveha.record.journal import Line, being_written, read
+from pytest_pveha.logbook.evidence.manifest import MANIFEST, SIGNATURE, check_manifest, extended_by_heal, is_plain_file
+from pytest_pveha.logbook.evidence.verify import verify_run
+from pytest_pveha.logbook.journal import Line, being_written, read
 from pytest_pveha.results.history.entry import HistoryEntry, entry
 
 

@@ -11,7 +11,7 @@ from typing import Any
 
 from pytest_pveha.judge.coverage import Proof
 from pytest_pveha.judge.recovery_times import updated
-from pytest_pveha.record.kinds import RecoveryTimes
+from pytest_pveha.logbook.kinds import RecoveryTimes
 from pytest_pveha.results.history.agenda import Agenda
 from pytest_pveha.results.history.entry import HistoryEntry, PastRun
 from pytest_pveha.results.history.runs import Tell, read_runs

@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Final
 
 from pytest_pveha.errors import EvidenceError
-from pytest_pveha.record.evidence.manifest import INCIDENTS, RECORDS, RENDERED
-from pytest_pveha.record.later_heals import HEALS
+from pytest_pveha.logbook.evidence.manifest import INCIDENTS, RECORDS, RENDERED
+from pytest_pveha.logbook.later_heals import HEALS
 from pytest_pveha.results.history.entry import HistoryEntry
 from pytest_pveha.results.history.folder import read_folder, read_killed, stamp
 from pytest_pveha.results.history.store import HistoryStore

@@ -17,8 +17,8 @@ from pytest_pveha.judge.measures.durations import recovery
 from pytest_pveha.judge.phases import first_start, phases
 from pytest_pveha.judge.records import SECOND, RunFacts, TestFacts, dicts, real, text
 from pytest_pveha.judge.watched_update import reboots
-from pytest_pveha.record.journal import Line, of_kind
-from pytest_pveha.record.kinds import Seen, TasksLine
+from pytest_pveha.logbook.journal import Line, of_kind
+from pytest_pveha.logbook.kinds import Seen, TasksLine
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.tasks import MIGRATIONS
 from pytest_pveha.terms.updates import CLEAN, UPDATE

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 from urllib.parse import quote
 
-from pytest_pveha.record.evidence.manifest import RECORDS
+from pytest_pveha.logbook.evidence.manifest import RECORDS
 from pytest_pveha.results.overview.site import RunSummary, SiteStatus
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.badges import WORST_FIRST, Badge, of_run, worst

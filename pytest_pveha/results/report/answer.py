@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from pytest_pveha.judge import slow_phase
-from pytest_pveha.record.kinds import Timed
+from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.results.report import results, words
 from pytest_pveha.results.report.causes import GuestNames, causes, classic_first
 from pytest_pveha.results.report.stored_verdict import JudgedTest

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from pytest_pveha.judge.shown_on_nodes import FAILED, PASSED, UNSEEN
-from pytest_pveha.record.kinds import RecoveryTimes, Timed
+from pytest_pveha.logbook.kinds import RecoveryTimes, Timed
 from pytest_pveha.results.report import results, words
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.values import Forecast, InTime, Outcome

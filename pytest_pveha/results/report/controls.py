@@ -10,7 +10,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from pytest_pveha.judge.requirements import is_named
+from pytest_pveha.judge.statements import is_named
 from pytest_pveha.results.report.badges import badge, of_test
 from pytest_pveha.results.report.statements import statement
 from pytest_pveha.results.report.stored_verdict import JudgedTest, StoredVerdict
@@ -24,7 +24,7 @@ class Control:
     asks: str
     not_covered: str
     questions: tuple[str, ...] = ()
-    """Ids in ``judge.requirements``."""
+    """Ids in ``judge.statements``."""
     tests: tuple[str, ...] = ()
     """Paths below ``suites/``: a whole file, or one test in it."""
     recorded: str = ""

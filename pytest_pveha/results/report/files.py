@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from pytest_pveha.judge.timeline import timelines
-from pytest_pveha.record.journal import Line
+from pytest_pveha.logbook.journal import Line
 from pytest_pveha.results.report import markdown
 from pytest_pveha.results.report.html import STYLE, render, style
 from pytest_pveha.results.report.stored_run import StoredRun

@@ -21,9 +21,9 @@ from markupsafe import Markup
 
 from pytest_pveha.judge.outages import OUTAGE_MEASURES
 from pytest_pveha.judge.timeline import TestTimeline
-from pytest_pveha.record.evidence.manifest import AUTHORITY, TIMESTAMP, UNLISTED
-from pytest_pveha.record.evidence.sshsig import NAMESPACE
-from pytest_pveha.record.kinds import RecordedApproval
+from pytest_pveha.logbook.evidence.manifest import AUTHORITY, TIMESTAMP, UNLISTED
+from pytest_pveha.logbook.evidence.sshsig import NAMESPACE
+from pytest_pveha.logbook.kinds import RecordedApproval
 from pytest_pveha.results.report import (
     alerts,
     come_back,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from pytest_pveha.record.kinds import PathLine
+from pytest_pveha.logbook.kinds import PathLine
 from pytest_pveha.results.report import words
 from pytest_pveha.terms import durations
 

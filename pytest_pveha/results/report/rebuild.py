@@ -9,7 +9,7 @@ from markupsafe import Markup
 from pytest_pveha.judge.measured import Measured
 from pytest_pveha.judge.measures.rebuilds import BEFORE, DEGRADED, REBUILDING
 from pytest_pveha.judge.rebuild_timeline import RebuildTimeline
-from pytest_pveha.record.kinds import LoadLine
+from pytest_pveha.logbook.kinds import LoadLine
 from pytest_pveha.results.report import svg, words
 from pytest_pveha.results.report.stored_verdict import JudgedTest
 from pytest_pveha.terms import durations, figures

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from pytest_pveha.judge.caveats import NO_CONTENT, NO_MIGRATION, NO_POWER_CUT, STOPPED
-from pytest_pveha.judge.requirements import NOT_APPLICABLE, NOT_PROVEN, REQUIREMENTS, WARNING, Core, is_named
+from pytest_pveha.judge.statements import NOT_APPLICABLE, NOT_PROVEN, REQUIREMENTS, WARNING, Core, is_named
 from pytest_pveha.results.report import results, words
 from pytest_pveha.results.report.stored_verdict import JudgedStatement, JudgedTest, StoredVerdict
 from pytest_pveha.terms.finding import some

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from pytest_pveha.judge import classic
-from pytest_pveha.record.shape import Shape, model
+from pytest_pveha.logbook.shape import Shape, model
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.stored_verdict import StoredVerdict
 from pytest_pveha.results.report.values import ClassicTest, Forecast, forecasts_of

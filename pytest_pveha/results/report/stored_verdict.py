@@ -11,8 +11,8 @@ from dataclasses import field, replace
 from typing import Any, Final
 
 from pytest_pveha.judge import caveats
-from pytest_pveha.record.kinds import Draw, GateCheck, NodeUpdate, RecordedApproval, Timed
-from pytest_pveha.record.shape import Shape, model
+from pytest_pveha.logbook.kinds import Draw, GateCheck, NodeUpdate, RecordedApproval, Timed
+from pytest_pveha.logbook.shape import Shape, model
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.values import Claim, Phase
 from pytest_pveha.terms.finding import Finding
@@ -138,7 +138,7 @@ class ListedResult(Shape):
 
 @model
 class JudgedStatement(Shape):
-    """A statement of ``judge.requirements``, judged against all suites."""
+    """A statement of ``judge.statements``, judged against all suites."""
 
     id: str = ""
     question: str = ""

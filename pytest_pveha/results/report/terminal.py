@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from pytest_pveha.record.journal import Line
-from pytest_pveha.record.open_runs import open_changes, open_faults
+from pytest_pveha.logbook.journal import Line
+from pytest_pveha.logbook.open_runs import open_changes, open_faults
 from pytest_pveha.results.report import (
     alerts,
     downtime,

@@ -9,8 +9,8 @@ from typing import Any
 
 from pytest_pveha.judge import caveats, shown_on_nodes
 from pytest_pveha.judge.classic import ClassicOutcome
-from pytest_pveha.record.kinds import Timed
-from pytest_pveha.record.shape import Omitted, Shape, model
+from pytest_pveha.logbook.kinds import Timed
+from pytest_pveha.logbook.shape import Omitted, Shape, model
 from pytest_pveha.terms import figures
 
 Json = Mapping[str, Any]

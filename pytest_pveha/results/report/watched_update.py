@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from pytest_pveha.record.kinds import NodeUpdate
+from pytest_pveha.logbook.kinds import NodeUpdate
 from pytest_pveha.results.report import words
 from pytest_pveha.results.report.stored_verdict import Move, Reboot, StoredVerdict, WatchedUpdate
 from pytest_pveha.terms import durations

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from pytest_pveha.handles.guests.guest_devices import boot_settings
+from pytest_pveha.logbook.kinds import GuestOutlook, OutlookLine, RecoveryTimes
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
-from pytest_pveha.record.kinds import GuestOutlook, OutlookLine, RecoveryTimes
 from pytest_pveha.run.forecast.node_loss import outcomes
 from pytest_pveha.run.forecast.timing import MeasuredTimes
 from pytest_pveha.terms.guest_id import GuestId

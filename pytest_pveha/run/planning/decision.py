@@ -10,7 +10,7 @@ from itertools import chain, filterfalse
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.objections.codes import ObjectionKind, cause_of
 from pytest_pveha.inventory import InventoryFile, grants
-from pytest_pveha.record.kinds import Foreseen
+from pytest_pveha.logbook.kinds import Foreseen
 from pytest_pveha.results.history import History
 from pytest_pveha.run.gate import Gate
 from pytest_pveha.run.plan import PlanScene, permitted, rooms_of

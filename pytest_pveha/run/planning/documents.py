@@ -9,10 +9,10 @@ from pathlib import Path
 
 from pytest_pveha.errors import PvehaError
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.logbook.evidence import sshsig
+from pytest_pveha.logbook.evidence.seal import NO_KEY
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.readiness import organisation
-from pytest_pveha.record.evidence import sshsig
-from pytest_pveha.record.evidence.seal import NO_KEY
 from pytest_pveha.run.planning.answer import PreflightAnswer
 
 Key = Callable[[Path], Path | None]

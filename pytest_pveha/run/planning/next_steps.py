@@ -12,7 +12,7 @@ import pytest
 
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.inventory.consent import window_refusal
-from pytest_pveha.record.evidence.approved import SUFFIX
+from pytest_pveha.logbook.evidence.approved import SUFFIX
 from pytest_pveha.run.approval import needed
 from pytest_pveha.run.folder import reports
 from pytest_pveha.run.planning.handover import Offer

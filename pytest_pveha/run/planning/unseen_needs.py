@@ -9,10 +9,10 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.observe.failover.evacuation import Evacuation
 from pytest_pveha.observe.failover.model import LostParts
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
-from pytest_pveha.record.kinds import Trial
 from pytest_pveha.run.assignment import Staging
 from pytest_pveha.staging.trials.frames import NetworkTrial
 from pytest_pveha.staging.trials.hardware import HardwareTrial

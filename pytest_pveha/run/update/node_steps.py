@@ -15,13 +15,13 @@ from pytest_pveha.faults.update import NodeUpdated
 from pytest_pveha.faults.verbs import in_force
 from pytest_pveha.handles.guests.guest import Guests
 from pytest_pveha.handles.node import Node
+from pytest_pveha.logbook.open_runs import state_home
 from pytest_pveha.observe import ceph, upkeep
 from pytest_pveha.observe.answer import Answer, never, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.progress import STALLED
 from pytest_pveha.observe.state.snapshot import RETRY_FOR
-from pytest_pveha.record.open_runs import state_home
 from pytest_pveha.run.update import meant_changes
 from pytest_pveha.run.update.rollout import Rollout
 from pytest_pveha.scenario.returned_nodes import REPORTS

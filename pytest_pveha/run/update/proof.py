@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Final
 
-from pytest_pveha.record.kinds import Trial
+from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.staging.trials.trial import PlannedTrial
 from pytest_pveha.terms.finding import define, some
 from pytest_pveha.terms.production import GUEST_TRIALS

@@ -11,10 +11,10 @@ from itertools import dropwhile
 from pathlib import Path
 
 from pytest_pveha.errors import UsageError
-from pytest_pveha.record.journal import Line, of_kind
-from pytest_pveha.record.kinds import ChangeLine, LineData, NodeBefore, NodeUpdate, Trial, UpdateBaseline
-from pytest_pveha.record.later_heals import read_with_heals
-from pytest_pveha.record.open_runs import awaited_node, open_changes, open_faults
+from pytest_pveha.logbook.journal import Line, of_kind
+from pytest_pveha.logbook.kinds import ChangeLine, LineData, NodeBefore, NodeUpdate, Trial, UpdateBaseline
+from pytest_pveha.logbook.later_heals import read_with_heals
+from pytest_pveha.logbook.open_runs import awaited_node, open_changes, open_faults
 from pytest_pveha.run.assignment import TakenOver
 from pytest_pveha.run.update.node_facts import in_snapshot
 from pytest_pveha.staging.healing.heal_run import run_id, site_as_found

@@ -8,9 +8,9 @@ from dataclasses import replace
 from pytest_pveha.clock import READ
 from pytest_pveha.errors import EvidenceError, SiteError
 from pytest_pveha.handles.nodes import boot, software
+from pytest_pveha.logbook.journal import of_kind
+from pytest_pveha.logbook.kinds import GateLine, LineData, NodeUpdate, Trial
 from pytest_pveha.observe.site_facts import routes
-from pytest_pveha.record.journal import of_kind
-from pytest_pveha.record.kinds import GateLine, LineData, NodeUpdate, Trial
 from pytest_pveha.run.run import Run
 from pytest_pveha.run.update import node_facts, proof
 from pytest_pveha.run.update.record import UpdateRecord, has_left_rebalancing_off

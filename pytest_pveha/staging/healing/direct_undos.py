@@ -18,11 +18,11 @@ from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.faults.process import STOP
 from pytest_pveha.faults.safety.heal_fault import HEAL_PATIENCE
 from pytest_pveha.faults.shutdown import CleanPowerOff
+from pytest_pveha.logbook.journal import Line, of_kind
+from pytest_pveha.logbook.kinds import Note
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.record.journal import Line, of_kind
-from pytest_pveha.record.kinds import Note
 
 AGAIN = 10.0
 """Seconds between two tries of an undo."""

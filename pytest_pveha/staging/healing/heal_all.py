@@ -35,14 +35,14 @@ from pytest_pveha.handles.sim_client.process import attach
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage import timed_reads
 from pytest_pveha.inventory import InventoryFile, load
+from pytest_pveha.logbook.healer import take
+from pytest_pveha.logbook.journal import Journal, read
+from pytest_pveha.logbook.kinds import ChangeLine, FaultPlan, Note, RunOpen, SnapshotLine, StageLine
+from pytest_pveha.logbook.later_heals import changes_of_heals
+from pytest_pveha.logbook.lease import Lease
+from pytest_pveha.logbook.open_runs import OpenRuns, open_runs, state_home
+from pytest_pveha.logbook.operator_questions import OperatorInbox
 from pytest_pveha.observe.site_facts.renewals import unknown_certificates
-from pytest_pveha.record.healer import take
-from pytest_pveha.record.journal import Journal, read
-from pytest_pveha.record.kinds import ChangeLine, FaultPlan, Note, RunOpen, SnapshotLine, StageLine
-from pytest_pveha.record.later_heals import changes_of_heals
-from pytest_pveha.record.lease import Lease
-from pytest_pveha.record.open_runs import OpenRuns, open_runs, state_home
-from pytest_pveha.record.operator_questions import OperatorInbox
 from pytest_pveha.staging.healing.heal_run import heal, run_id
 from pytest_pveha.terms.sealed import CHANGES
 

@@ -15,14 +15,14 @@ from pytest_pveha.faults.safety.heal_fault import heal as heal_fault
 from pytest_pveha.faults.safety.heal_fault import record_fired
 from pytest_pveha.faults.shell_fault import TYPE_PREFIX
 from pytest_pveha.handles.site import Site
+from pytest_pveha.logbook.journal import Line, of_kind
+from pytest_pveha.logbook.kinds import ChangeLine, FaultPlan, Note, RunOpen, SnapshotLine, StageLine
+from pytest_pveha.logbook.later_heals import open_for_healing, read_with_heals
+from pytest_pveha.logbook.open_runs import OpenFault, OpenRuns, awaited_node, open_changes, open_faults
+from pytest_pveha.logbook.operator_questions import OperatorInbox
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.questions import Contact
 from pytest_pveha.observe.state.snapshot import Snapshot
-from pytest_pveha.record.journal import Line, of_kind
-from pytest_pveha.record.kinds import ChangeLine, FaultPlan, Note, RunOpen, SnapshotLine, StageLine
-from pytest_pveha.record.later_heals import open_for_healing, read_with_heals
-from pytest_pveha.record.open_runs import OpenFault, OpenRuns, awaited_node, open_changes, open_faults
-from pytest_pveha.record.operator_questions import OperatorInbox
 from pytest_pveha.staging.healing.direct_undos import open_undos, undo_all
 from pytest_pveha.staging.healing.failure_message import failure_message
 from pytest_pveha.staging.healing.since_the_run import recall

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import datetime
 
+from pytest_pveha.logbook.journal import Line, of_kind
+from pytest_pveha.logbook.kinds import ChangeLine, FaultPlan, NodeUpdate, Note, RunOpen, SnapshotLine
+from pytest_pveha.logbook.open_runs import open_changes, open_faults
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.routes import software_at_opening
 from pytest_pveha.observe.state.attribution import keep_places
 from pytest_pveha.observe.state.before_a_fault import QUEUED
 from pytest_pveha.observe.state.healed_run import HealedRun
-from pytest_pveha.record.journal import Line, of_kind
-from pytest_pveha.record.kinds import ChangeLine, FaultPlan, NodeUpdate, Note, RunOpen, SnapshotLine
-from pytest_pveha.record.open_runs import open_changes, open_faults
 
 
 def recall(observer: Observer, lines: Sequence[Line]) -> None:

@@ -21,9 +21,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from pytest_pveha.errors import PreflightRefused
-from pytest_pveha.record.healer import LOG
-from pytest_pveha.record.open_runs import state_home
-from pytest_pveha.record.private import private_file
+from pytest_pveha.logbook.healer import LOG
+from pytest_pveha.logbook.open_runs import state_home
+from pytest_pveha.logbook.private import private_file
 from pytest_pveha.terms.refusals import NO_SUPERVISOR, refusal
 
 _MODULE = "pytest_pveha.run.supervisor_process"

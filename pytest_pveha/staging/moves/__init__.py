@@ -1,4 +1,4 @@
 """Move production out of the way of faults and back, with an undo for each change.
 
-It may import ``staging.provision``, ``faults``, ``inventory``, ``handles``, ``observe`` and ``record``.
+It may import ``staging.provision``, ``faults``, ``inventory``, ``handles``, ``observe`` and ``logbook``.
 """

@@ -7,8 +7,8 @@ from dataclasses import asdict, dataclass
 from typing import Any, ClassVar, Final
 
 from pytest_pveha.errors import EvidenceError
-from pytest_pveha.record.journal import Line, of_kind
-from pytest_pveha.record.kinds import ChangeLine, StageLine
+from pytest_pveha.logbook.journal import Line, of_kind
+from pytest_pveha.logbook.kinds import ChangeLine, StageLine
 from pytest_pveha.staging.moves.held_settings import Held
 from pytest_pveha.staging.provision.own_guest import OwnGuest
 from pytest_pveha.terms.guest_id import GuestId

@@ -8,10 +8,10 @@ from dataclasses import dataclass, field, replace
 
 from pytest_pveha.clock import SECOND, heed_interrupt
 from pytest_pveha.handles.cluster.cluster import GuestRow
+from pytest_pveha.logbook.kinds import AuditLine, Note, Seen
 from pytest_pveha.observe.copies import BOOTS
 from pytest_pveha.observe.progress import STALLED
 from pytest_pveha.observe.site_facts import routes
-from pytest_pveha.record.kinds import AuditLine, Note, Seen
 from pytest_pveha.staging.moves import planned_moves
 from pytest_pveha.staging.moves.changes import Created, Moved, Silent, Stopped
 from pytest_pveha.staging.moves.held_settings import Held, hold, out_of_ha, release

@@ -10,10 +10,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
+from pytest_pveha.logbook.journal import Line, of_kind
+from pytest_pveha.logbook.kinds import ChangeLine
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts import routes
-from pytest_pveha.record.journal import Line, of_kind
-from pytest_pveha.record.kinds import ChangeLine
 from pytest_pveha.staging.moves.changes import name_of
 from pytest_pveha.staging.moves.held_settings import Held, rebalancing_off, scheduling
 from pytest_pveha.staging.moves.open_changes import OpenChanges

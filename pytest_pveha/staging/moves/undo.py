@@ -15,10 +15,10 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import HealFailed, SiteError
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.site import Site
+from pytest_pveha.logbook.kinds import ChangeLine
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.record.kinds import ChangeLine
 from pytest_pveha.staging.moves import maintenance, rebalancing
 from pytest_pveha.staging.moves.changes import Change, Created, Maintained, Moved, Silent, Stopped, Unproven
 from pytest_pveha.staging.moves.colleagues import (

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple, Self
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.guests.guest_system import checksum
-from pytest_pveha.record.kinds import Trial
+from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.staging.provision import creation
 from pytest_pveha.staging.provision.batches import ASKING, Command, flags
 from pytest_pveha.staging.provision.own_guest import CONTENT_FILE

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 
 from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.handles.site import Site
+from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.passes import one_pass
-from pytest_pveha.record.kinds import Trial
 from pytest_pveha.staging.trials.originals import kinds_in_use
 from pytest_pveha.staging.trials.survey import TrialSurvey
 

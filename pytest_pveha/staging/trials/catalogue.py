@@ -8,8 +8,8 @@ from pkgutil import iter_modules
 
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.passes import one_pass
-from pytest_pveha.record.kinds import Trial
 from pytest_pveha.staging import trials
 from pytest_pveha.staging.trials.survey import TrialSurvey
 from pytest_pveha.staging.trials.trial import PlannedTrial

@@ -10,10 +10,10 @@ from typing import Final, Self
 
 from pytest_pveha.errors import ProtocolError, SiteError, Unreachable
 from pytest_pveha.handles import programs
+from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.record.kinds import Trial
 from pytest_pveha.staging.provision.batches import ASKING
 from pytest_pveha.staging.provision.own_guest import OwnGuest
 from pytest_pveha.staging.trials.networks import GuestNetwork, networks_of, untried

@@ -14,10 +14,10 @@ from typing import Final, NamedTuple
 from pytest_pveha.errors import CantTell, NotMet, SiteError, Unreachable
 from pytest_pveha.handles.guests.agent import AgentAway
 from pytest_pveha.handles.guests.guest_system import run_program
+from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.record.kinds import Trial
 from pytest_pveha.staging.provision import creation
 from pytest_pveha.staging.provision.batches import ASKING, Batch, BatchState, Command, flags
 from pytest_pveha.staging.provision.own_guest import OwnGuest

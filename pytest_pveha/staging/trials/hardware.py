@@ -10,8 +10,8 @@ from math import ceil
 from typing import Final, Self
 
 from pytest_pveha.handles.guests.guest_devices import hardware
+from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.observe.failover.mobility import unequal_processors
-from pytest_pveha.record.kinds import Trial
 from pytest_pveha.staging.provision.layout import SPARE
 from pytest_pveha.staging.provision.own_guest import OwnGuest
 from pytest_pveha.staging.trials import guest_steps

@@ -14,9 +14,9 @@ from pytest_pveha.errors import SiteError
 from pytest_pveha.handles.cluster.cluster import Rules
 from pytest_pveha.handles.guests import guest_process
 from pytest_pveha.handles.guests.guest_devices import WIDEST_TRUNK, NicLink, hardware
+from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.observe.failover.placement import after_one_failure
 from pytest_pveha.passes import one_pass
-from pytest_pveha.record.kinds import Trial
 from pytest_pveha.staging.trials.survey import TrialSurvey
 
 _MOST_GATEWAYS: Final = 4

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from itertools import combinations
 from typing import NamedTuple
 
-from pytest_pveha.record.kinds import Trial
+from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.staging.trials.networks import GuestNetwork
 
 

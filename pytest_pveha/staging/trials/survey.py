@@ -11,9 +11,9 @@ from pytest_pveha.handles.network import ring_cards
 from pytest_pveha.handles.nodes import software
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage.storages import Defined
+from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.observe.site_facts.move_facts import MoveFacts
 from pytest_pveha.passes import in_parallel, one_pass
-from pytest_pveha.record.kinds import Trial
 from pytest_pveha.staging.provision import disk_image, layout
 from pytest_pveha.staging.provision.own_guest import MARK, TAG, OwnGuest
 from pytest_pveha.terms.guest_id import GuestId

@@ -6,7 +6,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from typing import ClassVar, Self
 
-from pytest_pveha.record.kinds import Trial
+from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.staging.trials.survey import TrialSurvey
 from pytest_pveha.staging.trials.trial_run import TrialRun
 

@@ -17,14 +17,14 @@ from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.sim_client.clock import plug_controller
 from pytest_pveha.handles.sim_client.process import attach, runtime_directory
 from pytest_pveha.inventory import load
+from pytest_pveha.logbook.healer import LOG
+from pytest_pveha.logbook.journal import Line
+from pytest_pveha.logbook.later_heals import read_with_heals
+from pytest_pveha.logbook.open_runs import open_faults
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.snapshot import Snapshot, differences, take, take_with_retries
 from pytest_pveha.readiness.checks import run_checks
 from pytest_pveha.readiness.storage_paths import paths_work
-from pytest_pveha.record.healer import LOG
-from pytest_pveha.record.journal import Line
-from pytest_pveha.record.later_heals import read_with_heals
-from pytest_pveha.record.open_runs import open_faults
 from pytest_pveha.staging.healing.heal_all import heal_site
 from tests import oracle
 from tests.proof.crash.cells import Cell, LiveRestore, Nested, Staging

@@ -8,7 +8,7 @@ import select
 from pathlib import Path
 
 from pytest_pveha import linux
-from pytest_pveha.record.healer import LOG
+from pytest_pveha.logbook.healer import LOG
 from tests import oracle
 from tests.proof.crash.aftermath import Struck, baton
 from tests.proof.crash.cells import Cell

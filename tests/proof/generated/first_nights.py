@@ -21,7 +21,7 @@ from pytest_pveha.cli import parsed
 from pytest_pveha.cli.commands.run import command
 from pytest_pveha.handles.sim_client.process import start
 from pytest_pveha.inventory import InventoryFile, load
-from pytest_pveha.record.journal import Line, read
+from pytest_pveha.logbook.journal import Line, read
 from tests import oracle
 from tests.oracle.records import Command
 from tests.proof.generated.healthy_site import Site

@@ -3,7 +3,7 @@
 import pytest
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.record.journal import read
+from pytest_pveha.logbook.journal import read
 from tests.proof.mutants.test_regressions import play
 from tests.support import whole_run
 from tests.support.ordinary_site import ordinary_site

@@ -30,7 +30,7 @@ from pytest_pveha.handles.guests.guest import Guest, Nodes
 from pytest_pveha.handles.sim_client.process import start
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import load
-from pytest_pveha.record.open_runs import open_runs
+from pytest_pveha.logbook.open_runs import open_runs
 from pytest_pveha.run.run import Run
 from tests.support import refusing, whole_run
 from tests.support.closed_ports import closed_port
@@ -644,7 +644,7 @@ BEFORE = (
     "staging/healing",
     "run",
     "handles/cluster/cluster_lease.py",
-    "record/lease.py",
+    "logbook/lease.py",
 )
 """Where a run, or a fault, is refused."""
 

@@ -23,7 +23,7 @@ from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
 from pytest_pveha.handles.storage.storage_server import served
 from pytest_pveha.inventory.people import FAULT_KINDS
-from pytest_pveha.record.journal import Line, read
+from pytest_pveha.logbook.journal import Line, read
 from pytest_pveha.run import guard
 from pytest_pveha.scenario.destructive_marker import Declared
 from pytest_pveha.scenario.objectives import Objectives

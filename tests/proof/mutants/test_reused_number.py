@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from pytest_pveha.record.journal import of_kind, read
-from pytest_pveha.record.kinds import OutlookLine
+from pytest_pveha.logbook.journal import of_kind, read
+from pytest_pveha.logbook.kinds import OutlookLine
 from tests.proof.mutants.test_regressions import play
 from tests.support import whole_run
 

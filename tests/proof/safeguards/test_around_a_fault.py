@@ -14,7 +14,7 @@ from pytest_pveha.faults.safety.session import FaultSession
 from pytest_pveha.faults.verbs import Broken
 from pytest_pveha.handles.bmc import PowerReading
 from pytest_pveha.handles.node import BmcIdentity
-from pytest_pveha.record.open_runs import open_faults
+from pytest_pveha.logbook.open_runs import open_faults
 from pytest_pveha.terms.finding import carried_by
 from tests.proof.safeguards.scenario_kit import scenario_of
 from tests.simulated.plugin.test_production import CONSENT

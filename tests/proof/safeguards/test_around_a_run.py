@@ -13,9 +13,9 @@ from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import AuthRefused, SiteBusy, SiteDirty
 from pytest_pveha.inventory import load
 from pytest_pveha.inventory.people import Consent
+from pytest_pveha.logbook.lease import Lease
+from pytest_pveha.logbook.open_runs import open_runs
 from pytest_pveha.passes import Pass, once_per_pass
-from pytest_pveha.record.lease import Lease
-from pytest_pveha.record.open_runs import open_runs
 from pytest_pveha.results.history import History
 from pytest_pveha.run.assignment import Staging
 from pytest_pveha.run.cluster_hold import ClusterHold

@@ -15,8 +15,8 @@ from pytest_pveha.handles.cluster.cluster_lease import break_lease, lease_holder
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.sim_client.process import attach
 from pytest_pveha.inventory import load
-from pytest_pveha.record.later_heals import heals_of
-from pytest_pveha.record.operator_questions import OperatorInbox
+from pytest_pveha.logbook.later_heals import heals_of
+from pytest_pveha.logbook.operator_questions import OperatorInbox
 from pytest_pveha.staging.healing.heal_all import heal_site
 from tests.support import whole_run
 from tests.support.whole_run import ROOT, Place

@@ -10,7 +10,7 @@ from pytest_pveha.api import shell_fault
 from pytest_pveha.errors import NoEffect, PreflightRefused, UnsafeTarget, UsageError
 from pytest_pveha.faults.catalogue import FAULTS, Faults, from_plan
 from pytest_pveha.faults.fault import about
-from pytest_pveha.record.open_runs import open_faults
+from pytest_pveha.logbook.open_runs import open_faults
 from pytest_pveha.run.approval import not_covered
 from pytest_pveha.run.planning.alerts import check_expected
 from pytest_pveha.scenario.destructive_marker import Declared

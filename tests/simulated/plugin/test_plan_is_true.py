@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.record.kinds import Foreseen
+from pytest_pveha.logbook.kinds import Foreseen
 from pytest_pveha.terms.left_out import NOT_CONTINUED
 from tests.proof.mutants.sites import SITES, guests_on
 from tests.support import whole_run

@@ -20,9 +20,9 @@ from pytest_pveha.clock import LiveClock
 from pytest_pveha.handles.sim_client.process import Embedded, start
 from pytest_pveha.inventory import load
 from pytest_pveha.judge.verdict import dump, judge
-from pytest_pveha.record.evidence import sshsig
-from pytest_pveha.record.evidence.verify import verify_run
-from pytest_pveha.record.journal import read
+from pytest_pveha.logbook.evidence import sshsig
+from pytest_pveha.logbook.evidence.verify import verify_run
+from pytest_pveha.logbook.journal import read
 from tests.simulated.plugin.plugin_kit import CALM, INI, ROOT, SITE, Bench, Result
 from tests.support import real_style
 

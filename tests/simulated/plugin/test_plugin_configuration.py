@@ -10,7 +10,7 @@ from typing import Any, cast
 import pytest
 
 from pytest_pveha.inventory import load
-from pytest_pveha.judge.requirements import REQUIREMENTS, is_named
+from pytest_pveha.judge.statements import REQUIREMENTS, is_named
 from pytest_pveha.run.ready_checks import by_test
 from tests.proof.variants.variants import stretched_ceph
 from tests.simulated.plugin.plugin_kit import CALM, ROOT, SITE, Bench, Result

@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.record.evidence import sshsig
+from pytest_pveha.logbook.evidence import sshsig
 from tests.support.whole_run import Breaks, Outcome, Place, place, run
 
 pytestmark = pytest.mark.slow

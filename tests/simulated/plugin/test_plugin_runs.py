@@ -16,7 +16,7 @@ import pytest
 from pytest_pveha.hooks.conclusion import conclude
 from pytest_pveha.hooks.progress import Progress
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.record.journal import read
+from pytest_pveha.logbook.journal import read
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.terminal import Styled
 from pytest_pveha.run.planning.estimate import Estimate

@@ -18,7 +18,7 @@ from urllib.parse import quote
 import pytest
 
 from pytest_pveha.handles.sim_client.process import Embedded
-from pytest_pveha.record.evidence.sshsig import throwaway_key
+from pytest_pveha.logbook.evidence.sshsig import throwaway_key
 from tests.support import real_style
 from tests.support.warm_start import COLD
 

@@ -122,7 +122,7 @@ def test_a_closed_pipe_heals_first(bench: Bench) -> None:
 STOPPED = '''
 from pathlib import Path
 from pytest_pveha.inventory import load
-from pytest_pveha.record.lease import Lease
+from pytest_pveha.logbook.lease import Lease
 
 @pytest.mark.roles("other")
 def test_outage(victim, nodes, faults, run, site):

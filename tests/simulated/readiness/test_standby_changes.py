@@ -6,7 +6,7 @@ import pytest
 
 from pytest_pveha.acceptance.takeovers import present_limit, why_time_is_stale
 from pytest_pveha.clock import SECOND
-from pytest_pveha.record.kinds import TakeoverTurn
+from pytest_pveha.logbook.kinds import TakeoverTurn
 from pytest_pveha.run.present import PresentSite, planned_takeovers
 from pytest_pveha.run.ready_checks import standby_checks
 from tests.support.standby_kit import Standby

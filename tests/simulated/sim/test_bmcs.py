@@ -17,9 +17,9 @@ from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.sim_client import process as simulator_process
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import load
+from pytest_pveha.logbook.volatile import canonical
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.identity import own_bmc
-from pytest_pveha.record.volatile import canonical
 from tests.support import whole_run
 
 BOTH = ["ipmi", "redfish"]

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.record.volatile import canonical
+from pytest_pveha.logbook.volatile import canonical
 from tests.support import whole_run
 from tests.support.whole_run import Outcome
 

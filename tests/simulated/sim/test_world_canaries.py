@@ -16,9 +16,9 @@ from pytest_pveha.handles.guests.canary import PROGRAM, TAG, Write, parse
 from pytest_pveha.handles.guests.guest import Guest as Canary
 from pytest_pveha.judge.measures import writes
 from pytest_pveha.judge.records import FaultRecord, TestFacts
+from pytest_pveha.logbook.kinds import LedgerLine
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.canary_writes import Reader, ReadRate
-from pytest_pveha.record.kinds import LedgerLine
 from pytest_pveha.sim.servers.api_routes import ApiError, Call, find
 from pytest_pveha.sim.servers.facts import NodeFacts
 from pytest_pveha.sim.world.canaries import MARK

@@ -18,10 +18,10 @@ from pytest_pveha.handles.guests.guest_devices import option
 from pytest_pveha.handles.nodes import software
 from pytest_pveha.inventory import load
 from pytest_pveha.inventory.own_guests import OwnGuests
+from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.record.kinds import Trial
 from pytest_pveha.run.assignment import Staging
-from pytest_pveha.run.stage import Stage
+from pytest_pveha.run.preparation import Stage
 from pytest_pveha.sim.defects.site import Site
 from pytest_pveha.sim.world.configs import config_of
 from pytest_pveha.staging.moves.changes import left_in

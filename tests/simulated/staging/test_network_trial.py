@@ -8,7 +8,7 @@ from pytest_pveha.errors import PreflightRefused, Unreachable
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.handles.network.ring_cards import RingWiring
-from pytest_pveha.record.kinds import FaultInject, Trial
+from pytest_pveha.logbook.kinds import FaultInject, Trial
 from pytest_pveha.sim.defects.site import Site
 from pytest_pveha.sim.world.configs import config_of
 from pytest_pveha.sim.world.frames import Frames

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from pytest_pveha.clock import SECOND
-from pytest_pveha.record.journal import of_kind
-from pytest_pveha.record.kinds import Samples, WatchLine
+from pytest_pveha.logbook.journal import of_kind
+from pytest_pveha.logbook.kinds import Samples, WatchLine
 from tests.support import whole_run
 
 POWER_LOSS = whole_run.ROOT / "suites" / "nodes" / "test_power_loss.py"

@@ -13,7 +13,7 @@ from pytest_pveha.errors import UsageError
 from pytest_pveha.handles.sim_client import process
 from pytest_pveha.handles.sim_client.process import Embedded
 from pytest_pveha.inventory import InventoryFile, simulator_spec
-from pytest_pveha.record.healer import LOG
+from pytest_pveha.logbook.healer import LOG
 from pytest_pveha.run import supervisor_process
 from pytest_pveha.sim.points import DefectError
 from pytest_pveha.sim.scheduler import answer_outsider

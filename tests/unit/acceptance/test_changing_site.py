@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.acceptance.evidence import _of_the_same_guest
 from pytest_pveha.acceptance.requirements import restore_test
+from pytest_pveha.acceptance.what_counts import _of_the_same_guest
 from pytest_pveha.judge.classic import RESTORE
-from pytest_pveha.record.evidence.manifest import MANIFEST
-from pytest_pveha.record.journal import read
-from pytest_pveha.record.kinds import GuestOutlook
+from pytest_pveha.logbook.evidence.manifest import MANIFEST
+from pytest_pveha.logbook.journal import read
+from pytest_pveha.logbook.kinds import GuestOutlook
 from pytest_pveha.run.present import HaGuest
 from pytest_pveha.terms import left_out
 from pytest_pveha.terms.completeness import State

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pytest_pveha.acceptance.document import document
-from pytest_pveha.record.kinds import GuestOutlook, OutlookLine, RecoveryTimes, Timed
+from pytest_pveha.logbook.kinds import GuestOutlook, OutlookLine, RecoveryTimes, Timed
 from pytest_pveha.terms.come_back import MAY_MISS_RTO, QUESTION
 from pytest_pveha.terms.verdicts import COME_BACK
 from tests.support.journal_builder import Entry

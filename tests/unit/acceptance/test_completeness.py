@@ -15,7 +15,7 @@ from pytest_pveha.acceptance.requirements import restore_test
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import UsageError
 from pytest_pveha.inventory.consent import node_digest
-from pytest_pveha.record.evidence.manifest import MANIFEST, write_manifest
+from pytest_pveha.logbook.evidence.manifest import MANIFEST, write_manifest
 from pytest_pveha.run.evacuations import MOVES_UNKNOWN, STOPS_NOT_GRANTED
 from pytest_pveha.run.present import HaGuest
 from pytest_pveha.scenario.target_needs import ha_guests

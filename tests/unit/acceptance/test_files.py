@@ -21,7 +21,7 @@ from pytest_pveha.cli import parsed
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import EvidenceError, UsageError
 from pytest_pveha.judge.classic import CLASSICS
-from pytest_pveha.record.evidence import sshsig
+from pytest_pveha.logbook.evidence import sshsig
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.summary import summarise
 from tests.unit.acceptance.conftest import NOW, POWER, Lab

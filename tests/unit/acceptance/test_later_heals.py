@@ -12,9 +12,9 @@ from pytest_pveha.cli import main
 from pytest_pveha.cli.commands import due
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import EvidenceError, UsageError
-from pytest_pveha.record.evidence.manifest import check_manifest, digest, read_as_sealed
-from pytest_pveha.record.journal import Journal, read
-from pytest_pveha.record.later_heals import heals_of, open_for_healing, read_with_heals
+from pytest_pveha.logbook.evidence.manifest import check_manifest, digest, read_as_sealed
+from pytest_pveha.logbook.journal import Journal, read
+from pytest_pveha.logbook.later_heals import heals_of, open_for_healing, read_with_heals
 from pytest_pveha.results.history import history
 from pytest_pveha.run.run_journal import RunJournal
 from pytest_pveha.run.run_list import ListedRun

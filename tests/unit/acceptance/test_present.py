@@ -13,7 +13,7 @@ from pytest_pveha.acceptance.document import NOT_SELECTED, document
 from pytest_pveha.acceptance.repetition import due_run
 from pytest_pveha.acceptance.rows import WarningRow
 from pytest_pveha.acceptance.status import read_status
-from pytest_pveha.record.evidence.manifest import digest, write_manifest
+from pytest_pveha.logbook.evidence.manifest import digest, write_manifest
 from pytest_pveha.results.comparison.changes import updates
 from pytest_pveha.results.history import History
 from pytest_pveha.run import run_list

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 from pytest_pveha.acceptance.document import document
-from pytest_pveha.record.evidence.manifest import write_manifest
+from pytest_pveha.logbook.evidence.manifest import write_manifest
 
 
 def test_a_long_stall_is_on_the_first_page_and_in_a_table(lab) -> None:

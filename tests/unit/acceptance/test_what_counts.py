@@ -15,9 +15,9 @@ from pytest_pveha.acceptance.requirements import ANYTHING, evaluate, restore_tes
 from pytest_pveha.acceptance.status import LAST_LOOK
 from pytest_pveha.faults.safety.objections import backups
 from pytest_pveha.hooks.acceptance_record import REJECTS, outlook_of
+from pytest_pveha.logbook.kinds import RecoveryTimes, Timed
 from pytest_pveha.readiness.backups import NO_BACKUP
 from pytest_pveha.readiness.cluster import UNMANAGED
-from pytest_pveha.record.kinds import RecoveryTimes, Timed
 from pytest_pveha.results.report.badges import badge
 from pytest_pveha.run.evacuations import NO_ROOM
 from pytest_pveha.run.interlock_check import INTERLOCK

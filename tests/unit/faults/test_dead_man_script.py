@@ -15,7 +15,7 @@ from pytest_pveha.faults.safety.runs_on_nodes import remembered
 from pytest_pveha.handles.node import Node, Uptime, uptime_of
 from pytest_pveha.handles.shell import quote
 from pytest_pveha.handles.site import Site
-from pytest_pveha.record.operator_questions import OperatorAnswer, Question
+from pytest_pveha.logbook.operator_questions import OperatorAnswer, Question
 from pytest_pveha.terms.finding import carried_by
 from tests.support.fake_site import fake_node, fake_site, methods
 

@@ -41,8 +41,8 @@ from pytest_pveha.faults.update import NodeUpdated
 from pytest_pveha.faults.verbs import verb
 from pytest_pveha.inventory import FAULT_KINDS
 from pytest_pveha.judge import old_plans
+from pytest_pveha.logbook.kinds import AboutFault, FaultPlan
 from pytest_pveha.observe.observer import Observer, View
-from pytest_pveha.record.kinds import AboutFault, FaultPlan
 from pytest_pveha.scenario.scenario import Scenario
 from tests.support.fake_site import fake, fake_node, fake_observer, fake_site
 from tests.support.faults_stub import STUB, stub

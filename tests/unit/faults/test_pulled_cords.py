@@ -15,9 +15,9 @@ from pytest_pveha.faults.pulled_cords import CordPulled
 from pytest_pveha.handles.cluster.cluster import Exchange, Membership
 from pytest_pveha.handles.rack_operator import RackOperator
 from pytest_pveha.handles.wire.bmc import PowerReading
+from pytest_pveha.logbook.operator_questions import OperatorInbox
 from pytest_pveha.observe.observer import Observer, View
 from pytest_pveha.observe.questions import Contact
-from pytest_pveha.record.operator_questions import OperatorInbox
 from tests.support.fake_site import ManualClock, fake_node, fake_site, manager, state
 
 CORD = CordPulled("n1", "cord-pulled-1")

@@ -17,8 +17,8 @@ from pytest_pveha.handles.ceph import CephStatus
 from pytest_pveha.handles.cluster.cluster import GuestRow, RecentTask
 from pytest_pveha.handles.node import Processes
 from pytest_pveha.handles.site import Site
+from pytest_pveha.logbook.lease import Lease
 from pytest_pveha.observe.observer import View
-from pytest_pveha.record.lease import Lease
 from pytest_pveha.terms.finding import carried_by
 from tests.support.fake_site import NOW, ManualClock, fake_node, fake_site, manager, membership
 

@@ -22,7 +22,7 @@ from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.measured import compare
 from pytest_pveha.judge.measures import ring_margin
 from pytest_pveha.judge.records import TestFacts
-from pytest_pveha.record.kinds import RingLine
+from pytest_pveha.logbook.kinds import RingLine
 from tests.support.fake_site import fake_node
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained
 

@@ -27,9 +27,9 @@ from pytest_pveha.handles.storage.storage_server import Served, StorageLink, ser
 from pytest_pveha.handles.storage.storages import Defined
 from pytest_pveha.judge.measures.storage import judge_failed_reads, judge_storage_stall
 from pytest_pveha.judge.records import FaultRecord, TestFacts
+from pytest_pveha.logbook.kinds import Seen
 from pytest_pveha.observe.storages import paths_back
 from pytest_pveha.readiness.checks import checks_about
-from pytest_pveha.record.kinds import Seen
 from tests.support.fake_site import fake, fake_node, fake_observer, state
 
 IMAGES = frozenset({"images"})

@@ -17,9 +17,9 @@ from pytest_pveha.handles.layout import Layout
 from pytest_pveha.handles.node import Node, SshAddresses
 from pytest_pveha.handles.rack_operator import RackOperator
 from pytest_pveha.handles.wire.ssh import CommandResult
+from pytest_pveha.logbook.operator_questions import OperatorInbox
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.questions import Contact
-from pytest_pveha.record.operator_questions import OperatorInbox
 from tests.support.fake_site import ManualClock, fake, fake_node, fake_site, printed, state
 
 PULLED = SwitchPulled("sw-ring", "switch-pulled-1", ("n1", "n2"), (0,), (1,), device=False)

@@ -14,7 +14,7 @@ from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.json_reply import JsonObject
 from pytest_pveha.inventory import load
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.record.journal import Line
+from pytest_pveha.logbook.journal import Line
 from pytest_pveha.run.plan import live_scene
 from tests.support.inventory_texts import REAL
 

@@ -25,7 +25,7 @@ from pytest_pveha.judge.measures.storage import (
     judge_worst_lost_span,
 )
 from pytest_pveha.judge.records import FaultRecord, TestFacts
-from pytest_pveha.record.kinds import Samples, Seen
+from pytest_pveha.logbook.kinds import Samples, Seen
 from tests.support.fake_site import fake_node
 from tests.support.known_site import KnownSite
 

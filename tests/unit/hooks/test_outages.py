@@ -10,7 +10,7 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.handles.guests.guest import Guest, Guests
 from pytest_pveha.hooks.outages import LiveOutage, Outages, rows
 from pytest_pveha.inventory import load
-from pytest_pveha.record.kinds import Samples
+from pytest_pveha.logbook.kinds import Samples
 
 SITE = load(Path(__file__).parents[3] / "inventories" / "sim-3node.yml")
 FIRST = SITE.model.ha_guests[0]

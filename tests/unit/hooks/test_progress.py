@@ -12,7 +12,7 @@ import pytest
 
 from pytest_pveha.hooks.progress import ActiveFaults, Progress
 from pytest_pveha.judge.caveats import NO_CONTENT
-from pytest_pveha.record.journal import Line
+from pytest_pveha.logbook.journal import Line
 from pytest_pveha.results.report.junit import PROPERTY
 from pytest_pveha.results.report.stored_verdict import JudgedTest
 from pytest_pveha.terms.finding import Finding

@@ -13,7 +13,7 @@ from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.measures.downtimes import judge_downtime
 from pytest_pveha.judge.measures.durations import judge_recovery_time
 from pytest_pveha.judge.records import TestFacts
-from pytest_pveha.record.rules import RULES
+from pytest_pveha.logbook.rules import RULES
 from pytest_pveha.terms import figures
 from pytest_pveha.terms.levels import Levels
 from tests.support.journal_builder import (

@@ -11,9 +11,9 @@ from pytest_pveha.judge import caveats
 from pytest_pveha.judge.classic import CLASSICS, ClassicOutcome, of_run, results
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.registry import MEASURES
-from pytest_pveha.judge.requirements import REQUIREMENTS, is_named
+from pytest_pveha.judge.statements import REQUIREMENTS, is_named
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.record.kinds import ClaimLine
+from pytest_pveha.logbook.kinds import ClaimLine
 from pytest_pveha.run.planning import catalogue
 from tests.corpus.journals import journal
 

@@ -12,7 +12,7 @@ from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.recovery_times import measured, updated
 from pytest_pveha.judge.schema import verdict_schema
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.record.kinds import ExpectLine, GuestOutlook, OutlookLine, RecoveryTimes, Timed, Trial
+from pytest_pveha.logbook.kinds import ExpectLine, GuestOutlook, OutlookLine, RecoveryTimes, Timed, Trial
 from pytest_pveha.results.history.entry import HistoryEntry, entry
 from pytest_pveha.results.report import come_back
 from pytest_pveha.results.report.stored_run import StoredRun

@@ -17,7 +17,7 @@ from pytest_pveha.judge.measures.resets import judge_reset_after as judged_reset
 from pytest_pveha.judge.measures.resets import judge_reset_after_last_feed as judged_last_feed
 from pytest_pveha.judge.measures.takeovers import judge_half_alive as judged_half_alive
 from pytest_pveha.judge.records import SECOND, FaultRecord, TestFacts
-from pytest_pveha.record.kinds import Samples, Seen
+from pytest_pveha.logbook.kinds import Samples, Seen
 
 NODE = {"node": "pve3"}
 

@@ -3,7 +3,7 @@
 from pytest_pveha.judge.guest_outages import without_doubles
 from pytest_pveha.judge.intervals import ValuePeriod
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.record.kinds import NEVER
+from pytest_pveha.logbook.kinds import NEVER
 from tests.corpus import journals
 
 RUNS_ON = (NEVER, NEVER)

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from pytest_pveha.judge.verdict import judge
+from pytest_pveha.logbook.kinds import Note, SnapshotLine
 from pytest_pveha.observe.state.configuration import POOL_WEAKENED
-from pytest_pveha.record.kinds import Note, SnapshotLine
 from pytest_pveha.run.closing import LEFT_ALONE
 from tests.support.journal_builder import Entry, accepted_run, chained
 

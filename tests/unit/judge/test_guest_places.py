@@ -15,7 +15,7 @@ from pytest_pveha.judge import Measure, claims, failed_requests, time_home
 from pytest_pveha.judge.measured import Measured, counted
 from pytest_pveha.judge.measures import guest_places
 from pytest_pveha.judge.records import FaultRecord, TestFacts
-from pytest_pveha.record.kinds import ClaimLine, Seen
+from pytest_pveha.logbook.kinds import ClaimLine, Seen
 
 S = 1_000_000_000
 VICTIM = {"node": "n1"}

@@ -9,7 +9,7 @@ from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.measures.durations import judge_recovery_time
 from pytest_pveha.judge.measures.resets import judge_power_spread
 from pytest_pveha.judge.records import TestFacts
-from pytest_pveha.record.kinds import FaultFired
+from pytest_pveha.logbook.kinds import FaultFired
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, ns, samples, seen, without
 
 

@@ -20,7 +20,7 @@ from pytest_pveha.judge.outages import hidden, outages
 from pytest_pveha.judge.phases import phases
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.registry import Definition
-from pytest_pveha.record.kinds import Samples
+from pytest_pveha.logbook.kinds import Samples
 from tests.support.journal_builder import TEST, Entry, S, accepted_run, chained, changed, fault, ns, samples, seen
 
 LIMIT = 2 * S

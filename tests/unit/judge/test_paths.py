@@ -13,7 +13,7 @@ from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.measured import compare
 from pytest_pveha.judge.measures import paths
 from pytest_pveha.judge.records import TestFacts
-from pytest_pveha.record.kinds import PathLine
+from pytest_pveha.logbook.kinds import PathLine
 from pytest_pveha.results.report.paths import matrix
 from tests.support.journal_builder import TEST, Entry, S, accepted_run, chained
 

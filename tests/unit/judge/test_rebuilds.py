@@ -15,9 +15,9 @@ from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.measures.rebuilds import BEFORE, REBUILDING, Writes
 from pytest_pveha.judge.one_test import TestVerdict, judged
 from pytest_pveha.judge.records import RunFacts, TestFacts
-from pytest_pveha.judge.requirements import REQUIREMENTS, answers
-from pytest_pveha.record import latency
-from pytest_pveha.record.kinds import ClaimLine, ExpectLine, LoadLine, LoadWindow, RunOpen
+from pytest_pveha.judge.statements import REQUIREMENTS, answers
+from pytest_pveha.logbook import latency
+from pytest_pveha.logbook.kinds import ClaimLine, ExpectLine, LoadLine, LoadWindow, RunOpen
 from pytest_pveha.terms.levels import Levels
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, fault, ns, seen
 

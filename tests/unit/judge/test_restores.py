@@ -9,7 +9,7 @@ import pytest
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.measures.restores import judge_backup_age, judge_restore_time, tier_restore
 from pytest_pveha.judge.records import SECOND, FaultRecord, TestFacts
-from pytest_pveha.record.kinds import BackupLine, ClaimLine, ExpectLine
+from pytest_pveha.logbook.kinds import BackupLine, ClaimLine, ExpectLine
 
 MARKS = {"marks": ["vm:101 is restored", "the copy of vm:101 answers inside"]}
 

@@ -15,9 +15,9 @@ from pytest_pveha.judge.measures.downtimes import judge_downtime
 from pytest_pveha.judge.records import SECOND
 from pytest_pveha.judge.rules import RULES, SINCE, WATCHERS
 from pytest_pveha.judge.verdict import judge
+from pytest_pveha.logbook.kinds import SceneGuest, SceneLine, TaskRecord, Took
+from pytest_pveha.logbook.latency import step
 from pytest_pveha.observe.watchers.registry import named
-from pytest_pveha.record.kinds import SceneGuest, SceneLine, TaskRecord, Took
-from pytest_pveha.record.latency import step
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.terminal import summary_lines
 from tests.support.found import codes, subjects

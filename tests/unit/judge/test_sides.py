@@ -18,7 +18,7 @@ from pytest_pveha.judge.measures import durations, process_overlaps, quorum, res
 from pytest_pveha.judge.phases import phases
 from pytest_pveha.judge.records import TestFacts
 from pytest_pveha.judge.registry import MEASURES
-from pytest_pveha.record.kinds import AuditLine, ClaimLine
+from pytest_pveha.logbook.kinds import AuditLine, ClaimLine
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, fault, ns, samples, seen
 
 NODES = {"nodes": ["pve1", "pve2"]}

@@ -13,7 +13,7 @@ from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.measured import Measured, compare
 from pytest_pveha.judge.measures.slowness import ENOUGH, QUICK, judge_answer_slowdown
 from pytest_pveha.judge.records import TestFacts
-from pytest_pveha.record.latency import counts, span, step
+from pytest_pveha.logbook.latency import counts, span, step
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, ns
 
 MS = 1_000_000

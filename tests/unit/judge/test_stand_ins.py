@@ -10,7 +10,7 @@ from pytest_pveha.judge import fault_findings, stand_ins
 from pytest_pveha.judge.claims import evaluate
 from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.stand_ins import labelled, needs_note
-from pytest_pveha.record.kinds import ClaimLine
+from pytest_pveha.logbook.kinds import ClaimLine
 from pytest_pveha.results.report.causes import GuestNames
 from tests.support.journal_builder import TEST, Entry, accepted_run, chained, changed
 from tests.unit.judge.test_timing_probes import probed

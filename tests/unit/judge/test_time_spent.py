@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from pytest_pveha.clock import SECOND
 from pytest_pveha.judge.records import FaultRecord, RunFacts
 from pytest_pveha.judge.time_spent import spent
-from pytest_pveha.record.journal import Line
-from pytest_pveha.record.kinds import RunClose
+from pytest_pveha.logbook.journal import Line
+from pytest_pveha.logbook.kinds import RunClose
 
 
 @dataclass

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pytest_pveha.judge.verdict import EMPTY, judge
-from pytest_pveha.record.kinds import TestClose, TestOpen, Trial
+from pytest_pveha.logbook.kinds import TestClose, TestOpen, Trial
 from pytest_pveha.terms import left_out
 from tests.support.journal_builder import Entry, chained, run_open
 

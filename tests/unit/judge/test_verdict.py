@@ -14,7 +14,7 @@ from jsonschema import Draft202012Validator
 from pytest_pveha.judge.schema import verdict_schema
 from pytest_pveha.judge.timeline import timelines
 from pytest_pveha.judge.verdict import Verdict, dump, exit_code, judge
-from pytest_pveha.record.kinds import KINDS
+from pytest_pveha.logbook.kinds import KINDS
 from pytest_pveha.terms.finding import Finding
 from tests.support.journal_builder import (
     TEST,

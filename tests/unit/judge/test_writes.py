@@ -18,7 +18,16 @@ from pytest_pveha.judge.rules.forgotten_writes import forgotten_writes
 from pytest_pveha.judge.rules.harm_to_bystanders import harm_to_bystanders
 from pytest_pveha.judge.rules.runs_on_two_nodes import _lives_at_once
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.record.kinds import KINDS, ClaimLine, LedgerLine, SceneCanary, SceneGuest, SceneLine, Seen, TaskRecord
+from pytest_pveha.logbook.kinds import (
+    KINDS,
+    ClaimLine,
+    LedgerLine,
+    SceneCanary,
+    SceneGuest,
+    SceneLine,
+    Seen,
+    TaskRecord,
+)
 from tests.support.fuzzing import tries
 from tests.support.journal_builder import FAULT_AT, TEST, S, accepted_run, chained, changed, claim, ns
 

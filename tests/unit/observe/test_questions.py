@@ -12,9 +12,9 @@ import pytest
 from pytest_pveha.clock import SECOND, Clock, LiveClock
 from pytest_pveha.errors import PreflightRefused, ProtocolError, SiteError, StopAsked
 from pytest_pveha.handles.rack_operator import RackOperator
+from pytest_pveha.logbook.operator_questions import OperatorAnswer, OperatorInbox, Question
 from pytest_pveha.observe.operator import ask_operator
 from pytest_pveha.observe.questions import Contact, Questions
-from pytest_pveha.record.operator_questions import OperatorAnswer, OperatorInbox, Question
 from tests.support.fake_site import ManualClock, fake_observer
 
 RUN = "0a1b2c3d"

@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 
 from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.records import SECOND
+from pytest_pveha.logbook.kinds import KINDS
 from pytest_pveha.observe.watchers.streaks import Streaks
-from pytest_pveha.record.kinds import KINDS
 from tests.support.journal_builder import TEST, Entry, chained
 
 EVERY = 2 * SECOND

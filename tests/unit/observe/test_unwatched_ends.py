@@ -8,8 +8,8 @@ from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.guest_history import ends
 from pytest_pveha.judge.guest_outages import broken_tests
 from pytest_pveha.judge.guest_stops import guest_stops
+from pytest_pveha.logbook.kinds import AuditLine
 from pytest_pveha.observe.watchers.guest_processes import GuestProcesses
-from pytest_pveha.record.kinds import AuditLine
 from pytest_pveha.terms.move_harm import CRASHED
 from tests.corpus import journals
 from tests.support.provision_kit import Played

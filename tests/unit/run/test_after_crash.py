@@ -18,13 +18,13 @@ from pytest_pveha.clock import LiveClock
 from pytest_pveha.judge.gathering import gather
 from pytest_pveha.judge.recovery_times import measured
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.record.evidence import seal
-from pytest_pveha.record.evidence.manifest import check_manifest
-from pytest_pveha.record.journal import read
-from pytest_pveha.record.kinds import SnapshotLine
-from pytest_pveha.record.lease import Lease
-from pytest_pveha.record.open_runs import open_runs
-from pytest_pveha.record.unsealed import UnsealedRun, UnsealedRuns
+from pytest_pveha.logbook.evidence import seal
+from pytest_pveha.logbook.evidence.manifest import check_manifest
+from pytest_pveha.logbook.journal import read
+from pytest_pveha.logbook.kinds import SnapshotLine
+from pytest_pveha.logbook.lease import Lease
+from pytest_pveha.logbook.open_runs import open_runs
+from pytest_pveha.logbook.unsealed import UnsealedRun, UnsealedRuns
 from pytest_pveha.results.history import history
 from pytest_pveha.run import after_crash
 from pytest_pveha.run.after_crash import CrashedRuns

@@ -16,7 +16,7 @@ from pytest_pveha.cli import main
 from pytest_pveha.cli.commands.approve import RISKS_UNKNOWN
 from pytest_pveha.errors import UnsafeTarget, UsageError
 from pytest_pveha.inventory import InventoryFile, load, node_digest
-from pytest_pveha.record.evidence import sshsig
+from pytest_pveha.logbook.evidence import sshsig
 from pytest_pveha.run.approval import NAMESPACE, approve, approved, needed
 from pytest_pveha.run.plan import PlannedTest, PlanScene, canonical, plan
 from pytest_pveha.scenario.destructive_marker import Declared

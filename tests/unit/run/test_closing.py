@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from pytest_pveha.logbook.journal import Line
+from pytest_pveha.logbook.kinds import AboutFault, AuditLine, ChangeLine, FaultPlan, LineData, Note
 from pytest_pveha.observe.state.at_the_end import WhatDiffers
 from pytest_pveha.observe.state.configuration import LOST, UNEXPLAINED
-from pytest_pveha.record.journal import Line
-from pytest_pveha.record.kinds import AboutFault, AuditLine, ChangeLine, FaultPlan, LineData, Note
 from pytest_pveha.run import closing
 from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.levels import Levels

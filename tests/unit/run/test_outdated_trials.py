@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_pveha.run.stage.trials import may_change_networks
+from pytest_pveha.run.preparation.trials import may_change_networks
 from tests.support.journal_builder import Entry, chained
 
 

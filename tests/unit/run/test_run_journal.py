@@ -8,8 +8,8 @@ import pytest
 
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import Unrecorded
-from pytest_pveha.record.journal import Journal, read
-from pytest_pveha.record.kinds import RunOpen
+from pytest_pveha.logbook.journal import Journal, read
+from pytest_pveha.logbook.kinds import RunOpen
 from pytest_pveha.run.run_journal import RunJournal
 
 

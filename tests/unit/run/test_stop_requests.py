@@ -12,7 +12,7 @@ import pytest
 from pytest_pveha.errors import Unreachable
 from pytest_pveha.faults.safety.dead_man import STOP, STORE
 from pytest_pveha.handles.guests.guest import Nodes
-from pytest_pveha.record.lease import Lease
+from pytest_pveha.logbook.lease import Lease
 from pytest_pveha.run.stop_requests import ASK_NODES, StopRequests
 from tests.support.fake_site import fake_observer
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_pveha.record.latency import step
+from pytest_pveha.logbook.latency import step
 from pytest_pveha.scenario.answer_times import AnswerTimes
 
 

@@ -11,7 +11,7 @@ import pytest
 import pytest_pveha
 from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.judge import endings
-from pytest_pveha.record import kinds
+from pytest_pveha.logbook import kinds
 from pytest_pveha.run.ending import Ending
 from pytest_pveha.terms.refusals import NO_SPARE_PATH, refusal
 

@@ -1,7 +1,7 @@
 """Bugs of released records. Each function puts one back into the process from which a site's commands are forked."""
 
 from pytest_pveha.acceptance import changes, requirements
-from pytest_pveha.acceptance.evidence import Evidence
+from pytest_pveha.acceptance.what_counts import Evidence
 from pytest_pveha.terms.watched_packages import Proofs
 
 

@@ -10,7 +10,7 @@ from pytest_pveha.clock import LiveClock
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.inventory import load
-from pytest_pveha.record.operator_questions import OperatorAnswer, OperatorInbox, Question, login
+from pytest_pveha.logbook.operator_questions import OperatorAnswer, OperatorInbox, Question, login
 from tests.simulated.cli.commands.cli_kit import Realish, Shell
 from tests.support.real_style import write
 

@@ -174,7 +174,7 @@ def test_no_consent_is_no_obstacle_to_looking(realish: Realish, tmp_path: Path) 
 @pytest.mark.slow
 def test_a_site_with_something_unhealed_is_not_ready(shell: Shell, tmp_path: Path) -> None:
     """The register of open runs is looked at, and the command that heals is named."""
-    from pytest_pveha.record.open_runs import open_runs
+    from pytest_pveha.logbook.open_runs import open_runs
 
     open_runs(load(SIMULATED).key, shell.environment).add(tmp_path / "run")
     done = shell.pveha("check", SIMULATED)

@@ -16,10 +16,10 @@ from pytest_pveha.faults.power import PowerCut
 from pytest_pveha.handles.connect import connect
 from pytest_pveha.handles.sim_client.process import attach, start
 from pytest_pveha.inventory import load
+from pytest_pveha.logbook.journal import Journal, read
+from pytest_pveha.logbook.open_runs import open_runs
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.snapshot import take, with_settings
-from pytest_pveha.record.journal import Journal, read
-from pytest_pveha.record.open_runs import open_runs
 from tests.simulated.cli.commands.cli_kit import BACKSTOP, SIMULATED, Shell
 
 
@@ -208,7 +208,7 @@ def test_a_simulated_site_that_is_gone_took_its_trouble_with_it(broken: Broken) 
 
 def test_a_site_in_use_is_left_alone(broken: Broken) -> None:
     """While another process holds the site, nothing is healed under its feet; exit code 6."""
-    from pytest_pveha.record.lease import Lease
+    from pytest_pveha.logbook.lease import Lease
 
     lease = Lease(load(broken.inventory).key, broken.shell.environment)
     lease.take()
@@ -223,7 +223,7 @@ def test_a_site_in_use_is_left_alone(broken: Broken) -> None:
 
 SUPERVISOR = """
 import sys
-from pytest_pveha.record.lease import Lease
+from pytest_pveha.logbook.lease import Lease
 Lease(sys.argv[1]).take()
 print("healing f1 (PowerCut), which was injected")
 print("not yet: f1 healed: the BMC of pve1 says off", flush=True)

@@ -17,7 +17,7 @@ import pytest
 
 from pytest_pveha.handles.sim_client.process import Embedded, start
 from pytest_pveha.inventory import load
-from pytest_pveha.record.evidence import sshsig
+from pytest_pveha.logbook.evidence import sshsig
 from tests.contract.test_ssh import Server, public
 from tests.simulated.cli.commands.cli_kit import BACKSTOP, SIMULATED, Done, Shell, new_shell
 from tests.simulated.cli.commands.new_user import add_consent

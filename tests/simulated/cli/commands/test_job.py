@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from pytest_pveha.inventory import load
-from pytest_pveha.record.evidence import sshsig
+from pytest_pveha.logbook.evidence import sshsig
 from pytest_pveha.run import run_list
 from pytest_pveha.run.present import look
 from pytest_pveha.run.read_only import visited

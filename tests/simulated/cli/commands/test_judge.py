@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from pytest_pveha.judge.verdict import dump, judge
-from pytest_pveha.record.journal import read
+from pytest_pveha.logbook.journal import read
 from tests.simulated.cli.commands.cli_kit import Shell
 
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from pytest_pveha.record.journal import read
+from pytest_pveha.logbook.journal import read
 from pytest_pveha.terms.durations import length
 from tests.simulated.cli.commands.cli_kit import Done, Shell
 from tests.simulated.cli.commands.new_user import add_consent

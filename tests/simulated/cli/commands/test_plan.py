@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from ruamel.yaml import YAML
 
-from pytest_pveha.record.evidence import sshsig
+from pytest_pveha.logbook.evidence import sshsig
 from pytest_pveha.results.report.wrapping import wrapped
 from pytest_pveha.run.plan import canonical, digest
 from pytest_pveha.sim.defects import DEFECTS

@@ -13,10 +13,10 @@ from pytest_pveha.handles.wire.first_contact import certificate
 from pytest_pveha.inventory import load
 from pytest_pveha.inventory.cluster import Api
 from pytest_pveha.inventory.values import host_port
+from pytest_pveha.logbook.journal import Journal
+from pytest_pveha.logbook.open_runs import open_runs
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.snapshot import take
-from pytest_pveha.record.journal import Journal
-from pytest_pveha.record.open_runs import open_runs
 from pytest_pveha.run.read_only import visited
 from tests.simulated.cli.commands.cli_kit import Done, Shell
 from tests.simulated.cli.commands.test_init import INSIDE, Somebody, undescribed

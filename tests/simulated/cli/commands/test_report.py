@@ -13,8 +13,8 @@ import pytest
 from pytest_pveha.clock import LiveClock
 from pytest_pveha.errors import EvidenceError, UsageError
 from pytest_pveha.judge.verdict import dump, judge
-from pytest_pveha.record.evidence.seal import seal
-from pytest_pveha.record.journal import Journal, read
+from pytest_pveha.logbook.evidence.seal import seal
+from pytest_pveha.logbook.journal import Journal, read
 from pytest_pveha.results import history
 from pytest_pveha.results.report.pdf import pdf, require
 from tests.simulated.cli.commands.cli_kit import Shell

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pytest_pveha.inventory import load
-from pytest_pveha.record.lease import Lease
+from pytest_pveha.logbook.lease import Lease
 from tests.simulated.cli.commands.cli_kit import SIMULATED, Shell
 
 

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from pytest_pveha.judge.verdict import dump, judge
-from pytest_pveha.record.evidence.seal import seal
-from pytest_pveha.record.journal import read
+from pytest_pveha.logbook.evidence.seal import seal
+from pytest_pveha.logbook.journal import read
 from tests.simulated.cli.commands.cli_kit import Done, Shell
 from tests.support.closed_ports import closed_port
 from tests.support.timestamp_authority import DAY, Authority, serving

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from pytest_pveha.judge.verdict import dump, judge
-from pytest_pveha.record.evidence.seal import seal
-from pytest_pveha.record.evidence.sshsig import allowed_signers, throwaway_key
-from pytest_pveha.record.journal import read
+from pytest_pveha.logbook.evidence.seal import seal
+from pytest_pveha.logbook.evidence.sshsig import allowed_signers, throwaway_key
+from pytest_pveha.logbook.journal import read
 from tests.simulated.cli.commands.cli_kit import Shell
 
 SIGNER = "acceptance@example.org"

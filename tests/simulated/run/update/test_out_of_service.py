@@ -5,7 +5,7 @@ import pytest
 from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.faults.safety.objections.survey import Terms
 from pytest_pveha.handles.cluster.cluster import RunningTask
-from pytest_pveha.record.open_runs import awaited_node
+from pytest_pveha.logbook.open_runs import awaited_node
 from pytest_pveha.staging.moves.changes import Unproven
 from tests.simulated.staging.moves.night_kit import HOME, TEST_GUEST, Night, guest, local
 from tests.support.servers_kit import shell

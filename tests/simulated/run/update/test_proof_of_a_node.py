@@ -8,7 +8,7 @@ import pytest
 from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.judge import updated_versions
 from pytest_pveha.judge.records import RunFacts
-from pytest_pveha.record.kinds import NodeUpdate, Trial, UpdateBaseline, UpdatedSoftware
+from pytest_pveha.logbook.kinds import NodeUpdate, Trial, UpdateBaseline, UpdatedSoftware
 from pytest_pveha.results.report.watched_update import result_of
 from pytest_pveha.run.update import proof
 

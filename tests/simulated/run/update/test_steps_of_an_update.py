@@ -10,9 +10,9 @@ from pytest_pveha.faults.update import NodeUpdated
 from pytest_pveha.handles.nodes.boot import NETWORK
 from pytest_pveha.handles.nodes.system import SCHEDULED
 from pytest_pveha.hooks.update import UpdateSession
+from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.observe.progress import STALLED
 from pytest_pveha.observe.state.snapshot import take_with_retries
-from pytest_pveha.record.kinds import Trial
 from pytest_pveha.run.assignment import Staging
 from pytest_pveha.run.update.node_steps import NodeSteps
 from pytest_pveha.run.update.record import UpdateRecord

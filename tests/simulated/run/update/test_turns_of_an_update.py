@@ -7,7 +7,7 @@ import pytest
 
 from pytest_pveha.errors import UnsafeTarget
 from pytest_pveha.hooks.update import UpdateSession
-from pytest_pveha.record.kinds import NodeUpdate, UpdateBaseline
+from pytest_pveha.logbook.kinds import NodeUpdate, UpdateBaseline
 from pytest_pveha.run.assignment import Staging
 from pytest_pveha.run.update import turns
 from pytest_pveha.run.update.due import NodeSoftware

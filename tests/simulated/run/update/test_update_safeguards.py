@@ -12,7 +12,7 @@ from pytest_pveha.errors import PreflightRefused
 from pytest_pveha.faults.update import NodeUpdated
 from pytest_pveha.faults.update_command import UpdateCommand, filled
 from pytest_pveha.hooks.update import UpdateSession
-from pytest_pveha.record.open_runs import awaited_node
+from pytest_pveha.logbook.open_runs import awaited_node
 from pytest_pveha.run.evacuations import Evacuations
 from pytest_pveha.run.update.request import UpdateRequest
 from pytest_pveha.sim.defects.site import Site

@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from pytest_pveha.record.later_heals import read_with_heals
+from pytest_pveha.logbook.later_heals import read_with_heals
 from pytest_pveha.staging.moves import rebalancing
 from tests import oracle
 from tests.simulated.run.update.update_kit import TOUCH, Shop, small_site, until

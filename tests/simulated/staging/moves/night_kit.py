@@ -14,7 +14,7 @@ from pytest_pveha.observe.failover.evacuation import Allowance
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.run.assignment import Staging
 from pytest_pveha.run.evacuations import Evacuations
-from pytest_pveha.run.stage import Stage
+from pytest_pveha.run.preparation import Stage
 from pytest_pveha.sim.defects.site import Site
 from pytest_pveha.staging.moves.changes import left_in
 from pytest_pveha.staging.moves.guarded_moves import GuardedMoves

@@ -7,8 +7,8 @@ import pytest
 from pytest_pveha.errors import HealFailed
 from pytest_pveha.faults.guest import GuestKilled, GuestMoved
 from pytest_pveha.handles.cluster.cluster import Cluster
+from pytest_pveha.logbook.kinds import FaultPlan, Note
 from pytest_pveha.observe.observer import Observer
-from pytest_pveha.record.kinds import FaultPlan, Note
 from pytest_pveha.staging.healing.site_as_found import heal_site
 from tests.simulated.staging.moves.night_kit import HOME, Night, guest
 from tests.simulated.staging.moves.test_changes_before_a_fault import (

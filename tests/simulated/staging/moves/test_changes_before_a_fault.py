@@ -7,12 +7,12 @@ from dataclasses import replace
 import pytest
 
 from pytest_pveha.faults.catalogue import Faults
+from pytest_pveha.logbook.kinds import FaultPlan, Note, SnapshotLine
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.at_the_end import compare
 from pytest_pveha.observe.state.before_a_fault import remember_peoples_changes
 from pytest_pveha.observe.state.snapshot import Snapshot, take_with_retries
 from pytest_pveha.observe.state.started_at_boot import started_by_people
-from pytest_pveha.record.kinds import FaultPlan, Note, SnapshotLine
 from pytest_pveha.sim.world.configs import config_of
 from pytest_pveha.sim.world.model import Guest
 from pytest_pveha.staging.healing.since_the_run import recall

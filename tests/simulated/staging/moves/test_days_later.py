@@ -5,10 +5,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from pytest_pveha.logbook.kinds import ChangeLine, FaultPlan, NodeUpdate, RunOpen, SnapshotLine
 from pytest_pveha.observe.state import settings
 from pytest_pveha.observe.state.attribution import settings_as_left
 from pytest_pveha.observe.state.snapshot import take
-from pytest_pveha.record.kinds import ChangeLine, FaultPlan, NodeUpdate, RunOpen, SnapshotLine
 from pytest_pveha.staging.healing.since_the_run import recall
 from pytest_pveha.staging.moves.failback import keep_ha_away
 from tests.simulated.staging.moves.night_kit import HOME, Night, guest, local

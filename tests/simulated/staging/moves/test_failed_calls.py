@@ -10,9 +10,9 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import HealFailed, Interrupted, NotMet, PreflightRefused, Unreachable
 from pytest_pveha.faults.safety.dead_man import DeadMen
 from pytest_pveha.handles.cluster.cluster import Cluster
+from pytest_pveha.logbook.kinds import FaultInject, Trial
 from pytest_pveha.observe.progress import TRIES
 from pytest_pveha.observe.state.snapshot import take
-from pytest_pveha.record.kinds import FaultInject, Trial
 from pytest_pveha.staging.healing.site_as_found import heal_site
 from pytest_pveha.staging.moves import guarded_moves, maintenance, undo
 from pytest_pveha.staging.moves.changes import Unproven

@@ -5,7 +5,7 @@ import pytest
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import PreflightRefused, StopAsked, Unreachable
 from pytest_pveha.handles.cluster.cluster import Cluster
-from pytest_pveha.record.kinds import AboutFault, FaultPlan
+from pytest_pveha.logbook.kinds import AboutFault, FaultPlan
 from pytest_pveha.staging.moves.later_watch import EXPLAINS
 from tests.simulated.staging.moves.night_kit import HOME, Night, freeze, guest, local
 

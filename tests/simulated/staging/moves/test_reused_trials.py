@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_pveha.record.kinds import FaultInject, Trial
+from pytest_pveha.logbook.kinds import FaultInject, Trial
 from tests.simulated.staging.moves.night_kit import HOME, Night, guest
 from tests.simulated.staging.moves.test_failed_calls import with_trial
 

@@ -4,7 +4,7 @@ import pytest
 
 from pytest_pveha.errors import HealFailed, PreflightRefused
 from pytest_pveha.faults.safety.runs_on_nodes import remembered
-from pytest_pveha.record.kinds import StageLine
+from pytest_pveha.logbook.kinds import StageLine
 from pytest_pveha.sim.servers import storage_facts
 from pytest_pveha.sim.servers.commands import new_guests
 from pytest_pveha.staging.moves.changes import Created

@@ -12,8 +12,8 @@ import pytest
 from pytest_pveha.faults.rooms import SwitchLoss
 from pytest_pveha.faults.storage import StorageCut
 from pytest_pveha.judge.verdict import Verdict, dump, judge
-from pytest_pveha.record.evidence.manifest import write_manifest
-from pytest_pveha.record.rules import RULES
+from pytest_pveha.logbook.evidence.manifest import write_manifest
+from pytest_pveha.logbook.rules import RULES
 from pytest_pveha.results.history import History, history, plain
 from pytest_pveha.results.report.coverage import lines
 from pytest_pveha.results.report.stored_verdict import CoverageMap

@@ -11,7 +11,7 @@ import pytest
 
 from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.judge.coverage import Cell, Proof
-from pytest_pveha.record.kinds import RecoveryTimes, Timed
+from pytest_pveha.logbook.kinds import RecoveryTimes, Timed
 from pytest_pveha.results.history import History, history
 from pytest_pveha.results.history.entry import HistoryEntry, PastRun
 from pytest_pveha.run.opening import newest_restores

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.record.evidence.manifest import write_manifest
+from pytest_pveha.logbook.evidence.manifest import write_manifest
 from pytest_pveha.results.history import read_runs, remember, runs
 from pytest_pveha.results.history.entry import HistoryEntry
 from pytest_pveha.results.history.folder import read_folder

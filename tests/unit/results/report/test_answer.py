@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_pveha.record.kinds import Timed
+from pytest_pveha.logbook.kinds import Timed
 from pytest_pveha.results.report.answer import KnownSite, answer
 from pytest_pveha.results.report.causes import GuestNames
 from pytest_pveha.results.report.stored_verdict import JudgedTest

@@ -5,13 +5,13 @@ from __future__ import annotations
 from itertools import chain
 
 from pytest_pveha.cli.commands.report import FRAMEWORKS
-from pytest_pveha.judge.requirements import REQUIREMENTS
+from pytest_pveha.judge.statements import REQUIREMENTS
 from pytest_pveha.results.report.badges import badge
 from pytest_pveha.results.report.controls import frameworks, supported
 from pytest_pveha.results.report.stored_verdict import StoredVerdict
 from tests.support import report_samples as samples
 from tests.support.report_samples import report_html
-from tests.unit.judge.test_requirements import there
+from tests.unit.judge.test_statements import there
 from tests.unit.results.report.test_html import Page
 
 CONTROLS = list(chain.from_iterable(framework.controls for framework in frameworks().values()))

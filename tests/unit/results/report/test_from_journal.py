@@ -14,10 +14,10 @@ from hypothesis import strategies as st
 from pytest_pveha.cli import main
 from pytest_pveha.judge.timeline import timelines
 from pytest_pveha.judge.verdict import dump, judge
-from pytest_pveha.record.evidence import sshsig
-from pytest_pveha.record.evidence.seal import seal
-from pytest_pveha.record.evidence.verify import verify_run
-from pytest_pveha.record.journal import read
+from pytest_pveha.logbook.evidence import sshsig
+from pytest_pveha.logbook.evidence.seal import seal
+from pytest_pveha.logbook.evidence.verify import verify_run
+from pytest_pveha.logbook.journal import read
 from pytest_pveha.results.report import junit
 from pytest_pveha.results.report.stored_run import StoredRun
 from pytest_pveha.results.report.stored_verdict import JudgedTest

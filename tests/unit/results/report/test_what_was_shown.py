@@ -14,7 +14,7 @@ from pytest_pveha.clock import SECOND
 from pytest_pveha.hooks.html_page import seconds_of
 from pytest_pveha.judge import caveats
 from pytest_pveha.judge.verdict import judge
-from pytest_pveha.record.journal import Line, read
+from pytest_pveha.logbook.journal import Line, read
 from pytest_pveha.results.report import junit, markdown, results
 from pytest_pveha.results.report.badges import of_test
 from pytest_pveha.results.report.findings import findings

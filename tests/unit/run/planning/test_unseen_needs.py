@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
+from pytest_pveha.logbook.kinds import Trial
 from pytest_pveha.observe.failover.evacuation import Evacuation
-from pytest_pveha.record.kinds import Trial
 from pytest_pveha.run.planning.unseen_needs import RecoveredGuest, unseen_needs
 
 DB = RecoveredGuest("vm:101", "pve1", ["pve2"], {"lun"}, has_network_probe=True)

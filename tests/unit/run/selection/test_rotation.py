@@ -13,7 +13,7 @@ from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.hooks.selected_tests import SelectedTests
 from pytest_pveha.inventory.workload import Guest
 from pytest_pveha.judge.coverage import Cell, Proof
-from pytest_pveha.record.kinds import LastRestore
+from pytest_pveha.logbook.kinds import LastRestore
 from pytest_pveha.results.history import History
 from pytest_pveha.results.history.agenda import Agenda
 from pytest_pveha.results.history.entry import HistoryEntry, PastRun

@@ -14,7 +14,7 @@ import pytest
 
 from pytest_pveha import linux
 from pytest_pveha.errors import PreflightRefused
-from pytest_pveha.record.open_runs import state_home
+from pytest_pveha.logbook.open_runs import state_home
 from pytest_pveha.staging.healing.supervisor import Supervisor
 
 DYING = """

@@ -1,0 +1,971 @@
+"""The rules for what counts. ``requirements.py`` has the rules for what that proves. Neither reads a file or a clock.
+
+The rules are numbered as in docs/reference/acceptance.md, "What counts as proven".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from datetime import date, datetime, timedelta
+from functools import cache, cached_property
+from typing import Final
+
+from pytest_pveha.acceptance.changes import Versions, is_older
+from pytest_pveha.acceptance.concessions import other_drills, tightened
+from pytest_pveha.acceptance.sources import MissingRun, Result, SourceRun
+from pytest_pveha.acceptance.stored import Json, Setting, Topic, settings_of
+from pytest_pveha.faults.safety.objections import backups, data, guests, ourselves, votes
+from pytest_pveha.faults.safety.objections.codes import CAUSES, ObjectionKind
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.inventory.standby import ALL_TIERS
+from pytest_pveha.judge import caveats, classic, shown_on_nodes
+from pytest_pveha.judge.recovery_times import SUDDEN_LOSSES
+from pytest_pveha.judge.statements import is_named
+from pytest_pveha.logbook.kinds import GuestOutlook
+from pytest_pveha.readiness.ceph import ONLY_REBALANCES
+from pytest_pveha.readiness.check import REGISTERED
+from pytest_pveha.results.comparison.changes import digests_differ
+from pytest_pveha.results.overview.site import DeclaredSite
+from pytest_pveha.results.report.values import Forecast, InTime, Outcome
+from pytest_pveha.results.report.words import is_readiness_check
+from pytest_pveha.run import evacuations
+from pytest_pveha.run.interlock_check import INTERLOCK
+from pytest_pveha.run.present import CheckAnswer, PresentSite
+from pytest_pveha.run.selection.needs import outdated_reasons
+from pytest_pveha.run.selection.waivers import waiver_of
+from pytest_pveha.scenario import objectives
+from pytest_pveha.scenario.target_needs import ha_guests
+from pytest_pveha.terms import left_out, refusals
+from pytest_pveha.terms.boot_settings import changed_settings
+from pytest_pveha.terms.finding import Code, Finding
+from pytest_pveha.terms.pytest_ids import target_of, without_file, without_target
+from pytest_pveha.terms.replaced_guests import is_replaced
+from pytest_pveha.terms.verdicts import ALERTS, COME_BACK, END, GATE
+from pytest_pveha.terms.watched_packages import Proofs
+
+EARLY: Final = 0.9
+"""The part of the interval after which a job renews a proof. A weekly job then renews a quarter's before it expires."""
+
+LOSSES: Final = SUDDEN_LOSSES.union(
+    ("power-cut-by-peer", "daemon-killed", "daemons-frozen", "service-stopped"),
+    ("room-cut", "room-power-cut", "feed-cut"),
+)
+"""The kinds of fault that can take a node down without warning."""
+OF_A_FAILOVER: Final = (Topic.COROSYNC, Topic.FENCING, Topic.WATCHDOG)
+OF_A_FORECAST: Final = (Topic.COROSYNC, Topic.FENCING, Topic.SCHEDULER, Topic.WORKERS)
+DEPENDS_ON: Final[Mapping[str, tuple[Topic, ...]]] = {
+    **dict.fromkeys(LOSSES, OF_A_FAILOVER),
+    **dict.fromkeys(("link-loss", "qdevice-loss"), (Topic.COROSYNC,)),
+    **dict.fromkeys(("clean-reboot", "clean-power-off"), (Topic.SHUTDOWN_POLICY, Topic.MIGRATION)),
+    **dict.fromkeys(("guest-moved", "maintenance"), (Topic.MIGRATION,)),
+    **dict.fromkeys(("osd-killed", "osd-lost", "ceph-network-cut"), (Topic.CEPH, Topic.CEPH_POOL)),
+    "guest-restored": (Topic.BACKUP_STORAGE,),
+}
+"""Kind of fault → the settings that its proof depends on."""
+_REOPENED_WITH: Final[Mapping[str, Proofs]] = {
+    **dict.fromkeys((*LOSSES, "link-loss", "qdevice-loss"), Proofs.FAILOVER),
+    **dict.fromkeys(("clean-reboot", "clean-power-off", "guest-moved", "maintenance"), Proofs.MIGRATION),
+    **dict.fromkeys(("osd-killed", "osd-lost"), Proofs.OSD),
+    "guest-restored": Proofs.RESTORE,
+}
+"""Kind of fault → the proofs whose packages its own proof depends on. Any other kind depends on all packages."""
+
+TRIES: Final = 2
+"""How many runs a job spends on something in vain, as long as the inventory and the cluster stay the same."""
+
+
+def _names(*codes: Code) -> frozenset[str]:
+    return frozenset(code.name for code in codes)
+
+
+_NO_ROOM_FOR_A_COPY: Final = _names(backups.NO_SPACE, backups.NO_MEMORY)
+_PRECAUTIONS: Final = _NO_ROOM_FOR_A_COPY | _names(
+    guests.NO_MEMORY, ourselves.BLIND, data.NEEDED, data.TOO_FULL, votes.SPLIT_BRAIN
+)
+"""The interlock's objections that protect a test, and show no defect of the site."""
+_BROKEN_PARTS: Final = _names(
+    refusals.SITE_UNREADABLE,
+    refusals.ALREADY_DOWN,
+    refusals.WATCHDOG_UNARMED,
+    refusals.POWER_CONTROL_UNUSABLE,
+    refusals.NO_BACKUP,
+)
+"""The refusals of a fault itself that the cluster causes."""
+_OBSTACLES: Final = _NO_ROOM_FOR_A_COPY | _names(
+    *(left_out.UNPROVABLE, left_out.SPARES_PRODUCTION, left_out.NOT_APPLICABLE, left_out.RULED_OUT),
+    *(refusals.NO_BACKUP, refusals.RESTORE_DENIED, refusals.COPY_NOT_ISOLATED, data.TOO_FULL, votes.SPLIT_BRAIN),
+)
+"""Why a test can't run until somebody changes the site. Neither can one that lacks a need of its target."""
+TOO_COSTLY: Final = evacuations.NOT_GRANTED | _names(evacuations.DOWNTIME_NOT_GRANTED)
+CANNOT_BE_EMPTIED: Final = TOO_COSTLY | _names(evacuations.NO_ROOM, evacuations.MUST_NOT_STOP)
+"""Why a node can't be emptied until somebody changes the site; or the consent, for those that are too costly."""
+_FAIL_WHILE_GUESTS_MOVE: Final = ("lrms", "services", "answering", "capacity", "services-respond", "services-apart")
+_SHOWN_ONCE: Final = (caveats.NO_POWER_CUT, caveats.NO_CONTENT, caveats.NO_FAILBACK)
+"""What a classic test needs to show for only one of its targets."""
+
+
+@dataclass(slots=True)
+class SiteResults:
+    """All tests of a site."""
+
+    counted: dict[Result, str] = field(default_factory=dict)
+    """Each with a remark if it counts although there is a newer one."""
+    earlier: dict[Result, str] = field(default_factory=dict)
+    """Rejections that no longer count, each with the reason."""
+    left_out: dict[str, Result] = field(default_factory=dict)
+    """Tests that are waived or don't apply."""
+    never: dict[str, str] = field(default_factory=dict)
+    """Test without any result → why it didn't run."""
+    removed: list[Result] = field(default_factory=list)
+    """Unclear results of own tests that no longer exist."""
+    selected: set[str] = field(default_factory=set)
+    """The tests that a run has set out to do."""
+
+    def why_never(self, path: str) -> str:
+        """Return why that test has no result: what stopped it if a run selected it, or else why none did."""
+        names = [name for name in self.never if is_named(path, name)]
+        stopped = [name for name in names if name in self.selected]
+        return next((self.never[name] for name in stopped or names), "")
+
+
+@dataclass(frozen=True, slots=True)
+class Objection:
+    """A finding of a readiness check, or a refusal, whose cause nobody has seen to be gone."""
+
+    finding: Finding
+    blocks: bool
+    """Whether no failover can be relied on meanwhile."""
+    restore: Result | None = None
+    """The restore that it refused. Only another restore can see that the cause is gone."""
+
+    @property
+    def is_failure(self) -> bool:
+        return self.finding.level == "fail"
+
+
+@dataclass(frozen=True, slots=True)
+class ClassicResult:
+    """A classic test over all runs. One without a fresh result has its stale one."""
+
+    taken: classic.ClassicOutcome
+    sources: Sequence[Result]
+    """The results that it rests on, the worst first."""
+    outcome: Outcome
+    note: str
+
+
+@dataclass(frozen=True, slots=True)
+class GuestAnswer:
+    """A guest's newest forecast, with what earlier runs saw work on the same recovery nodes."""
+
+    forecast: Forecast
+    run: SourceRun
+    since: SourceRun
+    """The oldest of those runs."""
+
+
+@dataclass(frozen=True)
+class Evidence:
+    """A site's sealed runs, oldest first, with its inventory, its present state and the date."""
+
+    inventory: InventoryFile
+    runs: Sequence[SourceRun]
+    gaps: Sequence[MissingRun]
+    present: PresentSite
+    now: datetime
+
+    @property
+    def today(self) -> date:
+        return self.now.astimezone().date()
+
+    # --- 1 and 2: the newest result counts, and so does a rejection until the same test has answered it
+
+    @cached_property
+    def _history(self) -> _TestHistory:
+        history = _TestHistory()
+        # a run injects no fault until the earlier ones are healed
+        last_fault = max((run.folder for run in self.runs if run.entry.targets and not run.watched), default="")
+        for run in self.runs:
+            if not run.watched:
+                history.add(run, is_healed=run.folder < last_fault)
+        history.finish(outdated_reasons(self.inventory))
+        return history
+
+    @cached_property
+    def tests(self) -> SiteResults:
+        history, found = self._history, SiteResults(selected=self._history.selected)
+        found.earlier = dict.fromkeys(history.met_rebalancing, "Ceph only rebalanced, which is no defect")
+        found.earlier |= dict.fromkeys(history.healed, "the site was healed before a later run")
+        found.earlier |= dict.fromkeys(self._corrected(), "its measurements meet the present objectives")
+        for name in sorted({*history.results, *history.excused, *history.absent}):
+            results, why = history.results.get(name, []), ""
+            if waiver := waiver_of(self.inventory, name, self.now):
+                found.left_out[name] = Result.implied(self.runs[-1], name, Outcome.WAIVED, waiver.reason)
+                why = f"waived until {waiver.expires}"
+            elif self._is_retired(name):
+                why = f"{target_of(name)} is no longer in the inventory"
+            elif name in history.excused:
+                reason = history.excused[name]
+                found.left_out[name] = Result.implied(self.runs[-1], name, Outcome.NOT_APPLICABLE, reason)
+                why = f"no longer applies: {reason}"
+            elif not results:
+                found.never[name] = history.absent[name]
+            elif _is_in_a_look(name) and not results[-1].is_accepted and self._was_looked_at_after(results[-1].run):
+                why = "the readiness checks were repeated for this record"
+            elif everywhere := history.later_trial(results[-1]):
+                why = f"accepted for all nodes in run {everywhere.run.id}"
+            elif _is_removed(results, self.runs[-1]):
+                found.removed.append(results[-1])
+            else:
+                self._count(results, found)
+            if why:
+                found.earlier |= {result: why for result in results if result.outcome.is_failure}
+        return found
+
+    def _corrected(self) -> Iterator[Result]:
+        """Yield the sealed rejections that corrected limits have ended."""
+        for run in self.runs:
+            failed = {result.id for result in run.results if result.outcome.is_failure}
+            for result in run.as_sealed.results if run.as_sealed else ():
+                if result.outcome.is_failure and result.id not in failed:
+                    yield result
+
+    def _count(self, results: Sequence[Result], found: SiteResults) -> None:
+        *older, newest = results
+        found.counted[newest] = ""
+        for failure in older:
+            if not failure.outcome.is_failure:
+                continue
+            if why := self._unanswered(failure, self._history.clear_results_after(failure.run, newest.id)):
+                found.counted[failure] = why
+            else:
+                found.earlier[failure] = f"{newest.outcome} in run {newest.run.id}"
+
+    def _unanswered(self, failure: Result, later: Sequence[Result]) -> str:
+        """Return why the later results don't replace this rejection; empty if they do.
+
+        An id such as ``[other-1]`` names a role, so a repetition may hit another node and other guests.
+        """
+        if not later:
+            return "No later run has a clear result."
+        if later[-1].takeovers:
+            failed = {finding.subject for finding in failure.findings if finding.level == "fail"}
+            failed &= {turn.guest for turn in later[-1].takeovers}
+            for drill in later:
+                failed -= {turn.guest for turn in drill.takeovers if turn.back is not None}
+            return f"No later drill has brought {_listed(failed)} back." if failed else ""
+        if failure.id == COME_BACK and (late := failure.harmed & _late_unremarked(later[-1])):
+            return f"No later run measured {_listed(late)} again."
+        harmed = failure.harmed & self._targets
+        if harmed and failure.targets and not failure.run.spared:
+            later = [result for result in later if not result.run.spared]
+            if not later:
+                return f"Later runs measured test guests, not {_listed(harmed)}."
+        slow = failure.timed(Outcome.REJECTED) & self.rtos.keys()
+        if untimed := slow.difference(*(result.timed(Outcome.ACCEPTED, Outcome.REJECTED) for result in later)):
+            return f"No later run measured {_listed(untimed)} in this test."
+        if slow and all(finding.subject in slow for finding in failure.findings if finding.level == "fail"):
+            return ""
+        untested = (failure.targets & self._targets).difference(*(result.targets for result in later))
+        return f"No later run repeated this test on {_listed(untested)}." if untested else ""
+
+    @cached_property
+    def _targets(self) -> set[str]:
+        return {*self.inventory.model.nodes, *(guest.id for guest in self.inventory.model.guests)}
+
+    @cached_property
+    def _former_targets(self) -> set[str]:
+        return set[str]().union(*(run.nodes | run.production for run in self.runs)) - self._targets
+
+    def _is_retired(self, test: str) -> bool:
+        standby = self.inventory.model.standby
+        if standby is not None and "test_standby" in test:
+            # each tier once had a drill
+            has_successor = f"{without_target(test)}[{ALL_TIERS}]" in self._history.results
+            return target_of(test) != ALL_TIERS and (has_successor or target_of(test) not in standby.tiers)
+        return target_of(test) in self._former_targets
+
+    # --- 3 and 4: a pass goes stale with time, or if something changes that it depends on
+
+    def why_stale(self, result: Result) -> str:
+        """Return why a passed test no longer counts; empty if it does."""
+        proofs = Proofs(0) if result.faults else Proofs.FAILOVER
+        for fault in result.faults:
+            proofs |= _REOPENED_WITH.get(fault, Proofs.ALL)
+        if why := self._why_outdated(result.run, proofs) or self.why_reconfigured(result.run, self.depends_on(result)):
+            return why
+        if changed := other_drills(result, self._objectives):
+            return f"The inventory has changed how the standby restores or checks {_listed(changed)}."
+        if missed := tightened(result, self._objectives):
+            return f"It misses the present value of {', '.join(missed)}."
+        return ""
+
+    def why_loss_is_stale(self, node: str, run: SourceRun) -> str:
+        """Return why that run's test of the node's loss no longer counts; empty if it does."""
+        for result in run.results:
+            if is_loss(result, node) and (why := self.why_stale(result)):
+                return why
+        return self.stale_runs[run]
+
+    def last_test(self, node: str) -> SourceRun | None:
+        """Return the newest run that took the node down, or failed at it."""
+        return next((run for run in reversed(self.runs) if node in run.tested_nodes), None)
+
+    @cached_property
+    def stale_runs(self) -> dict[SourceRun, str]:
+        """Run → why its failovers and forecasts no longer count; empty if they do."""
+        return {run: self._why_outdated(run, Proofs.FAILOVER) for run in self.runs}
+
+    @cached_property
+    def _why_outdated(self) -> Callable[[SourceRun, Proofs], str]:
+        @cache
+        def why(run: SourceRun, proofs: Proofs) -> str:
+            return self._other_nodes(run) or self._updated(run, proofs) or self.why_old(run) or self._overtaken(run)
+
+        return why
+
+    @cached_property
+    def interval(self) -> timedelta:
+        return timedelta(seconds=DeclaredSite.by(self.inventory).every)
+
+    def expiry(self, run: SourceRun) -> datetime:
+        return run.began + self.interval
+
+    def expires_soon(self, run: SourceRun) -> bool:
+        return self.now >= run.began + self.interval * EARLY
+
+    def why_old(self, run: SourceRun) -> str:
+        if self.now > self.expiry(run):
+            return f"It is older than the {self.interval / timedelta(days=1):g} days for which a proof holds."
+        return ""
+
+    def _other_nodes(self, run: SourceRun) -> str:
+        if added := self.nodes - run.nodes:
+            return f"The cluster was tested without {_listed(added)}."
+        if gone := run.nodes - self.members:
+            return f"The cluster was tested before {_listed(gone)} left it."
+        return ""
+
+    def _updated(self, run: SourceRun, proofs: Proofs = Proofs.ALL) -> str:
+        if updates := self.versions.updates_since(self._proven_versions(run), proofs):
+            return f"Updated since: {'; '.join(updates)}."
+        declared, tested = self.inventory.model.site.version, run.entry.past.versions.values()
+        if declared and not self.present.is_live and any(is_older(version, declared) for version in tested):
+            return f"The inventory says that the nodes run Proxmox VE {declared} now."
+        newest = self.runs[-1]
+        if newest.watched and not self.present.software.keys() >= self.nodes:  # it read the versions before the update
+            return f"Run {newest.id} watched an update, and no run has read the versions since."
+        return ""
+
+    def _proven_versions(self, run: SourceRun) -> Versions:
+        """A stopped update and its continuations count as one, with each node as it was when its turn was done."""
+        versions = Versions.of(run.opened)
+        for node, is_done in run.updated_nodes.items():
+            finishing = [later for later in self.runs if later.folder > run.folder and later.updated_nodes.get(node)]
+            if finishing and not is_done:
+                versions = versions.updated_by(Versions.of(finishing[0].opened), [node])
+        return versions
+
+    def _overtaken(self, run: SourceRun) -> str:
+        later = [gap for gap in self.gaps if run.folder < gap.doubts]
+        for gap in later:
+            if Outcome.of(gap.verdict).is_failure:
+                return f"The later run {gap.name} was {gap.verdict}, and its evidence is missing or unusable."
+        return f"The later run {later[0].name} can't be used, and may have rejected it." if later else ""
+
+    def depends_on(self, result: Result) -> list[Setting]:
+        topics = set[Topic]().union(*(DEPENDS_ON.get(fault, ()) for fault in result.faults))
+        backup, settings = self.inventory.model.backup, []
+        for setting in result.run.settings:
+            if setting.topic is Topic.WATCHDOG and setting.subject not in result.targets:
+                continue
+            if setting.topic is Topic.BACKUP_STORAGE and (backup is None or setting.subject != backup.storage):
+                continue
+            if setting.topic in topics:
+                settings.append(setting)
+        return settings
+
+    def why_reconfigured(self, run: SourceRun, settings: Iterable[Setting]) -> str:
+        """Return which of these settings have changed since the run. What it didn't read isn't compared."""
+        changed = []
+        for setting in settings:
+            if setting in run.settings and digests_differ(run.settings[setting], self.settings[setting]):
+                changed.append(str(setting))
+        return f"Changed since: {'; '.join(changed)}." if changed else ""
+
+    def untried(self, forecast: Forecast) -> list[str]:
+        """Return the networks, storages and possible nodes that a guest has got since that forecast."""
+        now = self._guest_now(forecast.sid)
+        return _gained(forecast, now) if now else []
+
+    def changed_hardware(self, sid: str, then: Mapping[str, str] | None) -> list[str]:
+        """Return which settings of the guest's virtual hardware are no longer those of a boot or a forecast."""
+        now = self._guest_now(sid)
+        return changed_settings(then, now.settings) if now else []
+
+    def waits_too_long(self, forecast: Forecast) -> bool:
+        """Return whether so many more guests would start before this one that it may miss its RTO."""
+        now, rto = self._guest_now(forecast.sid), self.rtos.get(forecast.sid)
+        if now is None or now.waits is None or forecast.waits is None or forecast.latest is None or rto is None:
+            return False
+        return forecast.latest <= rto < forecast.latest + (now.waits - forecast.waits)
+
+    def _guest_now(self, sid: str) -> GuestOutlook | Forecast | None:
+        guest = (self.present.guests or {}).get(sid)
+        if guest is not None and guest.outlook is not None:
+            return guest.outlook
+        return self.answers[sid].forecast if sid in self.answers else None
+
+    def has_changed_since(self, run: SourceRun) -> bool:
+        """Return whether the cluster has other nodes, software or settings than that run found."""
+        return run.nodes != self.members or bool(self._updated(run) or self.why_reconfigured(run, run.settings))
+
+    # --- 5 and 6: readiness checks and refusals speak against the site until their cause is seen to be gone
+
+    @cached_property
+    def objections(self) -> list[Objection]:
+        found = []
+        for check in self.checks:
+            for finding in self.inventory.levels.of(check.findings):
+                is_unclear = finding.level == "unknown" and check.blocks
+                if finding.level == "fail" or is_unclear:
+                    found.append(Objection(finding, check.blocks))
+                elif _is_caused_by_cluster(finding):
+                    found.append(Objection(finding, blocks=True))
+        for refused in self._history.refused.values():
+            found += self._of_refusal(refused)
+        return list(dict.fromkeys(found))
+
+    @cached_property
+    def checks(self) -> list[CheckAnswer]:
+        """The newest answer of each readiness check. One that can't tell keeps the findings that it had before."""
+        rounds = self._rounds_of_checks()
+        answers = list(next(rounds, ()))
+        untold = {check.id for check in answers if not check.is_answered}
+        for earlier in rounds:
+            if not untold:
+                break
+            told = [check for check in earlier if check.id in untold and check.is_answered]
+            answers += told
+            untold -= {check.id for check in told}
+        return answers
+
+    def _rounds_of_checks(self, after: SourceRun | None = None) -> Iterator[Sequence[CheckAnswer]]:
+        """Yield the checks of the last look and of the runs' gates, the newest first."""
+        looked = list(map(lasting_answer, self.present.checks))
+        for run in reversed(self.runs):
+            if looked and self._was_looked_at_after(run):
+                yield looked
+                looked = []
+            if run is after:
+                return
+            if run.checks:
+                yield list(map(lasting_answer, run.checks))
+        if looked:
+            yield looked
+
+    def _was_looked_at_after(self, run: SourceRun) -> bool:
+        return bool(self.present.checks) and self.present.is_newer_than(run.folder)
+
+    def _of_refusal(self, refused: Result) -> list[Objection]:
+        if refused.id in self.tests.left_out or self._is_retired(refused.id):
+            return []
+        causes = [finding for finding in refused.findings if _is_caused_by_cluster(finding)]
+        if "suites/backup/" in refused.id:
+            return [Objection(cause, False, refused) for cause in causes if self._still_refuses(refused, cause)]
+        if classic.named_like(refused.id) is None and _has_answer(refused.run.checks, INTERLOCK):
+            return []  # only this test's own fault was too much
+        if any(_has_answer(checks, INTERLOCK) for checks in self._rounds_of_checks(after=refused.run)):
+            return []
+        return [Objection(cause, blocks=True) for cause in causes]
+
+    def _still_refuses(self, restore: Result, cause: Finding) -> bool:
+        if cause.code == refusals.NO_BACKUP.name and restore.id not in self._history.results:
+            return False  # nothing was lost: it was never restored
+        if cause.code != refusals.SITE_UNREADABLE.name:
+            return True
+        for checks in self._rounds_of_checks(after=restore.run):
+            if any(check.has_listed_backups for check in checks):
+                return False
+        return True
+
+    def why_backups_are_unseen(self, run: SourceRun) -> str:
+        """Return why the newest checks couldn't list the backups, although that run's could; empty if they could."""
+        listing = {check.id for check in run.checks if check.has_listed_backups}
+        for check in self.checks:
+            if check.id in listing and not check.is_answered:
+                return check.saw
+        return ""
+
+    def obstacle(self, is_meant: Callable[[str], bool], runs: Sequence[SourceRun] | None = None) -> Finding | None:
+        """Return why the site rules out a test, if the newest fresh run that got to it says so."""
+        for run in reversed(self.fresh_runs if runs is None else runs):
+            causes = [test.finding for test in run.not_asked if is_meant(test.id) and _is_obstacle(test.finding)]
+            for result in run.results:
+                if not is_meant(result.id) or (result.outcome is Outcome.NOT_APPLICABLE and not result.had_its_turn):
+                    continue
+                if result.cause is not None and _is_obstacle(result.cause):
+                    causes.insert(0, result.cause)
+                elif result.outcome is not Outcome.NOT_PROVEN:
+                    return None
+            if causes:
+                return causes[0]
+        return None
+
+    def why_not_emptied(self, is_meant: Callable[[str], bool]) -> Finding | None:
+        """Return why no node could be emptied for a test, if the newest fresh run that had the choice says so."""
+        for run in reversed(self.fresh_runs):
+            asked = [result for result in run.results if result.id in run.selected and is_meant(result.id)]
+            causes = [result.cause for result in asked if not result.outcome.is_left_out]
+            if causes and not run.is_for_one_node:
+                return causes[0] if all(cause and cause.code in CANNOT_BE_EMPTIED for cause in causes) else None
+        return None
+
+    def why_untestable(self, node: str) -> Finding | None:
+        """Return what the newest fresh run that considered the node found against testing its loss."""
+        for run in reversed(self.fresh_runs):
+            if node in run.tested_nodes:
+                break
+            if why := run.obstacles.get(node):
+                return None if self._has_got_guests(node, run, why) else why
+            if run.could_choose(node):
+                break
+        return None
+
+    def _has_got_guests(self, node: str, run: SourceRun, obstacle: Finding) -> bool:
+        """Return whether the run had nothing to measure on the node, and guests with an RTO run there now."""
+        if run.test_guests or ha_guests.unproven is None or obstacle.code != ha_guests.unproven.name:
+            return False
+        return any(guest.node == node and sid in self.rtos for sid, guest in (self.present.guests or {}).items())
+
+    # --- what runs have tried in vain
+
+    def would_repeat(self, run: SourceRun) -> bool:
+        """Return whether a run like that one would meet the same inventory and the same cluster now."""
+        is_same_inventory = run.entry.inventory == self.inventory.sha256
+        return is_same_inventory and not self.expires_soon(run) and not self.has_changed_since(run)
+
+    @cached_property
+    def tries(self) -> list[SourceRun]:
+        """The runs that disturbed the site, and that another run would only repeat."""
+        return [run for run in self.runs if run.has_disturbed and self.would_repeat(run)]
+
+    def tries_in_vain(self, node: str) -> int:
+        """Return how many of those runs were meant for that node since its last proof."""
+        tries, is_unfit = 0, self.why_untestable(node) is not None
+        for run in self.tries:
+            if run.loss_of(node) is Outcome.ACCEPTED and run in self.fresh_runs:
+                tries = 0
+                continue
+            was_unfit = any(why.subject == node for why in run.entry.unfit_nodes)
+            if run.has_tried(node) or _found_no_victim(run) or (is_unfit and was_unfit):
+                tries += 1
+        return tries
+
+    # --- the site as it was seen last
+
+    @cached_property
+    def members(self) -> frozenset[str]:
+        """The nodes that the cluster has."""
+        seen = [self.present.nodes, *(run.nodes for run in reversed(self.runs))]
+        return next(filter(None, seen), frozenset(self.inventory.model.nodes))
+
+    @cached_property
+    def nodes(self) -> frozenset[str]:
+        """The nodes that the cluster has, or that the inventory claims."""
+        return self.members.union(self.inventory.model.nodes)
+
+    @cached_property
+    def versions(self) -> Versions:
+        """The versions that were read last from each node."""
+        versions = Versions()
+        for run in self.runs:
+            versions = versions.updated_by(Versions.of(run.opened), self.nodes)
+        return versions.updated_by(Versions(self.present.pve, self.present.software), self.nodes)
+
+    @cached_property
+    def settings(self) -> dict[Setting, str]:
+        """The value that was read last of each setting."""
+        values: dict[Setting, str] = {}
+        for run in self.runs:
+            values |= run.settings
+        return values | settings_of(self.present.settings, self.present.configuration)
+
+    @cached_property
+    def undescribed(self) -> dict[str, str]:
+        """Id of a classic test → why it wasn't made, if the cluster has its part and the inventory leaves that out."""
+        seen = [self.present.configuration, *(run.state.configuration for run in reversed(self.runs))]
+        files: Mapping[str, Mapping[str, str]] = next(filter(None, seen), {})
+        model, found = self.inventory.model, {}
+        if model.standby is not None:
+            return {}
+        if "ceph.conf" in files and model.ceph is None:
+            found["osd-failure"] = "Ceph wasn't tested, because the inventory has no block “ceph”."
+        sections = (*files.get("jobs.cfg", ()), *files.get("storage.cfg", ()))
+        has_backups = model.backup is not None or any(section.startswith(("vzdump:", "pbs:")) for section in sections)
+        if has_backups and (model.backup is None or model.backup.restore is None):
+            found["restore"] = "The backups weren't tested, because the inventory has no block “backup.restore”."
+        return found
+
+    @cached_property
+    def _objectives(self) -> Json:
+        return objectives.as_json(self.inventory)
+
+    @cached_property
+    def rtos(self) -> dict[str, float]:
+        """Each HA guest's RTO for the loss of its node."""
+        rto = objectives.Objectives(self.inventory, "power_loss_of_one_node").rto
+        return {guest.id: rto.by_tier[guest.tier] for guest in self.inventory.model.ha_guests}
+
+    def findings(self, code: str) -> list[Finding]:
+        """Return what the readiness checks have observed under that code, also as a warning."""
+        found = []
+        for check in self.checks:
+            found += [finding for finding in check.findings if (finding.code, finding.verdict) == (code, "rejected")]
+        return found
+
+    def is_another_guest(self, sid: str, run: SourceRun) -> bool:
+        """Return whether that run found another guest under this number."""
+        guest = (self.present.guests or {}).get(sid)
+        return is_replaced(run.entry.identities.get(sid, ""), guest.identity if guest else "")
+
+    def was_different(self, sid: str, run: SourceRun) -> bool:
+        """Return whether that run found this HA guest without HA, or another guest under its number."""
+        return self.is_another_guest(sid, run) or (sid in run.forecasts and not run.forecasts[sid].ha)
+
+    def is_repaired_since(self, sid: str, run: SourceRun) -> bool:
+        """Return whether that run found that HA might not bring the guest back, and the cause is seen to be gone."""
+        then, guest = run.forecasts.get(sid), (self.present.guests or {}).get(sid)
+        if then is None or guest is None or guest.outlook is None or guest.outlook.why:
+            return False
+        return bool(then.why) or not then.ha
+
+    # --- what is left after these rules
+
+    @cached_property
+    def stale(self) -> dict[Result, str]:
+        """The newest passes that no longer count, each with the reason."""
+        passed = [result for result in self.tests.counted if result.is_accepted]
+        return {result: why for result in passed if (why := self.why_stale(result))}
+
+    @cached_property
+    def fresh(self) -> list[Result]:
+        """The results that count."""
+        return [result for result in self.tests.counted if result not in self.stale]
+
+    @cached_property
+    def fresh_runs(self) -> list[SourceRun]:
+        """The runs that still describe the site, oldest first."""
+        return [run for run in self.runs if not run.watched and not self.stale_runs[run]]
+
+    @cached_property
+    def passes(self) -> list[Result]:
+        """The passed faults that count: of each test the newest for each target and role, the newest first."""
+        newest: dict[tuple[str, frozenset[str], bool], Result] = {}
+        for counted in self.tests.counted:
+            for result in self._history.results.get(counted.id, ()):
+                key = without_target(result.id), result.targets, result.hit_master
+                if result.targets and (key not in newest or result.run.folder >= newest[key].run.folder):
+                    newest[key] = result
+        passed = [result for result in newest.values() if result.is_accepted and not self.why_stale(result)]
+        return sorted(passed, key=lambda result: result.run.folder, reverse=True)
+
+    @cached_property
+    def classics(self) -> list[ClassicResult]:
+        fresh = list(dict.fromkeys(map(self._most_complete, self.fresh)))
+        # a target that is waived or doesn't apply is no excuse for the untested ones
+        untested = set(map(without_target, self.tests.never)) - {without_target(result.id) for result in fresh}
+        excused = [result for name, result in self.tests.left_out.items() if without_target(name) not in untested]
+        origin = {id(result.stored): result for result in (*fresh, *self.stale)}
+        of_fresh = classic.results(result.stored for result in (*fresh, *excused))
+        of_stale = classic.results(result.stored for result in self.stale)
+        found = []
+        for new, old in zip(of_fresh, of_stale, strict=True):
+            sources = [origin[id(test)] for test in new.tests or old.tests]
+            if new.tests:
+                note = self.tests.counted.get(sources[0]) or sources[0].reason or new.note
+                found.append(ClassicResult(new, sources, Outcome.of(new.verdict), note))
+            elif old.tests:
+                found.append(ClassicResult(old, sources, Outcome.STALE, self.stale[sources[0]]))
+            else:
+                note = new.note or self.tests.why_never(new.classic.tests[0])
+                found.append(ClassicResult(new, sources, Outcome.of(new.verdict), note))
+        return found
+
+    def _most_complete(self, result: Result) -> Result:
+        """Prefer a pass that has shown more, such as a real power cut, to one that could only isolate its node."""
+        if result.caveat in _SHOWN_ONCE:
+            for other in self.passes:
+                if without_target(other.id) == without_target(result.id) and not other.caveat:
+                    return other
+        return result
+
+    @cached_property
+    def answers(self) -> dict[str, GuestAnswer]:
+        """The answer for each guest of the newest run that has forecasts."""
+        runs = [run for run in reversed(self.runs) if run.forecasts]
+        return {sid: self._answer(sid, runs) for sid in runs[0].forecasts} if runs else {}
+
+    def _answer(self, sid: str, runs: Sequence[SourceRun]) -> GuestAnswer:
+        """Return the newest forecast, completed by earlier ones. The runs are given newest first."""
+        run, *earlier = runs
+        is_outdated = not run.entry.targets and self.is_repaired_since(sid, run)
+        if is_outdated and earlier and sid in earlier[0].forecasts:  # it only saw a defect, and tested nothing
+            return self._answer(sid, earlier)
+        answer = GuestAnswer(run.forecasts[sid], run, run)
+        for other in _of_the_same_guest(sid, runs)[1:]:
+            now, then = answer.forecast, other.forecasts.get(sid)
+            if now.outcome is Outcome.REJECTED or now.why or not now.unseen:
+                break
+            if then is None or self.stale_runs[other]:
+                continue
+            if shown_on_nodes.FAILED in then.shown.values():
+                break
+            if _gained(then, now):
+                continue
+            if not answer.run.entry.targets and then.ha and then.latest is not None:
+                # a run that injected nothing takes no proof away
+                answer = replace(answer, run=other)
+                now = replace(now, nodes=then.nodes)
+            seen = [need for need in now.unseen if then.shown.get(need) == shown_on_nodes.PASSED]
+            if "hardware" in seen and changed_settings(then.settings, now.settings):
+                seen.remove("hardware")
+            if seen and {*now.nodes} <= {*then.nodes}:
+                now = replace(now, shown={**now.shown, **dict.fromkeys(seen, shown_on_nodes.PASSED)})
+                answer = replace(answer, since=other)
+            if now.outcome is Outcome.IN_PART and now.in_time is InTime.YES and not now.unseen:
+                now = replace(now, outcome=Outcome.ACCEPTED)
+            answer = replace(answer, forecast=now)
+        return answer
+
+
+class _TestHistory:
+    """Collects each test's results from the runs, oldest first."""
+
+    def __init__(self) -> None:
+        self.results: dict[str, list[Result]] = {}
+        self.refused: dict[str, Result] = {}
+        """Test → its newest refusal by the cluster, unless it has had a result since."""
+        self.excused: dict[str, str] = {}
+        """Test → why it doesn't apply."""
+        self.absent: dict[str, str] = {}
+        """Test → why it last didn't run."""
+        self.selected: set[str] = set()
+        self.met_rebalancing: list[Result] = []
+        self.healed: list[Result] = []
+        """The steps that had found nothing but a dirty site."""
+        self._ruled_out: dict[str, str] = {}
+        """By the live site, which only a run that selects the test asks."""
+
+    def add(self, run: SourceRun, *, is_healed: bool) -> None:
+        outside = self._add_selection(run)
+        results = [*run.results, *self._implied(run)]
+        for result in self._without_dirt(results) if is_healed else results:
+            if _only_met_rebalancing(result):
+                self.met_rebalancing.append(result)
+                continue
+            name = result.id
+            self.selected.add(name)
+            self._ruled_out.pop(name, None)
+            has_run = result.outcome is not Outcome.NOT_PROVEN and not result.outcome.is_left_out
+            if result.is_accepted and not result.is_pass:
+                self.absent[name] = classic.WITHOUT_ITS_FAULT
+            elif result.has_a_slip:
+                self.absent[name] = result.explanation
+            elif has_run or result.has_found(left_out.UNPROVABLE):
+                self._add_result(result)
+            elif result.outcome is not Outcome.NOT_APPLICABLE:
+                self.absent[name] = result.explanation
+                if any(map(_is_caused_by_cluster, result.findings)):
+                    self.refused[name] = result
+            elif name not in self.results and (name not in outside or result.has_found(left_out.RULED_OUT)):
+                self._ruled_out[name] = result.explanation
+
+    def _without_dirt(self, results: Iterable[Result]) -> Iterator[Result]:
+        for result in results:
+            if result.outcome is not Outcome.DIRTY:
+                yield result
+            elif left := result.once_healed():
+                yield left
+            else:
+                self.healed.append(result)
+
+    def finish(self, outdated: set[str]) -> None:
+        """Drop the reasons for leaving a test out that the present inventory has removed."""
+        excused, self.excused = self._ruled_out | self.excused, {}
+        for name, why in excused.items():
+            if why in outdated:
+                self.absent[name] = f"at the last run, {why}"
+            else:
+                self.excused[name] = why
+
+    def _add_selection(self, run: SourceRun) -> dict[str, str]:
+        """Note why the run left tests out, and return those that didn't apply."""
+        for test in run.applicable:
+            only_adds = test.code in (left_out.NOT_CONTINUED.name, left_out.NOT_DUE.name)
+            if not (only_adds and test.id in self.absent):
+                self.absent[test.id] = test.reason
+        outside = {test.id: test.reason for test in run.not_applicable}
+        # a test for which the inventory has no target is listed with a placeholder
+        whole = {without_target(name): why for name, why in outside.items() if target_of(name) in ("", "NOTSET")}
+        for name in (*self.results, *self.absent):
+            if without_target(name) in whole:
+                outside[name] = whole[without_target(name)]
+        applying = {without_target(test.id) for test in run.applicable}
+        self.excused = {name: why for name, why in self.excused.items() if without_target(name) not in applying}
+        for name, why in outside.items():
+            if not (run.spared and name in self.results):
+                self.excused[name] = why
+        return outside
+
+    def _add_result(self, result: Result) -> None:
+        if result.id not in self.results:
+            self.results[result.id] = self._take_from_former_file(result)
+        self.results[result.id].append(result)
+        self.excused.pop(result.id, None)
+        self.refused.pop(result.id, None)
+
+    def _take_from_former_file(self, result: Result) -> list[Result]:
+        """Return the results that a test of the site had before it moved to another file."""
+        for name in self.results:
+            if (
+                without_file(name) == without_file(result.id)
+                and not result.run.has_test(name)
+                and not classic.named_like(name)
+            ):
+                self.absent.pop(name, None)
+                return self.results.pop(name)
+        return []
+
+    def _implied(self, run: SourceRun) -> Iterator[Result]:
+        """Yield the checks of the whole run, which verdict.json lists only if they found something."""
+        in_time = {forecast.in_time for forecast in run.forecasts.values()}
+        passed = {
+            COME_BACK: bool(in_time) and in_time.isdisjoint({InTime.NO, InTime.MAYBE}),
+            END: bool(run.entry.targets) and run.has_compared_site,
+            ALERTS: run.has_seen_an_alert,
+        }
+        for name, has_passed in passed.items():
+            if has_passed and name in self.results and all(result.id != name for result in run.results):
+                yield Result.implied(run, name, Outcome.ACCEPTED)
+        if run.outcome is Outcome.DIRTY and all(result.outcome is not Outcome.DIRTY for result in run.results):
+            yield Result.implied(run, END, Outcome.DIRTY, "a fault was not healed when the run ended")
+
+    def clear_results_after(self, run: SourceRun, test: str) -> list[Result]:
+        """Return the later passes and failures of that test, for any target."""
+        later = []
+        for name, results in self.results.items():
+            if without_target(name) == without_target(test):
+                later += [result for result in results if result.run.folder > run.folder]
+        return [result for result in later if result.is_accepted or result.outcome.is_failure or result.takeovers]
+
+    def later_trial(self, trial: Result) -> Result | None:
+        """Return the later trial of all nodes that replaces this one of a single node. It must have left no doubt."""
+        for later in self.results.get(f"{without_target(trial.id)}[all]", ()):
+            if trial.is_step and later.run.folder > trial.run.folder and later.is_accepted and not later.findings:
+                return later
+        return None
+
+
+def is_loss(result: Result, node: str) -> bool:
+    """Return whether it is a pass whose fault took that node down without warning."""
+    return result.is_accepted and node in result.targets and not result.faults.isdisjoint(LOSSES)
+
+
+def _found_no_victim(run: SourceRun) -> bool:
+    """Return whether the run's power cut was free to choose its node when it began, and took none down."""
+    if run.tested_nodes or run.spared:
+        return False
+    asked = [classic.named_like(result.id) for result in run.results if result.had_its_turn]
+    return any(test is not None and test.id == "power-cut" for test in asked)
+
+
+def _of_the_same_guest(sid: str, runs: Sequence[SourceRun]) -> Sequence[SourceRun]:
+    """Return the runs, which are given newest first, up to the first that saw another guest under that number."""
+    later = ""
+    for place, run in enumerate(runs):
+        identity = run.entry.identities.get(sid, "")
+        if is_replaced(identity, later):
+            return runs[:place]
+        later = identity or later
+    return runs
+
+
+def _gained(then: Forecast, now: GuestOutlook | Forecast) -> list[str]:
+    """Return the networks, storages and possible nodes that are new. What a run didn't record isn't compared."""
+    gained = [used for used in now.uses if then.uses and used not in then.uses]
+    return gained + [f"node {node}" for node in now.hosts if then.hosts and node not in then.hosts]
+
+
+def lasting_answer(answer: CheckAnswer) -> CheckAnswer:
+    """Return a check's answer without what a passing condition explains. These are the exceptions of rule 5."""
+    if _is_only_rebalancing(answer.findings):
+        return CheckAnswer(answer.id, saw=answer.saw)
+    if not answer.during_work or not any(finding.counts for finding in answer.findings):
+        return answer
+    check = next((checks[answer.id] for checks in REGISTERED.values() if answer.id in checks), None)
+    if check is None or not check.needs_every_node:
+        return answer
+    if check.name in _FAIL_WHILE_GUESTS_MOVE:
+        return CheckAnswer(answer.id, is_answered=False)
+    if not answer.is_answered:
+        return answer
+    doubt = check.code.unknown(f"the check “{check.title}” doesn't pass during the present work", "", answer.saw)
+    return replace(answer, findings=(doubt,), is_answered=False, blocks=True)
+
+
+def _is_only_rebalancing(findings: Iterable[Finding]) -> bool:
+    counting = [finding for finding in findings if finding.counts]
+    return bool(counting) and all(finding.fields.get(ONLY_REBALANCES) for finding in counting)
+
+
+def _only_met_rebalancing(result: Result) -> bool:
+    """Return whether a gate or a readiness test failed for nothing else. After a fault, Ceph must settle in time."""
+    is_check = result.outcome.is_failure and (result.id == GATE or is_readiness_check(result.id))
+    return is_check and _is_only_rebalancing(result.findings)
+
+
+def _is_caused_by_cluster(finding: Finding) -> bool:
+    """Return whether it is a refusal for a lasting defect. A missing consent or a running backup is none."""
+    if finding.level != "unsafe" or finding.code in _PRECAUTIONS:
+        return False
+    return finding.code in _BROKEN_PARTS or CAUSES.get(finding.code) is ObjectionKind.SITE
+
+
+def _is_in_a_look(test: str) -> bool:
+    """Return whether each look at the site repeats the checks of that test."""
+    return test == GATE or without_target(test) == "suites/readiness/test_readiness.py::test_standby_is_ready"
+
+
+def _is_obstacle(finding: Finding) -> bool:
+    return finding.code in _OBSTACLES or finding.code.startswith("needs-")
+
+
+def rules_out_a_node(finding: Finding) -> bool:
+    """Return whether that reason against the test of a node lasts until somebody changes the site or the consent."""
+    return finding.code in CANNOT_BE_EMPTIED or finding.code in _PRECAUTIONS or _is_obstacle(finding)
+
+
+def _has_answer(checks: Iterable[CheckAnswer], name: str) -> bool:
+    return any(check.id == name and check.is_answered for check in checks)
+
+
+def _is_removed(results: Sequence[Result], newest: SourceRun) -> bool:
+    """Return whether an own test ended without a clear result, and was renamed or deleted. A rejection always stays."""
+    last = results[-1]
+    if "::" not in last.id or last.id.startswith("suites/") or last.run is newest:
+        return False
+    if last.is_accepted or any(result.outcome.is_failure for result in results):
+        return False
+    return not newest.has_test(last.id)
+
+
+def _late_unremarked(result: Result) -> set[str]:
+    """Return the guests that would still miss their RTO, but have no finding because that run didn't time them."""
+    late = {sid for sid, forecast in result.run.forecasts.items() if forecast.in_time is InTime.NO}
+    return late - {finding.subject for finding in result.findings}
+
+
+def _listed(names: Iterable[str]) -> str:
+    return ", ".join(sorted(names))

@@ -1,0 +1,244 @@
+"""Verifies a run folder: its files are as sealed, the signer is known, and the journal gives the verdict."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from pathlib import Path
+
+from pytest_pveha.errors import BadSignature, EvidenceError
+from pytest_pveha.logbook.evidence import sshsig
+from pytest_pveha.logbook.evidence.approved import check_approval
+from pytest_pveha.logbook.evidence.manifest import (
+    ALLOWED_SIGNERS,
+    INCIDENTS,
+    MANIFEST,
+    SIGNATURE,
+    SIMULATED,
+    SOURCES,
+    SealFinding,
+    check_manifest,
+    digest,
+    extended_by_heal,
+    is_plain_file,
+    says_simulated,
+)
+from pytest_pveha.logbook.evidence.timestamp import check_timestamp
+from pytest_pveha.logbook.rules import other_rules, rules_of
+
+OWN_KEY = "but the key came with the run: this proves that nothing was changed, not who signed"
+
+_SOURCE = re.compile(rf"^([0-9a-f]{{64}})  \.\./\.\./((?:{INCIDENTS}/)?[^./\0\n][^/\0\n]*)/{MANIFEST}$", re.M)
+
+
+@dataclass(frozen=True, slots=True)
+class VerifyReport:
+    """The result of verifying a run folder.
+
+    ``ok`` means that there are no findings. An unsigned run is ``ok`` too, unless allowed signers were given: check
+    ``signed`` and ``signer`` as well, or read the last of ``lines``.
+    """
+
+    ok: bool
+    findings: tuple[SealFinding, ...]
+    signer: str | None
+    simulated: bool
+    signed: bool
+    lines: list[str]
+
+    @property
+    def cant_tell(self) -> bool:
+        """Whether the only finding is that the verdict can't be derived on this machine."""
+        return _cant_tell(self.findings)
+
+
+@dataclass(frozen=True, slots=True)
+class _Seal:
+    signed: bool
+    signer: str | None
+    line: str
+    findings: tuple[SealFinding, ...] = ()
+
+
+def verify_run(
+    run_dir: Path,
+    *,
+    allowed_signers: Path | None = None,
+    identity: str | None = None,
+    approvers: Path | None = None,
+    timestamp_ca: Path | None = None,
+    rejudge: Callable[[Path], bytes] | None,
+    lacking: Callable[[Path], str] = lambda run_dir: "",
+) -> VerifyReport:
+    """Verify the manifest, the signature and the verdict of a run folder. Its defects are findings, not errors.
+
+    Today's judge may give another verdict to a run that was judged by other rules (``record.rules``). The report names
+    that, and it is not a finding.
+
+    Args:
+        allowed_signers: an allowed_signers or ``.pub`` file that the reader didn't get with the run.
+        identity: who must have signed; by default anybody in ``allowed_signers``.
+        approvers: an allowed_signers file of those who may approve. If given, the run must have an approval.
+        timestamp_ca: the certificates of the timestamp authority. If given, the run must have a timestamp.
+        rejudge: returns the bytes of verdict.json that the folder's journal gives. None for an acceptance record or
+            an incident, which have no journal.
+        lacking: returns what this machine lacks to judge that journal as the run did; empty if nothing.
+
+    Raises:
+        EvidenceError: ``run_dir`` is not a folder, or ``allowed_signers`` or ``approvers`` can't be read.
+    """
+    if not run_dir.is_dir():
+        raise EvidenceError(f"{run_dir}: is not a folder; name a run folder, as in reports/latest")
+    approvers_text = _given(approvers, "approvers")
+    with ThreadPoolExecutor(1) as beside:  # check signatures with ssh-keygen while the journal is judged
+        sealed = beside.submit(_check_seal, run_dir, allowed_signers, identity)
+        approved = beside.submit(check_approval, run_dir, approvers_text)
+        stamped = beside.submit(check_timestamp, run_dir, timestamp_ca)
+        in_manifest = check_manifest(run_dir)
+        verdict, in_verdict = _check_verdict(run_dir, rejudge, lacking) if rejudge else _check_sources(run_dir)
+        simulated, in_marker = _check_simulated(run_dir)
+        seal, (approval, in_approval) = sealed.result(), approved.result()
+        timestamp, in_timestamp = stamped.result()
+    findings = (*in_manifest, *seal.findings, *in_timestamp, *in_verdict, *in_marker, *in_approval)
+    lines = ["SIMULATED: this run was made against a simulated site, not a real cluster"] if simulated else []
+    lines += [f"NOT AS SEALED  {finding}" for finding in findings if finding.kind != "measure"]
+    extended = extended_by_heal(run_dir)
+    if not in_manifest:
+        files = "every file but the journal" if extended else "every file"
+        lines.append(f"manifest   {files} is as listed in {MANIFEST}, and there is no other file")
+    if extended:
+        lines.append(f"journal    {extended}")
+    lines.append(f"signature  {seal.line}")
+    lines += timestamp
+    lines += [f"verdict    {text}" for text in verdict]
+    lines += approval
+    lines.append(_conclusion(findings, seal, allowed_signers))
+    lines = [_printable(line) for line in lines]
+    return VerifyReport(not findings, findings, seal.signer, simulated, seal.signed, lines)
+
+
+def _printable(line: str) -> str:
+    """Return the line with control characters escaped: a changed folder may contain any text."""
+    return "".join(char if char.isprintable() else ascii(char)[1:-1] for char in line)
+
+
+def _cant_tell(findings: tuple[SealFinding, ...]) -> bool:
+    return [finding.kind for finding in findings] == ["measure"]
+
+
+def _conclusion(findings: tuple[SealFinding, ...], seal: _Seal, allowed_signers: Path | None) -> str:
+    if _cant_tell(findings):
+        return "CAN'T TELL: the files are as sealed, but this machine can't check that the journal gives the verdict"
+    if findings:
+        return f"NOT VERIFIED: {len(findings)} finding{'s' if len(findings) > 1 else ''}; do not rely on this folder"
+    if not seal.signed:
+        return (
+            "INTACT, NOT SIGNED: nothing was changed by accident, but anyone could have changed it and sealed it again"
+        )
+    if allowed_signers is None:
+        return "INTACT: to check who signed, give a public key that you got by another way (--allowed-signers FILE)"
+    return f"VERIFIED: sealed by {seal.signer}"
+
+
+def _check_seal(run_dir: Path, given: Path | None, identity: str | None) -> _Seal:
+    allowed_text = _given(given, "allowed signers")
+    if allowed_text is not None:
+        allowed_text = sshsig.with_owners(allowed_text, identity)
+    signature, own = run_dir / SIGNATURE, run_dir / ALLOWED_SIGNERS
+    if not is_plain_file(signature):
+        if allowed_text is not None or identity is not None or own.exists() or signature.is_symlink():
+            text = "is missing, but a signature is expected"
+            return _Seal(False, None, "missing", (SealFinding("unsigned", SIGNATURE, text),))
+        return _Seal(False, None, "none: this run was not signed")
+    try:
+        if allowed_text is None:
+            if not is_plain_file(own):
+                raise BadSignature("the run names no allowed signer; name them with --allowed-signers FILE")
+            allowed_text = _read_text(own)
+        signer = _verified_signer(run_dir, _read_text(signature), allowed_text, identity)
+    except (OSError, UnicodeDecodeError, BadSignature) as error:
+        return _Seal(True, None, "invalid", (SealFinding("signature", SIGNATURE, str(error)),))
+    return _Seal(True, signer, f"good, by {signer}; {OWN_KEY}" if given is None else f"good, by {signer}")
+
+
+def _verified_signer(run_dir: Path, armored: str, allowed: str, identity: str | None) -> str:
+    if not is_plain_file(run_dir / MANIFEST):
+        raise BadSignature("there is no MANIFEST that it could belong to")
+    manifest = (run_dir / MANIFEST).read_bytes()
+    if identity is None:
+        return sshsig.signers(manifest, armored, allowed)[0]
+    sshsig.verify(manifest, armored, allowed, identity)
+    return identity
+
+
+def _check_verdict(
+    run_dir: Path, rejudge: Callable[[Path], bytes], lacking: Callable[[Path], str]
+) -> tuple[list[str], list[SealFinding]]:
+    """Return the report's lines on the verdict, and the findings against it."""
+    for name in ("journal.jsonl", "verdict.json"):
+        if not is_plain_file(run_dir / name):
+            return [], [SealFinding("verdict", name, "is missing, so the verdict cannot be checked")]
+    try:
+        again = rejudge(run_dir)
+        other = other_rules(rules_of(run_dir / "journal.jsonl"))
+    except Exception as error:  # a changed journal may cause any error, and that is a finding
+        return [], [SealFinding("verdict", "journal.jsonl", f"cannot be judged again: {error}")]
+    if again == (run_dir / "verdict.json").read_bytes():
+        same = "the journal, judged again, gives verdict.json byte for byte"
+        return [same, *([f"the run was {other}: both give the same verdict.json"] if other else [])], []
+    if other:
+        return [
+            f"the run was {other}. They give another verdict.json, which does not mean that anything was changed. To "
+            "derive the sealed one again, use the version of pytest-pveha that wrote it"
+        ], []
+    if missing := lacking(run_dir):
+        return [f"can't be derived here: {missing}"], [SealFinding("measure", "verdict.json", missing)]
+    return [], [SealFinding("verdict", "verdict.json", "differs from what the journal gives when judged again")]
+
+
+def _check_sources(record: Path) -> tuple[list[str], list[SealFinding]]:
+    """Compare the runs and incidents beside a record with those that it was made of. It may travel without them."""
+    if not is_plain_file(record / SOURCES):
+        return [], []
+    site = record.resolve().parent.parent
+    sources = {name: sealed for sealed, name in _SOURCE.findall((record / SOURCES).read_text("utf-8", "replace"))}
+    absent = [name for name in sources if not (site / name).is_dir()]
+    findings = [
+        SealFinding("changed", f"../../{name}", "was changed after the record was made of it")
+        for name, sealed in sources.items()
+        if name not in absent and (check_manifest(site / name) or digest(site / name / MANIFEST) != sealed)
+    ]
+    same = len(sources) - len(absent) - len(findings)
+    lines = [f"{same} of the {len(sources)} sealed folders that it rests on are here and unchanged"]
+    return lines + [f"NOT CHECKED, because they are not here: {', '.join(absent)}"] * bool(absent), findings
+
+
+def _check_simulated(run_dir: Path) -> tuple[bool, list[SealFinding]]:
+    marked = is_plain_file(run_dir / SIMULATED)
+    try:
+        said = says_simulated(run_dir)
+    except EvidenceError as error:
+        return marked, [SealFinding("verdict", "verdict.json", str(error))]
+    if marked != said:
+        text = f"{'exists' if marked else 'is missing'}, but the run says that it was {'' if said else 'not '}simulated"
+        return True, [SealFinding("verdict", SIMULATED, text)]
+    return said, []
+
+
+def _given(path: Path | None, what: str) -> str | None:
+    """Return the text of an allowed_signers file that the reader named."""
+    try:
+        text = sshsig.allowed_text(path.read_bytes()) if path is not None else None
+    except OSError as error:
+        raise EvidenceError(f"{what} {path}: cannot be read ({error})") from error
+    if text is not None and text.lstrip().startswith("-----BEGIN") and "PRIVATE KEY-----" in text:
+        raise EvidenceError(f"{what} {path}: is a private key; name its public half, usually {path}.pub")
+    return text
+
+
+def _read_text(path: Path) -> str:
+    # newline="" keeps every byte of the signature
+    with path.open(encoding="utf-8", newline="") as stream:
+        return stream.read()

@@ -1,0 +1,174 @@
+"""Faults that are not known to be healed, in one journal and in all runs against a site."""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import json
+import os
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any, Final
+from urllib.parse import quote
+
+from pytest_pveha.errors import EvidenceError, Unrecorded
+from pytest_pveha.logbook.journal import Line, of_kind
+from pytest_pveha.logbook.kinds import (
+    ChangeLine,
+    FaultClose,
+    FaultEffect,
+    FaultHeal,
+    FaultHealed,
+    FaultInject,
+    FaultLine,
+    FaultPlan,
+)
+from pytest_pveha.logbook.private import private_directory
+
+_STATES: Final = {
+    FaultInject.KIND: "injected",
+    FaultEffect.KIND: "effective",
+    FaultHeal.KIND: "healing",
+    FaultHealed.KIND: "healed",
+    FaultClose.KIND: "not_healed",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class OpenFault:
+    """A fault that was planned, and not closed as healed or as not injected. It must be healed, whatever its state.
+
+    ``state`` is the last one in the journal: planned, injected, effective, healing, healed (seen, not yet closed),
+    not_healed. A planned fault may have been injected already: the journal's line follows the act.
+    """
+
+    fault: str
+    type: str
+    params: dict[str, Any]
+    undo: dict[str, Any]
+    state: str
+    test: str | None = None
+    package: str = ""
+    """The name and version of the package that has the fault, where that is not ours."""
+
+
+def open_faults(lines: Iterable[Line]) -> list[OpenFault]:
+    """Return the faults that are still open after these lines, in the order in which they were planned."""
+    faults: dict[str, OpenFault] = {}
+    for line in lines:
+        if line.kind != FaultPlan.KIND and line.kind not in _STATES:
+            continue
+        name = FaultLine.from_json(line.data).fault
+        if not name:
+            continue
+        if line.kind == FaultPlan.KIND:
+            faults.pop(name, None)
+            faults[name] = _planned(FaultPlan.from_json(line.data), line.test)
+        elif line.kind == FaultClose.KIND and FaultClose.from_json(line.data).outcome in ("healed", "not_injected"):
+            faults.pop(name, None)
+        elif name in faults:
+            faults[name] = replace(faults[name], state=_STATES[line.kind])
+    return list(faults.values())
+
+
+def open_changes(lines: Iterable[Line]) -> list[ChangeLine]:
+    """Return the changes that aren't undone after these lines. Those that keep a guest down come first."""
+    last = {change.change: change for _, change in of_kind(lines, ChangeLine)}
+    ended = (ChangeLine.UNDONE, ChangeLine.THEIRS, ChangeLine.ACCEPTED)
+    return sorted((one for one in last.values() if one.state not in ended), key=lambda one: one.down_since is None)
+
+
+def awaited_node(changes: Sequence[ChangeLine]) -> str:
+    """Return the unproven node if these open changes only keep running guests away from it; otherwise empty."""
+    nodes = set()
+    for change in changes:
+        params = change.params or {}
+        if change.type == "Moved":
+            nodes.add(str(params.get("home")))
+        elif change.type in ("Unproven", "Maintained") or params.get("protects"):
+            nodes.add(str(params.get("node")))
+        else:
+            return ""
+    is_unproven = any(change.type == "Unproven" for change in changes)
+    return nodes.pop() if is_unproven and len(nodes) == 1 else ""
+
+
+def _planned(plan: FaultPlan, test: str | None) -> OpenFault:
+    return OpenFault(plan.fault, plan.type, dict(plan.params), dict(plan.undo), "planned", test, plan.package)
+
+
+class OpenRuns:
+    """The register of runs that may have open faults: a small file for each run, written before its first fault."""
+
+    def __init__(self, state_dir: Path) -> None:
+        """``state_dir`` belongs to this site alone; see ``open_runs``."""
+        self.state_dir = state_dir
+
+    def add(self, run_dir: Path) -> None:
+        """Register this run, so that the next run and ``pveha heal`` find it from any working directory. Idempotent."""
+        entry = self._entry(run_dir)
+        fresh = entry.with_suffix(".new")
+        try:
+            private_directory(self.state_dir)
+            descriptor = os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
+            with os.fdopen(descriptor, "w", encoding="utf-8") as file:
+                json.dump({"run_dir": str(run_dir.resolve())}, file)
+                file.write("\n")
+                file.flush()
+                os.fsync(file.fileno())
+            fresh.replace(entry)
+            self._sync()
+        except OSError as error:
+            raise Unrecorded(
+                f"{self.state_dir}: cannot register the run ({error.strerror}), so it may break nothing: make the "
+                "directory writable, or set PVEHA_STATE to another one"
+            ) from error
+
+    def remove(self, run_dir: Path) -> None:
+        """Remove this run from the register: it has no open faults. Idempotent."""
+        with contextlib.suppress(FileNotFoundError):
+            self._entry(run_dir).unlink()
+            self._sync()
+
+    def list(self) -> list[Path]:
+        """Return the sorted paths of the registered run folders. A folder may have been deleted."""
+        if not self.state_dir.is_dir():
+            return []
+        return sorted(_run_dir(entry) for entry in self.state_dir.glob("*.json"))
+
+    def _entry(self, run_dir: Path) -> Path:
+        name = hashlib.sha256(os.fsencode(run_dir.resolve())).hexdigest()[:16]
+        return self.state_dir / f"{name}.json"
+
+    def _sync(self) -> None:
+        descriptor = os.open(self.state_dir, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        try:
+            os.fsync(descriptor)
+        finally:
+            os.close(descriptor)
+
+
+def open_runs(site: str, environ: Mapping[str, str]) -> OpenRuns:
+    """Return this user's register for that site, below ``state_home``."""
+    return OpenRuns(state_home(environ) / "open" / quote(site, safe="").replace(".", "%2E"))
+
+
+def state_home(environ: Mapping[str, str]) -> Path:
+    """Return this user's state directory: PVEHA_STATE, XDG_STATE_HOME/pveha or ~/.local/state/pveha; absolute."""
+    if environ.get("PVEHA_STATE"):
+        return Path(environ["PVEHA_STATE"]).expanduser().absolute()
+    if environ.get("XDG_STATE_HOME"):
+        return Path(environ["XDG_STATE_HOME"]).absolute() / "pveha"
+    return Path(environ.get("HOME") or Path.home()) / ".local" / "state" / "pveha"
+
+
+def _run_dir(entry: Path) -> Path:
+    try:
+        value = json.loads(entry.read_text(encoding="utf-8"))
+        return Path(value["run_dir"])
+    except (OSError, ValueError, KeyError, TypeError, RecursionError) as error:
+        raise EvidenceError(
+            f"{entry}: cannot be read ({error}); it names a run that may have left a fault: "
+            "look for it under reports/, heal it, then remove this file"
+        ) from error

@@ -1,4 +1,0 @@
-"""Seals, signatures and timestamps of run folders, and their verification.
-
-It may import only ``record``.
-"""

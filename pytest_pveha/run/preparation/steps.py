@@ -1,0 +1,60 @@
+"""Show the stage's trials and moves in the journal and on the progress line."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+
+from pytest_pveha.errors import PvehaError
+from pytest_pveha.logbook.kinds import TestClose, TestOpen
+from pytest_pveha.observe.observer import Observer
+from pytest_pveha.run.ending import Ending
+from pytest_pveha.run.run_journal import RunJournal, writing_for
+
+
+class Steps:
+    """Names and records the steps that a run takes between its tests."""
+
+    def __init__(self, observer: Observer, journal: RunJournal) -> None:
+        self._observer = observer
+        self._journal = journal
+        self._repetitions = Counter[str]()
+        self.doing = ""
+        """The current trial or move in words, for the progress line."""
+
+    def unique_id(self, step: str) -> str:
+        """Return a new journal id for the step: first ``return[pve1]``, then ``return[pve1-2]``."""
+        self._repetitions[step] += 1
+        number = self._repetitions[step]
+        if number == 1:
+            return step
+        return f"{step.removesuffix(']')}-{number}]"
+
+    @contextmanager
+    def announced(self, description: str) -> Iterator[None]:
+        """Print the description, and keep it on the progress line during the block."""
+        previous = self.doing
+        self.doing = description
+        try:
+            self._observer.tell("", description)
+            yield
+        finally:
+            self.doing = previous
+
+    @contextmanager
+    def recorded_as_test(self, opening: TestOpen) -> Iterator[None]:
+        """Record the block as a test of its own. An exception becomes the test's outcome, and is raised again."""
+        error = None
+        with writing_for(self._journal, opening.id):
+            opening.write_to(self._observer.write)
+            try:
+                yield
+            except BaseException as caught:
+                error = caught
+                raise
+            finally:
+                ending = Ending.of(error)
+                closing = TestClose(ending.outcome, ending.error, ending.reason, ending.findings)
+                with suppress(PvehaError):  # a full disk ends the run
+                    closing.write_to(self._observer.write)

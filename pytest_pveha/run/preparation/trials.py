@@ -1,0 +1,198 @@
+"""Run the planned trials, and repeat them before production moves if a fault may have changed their result."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+
+from pytest_pveha.clock import heed_interrupt
+from pytest_pveha.errors import PreflightRefused, SiteError, Unreachable
+from pytest_pveha.faults.backup_restore import GuestRestored
+from pytest_pveha.faults.ceph import NooutSet, OsdKilled, OsdLost, OsdNooutSet
+from pytest_pveha.faults.guest import GuestKilled, GuestMoved
+from pytest_pveha.inventory import InventoryFile
+from pytest_pveha.judge import trials
+from pytest_pveha.logbook.journal import Line, of_kind
+from pytest_pveha.logbook.kinds import FaultInject, FaultPlan, TestOpen, Trial
+from pytest_pveha.run.assignment import Staging
+from pytest_pveha.run.preparation.steps import Steps
+from pytest_pveha.run.run_journal import RunJournal
+from pytest_pveha.staging.moves.open_changes import OpenChanges
+from pytest_pveha.staging.trials.trial import PlannedTrial
+from pytest_pveha.staging.trials.trial_run import TROUBLES, TrialRun, told
+from pytest_pveha.terms.finding import Finding
+
+Checkpoint = Callable[[], None]
+"""A function that a trial calls between its steps. It raises if the trial must end."""
+
+_SPARE_NODES_AND_NETWORKS = frozenset(
+    fault.__name__ for fault in (GuestRestored, GuestKilled, GuestMoved, OsdKilled, OsdLost, NooutSet, OsdNooutSet)
+)
+
+
+def may_change_networks(lines: Sequence[Line]) -> bool:
+    """Return whether these lines of a journal have a fault after which a node may reach other networks than before."""
+    harmless = set()
+    for _, plan in of_kind(lines, FaultPlan):
+        if plan.type in _SPARE_NODES_AND_NETWORKS:
+            harmless.add(plan.fault)
+    return any(injection.fault not in harmless for _, injection in of_kind(lines, FaultInject))
+
+
+class Trials:
+    """The trials of one run. A trial uses test guests to show that something works, such as a VLAN on a node.
+
+    A *guarding* trial (``guards_moves``) must be up to date before a production guest moves.
+    """
+
+    def __init__(
+        self, inventory: InventoryFile, staging: Staging, changes: OpenChanges, journal: RunJournal, steps: Steps
+    ) -> None:
+        self._inventory = inventory
+        self._changes = changes
+        self._observer = changes.observer
+        self._journal = journal
+        self._steps = steps
+        self._earlier_results = staging.tried_before
+        self.planned = staging.trials
+        self.reuses_results = staging.reuses_trials
+        """Whether results from one node's return may also count for the next node's evacuation."""
+        self.failures: list[Finding] = []
+        self.first_failure = ""
+        """The first failure in a few words; empty if no trial has failed."""
+        self._aborted: dict[str, Exception] = {}
+        """Trial's name → the error that ended its last attempt."""
+        self._up_to_date_at = 0
+        """The journal's length when all results were last known to be up to date."""
+        self._unchanged_everywhere: set[str] = set()
+        """The trials whose last attempt for one node also found all other nodes unchanged."""
+
+    def results(self) -> list[Trial]:
+        """Return the results of the stopped update that this run continues, if any, followed by the run's own."""
+        results = list(self._earlier_results)
+        for _, result in of_kind(self._journal.lines, Trial):
+            results.append(result)
+        return results
+
+    def run_all(self, node: str | None, checkpoint: Checkpoint) -> list[Trial]:
+        """Run every planned trial on the node, or with None on all nodes, and return the results."""
+        results = []
+        for trial in self.planned:
+            results += self._attempt(trial, node, checkpoint)
+        self.mark_up_to_date()
+        return results
+
+    def mark_up_to_date(self) -> None:
+        """Note that the results reflect all faults so far, so that only a later fault outdates them."""
+        self._up_to_date_at = len(self._journal.lines)
+
+    def due(self) -> list[PlannedTrial]:
+        """Return the trials to repeat before a production guest moves.
+
+        Only trials on which moves depend count: all of them after a new fault of a node or a network, otherwise those
+        that an error aborted.
+        """
+        after_fault = may_change_networks(self._journal.lines[self._up_to_date_at :])
+        due = []
+        for trial in self.planned:
+            if trial.guards_moves and (after_fault or trial.name in self._aborted):
+                due.append(trial)
+        return due
+
+    def repeat_due(self, node: str | None, checkpoint: Checkpoint) -> None:
+        """Repeat the outdated or aborted trials on the node, or with None on all. An abort gets a second attempt.
+
+        Raises:
+            PvehaError: the second attempt aborted too, so no production guest may move. If the trial has never passed
+                on this site, only an unreachable site raises.
+        """
+        for trial in self.due():
+            has_passed_before = self._has_passed(trial)
+            if trial.name not in self._aborted:  # otherwise the first attempt is already behind us
+                self._attempt(trial, node, checkpoint)
+            if trial.name in self._aborted:
+                self._attempt(trial, node, checkpoint)
+            error = self._aborted.get(trial.name)
+            if error is None:
+                continue
+            if has_passed_before or isinstance(error, Unreachable):
+                raise SiteError(told(error)) from error
+            del self._aborted[trial.name]  # it has never worked here, so its abort doesn't block the move
+
+    def repeat_before_return(self, node: str) -> None:
+        """Repeat the outdated trials before production returns to the node. As part of an undo, they ignore a stop.
+
+        If each trial also finds all nodes unchanged, the next evacuation needn't repeat them.
+        """
+        with self._changes.undoing():
+            self.repeat_due(node, checkpoint=lambda: None)
+        for trial in self.due():
+            if trial.name not in self._unchanged_everywhere:
+                return
+        self.mark_up_to_date()
+
+    def _has_passed(self, trial: PlannedTrial) -> bool:
+        return any(result.what == trial.name and result.outcome == Trial.PASSED for result in self.results())
+
+    def _attempt(self, trial: PlannedTrial, node: str | None, checkpoint: Checkpoint) -> list[Trial]:
+        """Run the trial once, and record its results. An error adds the result "unknown".
+
+        The error also marks the trial as aborted, unless it is a refusal, such as for lack of a VMID.
+        """
+        if node is not None and not trial.seconds(node):  # the trial has nothing to do there
+            return []
+        heed_interrupt(self._observer.site.clock)
+        self._aborted.pop(trial.name, None)
+        trial_run = TrialRun(self._changes, self._inventory.never_touch, checkpoint, self.results())
+        step_id = self._steps.unique_id(trial.step(node))
+        opening = TestOpen(step_id, trial.title, {}, trial.seconds(node), trial=True)
+        description = f"{trial.name} trial on {node or 'all nodes'}"
+
+        results = []
+        with self._steps.announced(description), self._steps.recorded_as_test(opening):
+            try:
+                for result in self._execute(trial, trial_run, node):
+                    results.append(result)
+                    self._record(trial, result)
+            except TROUBLES as error:
+                unknown = Trial(trial.name, "all that was planned", node or "", Trial.UNKNOWN, (), told(error))
+                results.append(unknown)
+                self._record(trial, unknown)
+                if not isinstance(error, PreflightRefused):
+                    self._aborted[trial.name] = error
+                    self._observer.tolerate(f"the {trial.name} trial broke off", error)
+            # No ``finally``: after any other error production comes first, and the run's end removes the guests.
+            trial_run.clear()
+        return results
+
+    def _record(self, trial: PlannedTrial, result: Trial) -> None:
+        """Write the result to the journal, and keep its findings that count as failures on this site."""
+        for finding in self._inventory.levels.of(trials.findings([result])):
+            if finding.counts:
+                self.failures.append(finding)
+        if self.failures and not self.first_failure:
+            self.first_failure = f"the {trial.name} trial failed on {result.node} ({result.subject})"
+        result.write_to(self._observer.write)
+
+    def _execute(self, trial: PlannedTrial, trial_run: TrialRun, node: str | None) -> Iterable[Trial]:
+        """Run the trial for the node. If the next evacuation may reuse the results, check the other nodes too."""
+        if node is not None and trial.guards_moves and self.reuses_results:
+            return self._execute_on_all_nodes(trial, trial_run, node)
+        return trial.run(trial_run, node)
+
+    def _execute_on_all_nodes(self, trial: PlannedTrial, trial_run: TrialRun, node: str) -> Iterator[Trial]:
+        """Run the trial on all nodes, yield this node's results, and note whether all results are as before.
+
+        If they are, the next evacuation can skip the trial. A trial on which moves depend involves all nodes anyway.
+        """
+        self._unchanged_everywhere.discard(trial.name)
+        old_outcomes = {}
+        for result in self.results():
+            if result.what == trial.name:
+                old_outcomes[result.subject, result.node] = (result.outcome, result.peer)
+        new_outcomes = {}
+        for result in trial.run(trial_run, None):
+            new_outcomes[result.subject, result.node] = (result.outcome, result.peer)
+            if result.node == node:
+                yield result
+        if new_outcomes == old_outcomes:
+            self._unchanged_everywhere.add(trial.name)

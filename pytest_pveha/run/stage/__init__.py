@@ -1,8 +1,0 @@
-"""Set the site up for a run's faults: create its test guests, and keep production off the node under test.
-
-Start with ``stage.py``. The other files are its collaborators.
-"""
-
-from pytest_pveha.run.stage.stage import Stage
-
-__all__ = ["Stage"]

@@ -1,0 +1,41 @@
+"""The journal's page says all that the code does."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pytest
+
+from pytest_pveha.judge.measures.harm import RESET_AUDITS
+from pytest_pveha.judge.phases import NAMES
+from pytest_pveha.judge.registry import MEASURES
+from pytest_pveha.logbook.kinds import KINDS
+from pytest_pveha.logbook.volatile import VOLATILE_KEYS
+
+DOCS = Path(__file__).parents[3] / "docs"
+JOURNAL = (DOCS / "reference" / "journal.md").read_text(encoding="utf-8")
+API = (DOCS / "reference" / "api.md").read_text(encoding="utf-8")
+METHOD = (DOCS / "explanation" / "method.md").read_text(encoding="utf-8")
+
+
+@pytest.mark.parametrize("kind", sorted(KINDS))
+def test_every_kind_and_field_is_documented(kind: str) -> None:
+    """Each kind has a row that names each of its fields."""
+    (row,) = (line for line in JOURNAL.splitlines() if line.startswith(f"| `{kind}` |"))
+    assert KINDS[kind].required() <= set(re.findall(r"`(\w+)`", row))
+
+
+def test_control_kinds_and_volatile_keys_are_documented() -> None:
+    """The lists in the page are the lists in the code."""
+    said = JOURNAL[JOURNAL.index("*Control kinds*") : JOURNAL.index("One process writes")]
+    assert set(re.findall(r"`([\w.]+)`", said)) == {kind for kind, model in KINDS.items() if model.CONTROL}
+    said = JOURNAL[JOURNAL.index("at any depth of") : JOURNAL.index("in texts,")]
+    assert set(re.findall(r"`(\w+)`", said)) - {"data"} == VOLATILE_KEYS
+
+
+def test_measures_phases_and_audits_are_documented() -> None:
+    """The manual defines every measure and phase, and names the audits that count."""
+    assert [name for name in MEASURES if f"**`{name}`**" not in METHOD and f"| `{name}(" not in API] == []
+    assert all(f"*{name}*" in METHOD for name in NAMES)
+    assert all(f"`{audit}`" in JOURNAL for audit in RESET_AUDITS)
