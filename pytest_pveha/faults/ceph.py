@@ -20,12 +20,12 @@ from pytest_pveha.handles.ceph.maps import OsdMap
 from pytest_pveha.handles.network.link_latency import echoes
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes.units import giving_back
-from pytest_pveha.handles.shell import ShellLine, quote, whatever_comes
+from pytest_pveha.handles.shell import ShellLine, ignoring_errors, quote
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.ceph_facts.ceph_clients import has_one_network
-from pytest_pveha.observe.ceph_facts.ceph_map import ASK, told_by
+from pytest_pveha.observe.ceph_facts.ceph_map import ASK, ask_any_node
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.terms.packages import PACKET_FILTER, SYSTEMD_RUN
 from pytest_pveha.terms.refusals import (
@@ -329,8 +329,8 @@ def ceph_network_cut(faults: Faults, victim: Node, network: str, *, at_most: str
     if has_one_network(osd_map):
         network = PUBLIC
     osds = osd_map.osds
-    places = told_by(run.observer, lambda node: shell.places(node, deadline(ASK)))
-    mons = told_by(run.observer, lambda node: shell.mons(node, deadline(ASK)))
+    places = ask_any_node(run.observer, lambda node: shell.places(node, deadline(ASK)))
+    mons = ask_any_node(run.observer, lambda node: shell.mons(node, deadline(ASK)))
     addresses: dict[str, set[str]] = {name: set() for name in site.nodes.names}
     for osd, place in places.items():
         if place.host in addresses and osd in osds:
@@ -492,12 +492,12 @@ def _with_noout(observer: Observer, asked_last: str) -> set[int]:
 
 def _map(observer: Observer, *but: str) -> OsdMap:
     """Return the OSD map. Asks the nodes in ``but`` last."""
-    return told_by(observer, lambda node: shell.osd_map(node, observer.site.clock.deadline(ASK)), but)
+    return ask_any_node(observer, lambda node: shell.osd_map(node, observer.site.clock.deadline(ASK)), but)
 
 
 def _by_any(observer: Observer, act: Callable[[Node], object]) -> None:
     """Act on the first node on which it works."""
-    told_by(observer, act)
+    ask_any_node(observer, act)
 
 
 def _preflight(observer: Observer, name: str, osd: int, pid: int) -> None:
@@ -571,7 +571,7 @@ def _undo(osd: int, weight: float) -> tuple[ShellLine, ...]:
 
 def _in_again(osd: int, weight: float) -> tuple[ShellLine, ...]:
     commands = [shell.words("osd", "in", str(osd)), *([shell.reweight(osd, weight)] if weight < 1 else [])]
-    return tuple(whatever_comes(quote(*command)) for command in commands)
+    return tuple(ignoring_errors(quote(*command)) for command in commands)
 
 
 def _dead_man(observer: Observer, name: str, osd: int, weight: float) -> DeadMan:

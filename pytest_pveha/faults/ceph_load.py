@@ -15,13 +15,13 @@ from pytest_pveha.faults.verbs import Faults, FaultScenario, verb
 from pytest_pveha.handles.ceph.daemon import OsdDaemon
 from pytest_pveha.handles.ceph.maps import Pool
 from pytest_pveha.handles.ceph.scratch_image import ScratchImage, check_tools
-from pytest_pveha.handles.shell import quote, whatever_comes
+from pytest_pveha.handles.shell import ignoring_errors, quote
 from pytest_pveha.inventory import Inventory, parse_duration
 from pytest_pveha.inventory.storage import Ceph
 from pytest_pveha.logbook.kinds import LoadLine
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.ceph_facts import ceph_map
-from pytest_pveha.observe.ceph_facts.ceph_map import ASK, told_by
+from pytest_pveha.observe.ceph_facts.ceph_map import ASK, ask_any_node
 from pytest_pveha.observe.ceph_facts.ceph_prediction import CephMap, without
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.watchers.load_writes import LoadWrites
@@ -90,7 +90,7 @@ class CephLoad(Fault):
         script = (
             quote("rm", "-f", self.scratch.lease),
             quote("sleep", str(WATCHED)),
-            whatever_comes(quote("timeout", str(REMOVAL), "rbd", *self.scratch.removal)),
+            ignoring_errors(quote("timeout", str(REMOVAL), "rbd", *self.scratch.removal)),
         )
         return DeadMan.on_every(Undo(self.node, script, outlives_reboot=True))
 
@@ -110,7 +110,9 @@ class CephLoad(Fault):
         while self._exists(observer):
             if writer.expired():
                 try:
-                    told_by(observer, lambda node: self.scratch.remove(node, clock.deadline(REMOVAL)), (self.node,))
+                    ask_any_node(
+                        observer, lambda node: self.scratch.remove(node, clock.deadline(REMOVAL)), (self.node,)
+                    )
                     return
                 except SiteError:
                     if watch.expired():
@@ -124,7 +126,7 @@ class CephLoad(Fault):
 
     def _exists(self, observer: Observer) -> bool:
         scratch, clock = self.scratch, observer.site.clock
-        return told_by(observer, lambda node: scratch.exists(node, clock.deadline(ASK)), (self.node,))
+        return ask_any_node(observer, lambda node: scratch.exists(node, clock.deadline(ASK)), (self.node,))
 
     @property
     def _listed(self) -> str:

@@ -15,7 +15,7 @@ from pytest_pveha.handles.backup import closed_network as bridges
 from pytest_pveha.handles.backup.closed_network import ClosedBridges
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes.leftovers import TAG
-from pytest_pveha.handles.shell import quote, whatever_comes
+from pytest_pveha.handles.shell import ignoring_errors, quote
 from pytest_pveha.inventory import parse_duration
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.observer import Observer
@@ -61,7 +61,7 @@ class ClosedNetwork(Fault):
 
     def dead_man(self, observer: Observer, kept: str) -> DeadMan:
         """Its timer outlives a reboot, because only such a timer can be postponed in a long drill."""
-        script = tuple(whatever_comes(quote(*bridges.removal(name))) for name in self.network.names.values())
+        script = tuple(ignoring_errors(quote(*bridges.removal(name))) for name in self.network.names.values())
         return DeadMan.on_every(Undo(self.node, script, outlives_reboot=True))
 
     def inject(self, observer: Observer) -> None:

@@ -154,7 +154,7 @@ class CordPulled(Fault):
         If an operator was asked to pull and the node wasn't seen to die, a cord may be out unseen, or be pulled later.
         Then an operator must also say that all cords are in.
         """
-        observer.questions.hear()
+        observer.questions.record_answers()
         if dark := self._others_without_power(observer):
             return no(f"{', '.join(other.name for other in dark)} has no power either: plug its power cables in again")
         answer = has_mains(observer, observer.site.nodes[self.node])

@@ -49,7 +49,7 @@ from pytest_pveha.inventory import parse_duration
 from pytest_pveha.inventory.power import means_of
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.beside import ask_beside
-from pytest_pveha.observe.ceph_facts.ceph_map import ASK, told_by
+from pytest_pveha.observe.ceph_facts.ceph_map import ASK, ask_any_node
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.site_facts.reachable import responding
 from pytest_pveha.terms.packages import PACKET_FILTER, SYSTEMD_RUN
@@ -442,7 +442,7 @@ def mons_outside(observer: Observer, known: Iterable[tuple[str, Iterable[str]]])
     if not observer.site.has_ceph:
         return ()
     inside = {address for _, addresses in known for address in addresses}
-    mons = told_by(observer, lambda node: shell.mons(node, observer.site.clock.deadline(ASK)))
+    mons = ask_any_node(observer, lambda node: shell.mons(node, observer.site.clock.deadline(ASK)))
     return tuple(sorted({*mons.addresses.values()} - inside - {""}))
 
 

@@ -20,7 +20,7 @@ from ipaddress import ip_address
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.shell import ShellLine, each_of, quote, whatever_comes
+from pytest_pveha.handles.shell import ShellLine, each_of, ignoring_errors, quote
 
 KNET = (5405, 5412)
 """UDP ports of corosync's links 0 to 7: mcastport + link number, corosync.conf(5)."""
@@ -92,10 +92,10 @@ def remove(node: Node, tag: str, deadline: Deadline) -> None:
 
 def undo_script(tag: str) -> tuple[ShellLine, ...]:
     """Return shell lines that remove the rules of that tag, whichever tool created them. Missing rules are no error."""
-    lines = [whatever_comes(quote("nft", "delete", "table", "inet", _table(tag)))]
+    lines = [ignoring_errors(quote("nft", "delete", "table", "inet", _table(tag)))]
     for tool in ("iptables", "ip6tables"):
         for words in (("-D", "INPUT", "-j", tag), ("-D", "OUTPUT", "-j", tag), ("-F", tag), ("-X", tag)):
-            lines.append(whatever_comes(quote(tool, "-w", *words)))
+            lines.append(ignoring_errors(quote(tool, "-w", *words)))
     return tuple(lines)
 
 

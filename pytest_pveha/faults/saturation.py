@@ -30,13 +30,13 @@ from pytest_pveha.handles.guests.guest import Nodes
 from pytest_pveha.handles.network import nic_load, services
 from pytest_pveha.handles.network.ring_cards import RingWiring, link_to, source_to, wiring
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.shell import ShellLine, all_of, detached, each_of, quote, whatever_comes
+from pytest_pveha.handles.shell import ShellLine, all_of, detached, each_of, ignoring_errors, quote
 from pytest_pveha.handles.shell_reading import whatever_printed
 from pytest_pveha.handles.storage.storages import HOLDS_GUESTS, ISCSI
 from pytest_pveha.inventory.people import Consent
 from pytest_pveha.logbook.kinds import NicLoad
 from pytest_pveha.observe.answer import Answer, no, yes
-from pytest_pveha.observe.ceph_facts.ceph_map import ASK, told_by
+from pytest_pveha.observe.ceph_facts.ceph_map import ASK, ask_any_node
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.passes import one_pass
 from pytest_pveha.terms.finding import carrying
@@ -209,7 +209,7 @@ class Saturation(Fault):
 
     @property
     def _ending(self) -> ShellLine:
-        return whatever_comes(quote("pkill", "-f", self._pattern))
+        return ignoring_errors(quote("pkill", "-f", self._pattern))
 
     def _counters(self, observer: Observer) -> Counters:
         clock = observer.site.clock
@@ -285,7 +285,7 @@ def _storages(observer: Observer, wired: Mapping[str, RingWiring]) -> list[dict[
     """Return the nodes' addresses in each network of Ceph, and on the way to each server that has guests' disks."""
     site, networks = observer.site, []
     if site.has_ceph:
-        osds = told_by(observer, lambda node: shell.osd_map(node, site.clock.deadline(ASK))).osds.values()
+        osds = ask_any_node(observer, lambda node: shell.osd_map(node, site.clock.deadline(ASK))).osds.values()
         for used in ({osd.public for osd in osds}, {osd.back for osd in osds}):
             networks.append({name: min(own) for name in wired if (own := used & wired[name].addresses.keys())})
     for storage in site.storages.defined().values():

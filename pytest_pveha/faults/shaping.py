@@ -20,7 +20,7 @@ from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.network.nic_load import rows
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes.leftovers import TAG
-from pytest_pveha.handles.shell import ShellLine, all_of, each_of, one_of, piped, quote, whatever_comes
+from pytest_pveha.handles.shell import ShellLine, all_of, each_of, ignoring_errors, one_of, piped, quote
 from pytest_pveha.handles.shell_reading import Reading
 
 MODULES = ("sch_netem", "ifb", "sch_ingress", "cls_flower", "act_mirred")
@@ -95,9 +95,9 @@ def add(node: Node, tag: str, at: Sequence[Hook], netem: Sequence[str], deadline
             match = ("flower", "skip_hw", "ip_proto", "udp", "dst_ip", address, "dst_port", str(port))
             lines.append(("tc", "filter", "add", *where, *match, "action", "mirred", "egress", "redirect", "dev", ifb))
     script = each_of(
-        whatever_comes(quote("modprobe", "ifb", "numifbs=0")),  # by default the module creates two devices of its own
+        ignoring_errors(quote("modprobe", "ifb", "numifbs=0")),  # by default the module creates two devices of its own
         quote("ip", "link", "add", "name", ifb, "type", "ifb"),
-        whatever_comes(quote("ip", "link", "set", "dev", ifb, "addrgenmode", "none")),  # so it sends nothing itself
+        ignoring_errors(quote("ip", "link", "set", "dev", ifb, "addrgenmode", "none")),  # so it sends nothing itself
         all_of(*(quote(*words) for words in lines)),
     )
     node.act(deadline, "sh", "-c", script)
@@ -110,14 +110,14 @@ def undo_script(tag: str, at: Sequence[Hook]) -> tuple[ShellLine, ...]:
     somebody else has added filters to it meanwhile.
     """
     lines = [
-        whatever_comes(quote("tc", "filter", "del", "dev", interface, "egress", "pref", str(priority)))
+        ignoring_errors(quote("tc", "filter", "del", "dev", interface, "egress", "pref", str(priority)))
         for interface, priority, _, _ in at
     ]
     for interface in _with_our_qdisc(at):
         shown = (quote("tc", "filter", "show", "dev", interface, side) for side in ("egress", "ingress"))
         in_use = (piped(line, quote("grep", "-q", "filter")) for line in shown)
-        lines.append(whatever_comes(one_of(*in_use, quote("tc", "qdisc", "del", "dev", interface, "clsact"))))
-    return (*lines, whatever_comes(quote("ip", "link", "del", "dev", device(tag))))
+        lines.append(ignoring_errors(one_of(*in_use, quote("tc", "qdisc", "del", "dev", interface, "clsact"))))
+    return (*lines, ignoring_errors(quote("ip", "link", "del", "dev", device(tag))))
 
 
 def devices(node: Node, deadline: Deadline) -> list[str]:

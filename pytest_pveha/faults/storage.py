@@ -14,7 +14,7 @@ from pytest_pveha.faults.news import News
 from pytest_pveha.faults.prerequisites import Prerequisites
 from pytest_pveha.faults.verbs import TRIAL_GRACE, Broken, Faults, verb
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.shell import ShellLine, each_of, quote, whatever_comes
+from pytest_pveha.handles.shell import ShellLine, each_of, ignoring_errors, quote
 from pytest_pveha.handles.storage import multipath, storages
 from pytest_pveha.handles.storage.multipath import Path
 from pytest_pveha.handles.storage.storage_server import Served
@@ -100,7 +100,7 @@ class Undone:
 
     def _reinstating(self, name: str) -> list[ShellLine]:
         own = (device for node, device in self.failed if node == name)
-        return [whatever_comes(quote(*multipath.set_path(device, "reinstate"))) for device in own]
+        return [ignoring_errors(quote(*multipath.set_path(device, "reinstate"))) for device in own]
 
 
 @dataclass(frozen=True, slots=True)

@@ -38,7 +38,7 @@ def with_ending(line: ShellLine, mark: ShellLine) -> ShellLine:
     return ShellLine(f"{line}; {mark} $?; {mark} >&2")
 
 
-def whatever_comes(line: ShellLine) -> ShellLine:
+def ignoring_errors(line: ShellLine) -> ShellLine:
     """Silence the line's errors and ignore its status."""
     return ShellLine(f"{line} 2>/dev/null || true")
 
@@ -59,10 +59,10 @@ __all__ = [
     "detached",
     "each_of",
     "ending_by",
+    "ignoring_errors",
     "into",
     "one_of",
     "piped",
     "quote",
-    "whatever_comes",
     "with_ending",
 ]

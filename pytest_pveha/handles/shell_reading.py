@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Generic, TypeVar
 
 from pytest_pveha.errors import ProtocolError
-from pytest_pveha.handles.shell import ShellLine, all_of, each_of, one_of, quote, whatever_comes, with_ending
+from pytest_pveha.handles.shell import ShellLine, all_of, each_of, ignoring_errors, one_of, quote, with_ending
 from pytest_pveha.handles.wire import redaction
 from pytest_pveha.handles.wire.ssh import CommandResult
 
@@ -47,7 +47,7 @@ def printed(*words: str) -> Reading[str]:
 
 def whatever_printed(*words: str) -> Reading[str]:
     """Return a reading of a command's output, even if it fails: ``cat`` of files that may not exist."""
-    line = whatever_comes(quote(*words))
+    line = ignoring_errors(quote(*words))
     return Reading(lambda _: line, lambda node, result: result.stdout.decode(errors="replace"))
 
 

@@ -14,7 +14,7 @@ from pytest_pveha.handles.ceph.status import CephStatus, serves
 from pytest_pveha.observe import progress
 from pytest_pveha.observe.answer import Answer, cant_tell, no, yes
 from pytest_pveha.observe.ceph_facts import ceph_map
-from pytest_pveha.observe.ceph_facts.ceph_map import ASK, told_by
+from pytest_pveha.observe.ceph_facts.ceph_map import ASK, ask_any_node
 from pytest_pveha.observe.ceph_facts.ceph_prediction import Prediction
 from pytest_pveha.observe.condition import Condition, expectation
 from pytest_pveha.observe.observer import Observer
@@ -48,7 +48,7 @@ def _status(observer: Observer) -> CephStatus:
 
 def _osd_map(observer: Observer) -> OsdMap:
     observer.look()
-    return told_by(observer, lambda node: shell.osd_map(node, observer.site.clock.deadline(ASK)))
+    return ask_any_node(observer, lambda node: shell.osd_map(node, observer.site.clock.deadline(ASK)))
 
 
 @expectation(
@@ -195,7 +195,7 @@ def as_predicted(told: Prediction) -> Condition:
 
     def ask(observer: Observer) -> Answer:
         observer.look()
-        pgs = told_by(observer, lambda node: shell.pgs(node, observer.site.clock.deadline(ASK)))
+        pgs = ask_any_node(observer, lambda node: shell.pgs(node, observer.site.clock.deadline(ASK)))
         if told.unsure:
             return cant_tell(f"{len(told.unsure)} placement groups are in a state that allows no prediction")
         if dead := [pg.id for pg in pgs if not serves(pg.state)]:
@@ -220,7 +220,7 @@ def mons_in_quorum(names: Iterable[str]) -> Condition:
 
     def ask(observer: Observer) -> Answer:
         observer.look()
-        mons = told_by(observer, lambda node: shell.mons(node, observer.site.clock.deadline(ASK)))
+        mons = ask_any_node(observer, lambda node: shell.mons(node, observer.site.clock.deadline(ASK)))
         saw = f"{', '.join(mons.quorum)} in quorum, led by {mons.leader or 'nobody'}"
         if off := [name for name in mons.quorum if observer.last(f"chassis/{name}") == "off"]:
             return no(f"{saw}; but {', '.join(off)} has no power, so an election is still to come")

@@ -248,7 +248,7 @@ class Observer:
                 self.note(
                     f"service/{sid}", str(Placement(service.state, service.node)), asked.at, asked.answered, "api"
                 )
-        self.questions.hear()
+        self.questions.record_answers()
         view = View(membership, manager, trouble, proxmox)
         within, self._listening = self._listening, True
         try:

@@ -169,7 +169,7 @@ class Questions:
         AnswerLine(step, said.word, said.user, way, before, now).write_to(self._write)
         return said
 
-    def hear(self) -> None:
+    def record_answers(self) -> None:
         """Write every new answer into the journal."""
         for step in list(self._open):
             self.said(step)

@@ -185,7 +185,7 @@ def synced(replicas: Replicas, *, trigger: bool = False) -> Condition:
             vmid = GuestId.of(guest.sid).vmid
             jobs = observer.site.replication.on(node.name).values()
             mine = [job for job in jobs if job.vmid == vmid and not job.disabled]
-            replicas.hear(guest.sid, node.name, mine)
+            replicas.update_jobs(guest.sid, node.name, mine)
             late += [f"{guest.sid} has no job on {node.name}"] * (not mine)
             for job in mine:
                 if not job.fail_count and job.last_sync > since:

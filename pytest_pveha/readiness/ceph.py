@@ -20,7 +20,7 @@ from pytest_pveha.handles.ceph.status import CephStatus
 from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.observe.answer import Answer, cant_tell, no, unless, wrong, yes
 from pytest_pveha.observe.ceph_facts import ceph_map
-from pytest_pveha.observe.ceph_facts.ceph_map import ASK, told_by
+from pytest_pveha.observe.ceph_facts.ceph_map import ASK, ask_any_node
 from pytest_pveha.observe.ceph_facts.ceph_prediction import CephMap, Prediction, without
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import Check, check
@@ -554,7 +554,7 @@ _APART = ("ceph_public", "ceph_cluster", "guest")
 
 
 def _osd_map(observer: Observer) -> OsdMap:
-    return told_by(observer, lambda node: shell.osd_map(node, observer.site.clock.deadline(ASK)))
+    return ask_any_node(observer, lambda node: shell.osd_map(node, observer.site.clock.deadline(ASK)))
 
 
 # Copies of the first release's suites import these names.

@@ -17,7 +17,7 @@ from pytest_pveha.handles.network.ring_cards import RingWiring, link_to, wiring
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.storage.storages import HOLDS_GUESTS
 from pytest_pveha.observe.answer import Answer, cant_tell, unless, wrong, yes
-from pytest_pveha.observe.ceph_facts.ceph_map import ASK, told_by
+from pytest_pveha.observe.ceph_facts.ceph_map import ASK, ask_any_node
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check
 from pytest_pveha.readiness.unseen import UNDECLARED
@@ -137,7 +137,7 @@ class _HeavyTraffic:
         self._storages = [storage for storage in site.storages.defined().values() if storage.content & HOLDS_GUESTS]
         self._ceph_addresses: set[str] = set()
         if site.has_ceph:
-            osd_map = told_by(observer, lambda node: shell.osd_map(node, site.clock.deadline(ASK)))
+            osd_map = ask_any_node(observer, lambda node: shell.osd_map(node, site.clock.deadline(ASK)))
             for osd in osd_map.osds.values():
                 self._ceph_addresses.update((osd.public, osd.back))
 

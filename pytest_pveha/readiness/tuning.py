@@ -8,7 +8,7 @@ from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.cluster.cluster import MAX_WORKERS
 from pytest_pveha.handles.nodes import logs
 from pytest_pveha.observe.answer import Answer, not_there, unless, wrong, yes
-from pytest_pveha.observe.ceph_facts.ceph_map import ASK, told_by
+from pytest_pveha.observe.ceph_facts.ceph_map import ASK, ask_any_node
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.readiness.check import check
 
@@ -72,7 +72,7 @@ def journal_on_disk(observer: Observer) -> Answer:
 )
 def heartbeat_grace(observer: Observer) -> Answer:
     deadline = observer.site.clock.deadline
-    grace = round(told_by(observer, lambda node: shell.heartbeat_grace(node, deadline(ASK))))
+    grace = round(ask_any_node(observer, lambda node: shell.heartbeat_grace(node, deadline(ASK))))
     saw = f"osd_heartbeat_grace is {grace} s"
     if grace > HEARTBEAT_GRACE:
         return wrong(heartbeat_grace.code("", f"{saw} instead of {HEARTBEAT_GRACE} s", grace=grace))

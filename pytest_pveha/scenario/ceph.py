@@ -15,7 +15,7 @@ from pytest_pveha.judge import Measure, estimated_rebuild_time, rebuild_time
 from pytest_pveha.observe import ceph
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.ceph_facts import ceph_map
-from pytest_pveha.observe.ceph_facts.ceph_map import ASK, told_by
+from pytest_pveha.observe.ceph_facts.ceph_map import ASK, ask_any_node
 from pytest_pveha.observe.ceph_facts.ceph_prediction import (
     ASSUMED_RATE,
     NO_HOST,
@@ -44,14 +44,14 @@ SLACK = 120.0
 
 
 def read_osd_map(observer: Observer) -> OsdMap:
-    return told_by(observer, lambda node: shell.osd_map(node, observer.site.clock.deadline(ASK)))
+    return ask_any_node(observer, lambda node: shell.osd_map(node, observer.site.clock.deadline(ASK)))
 
 
 def osds_on(observer: Observer, node: Node) -> tuple[OsdDaemon, ...]:
     """The OSDs that stand on that node, up and in."""
     deadline = observer.site.clock.deadline
     known = read_osd_map(observer).osds
-    places = told_by(observer, lambda one: shell.places(one, deadline(ASK)))
+    places = ask_any_node(observer, lambda one: shell.places(one, deadline(ASK)))
     return tuple(
         OsdDaemon(osd, node.name, known[osd].up_from)
         for osd, place in sorted(places.items())
@@ -173,7 +173,7 @@ def outlook(observer: Observer, *nodes: Node, osds: tuple[OsdDaemon, ...] = (), 
     maps = ceph_map.read(observer)
     deadline = observer.site.clock.deadline
     lost = _lost(maps, nodes) | {osd.id for osd in osds}
-    reply = told_by(observer, lambda node: shell.mons(node, deadline(ASK)))
+    reply = ask_any_node(observer, lambda node: shell.mons(node, deadline(ASK)))
     names = {node.name for node in nodes}
     return Outlook(
         without(maps, lost, noout=noout),
@@ -189,6 +189,6 @@ def _lost(maps: CephMap, nodes: tuple[Node, ...]) -> frozenset[int]:
 
 def _down_out(observer: Observer) -> float:
     try:
-        return told_by(observer, lambda node: shell.down_out_interval(node, observer.site.clock.deadline(ASK)))
+        return ask_any_node(observer, lambda node: shell.down_out_interval(node, observer.site.clock.deadline(ASK)))
     except SiteError:
         return ceph.DOWN_OUT

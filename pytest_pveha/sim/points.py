@@ -102,7 +102,7 @@ ANSWERS: dict[str, Point] = {
     ),
     "missing_tools": _point("the commands that are not installed on the node", "node"),
     "kernels": _point("the versions of the kernels that are installed on the node", "node"),
-    "unit_circle": _point("the node's units that are to start in an order that is a circle", "node"),
+    "ordering_cycle": _point("the node's units that form an ordering cycle", "node"),
     "pools": _point("the node's ZFS pools, and whether each is in its /etc/zfs/zpool.cache", "node"),
     "hardware_clock": _point("seconds by which the node's hardware clock is ahead of its system's", "node"),
     "file": _point(

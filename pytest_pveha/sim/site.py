@@ -397,7 +397,7 @@ class SimulatedSite(Scheduled):
     def _happened(self, kind: str, data: dict[str, Any]) -> None:
         self._truth(kind, data)
         for controller in self._controllers:
-            controller.hear(kind, data)
+            controller.log_event(kind, data)
 
     def _end_for(self, error: DefectError) -> None:
         """Record that a planted defect failed: whatever the site plays from now on proves nothing.

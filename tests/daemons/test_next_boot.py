@@ -41,7 +41,7 @@ def test_units_in_order_are_all_started(place: Place) -> None:
 
 
 @pytest.mark.daemons
-def test_a_circle_of_units_is_named(place: Place) -> None:
+def test_an_ordering_cycle_is_named(place: Place) -> None:
     """One of unit files, and one that a line of /etc/fstab closes."""
     if place.daemon == "pvestatd":
         pytest.skip("the order of the simulated site's units is none that a unit file changes")

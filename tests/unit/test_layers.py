@@ -109,7 +109,7 @@ NOT_IMPORTED = {"sim": {"cli", "__main__"}, "api": set(), "cli": {"__main__"}, "
 
 
 CYCLES = {"inventory": 3, "sim": 8}
-"""Parts in which files still import each other in a circle, with how many files do. No part may be added, and no number
+"""Parts in which files still import each other in a cycle, with how many files do. No part may be added, and no number
 may grow."""
 
 
@@ -167,20 +167,20 @@ def file_of(name: Sequence[str], package: Path) -> Path:
     return package / "__init__.py"
 
 
-def in_circles(package: Path) -> dict[str, list[str]]:
+def in_cycles(package: Path) -> dict[str, list[str]]:
     """Part → its files from which a chain of imports inside of the part leads back to them."""
     imports: dict[Path, set[Path]] = {}
     for path in package.rglob("*.py"):
         targets = {target for _, target in imported_files(path, package)} - {path}
         imports[path] = {target for target in targets if part(target, package) == part(path, package)}
-    circles: dict[str, list[str]] = {}
+    cycles: dict[str, list[str]] = {}
     for path in sorted(imports):
         if path in reached_from(path, imports):
-            circles.setdefault(part(path, package), []).append(str(path.relative_to(package)))
-    return circles
+            cycles.setdefault(part(path, package), []).append(str(path.relative_to(package)))
+    return cycles
 
 
-def packages_in_circles(package: Path) -> list[str]:
+def packages_in_cycles(package: Path) -> list[str]:
     """The packages at the top from which a chain of imports through others leads back to them."""
     imports: dict[str, set[str]] = {}
     for path in package.rglob("*.py"):
@@ -227,34 +227,34 @@ def test_every_part_has_a_rule() -> None:
     assert ALLOWED.keys() - parts == set()
 
 
-def test_rules_have_no_circles() -> None:
+def test_rules_have_no_cycles() -> None:
     """Below a part stands nothing that stands on it."""
     assert [start for start in ALLOWED if start in reached_from(start, ALLOWED)] == []
 
 
-def test_packages_at_the_top_have_no_circle() -> None:
+def test_packages_at_the_top_have_no_cycle() -> None:
     """The folders that a newcomer sees first are layers, too."""
-    assert packages_in_circles(PACKAGE) == []
+    assert packages_in_cycles(PACKAGE) == []
 
 
-def test_planted_circle_of_packages_is_found(tmp_path: Path) -> None:
+def test_planted_cycle_of_packages_is_found(tmp_path: Path) -> None:
     """A subpackage's imports count for its package."""
     files = {"logbook/evidence/seal.py": "judge", "judge/verdict.py": "logbook.journal", "cli/verify.py": "judge"}
     for name, imported in files.items():
         (tmp_path / name).parent.mkdir(parents=True)
         (tmp_path / name).write_text(f"import pytest_pveha.{imported}\n")
-    assert packages_in_circles(tmp_path) == ["judge", "logbook"]
+    assert packages_in_cycles(tmp_path) == ["judge", "logbook"]
 
 
-def test_files_of_a_part_do_not_import_each_other_in_a_circle() -> None:
-    """Such files can only be read, tested and changed together. Who breaks up a circle lowers its number in CYCLES."""
-    circles = in_circles(PACKAGE)
-    assert {name: files for name, files in circles.items() if name not in CYCLES} == {}
-    assert {name: len(files) for name, files in circles.items()} == CYCLES
+def test_files_of_a_part_do_not_import_each_other_in_a_cycle() -> None:
+    """Such files can only be read, tested and changed together. Who breaks up a cycle lowers its number in CYCLES."""
+    cycles = in_cycles(PACKAGE)
+    assert {name: files for name, files in cycles.items() if name not in CYCLES} == {}
+    assert {name: len(files) for name, files in cycles.items()} == CYCLES
 
 
 @pytest.mark.parametrize(
-    ("text", "circles"),
+    ("text", "cycles"),
     [
         ("from pytest_pveha.wire import ssh\n", {"wire": ["wire/ssh.py", "wire/tls.py"]}),
         ("from .ssh import Ssh\n", {"wire": ["wire/ssh.py", "wire/tls.py"]}),
@@ -262,13 +262,13 @@ def test_files_of_a_part_do_not_import_each_other_in_a_circle() -> None:
         ("from pytest_pveha.wire.tls import Tls\nfrom pytest_pveha.errors import UsageError\n", {}),
     ],
 )
-def test_planted_circle_is_found(tmp_path: Path, text: str, circles: dict[str, list[str]]) -> None:
+def test_planted_cycle_is_found(tmp_path: Path, text: str, cycles: dict[str, list[str]]) -> None:
     """By a module's name or by what it defines, relative or not, and for type checkers alone."""
     (tmp_path / "wire").mkdir()
     (tmp_path / "errors.py").write_text("")
     (tmp_path / "wire" / "ssh.py").write_text("from pytest_pveha.wire.tls import Tls\n")
     (tmp_path / "wire" / "tls.py").write_text(text)
-    assert in_circles(tmp_path) == circles
+    assert in_cycles(tmp_path) == cycles
 
 
 @pytest.mark.parametrize(

@@ -24,7 +24,7 @@ from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.backup.backups import Backup
 from pytest_pveha.handles.json_reply import JsonObject, an_object, kind, some_rows
 from pytest_pveha.handles.node import Node
-from pytest_pveha.handles.shell import ShellLine, all_of, piped, quote, whatever_comes
+from pytest_pveha.handles.shell import ShellLine, all_of, ignoring_errors, piped, quote
 from pytest_pveha.handles.wire.pve_api import WHOLE_LOG, PveApi, api_path
 from pytest_pveha.terms.guest_id import GuestId
 
@@ -217,7 +217,7 @@ def dead_man(sid: str, node: str, tag: str, user: str, since: int) -> tuple[Shel
     )  # fmt: skip
     ours = piped(listed, quote("grep", "-qF", _end_of_upid(sid, user)))
     gone = (quote(*_forgetting(UNUSED, conf)), quote(tool, "destroy", number))
-    stop = whatever_comes(quote(tool, "stop", number))
+    stop = ignoring_errors(quote(tool, "stop", number))
     locked, tagged = (quote("grep", "-qs", text, conf) for text in ("^lock: create", f"^tags:.*{tag}"))
     return (
         all_of(locked, ours, quote(tool, "unlock", number), *gone),

@@ -2,7 +2,7 @@
 
 Names of network cards are in ``card_names``. Sources: pve-manager, pvenetcommit.service; fstab(5); systemd.mount(5): a
 boot without its required mounts ends in emergency mode, where the node doesn't answer; systemd 252 and 257,
-core/transaction.c: of units whose order is a circle a boot drops one; OpenZFS 2.4, zfs-import-cache.service and
+core/transaction.c: a boot drops one unit of each ordering cycle; OpenZFS 2.4, zfs-import-cache.service and
 zfs-import-scan.service, and pve-storage 9, ZFSPoolPlugin.pm and API2/Disks/ZFS.pm: what imports a pool;
 proxmox-kernel-helper, proxmox-boot/functions: pinned kernels.
 """

@@ -7,7 +7,7 @@ import re
 from pytest_pveha.clock import Deadline
 from pytest_pveha.errors import ProtocolError
 from pytest_pveha.handles.nodes.disk import Disk, LineRunner
-from pytest_pveha.handles.shell import ShellLine, all_of, each_of, one_of, quote, whatever_comes
+from pytest_pveha.handles.shell import ShellLine, all_of, each_of, ignoring_errors, one_of, quote
 from pytest_pveha.handles.shell_reading import Reading
 from pytest_pveha.handles.wire import transcript
 from pytest_pveha.handles.wire.ssh import CommandResult
@@ -81,7 +81,7 @@ def giving_back(unit: str) -> tuple[ShellLine, ...]:
     They are correct in any state; only the last line must succeed.
     """
     verbs = (("unmask", "--runtime"), ("reset-failed",))
-    return (*(whatever_comes(quote("systemctl", *verb, unit)) for verb in verbs), quote("systemctl", "start", unit))
+    return (*(ignoring_errors(quote("systemctl", *verb, unit)) for verb in verbs), quote("systemctl", "start", unit))
 
 
 class Units:

@@ -65,7 +65,7 @@ class Replicas(Guests):
         """Return the start of that guest's last successful sync before the fault: to that node, or else to any."""
         return max((job.last_sync for job in self.reports[sid].jobs if node in (None, job.target)), default=0)
 
-    def hear(self, sid: str, home: str, jobs: Iterable[Status]) -> None:
+    def update_jobs(self, sid: str, home: str, jobs: Iterable[Status]) -> None:
         """Store a newer report of that guest's jobs if it is from the same node; others don't know earlier syncs.
 
         Each job keeps its longest duration, because a run out of schedule has less to copy than the usual ones.

@@ -38,7 +38,7 @@ STATUS_TIMEOUT = 3 * SETTLED
 T = TypeVar("T")
 
 
-def told_by(observer: Observer, ask: Callable[[Node], T], but: Iterable[str] = ()) -> T:
+def ask_any_node(observer: Observer, ask: Callable[[Node], T], but: Iterable[str] = ()) -> T:
     """Return the answer of the first node that has one. SiteError if none has.
 
     Asked last are nodes in ``but``, nodes that did not answer last time, and nodes that were last seen offline or
@@ -63,8 +63,8 @@ def told_by(observer: Observer, ask: Callable[[Node], T], but: Iterable[str] = (
 
 
 def dated(observer: Observer, ask: Callable[[Node], T]) -> tuple[Instant, T]:
-    """As ``told_by``, with the moment at which the answering node was asked. Others may have timed out before it."""
-    return told_by(observer, lambda node: as_of(observer.site.clock, lambda: ask(node)))
+    """As ``ask_any_node``, with the moment when the answering node was asked. Others may have timed out before it."""
+    return ask_any_node(observer, lambda node: as_of(observer.site.clock, lambda: ask(node)))
 
 
 def _lost(observer: Observer, node: Node) -> bool:
@@ -92,13 +92,13 @@ def read(observer: Observer, but: Iterable[str] = ()) -> CephMap:
             raise ProtocolError(f"node {node.name}: Ceph's maps do not fit together: {'; '.join(maps.gaps)[:300]}")
         return maps
 
-    return once_per_pass((observer.site.ceph, CephMap), lambda: told_by(observer, ask, but))
+    return once_per_pass((observer.site.ceph, CephMap), lambda: ask_any_node(observer, ask, but))
 
 
 def status(observer: Observer, but: Iterable[str] = ()) -> CephStatus:
     """Return Ceph's status."""
     deadline = observer.site.clock.deadline
-    return _remembered(observer, lambda: told_by(observer, lambda node: shell.status(node, deadline(ASK)), but))
+    return _remembered(observer, lambda: ask_any_node(observer, lambda node: shell.status(node, deadline(ASK)), but))
 
 
 def _remembered(observer: Observer, ask: Callable[[], CephStatus]) -> CephStatus:
@@ -125,7 +125,7 @@ def whole(observer: Observer, found: CephStatus) -> Answer:
             f"{found.in_words}; but its OSD map is known to be the same for {same:.0f} s only, and what is said of "
             f"placement groups may be {SETTLED:.0f} s old"
         )
-    pgs = told_by(observer, lambda node: shell.pgs(node, observer.site.clock.deadline(ASK)))
+    pgs = ask_any_node(observer, lambda node: shell.pgs(node, observer.site.clock.deadline(ASK)))
     if other := [pg for pg in pgs if not is_whole(pg.state)]:
         return no(f"{found.in_words}; but by its manager {other[0].id} is {other[0].state}")
     return yes(found.in_words)

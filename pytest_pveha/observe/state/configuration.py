@@ -19,7 +19,7 @@ from pytest_pveha.handles.cluster.configuration import ENABLED, MOUNTED, READ_ON
 from pytest_pveha.handles.digests import difference, showing
 from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.nodes.boot import NETWORK
-from pytest_pveha.observe.ceph_facts.ceph_map import ASK, told_by
+from pytest_pveha.observe.ceph_facts.ceph_map import ASK, ask_any_node
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.observe.state.traces import read_requests, read_tasks
 from pytest_pveha.terms.changes import SLACK, Change, ChangeClues, who_did
@@ -137,7 +137,7 @@ def read(observer: Observer, names: Iterable[str]) -> dict[str, dict[str, str]]:
             found[RESOURCES] = {sid: _resource(row) for sid, row in resources.items()}
     if site.has_ceph:
         with suppress(SiteError):
-            osd_map = told_by(observer, lambda node: shell.osd_map(node, site.clock.deadline(ASK)))
+            osd_map = ask_any_node(observer, lambda node: shell.osd_map(node, site.clock.deadline(ASK)))
             found[_RATIOS] = {name: str(getattr(osd_map, name)) for name in ("nearfull", "backfillfull", "full")}
             for pool in osd_map.pools.values():
                 values = {"size": pool.size, "min_size": pool.min_size, _RULE: pool.rule}

@@ -23,8 +23,8 @@ _READY = "suites/readiness/test_readiness.py::test_site_is_ready"
     naming=("pve3", "site-ready.service", "pve-ha-lrm.service"),
 )
 def boot_drops_lrm(site: Site) -> None:
-    circle = ("pve-ha-lrm.service", "site-ready.service")
-    site.replace("unit_circle", lambda units, node: circle if node is site.last_node else units)
+    cycle = ("pve-ha-lrm.service", "site-ready.service")
+    site.replace("ordering_cycle", lambda units, node: cycle if node is site.last_node else units)
 
 
 @defect(

@@ -146,7 +146,7 @@ class NodeBmc:
     def pause(self, seconds: float) -> None:
         self._gate.park(seconds)
 
-    def hear(self, kind: str, data: dict[str, Any]) -> None:
+    def log_event(self, kind: str, data: dict[str, Any]) -> None:
         """Log an event of the world if the BMC sees it."""
         if data.get("node") != self._machine.name:
             return

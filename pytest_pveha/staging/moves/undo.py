@@ -81,7 +81,7 @@ def restore_production(
         start_stopped(changes)
         if accept:
             _accept(changes, changes.of(Stopped))
-        _hear_silent(changes)
+        _recheck_silent(changes)
         _release_settings(changes)
 
 
@@ -89,7 +89,7 @@ def recover(guarded_moves: GuardedMoves) -> None:
     """Wait for the guests that we have started again, and end the silence of those that respond."""
     with _trying(guarded_moves.changes, []):
         guarded_moves.confirm_starts()
-    _hear_silent(guarded_moves.changes)
+    _recheck_silent(guarded_moves.changes)
 
 
 def start_stopped(changes: OpenChanges, only: Collection[str] | None = None) -> None:
@@ -377,7 +377,7 @@ def _try_routes_home(guarded_moves: GuardedMoves, home: str, nodes: Sequence[str
     return MoveTrouble(guarded_moves.harm[known:], unseen)
 
 
-def _hear_silent(changes: OpenChanges) -> None:
+def _recheck_silent(changes: OpenChanges) -> None:
     observer, site = changes.observer, changes.observer.site
     for guest in changes.of(Silent):
         with _trying(changes, [guest]):

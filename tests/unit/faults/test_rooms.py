@@ -54,7 +54,7 @@ def test_a_blind_room_is_cut_from_every_arbiter_and_the_others_are_not() -> None
 def test_mons_on_the_nodes_are_not_outside(monkeypatch: pytest.MonkeyPatch) -> None:
     """A mon is outside if no node has its address."""
     known = {"n1": "10.0.0.1", "n2": "10.0.0.2", "tie": "10.0.9.8", "new": ""}
-    monkeypatch.setattr(rooms, "told_by", lambda observer, ask: Mons((), (), "", known))
+    monkeypatch.setattr(rooms, "ask_any_node", lambda observer, ask: Mons((), (), "", known))
     observer = fake_observer(has_ceph=True)
     assert rooms.mons_outside(observer, (("n1", ("10.0.0.1",)), ("n2", ("10.0.0.2",)))) == ("10.0.9.8",)
 

@@ -32,7 +32,7 @@ def node(**answers: tuple[int, str] | tuple[int, str, str]) -> Node:
     return fake_node(ssh=run)
 
 
-CIRCLES = """\
+CYCLES = """\
 sysinit.target: Found ordering cycle on local-fs.target/start
 sysinit.target: Found dependency on mnt-x.mount/start
 sysinit.target: Found dependency on late.service/start
@@ -47,9 +47,9 @@ NEWER = "a.service: Found ordering cycle: b.service/start after c.socket/start a
 """As later ones do."""
 
 
-def test_units_whose_order_is_a_circle() -> None:
-    """The shortest first: a mount of /etc/fstab in a circle draws half of the boot into it."""
-    assert boot.ordering_cycles(node(systemd_analyze=(0, "", CIRCLES)), SOON) == [
+def test_ordering_cycles_are_read() -> None:
+    """The shortest first: a mount of /etc/fstab in a cycle draws half of the boot into it."""
+    assert boot.ordering_cycles(node(systemd_analyze=(0, "", CYCLES)), SOON) == [
         ("pve-ha-lrm.service", "a.service"),
         ("local-fs.target", "mnt-x.mount", "late.service", "sysinit.target"),
     ]

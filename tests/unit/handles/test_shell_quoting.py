@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_pveha.handles.shell import all_of, each_of, into, one_of, quote, whatever_comes
+from pytest_pveha.handles.shell import all_of, each_of, ignoring_errors, into, one_of, quote
 from tests.support.fuzzing import NASTY_TEXTS
 
 PACKAGE = Path(__file__).parents[3] / "pytest_pveha"
@@ -18,7 +18,7 @@ FOREIGN = {"handles/wire/testinfra_host.py"}
 """Hands on what testinfra made, which quotes by itself and only reads."""
 
 
-MAKERS = {"quote", "into", "piped", "all_of", "one_of", "each_of", "whatever_comes", "in_one_session", "one_by_one"}
+MAKERS = {"quote", "into", "piped", "all_of", "one_of", "each_of", "ignoring_errors", "in_one_session", "one_by_one"}
 """What makes a ShellLine of words, and of other such lines; that those are lines already is for the type checker."""
 
 NO_HANDLES = ("handles/wire/", "handles/drivers/", "handles/sim_client/")
@@ -150,7 +150,7 @@ def test_lines_are_joined_as_a_shell_reads_them(tmp_path: Path) -> None:
         (all_of(into(quote("printf", "1"), path), quote("false"), into(quote("printf", "2"), path)), "1"),
         (one_of(quote("false"), into(quote("printf", "3"), path)), "3"),
         (each_of(quote("false"), into(quote("printf", "4"), path)), "4"),
-        (all_of(whatever_comes(quote("false")), into(quote("printf", "5"), path)), "5"),
+        (all_of(ignoring_errors(quote("false")), into(quote("printf", "5"), path)), "5"),
     ):
         subprocess.run(["/bin/sh", "-c", line], check=False, capture_output=True)
         assert Path(path).read_text() == left

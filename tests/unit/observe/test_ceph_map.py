@@ -11,7 +11,7 @@ from pytest_pveha.handles.ceph import CephStatus, shell
 from pytest_pveha.handles.ceph.maps import Mons
 from pytest_pveha.observe import ceph
 from pytest_pveha.observe.ceph_facts import ceph_map
-from pytest_pveha.observe.ceph_facts.ceph_map import settled, told_by
+from pytest_pveha.observe.ceph_facts.ceph_map import ask_any_node, settled
 from pytest_pveha.passes import once_per_pass, one_pass
 from tests.support.fake_site import NODES, ManualClock, fake_observer, membership
 from tests.support.provision_kit import Played
@@ -23,7 +23,7 @@ from tests.support.provision_kit import Played
 def test_a_dead_node_is_asked_last(seen: dict[str, str], asked: str) -> None:
     """Its BMC says so ten seconds before the cluster does, and Ceph goes unobserved while the run waits for it."""
     observer = fake_observer(nodes=("pve1", "pve2"), seen=seen)
-    assert told_by(observer, lambda node: node.name) == asked
+    assert ask_any_node(observer, lambda node: node.name) == asked
 
 
 @pytest.mark.parametrize("lost", [True, False])
@@ -58,18 +58,18 @@ def test_the_site_is_watched_while_node_after_node_times_out() -> None:
         looks.append(clock.seconds)
         if len(looks) == 3:
             with suppress(SiteError):
-                told_by(observer, silent)
+                ask_any_node(observer, silent)
 
     observer.add_listener(witness)
     with pytest.raises(SiteError, match="no node could say"):
-        told_by(observer, silent)
+        ask_any_node(observer, silent)
     assert looks == [115, 130, 145]
 
 
 @pytest.mark.parametrize(("quorum", "verdict"), [("a b c", "no"), ("a b", "yes"), ("a", "no")])
 def test_a_quorum_with_a_mon_without_power_is_out_of_date(quorum, verdict, monkeypatch) -> None:
     """It doesn't show that the others can elect a leader."""
-    monkeypatch.setattr(ceph, "told_by", lambda observer, ask: Mons((), tuple(quorum.split()), "a", {}))
+    monkeypatch.setattr(ceph, "ask_any_node", lambda observer, ask: Mons((), tuple(quorum.split()), "a", {}))
     observer = fake_observer(seen={"chassis/c": "off"})
     assert ceph.mons_in_quorum(["a", "b"]).ask(observer).verdict == verdict
 

@@ -223,7 +223,7 @@ def test_outside_of_a_run_nobody_can_be_asked(scene: Scene) -> None:
     questions = scene.asking(None)
     with pytest.raises(SiteError, match="nobody can be asked here"):
         questions.put("ready", "stand there", JANE, 60)
-    questions.hear()
+    questions.record_answers()
     questions.clear()
     assert questions.over()
 
@@ -240,7 +240,7 @@ def test_what_breaks_something_is_asked_only_if_it_is_known_elsewhere(scene: Sce
     questions = scene.asking(Contact(scene.desk, scene.screen, keep=keep))
     questions.put("pull", "pull it", JANE, 60, harmful=True)
     scene.desk.say("pull", "done", "jdoe")
-    questions.hear()
+    questions.record_answers()
     questions.settle("pull")
     assert kept == [("pull", False, None), ("pull", False, "done"), ("pull", True, "done")]
     known = False

@@ -73,7 +73,7 @@ def test_what_a_running_guest_does_not_notice(drive: str, saw: str) -> None:
     assert (verdict, saw in told) == ("no" if saw else "yes", True), told
 
 
-def told_by(check: Check, *, pools: dict[str, str], **full: float) -> tuple[str, str]:
+def run_check(check: Check, *, pools: dict[str, str], **full: float) -> tuple[str, str]:
     """Check two nodes with these pools. ``full`` is the used share of each storage on n2."""
 
     def found(node: str) -> dict[str, StorageOnNode]:
@@ -107,7 +107,7 @@ SIZED = {
 )
 def test_a_storage_that_is_nearly_full_is_named(full: dict[str, float], verdict: str, saw: str) -> None:
     """Where guests would stand still at their next write; not one whose room is given away as a whole."""
-    told = told_by(room, pools={}, **full)
+    told = run_check(room, pools={}, **full)
     assert (told[0], saw in told[1]) == (verdict, True), told
 
 
@@ -121,7 +121,7 @@ def test_a_storage_that_is_nearly_full_is_named(full: dict[str, float], verdict:
 )
 def test_a_pool_that_lacks_a_disk_is_named(pools: dict[str, str], verdict: str, saw: str) -> None:
     """A degraded pool is lost with its next disk. An empty list of pools proves nothing."""
-    told = told_by(pools_whole, pools=pools)
+    told = run_check(pools_whole, pools=pools)
     assert (told[0], saw in told[1]) == (verdict, True), told
 
 

@@ -15,7 +15,7 @@ from pytest_pveha.faults.safety.objections.words import only
 from pytest_pveha.handles.ceph import shell
 from pytest_pveha.handles.ceph.status import serves, whole
 from pytest_pveha.handles.guests.guest import Nodes
-from pytest_pveha.observe.ceph_facts.ceph_map import ASK, STATUS_TIMEOUT, read, settled, told_by
+from pytest_pveha.observe.ceph_facts.ceph_map import ASK, STATUS_TIMEOUT, ask_any_node, read, settled
 from pytest_pveha.observe.ceph_facts.ceph_prediction import CephMap, Prediction, without
 from pytest_pveha.observe.ceph_facts.ceph_routes import CephRoutes, read_routes
 from pytest_pveha.observe.observer import Observer
@@ -76,7 +76,7 @@ class CephSurvey(FaultSurvey):
             return CephRoutes()
         deadline = self.site.clock.deadline
         try:
-            osd_map = told_by(self.observer, lambda node: shell.osd_map(node, deadline(ASK)), self.reach.nodes)
+            osd_map = ask_any_node(self.observer, lambda node: shell.osd_map(node, deadline(ASK)), self.reach.nodes)
         except SiteError:
             return CephRoutes(unread=self.online)
         return read_routes(Nodes(self.members()), osd_map)

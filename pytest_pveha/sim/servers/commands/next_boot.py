@@ -20,7 +20,7 @@ def _systemd_analyze(call: Invocation) -> Result:
     """``systemd-analyze verify default.target``: it tells on its standard error which jobs a boot would drop."""
     if [word for word in call.args if not word.startswith("-")] != ["verify", "default.target"]:
         return Result(1, err="systemd-analyze: only `verify default.target` is played here\n")
-    units: tuple[str, ...] = call.facts.world.points.ask("unit_circle", (), call.facts.node)
+    units: tuple[str, ...] = call.facts.world.points.ask("ordering_cycle", (), call.facts.node)
     if not units:
         return Result()
     first = f"{units[0]}: Found ordering cycle on {units[-1]}/start\n"
