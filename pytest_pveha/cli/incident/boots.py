@@ -11,7 +11,7 @@ from operator import attrgetter
 from sys import intern
 from typing import NamedTuple
 
-from pytest_pveha.cli.incident.patterns import MARK, TROUBLES, UNITS, UPTIME, recognise
+from pytest_pveha.cli.incident.patterns import MARK, TROUBLES, UNITS, UPTIME, KnownLine, recognise
 
 SLACK = 1.0
 """Seconds by which a line's time may be wrong: plain text has whole seconds, and clocks differ a little."""
@@ -56,11 +56,26 @@ class LogEvent:
     count: int = 1
     """How many lines it stands for: of a flood, only some are kept."""
 
+    @property
+    def present(self) -> list[str]:
+        """The node ids that a ``members`` line lists, or that a ``ring`` line says have joined."""
+        return self.about[1].split()
+
+    @property
+    def left(self) -> list[str]:
+        """The node ids that a ``ring`` line says have left."""
+        return self.about[2].split()
+
 
 def between(events: Sequence[LogEvent], low: float, high: float, *kinds: str) -> list[LogEvent]:
-    """Return those of the sorted events that lie in that time, and are of these kinds if any are named."""
+    """Return the events from ``low`` to ``high``, and only these kinds if any are named. ``events`` is sorted."""
     chosen = events[bisect_left(events, low, key=AT) : bisect_right(events, high, key=AT)]
     return [event for event in chosen if not kinds or event.kind in kinds]
+
+
+class RawLine(NamedTuple):
+    unit: str = ""
+    text: str = ""
 
 
 @dataclass(slots=True, eq=False)
@@ -74,31 +89,35 @@ class Boot:
     """Whether the node is known to have booted before ``first``, and after all earlier lines."""
     first: float = inf
     last: float = -inf
-    last_line: tuple[str, str] = ("", "")
+    last_line: RawLine = field(default_factory=RawLine)
     events: list[LogEvent] = field(default_factory=list)
     writers: set[str] = field(default_factory=set)
     """The programs that wrote any line, of a known kind or not. Of cron, only the routine lines count."""
     _kept: dict[str, LogEvent] = field(default_factory=dict)
 
     def add(self, at: float, unit: str, text: str) -> None:
-        """Take the next line."""
+        """Take the journal's next line, and keep it as an event if its kind is known."""
         if unit != "CRON" or _OF_A_JOB.search(text):
             self.writers.add(unit)
         if unit == "kernel" and (uptime := UPTIME.match(text)):
             text = text[uptime.end() :]
         if unit in UNITS and (known := recognise(unit, text[:_LONGEST].strip())):
-            kind = known[0]
-            if kind == "stepped":
-                self._step(at, float(known[1][0]))
-            key = known[2] if kind in ("link-down", "card-flaps") else kind
-            if kind in _FLOODS and (kept := self._kept.get(key)) and abs(at - kept.at) <= _AGAIN:
-                kept.count += 1
-            else:
-                self._kept[key] = LogEvent(at, self.node, intern(unit), *known)
-                self.events.append(self._kept[key])
+            if known.kind == "stepped":
+                self._step(at, float(known.about[0]))
+            self._keep(at, unit, known)
         self.first = min(self.first, at)
         if at >= self.last:
-            self.last, self.last_line = at, (unit, text[:_LONGEST])
+            self.last, self.last_line = at, RawLine(unit, text[:_LONGEST])
+
+    def _keep(self, at: float, unit: str, line: KnownLine) -> None:
+        """Add an event. A line that continues a flood only raises the count of the last such event."""
+        key = line.text if line.kind in ("link-down", "card-flaps") else line.kind
+        kept = self._kept.get(key)
+        if line.kind in _FLOODS and kept and abs(at - kept.at) <= _AGAIN:
+            kept.count += 1
+        else:
+            self._kept[key] = LogEvent(at, self.node, intern(unit), line.kind, line.about, line.text)
+            self.events.append(self._kept[key])
 
     def _step(self, now: float, by: float) -> None:
         """Correct the earlier lines: the node booted with a wrong clock, which chrony has just set."""
@@ -170,9 +189,7 @@ def joined(parts: Iterable[Boot]) -> dict[str, list[Boot]]:
     nodes: dict[str, list[Boot]] = {}
     for part in sorted(parts, key=lambda part: (part.node, part.first)):
         boots = nodes.setdefault(part.node, [])
-        same = next((boot for boot in boots if part.id and boot.id == part.id), None)
-        if same is None and boots and not (part.id and boots[-1].id):
-            same = boots[-1] if not part.fresh or part.first <= boots[-1].first + SLACK else None
+        same = _boot_of(part, boots)
         if same is None:
             part.fresh |= bool(boots)
             boots.append(part)
@@ -188,3 +205,15 @@ def joined(parts: Iterable[Boot]) -> dict[str, list[Boot]]:
             for event in boot.events:  # the first lines of a boot may lack the node's name
                 event.node = boot.node
     return nodes
+
+
+def _boot_of(part: Boot, boots: Sequence[Boot]) -> Boot | None:
+    """Return the boot that ``part`` belongs to, by its id or else by its time; None if it begins a new one."""
+    for boot in boots:
+        if part.id and boot.id == part.id:
+            return boot
+    if not boots or (part.id and boots[-1].id):
+        return None
+    if part.fresh and part.first > boots[-1].first + SLACK:
+        return None
+    return boots[-1]

@@ -35,9 +35,9 @@ class LossCause(NamedTuple):
     line: LogEvent
 
 
-def reports(then: Boot) -> list[LogEvent]:
+def reports(boot: Boot) -> list[LogEvent]:
     """Return what a boot says about the end of the one before."""
-    return between(then.events, -inf, then.first + BOOTING, *OF_NEXT_BOOT)
+    return between(boot.events, -inf, boot.first + BOOTING, *OF_NEXT_BOOT)
 
 
 def of_shutdown(boot: Boot, began: float) -> LossCause | None:

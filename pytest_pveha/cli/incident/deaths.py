@@ -39,7 +39,10 @@ class _Evidence(NamedTuple):
 
 
 def deaths(members: Members, guests: GuestLogs, lost: Sequence[Restart]) -> list[LoggedDeath]:
-    """Return them. If HA gives up a guest that is down already, such as one of ``lost``, that guest gets the line."""
+    """Return the guests that died or failed to start on a running node.
+
+    If HA gives up a guest that is down already, such as one of ``lost``, that guest only gets the line.
+    """
     found: list[LoggedDeath] = []
     for boots in members.journals.boots.values():
         for kind, sid, lines in (evidence for boot in boots for evidence in _died(boot)):
@@ -50,8 +53,8 @@ def deaths(members: Members, guests: GuestLogs, lost: Sequence[Restart]) -> list
     for line in between(members.events, -inf, inf, "given-up"):
         sid = line.about[0]
         known = (*lost, *(death.guest for death in found))
-        if guest := next((one for one in reversed(known) if one.sid == sid and one.down_at(line.at)), None):
-            guest.lines.append(line)
+        if down := [guest for guest in known if guest.sid == sid and guest.down_at(line.at)]:
+            down[-1].lines.append(line)
             continue
         lines = [*guests.failed_starts(sid, line.at)[:1], line]
         found.append(LoggedDeath("ha-error", guests.after_death(sid, lines, around(-inf, lines[0].at), ran=False)))
@@ -66,7 +69,7 @@ def _failed_at_boot(members: Members, guests: GuestLogs, lost: Sequence[Restart]
         at_boot = line.unit == "pve-guests" or line.text.startswith("Starting ")
         if not at_boot or (sid in latest and latest[sid].down_at(line.at)):
             continue
-        ran = any(one.sid == sid and one.ran and one.down_at(line.at) for one in lost)
+        ran = any(guest.sid == sid and guest.ran and guest.down_at(line.at) for guest in lost)
         latest[sid] = guests.after_death(sid, [line], around(-inf, line.at), ran=ran)
         yield LoggedDeath("start-failed", latest[sid])
 

@@ -29,6 +29,9 @@ _PACKED: dict[bytes, Callable[[Any], Any]] = {b"\x1f\x8b": gzip.open, b"\xfd7zXZ
 _DAMAGED = (OSError, EOFError, RuntimeError, lzma.LZMAError, zlib.error, zipfile.BadZipFile, tarfile.TarError)
 _FIRST_WORDS = ("[    0.000000] ", "Command line: ")
 _ENDINGS = ("gone-down", "watchdog-expired", "daemon-ended")
+_ORDER_SAMPLE = 300
+"""How many entries tell in which order a file is."""
+_MOSTLY = 0.8
 
 
 def read_files(paths: Sequence[Path], now: float) -> NodeLogs:
@@ -42,7 +45,7 @@ def read_files(paths: Sequence[Path], now: float) -> NodeLogs:
         try:
             for name, text in _texts(path):
                 lines = iter(partial(text.readline, LONGEST), "")
-                for part in _boots(_oldest_first(parser.entries(lines), path), name.partition(".")[0]):
+                for part in _boots(_refuse_reversed(parser.entries(lines), path), name.partition(".")[0]):
                     parts.append(part)  # a damaged file keeps what was read
         except _DAMAGED as error:
             why = getattr(error, "strerror", None) or error
@@ -85,7 +88,9 @@ def _texts(path: Path) -> Iterator[tuple[str, io.TextIOWrapper]]:
         stream = _unpacked(stream)
         if stream.peek(512)[257:262] == b"ustar":
             tar = stack.enter_context(tarfile.open(fileobj=stream, mode="r|"))
-            yield from ((Path(one.name).name, _decoded(tar.extractfile(one))) for one in tar if one.isfile())
+            yield from (
+                (Path(member.name).name, _decoded(tar.extractfile(member))) for member in tar if member.isfile()
+            )
         else:
             yield path.name, _decoded(stream)
             if zstd and zstd.wait():
@@ -103,13 +108,16 @@ def _decoded(packed: Any) -> io.TextIOWrapper:
     return io.TextIOWrapper(stream, encoding="utf-16" if wide else "utf-8-sig", errors="replace")
 
 
-def _oldest_first(entries: Iterator[LogEntry], path: Path) -> Iterator[LogEntry]:
-    head = []
-    for entry in islice(entries, 300):
-        head.append(entry)
+def _refuse_reversed(entries: Iterator[LogEntry], path: Path) -> Iterator[LogEntry]:
+    """Yield the entries unchanged. UsageError if the time mostly runs backwards among the first ones."""
+    sample = []
+    for entry in islice(entries, _ORDER_SAMPLE):
+        sample.append(entry)
         yield entry
-    falls = [later.at < one.at for one, later in pairwise(head) if one.at != later.at and one.host == later.host]
-    if sum(falls) > max(2, 0.8 * len(falls)):
+    steps = [after.at - before.at for before, after in pairwise(sample) if before.host == after.host]
+    backwards = sum(step < 0 for step in steps)
+    forwards = sum(step > 0 for step in steps)
+    if backwards > max(2, _MOSTLY * (backwards + forwards)):
         raise UsageError(f"{path}: has its newest line first; export it without --reverse: {_EXPORT}")
     yield from entries
 

@@ -83,33 +83,47 @@ class Parser:
         return sum(count for count in self._widths.values() if count > 1)
 
     def entries(self, lines: Iterable[str]) -> Iterator[LogEntry]:
-        mark, last = None, None
+        """Yield the entries of a file. If another boot is known to follow the last one, add an entry that says so."""
+        marked_boot: str | None = None  # the id in the last "-- Boot --" line, until an entry takes it
+        last = None
         for raw in lines:
             line = _COLOUR.sub("", raw) if "\x1b" in raw or raw[0] in "\0\x1e\ufeff" else raw
             if short := _SHORT.match(line) or _from_dmesg(line):
-                if len(short["indent"]) < _CONTINUED and (at := self._moment(short)) is not None:
-                    unit = _WRITERS.get(short["unit"]) or short["unit"].removesuffix(".service")
-                    text = short["text"].replace("\xa0", " ")
-                    if text.rstrip().endswith(">") and not _BRACKETED.search(text.rstrip()):
-                        self._widths[len(line.rstrip())] += 1
-                    last = LogEntry(at, short["host"] or "", (mark and mark[1]) or "", bool(mark), unit, text)
-                    yield last
-                    mark = None
+                if entry := self._short_entry(line, short, marked_boot):
+                    yield entry
+                    last, marked_boot = entry, None
             elif self._open or line[:_CONTINUED].lstrip(_BETWEEN).startswith("{"):
                 yield from self._json(line)
-            elif found := _MARK.match(line):
-                mark = found
+            elif mark := _MARK.match(line):
+                marked_boot = mark[1] or ""
             elif line[:_CONTINUED].strip(_BETWEEN) and not line.startswith("-- "):
                 self._skip(line)
-        if last and mark:
+        if last and marked_boot is not None:
             yield LogEntry(last.at, last.host, "", False, MARK, NEW_BOOT)
         elif last and self._earlier_boot:
             yield LogEntry(last.at, last.host, "", False, MARK, self._earlier_boot)
-        self.unread += bool(self._open)
+        if self._open:
+            self.unread += 1
         self._open, self._earlier_boot = [], ""
 
+    def _short_entry(self, line: str, short: re.Match[str], marked_boot: str | None) -> LogEntry | None:
+        """Return the entry of a plain line; None if it continues a message, or has an impossible date."""
+        if len(short["indent"]) >= _CONTINUED:
+            return None
+        at = self._moment(short)
+        if at is None:
+            return None
+        unit = _WRITERS.get(short["unit"]) or short["unit"].removesuffix(".service")
+        text = short["text"].replace("\xa0", " ")
+        if text.rstrip().endswith(">") and not _BRACKETED.search(text.rstrip()):
+            self._widths[len(line.rstrip())] += 1
+        return LogEntry(at, short["host"] or "", marked_boot or "", marked_boot is not None, unit, text)
+
     def _skip(self, line: str) -> None:
-        """Count an unreadable line, but keep its bad news: it may be wrapped, or come from dmesg."""
+        """Count an unreadable line, but keep its bad news: it may be wrapped, or come from dmesg.
+
+        If the line is a pasted journalctl command, remember which boot it asked for.
+        """
         self.unread += 1
         if self.unread > _MOST_SEARCHED:
             return
@@ -121,19 +135,27 @@ class Parser:
         if (writer := _WRITER.search(f" {text}")) and writer[1] in UNITS:
             unit, text = writer[1], text[writer.end() - 1 :]
         if known := recognise(unit, UPTIME.sub("", text, count=1)):
-            self.without_date.setdefault(known[0], known[2])
+            self.without_date.setdefault(known.kind, known.text)
 
     def _moment(self, short: re.Match[str]) -> float | None:
+        """Return a plain line's time in epoch seconds. An impossible date gives None, and counts as unread."""
         if short["epoch"]:
             return float(short["epoch"])
         zone = (short["zone"] or "").strip()
-        zone = "Z" if zone in ("Z", "UTC", "GMT") else "" if zone.isalpha() else zone
-        self.undated |= not zone
+        if zone in ("Z", "UTC", "GMT"):
+            zone = "Z"
+        elif zone.isalpha():  # names such as CST are ambiguous
+            zone = ""
+        if not zone:
+            self.undated = True
         minute = _minute(short["date"], short["month"], short["day"], short["minute"] + zone, self._now)
-        self.unread += minute is None
-        return None if minute is None else minute + float(short["second"])
+        if minute is None:
+            self.unread += 1
+            return None
+        return minute + float(short["second"])
 
     def _json(self, line: str) -> Iterator[LogEntry]:
+        """Yield the JSON entries that end in this line, and keep the text of an unfinished one for the next line."""
         if self._open and (line.startswith("{") or len(self._open) > LONGEST or len(self._open[0]) > LONGEST):
             self._open, self.unread = [], self.unread + 1
         self._open.append(line)
@@ -190,8 +212,10 @@ def _minute(date: str | None, month: str, day: str, time: str, now: float) -> fl
         number = _month(month)
         year = datetime.fromtimestamp(now, UTC).year
         dates = [f"{year - back}-{number:02}-{day:0>2}" for back in range(-1, 5)]
-    for one in dates:
+    latest = _LATEST if date else now + 2 * 86400
+    for candidate in dates:
         with suppress(ValueError, OverflowError):
-            if 0 <= (at := datetime.fromisoformat(f"{one}T{time}").timestamp()) < (_LATEST if date else now + 172800):
+            at = datetime.fromisoformat(f"{candidate}T{time}").timestamp()
+            if 0 <= at < latest:
                 return at
     return None

@@ -83,7 +83,7 @@ class GuestLogs:
         died = next(line.at for line in reversed(evidence) if sid in line.about)
         attempt, failures = _start(between(self._lines[sid], died, inf, *LIFE))
         shown = [*evidence, *failures[:1], *attempt[-1:]]
-        seen_until = max(died, min(self._members.journals.reach(one).high for one in self._members.nodes))
+        seen_until = max(died, min(self._members.journals.reach(member).high for member in self._members.nodes))
         if not attempt:
             return Restart(sid, node, ran, stopped, around(seen_until, inf).since(stopped), lines=shown)
         first = attempt[0]
@@ -98,37 +98,30 @@ class GuestLogs:
         return between(lines, ran, until, "not-started")
 
     def _restart(self, sid: str, loss: NodeLoss) -> Restart | None:
-        lines, boot, stopped = self._lines[sid], loss.boot, loss.stopped or Bounds(loss.began.low, inf)
-        recovery = between(lines, loss.fenced.at - RECOVERED, loss.back + LOCK) if loss.fenced else []
-        recovery = [line for line in recovery if line.at >= loss.began.low]
+        """Return what the loss did to a guest; None unless the lines show that it stopped the guest."""
+        lines = self._lines[sid]
+        node_stopped = loss.stopped or Bounds(loss.began.low, inf)
+        recovery = _around_fence(lines, loss)
         decided = [line for line in recovery if line.kind in DECISIONS and line.about[1] == loss.node]
-        end = max(stopped.low + SLACK, loss.began.low)
-        own = (
-            [line for line in between(lines, boot.first, end, *LIFE, "work-done") if line.node == loss.node]
-            if boot
-            else []
-        )
+        own = _on_lost_node(lines, loss, until=max(node_stopped.low + SLACK, loss.began.low))
         during = between(own, loss.began.low, inf, "stopping", "ended", "work-done")
         if any(line.kind in ("was-off", "work-done") for line in (*during, *recovery[:1])):
             return None  # it was stopped, or left by live migration
-        earlier = between(lines, -inf, loss.began.low, "started", "spawned")
-        elsewhere = bool(earlier) and earlier[-1].node != loss.node
-        if elsewhere:  # a migration that failed leaves the guest where it was
-            ended = between(lines, earlier[-1].at, loss.began.low, "ended")
-            elsewhere = all(line.node != earlier[-1].node for line in ended)
-        ran = bool(decided or during) or (bool(own) and own[-1].kind in ("started", "spawned") and not elsewhere)
-        if ends := [line.at for line in during if line.kind == "ended"]:
-            stopped = around(during[0].at if during[0].kind == "stopping" else loss.began.low, ends[0])
-        elif during:
-            stopped = Bounds(during[0].at - SLACK, stopped.high)
+
+        elsewhere = _ran_elsewhere(lines, loss)
+        last_seen_running = bool(own) and own[-1].kind in ("started", "spawned")
+        ran = bool(decided or during) or (last_seen_running and not elsewhere)
+        stopped = _guest_stopped(during, loss, node_stopped)
         attempt, failures = _start(between(lines, decided[0].at - SLACK if decided else stopped.low, inf, *LIFE))
         if not ran and (own or elsewhere or not (attempt and self._at_boot(attempt[0], loss))):
             return None
-        zero = stopped if loss.kind in CLEAN and during else loss.began
+
         started, target = self._bounds(loss, stopped, decided, attempt)
-        shown = [*decided[:1], *decided[-1:], *failures[:1], *(attempt[-1:] if started.high < inf else ())]
-        seen = started if started.high < inf else None
-        return Restart(sid, loss.node, ran, stopped, started.since(zero), target, seen, shown)
+        after = started.since(stopped if loss.kind in CLEAN and during else loss.began)
+        shown = [*decided[:1], *decided[-1:], *failures[:1]]
+        if started.high == inf:
+            return Restart(sid, loss.node, ran, stopped, after, target, None, shown)
+        return Restart(sid, loss.node, ran, stopped, after, target, started, shown + attempt[-1:])
 
     def _bounds(
         self, loss: NodeLoss, stopped: Bounds, decided: list[LogEvent], attempt: list[LogEvent]
@@ -172,6 +165,38 @@ class GuestLogs:
         return (by_ha and not other_reason) or line.unit == "pve-guests"
 
 
+def _around_fence(lines: list[LogEvent], loss: NodeLoss) -> list[LogEvent]:
+    """Return a guest's lines from the time in which HA fenced the node and recovered its guests."""
+    if not loss.fenced:
+        return []
+    return between(lines, max(loss.fenced.at - RECOVERED, loss.began.low), loss.back + LOCK)
+
+
+def _on_lost_node(lines: list[LogEvent], loss: NodeLoss, until: float) -> list[LogEvent]:
+    """Return a guest's starts, stops and migrations that the lost node logged in its last boot."""
+    if not loss.boot:
+        return []
+    return [line for line in between(lines, loss.boot.first, until, *LIFE, "work-done") if line.node == loss.node]
+
+
+def _ran_elsewhere(lines: list[LogEvent], loss: NodeLoss) -> bool:
+    """Return whether a guest ran on another node when the loss began."""
+    starts = between(lines, -inf, loss.began.low, "started", "spawned")
+    if not starts or starts[-1].node == loss.node:
+        return False
+    ends = between(lines, starts[-1].at, loss.began.low, "ended")  # a failed migration leaves the guest where it was
+    return all(line.node != starts[-1].node for line in ends)
+
+
+def _guest_stopped(during: list[LogEvent], loss: NodeLoss, node_stopped: Bounds) -> Bounds:
+    """Return when a guest stopped: by its own lines ``during`` the loss, or else with its node."""
+    if ends := [line.at for line in during if line.kind == "ended"]:
+        return around(during[0].at if during[0].kind == "stopping" else loss.began.low, ends[0])
+    if during:
+        return Bounds(during[0].at - SLACK, node_stopped.high)
+    return node_stopped
+
+
 def _start(lines: list[LogEvent]) -> tuple[list[LogEvent], list[LogEvent]]:
     """Return the lines of the first start that succeeded, and the failures before it.
 
@@ -180,21 +205,27 @@ def _start(lines: list[LogEvent]) -> tuple[list[LogEvent], list[LogEvent]]:
     attempt: list[LogEvent] = []
     failures: list[LogEvent] = []
     for line in lines:
-        spawned = bool(attempt) and attempt[-1].kind == "spawned"
-        here = bool(attempt) and line.node == attempt[0].node
-        if line.kind == "started" and here:
+        same_node = bool(attempt) and line.node == attempt[0].node
+        if line.kind == "started" and same_node:
             return [*attempt, line], failures
-        fails = (
-            line.kind == "ended"
-            and here
-            and (line.at < attempt[-1].at + ROUND or between(lines, line.at, line.at + ROUND, "not-started"))
-        )
-        if line.kind == "not-started" or fails:
-            attempt, failures = [], [*failures, line] if line.kind == "not-started" else failures
-        elif spawned:
+        if line.kind == "not-started":
+            failures.append(line)
+            attempt = []
+        elif line.kind == "ended" and same_node and _ends_at_once(attempt, line, lines):
+            attempt = []
+        elif _has_spawned(attempt):
             break
-        elif line.kind == "starting":
-            attempt = [*attempt, line] if here else [line]
-        elif line.kind == "spawned" and here:
+        elif line.kind in ("starting", "spawned") and same_node:
             attempt.append(line)
-    return attempt if attempt and attempt[-1].kind == "spawned" else [], failures
+        elif line.kind == "starting":
+            attempt = [line]
+    return (attempt if _has_spawned(attempt) else []), failures
+
+
+def _has_spawned(attempt: list[LogEvent]) -> bool:
+    return bool(attempt) and attempt[-1].kind == "spawned"
+
+
+def _ends_at_once(attempt: list[LogEvent], end: LogEvent, lines: list[LogEvent]) -> bool:
+    """Return whether the end of a guest's unit means that this attempt to start it failed."""
+    return end.at < attempt[-1].at + ROUND or bool(between(lines, end.at, end.at + ROUND, "not-started"))

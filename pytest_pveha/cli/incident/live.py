@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
+from itertools import chain
 from math import inf
 
 from pytest_pveha.cli.incident.boots import Boot, Bounds, NodeLogs, joined
@@ -41,7 +42,7 @@ def of_cluster(cluster: Cluster, nodes: Nodes, clock: Clock, since: float) -> In
     missing = {name: str(error) for name, error in read.items() if isinstance(error, SiteError)}
     if len(missing) == len(read):
         raise SiteError(f"no journal can be read: {'; '.join(missing.values())}")
-    boots = joined(boot for some in read.values() if isinstance(some, list) for boot in some)
+    boots = joined(chain.from_iterable(own for own in read.values() if isinstance(own, list)))
     journals, names = NodeLogs(boots, missing=missing, read_at=now), {}
     with suppress(SiteError):  # the journals suffice
         journals.ids = {str(number): node for node, number in cluster.node_ids().items()}
@@ -55,10 +56,14 @@ def of_cluster(cluster: Cluster, nodes: Nodes, clock: Clock, since: float) -> In
 
 
 def _boots(node: Node, clock: Clock, since: float) -> list[Boot]:
-    listed, found, cut = logs.boots(node, clock.deadline(2 * ROUND)), [], f"@{max(0, int(since))}"
+    """Read the node's boots that reach past ``since``, each with the lines of known kinds and its last line."""
+    listed = logs.boots(node, clock.deadline(2 * ROUND))
+    starts = [first for _, first, _ in listed]
+    cut = f"@{max(0, int(since))}"
+    found = []
     for place, (boot_id, first, _) in enumerate(listed):
         ended = place + 1 < len(listed)
-        if ended and listed[place + 1][1] < since:
+        if ended and starts[place + 1] < since:
             continue
         lines = []
         if ended and first < since:
@@ -80,8 +85,10 @@ def of_site(inventory: InventoryFile, site: Site, measured: timing.MeasuredTimes
     model, result = inventory.model, of_cluster(site.cluster, site.nodes, site.clock, since)
     result.site, result.cluster = inventory.name, model.cluster.name
     rto = {guest.id: model.objectives.tier(guest.tier, "power_loss_of_one_node").rto for guest in model.ha_guests}
-    for guest in (guest for outage in result.outages if not outage.planned for guest in outage.guests):
-        guest.rto = rto.get(guest.sid)
+    for outage in result.outages:
+        if not outage.planned:
+            for guest in outage.guests:
+                guest.rto = rto.get(guest.sid)
     try:
         with one_pass(site.clock):
             state = ClusterState(site)
@@ -89,7 +96,13 @@ def of_site(inventory: InventoryFile, site: Site, measured: timing.MeasuredTimes
                 _forecast(outage, state, measured)
     except SiteError as error:
         result.journals.notes.append(f"There is no forecast to compare with: {error}.")
-    unclear = [loss for outage in result.outages for loss in outage.losses if loss.kind in _UNCLEAR]
+    _ask_bmcs(site, result)
+    return result
+
+
+def _ask_bmcs(site: Site, result: Incident) -> None:
+    """Add the BMC's log to each loss that the journals don't explain."""
+    unclear = [loss for loss in result.losses if loss.kind in _UNCLEAR]
     for node in site.nodes:
         if node.bmc and (own := [loss for loss in unclear if loss.node == node.name]):
             try:
@@ -99,7 +112,6 @@ def of_site(inventory: InventoryFile, site: Site, measured: timing.MeasuredTimes
                 continue
             for loss in own:
                 add_bmc_log(loss, entries)
-    return result
 
 
 _UNCLEAR = ("no-trace", "unknown", "stopped-without-quorum", "unfinished-shutdown")
@@ -110,11 +122,11 @@ def add_bmc_log(loss: NodeLoss, entries: Sequence[SelEntry]) -> None:
     low, high = loss.began
     end = min(loss.booted, loss.back, high + _BMC_CLOCK)
     begin = (low if low > -inf else high) - _BMC_CLOCK
-    near = [(one.at, one) for one in entries if one.at is not None and begin <= one.at <= end]
-    loss.bmc = [f"Its BMC logged at {moment(at)}, by its own clock: {one.text}" for at, one in near[-20:]]
+    near = [(entry.at, entry) for entry in entries if entry.at is not None and begin <= entry.at <= end]
+    loss.bmc = [f"Its BMC logged at {moment(at)}, by its own clock: {entry.text}" for at, entry in near[-20:]]
     loss.bmc = loss.bmc or ["Its BMC logged nothing then, or its clock is wrong."]
     if loss.kind in ("no-trace", "unknown") and high - low < RESET:
-        events = {one.event for at, one in near if low - ROUND / 2 <= at <= high + ROUND}
+        events = {entry.event for at, entry in near if low - ROUND / 2 <= at <= high + ROUND}
         if any(event.startswith("watchdog") for event in events):
             loss.kind = "watchdog"
         elif "power off" in events:

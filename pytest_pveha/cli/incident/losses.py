@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import zip_longest
 from math import inf
+from typing import NamedTuple
 
 from pytest_pveha.cli.incident import causes
 from pytest_pveha.cli.incident.boots import SLACK, Boot, Bounds, LogEvent, around, between, is_unfiltered
@@ -86,16 +87,24 @@ class NodeLoss:
         return self.stopped is None and self.began.low > -inf and self.back - self.began.high < FENCE_DELAY
 
 
+class _Ending(NamedTuple):
+    """How a boot ended. The fields are those of ``NodeLoss``."""
+
+    kind: str
+    began: Bounds
+    stopped: Bounds
+
+
 def losses(members: Members) -> list[NodeLoss]:
     """Return all losses, oldest first."""
     found: list[NodeLoss] = []
     for node in members.nodes:
         boots, absences = members.journals.boots.get(node, []), members.absences[node]
         ends = [loss for boot, then in zip_longest(boots, boots[1:]) if (loss := _end(members, boot, then))]
-        others = [one for one in absences if one.certain and not any(_explains(end, one) for end in ends)]
-        own = sorted(
-            [*ends, *(_absent(members, same) for same in _overlapping(others))], key=lambda one: one.began.high
-        )
+        certain = [absence for absence in absences if absence.certain]
+        unexplained = [absence for absence in certain if not any(_explains(end, absence) for end in ends)]
+        own = ends + [_absent(members, same) for same in _overlapping(unexplained)]
+        own.sort(key=lambda loss: loss.began.high)
         for loss, later in zip_longest(own, own[1:]):
             _add_fence(members, loss, min(loss.back + RECOVERED, later.began.high if later else inf))
         found += own
@@ -107,9 +116,10 @@ def _explains(end: NodeLoss, absence: Absence) -> bool:
 
 
 def _overlapping(absences: Sequence[Absence]) -> Iterator[list[Absence]]:
+    """Group the absences that overlap in time: they are one loss, seen by several witnesses."""
     same: list[Absence] = []
     for absence in absences:
-        if same and absence.line.at > min(one.until for one in same):
+        if same and absence.line.at > min(earlier.until for earlier in same):
             yield same
             same = []
         same.append(absence)
@@ -118,29 +128,36 @@ def _overlapping(absences: Sequence[Absence]) -> Iterator[list[Absence]]:
 
 
 def _agreed(absences: Sequence[Absence]) -> Bounds:
-    """Return the narrowest bounds among the witnesses that noticed it first."""
-    first = min(one.began.high for one in absences)
-    return min((one.began for one in absences if one.began.low <= first), key=lambda began: began.high - began.low)
+    """Return the narrowest bounds among the witnesses that noticed the loss first."""
+    first = min(absence.began.high for absence in absences)
+    earliest = [absence.began for absence in absences if absence.began.low <= first]
+    return min(earliest, key=lambda began: began.high - began.low)
 
 
 def _absent(members: Members, same: Sequence[Absence]) -> NodeLoss:
     """Return the loss of a node whose journal shows no end of a boot."""
-    node, began, back = same[0].node, _agreed(same), min(one.until for one in same)
+    node, began = same[0].node, _agreed(same)
+    back = min(absence.until for absence in same)
     boots = members.journals.boots.get(node, [])
     boot = next((boot for boot in reversed(boots) if boot.first <= began.high), None)
-    last = -inf if boot is None else members.journals.reach(node).high if boot is boots[-1] else boot.last
-    if any(one.line.node == node for one in same) and last >= min(back - SLACK, began.high + RESET):
+    logged_until = -inf
+    if boot is not None:
+        logged_until = members.journals.reach(node).high if boot is boots[-1] else boot.last
+    noticed_it_itself = any(absence.line.node == node for absence in same)
+    if noticed_it_itself and logged_until >= min(back - SLACK, began.high + RESET):
         kind = "cut-off"
+    elif all(absence.announced for absence in same):
+        kind = "left"
     else:
-        kind = "left" if all(one.announced for one in same) else "unknown"
-    if boots and began.high < (booted := boots[0].first) < back and boots[0].of("kernel", "journal"):
-        return NodeLoss(
-            node, kind, began, around(began.low, booted), booted=booted, back=back
-        )  # only the new boot is kept
+        kind = "unknown"
+    if boots and began.high < boots[0].first < back and boots[0].of("kernel", "journal"):  # only the new boot is kept
+        booted = boots[0].first
+        return NodeLoss(node, kind, began, around(began.low, booted), booted=booted, back=back)
     return NodeLoss(node, kind, began, boot=boot, back=back)
 
 
 def _add_fence(members: Members, loss: NodeLoss, until: float) -> None:
+    """Set the line that shows HA's fence of the node, and narrow the time of the node's stop by it."""
     fences = between(members.events, loss.began.high - SLACK, until, "fenced")
     loss.fenced = next((fence for fence in fences if fence.about[0] == loss.node), None)
     if loss.fenced is None:
@@ -156,20 +173,20 @@ def _end(members: Members, boot: Boot, then: Boot | None) -> NodeLoss | None:
     """Return how a boot ended; None if its journal just ends."""
     booted = then.first if then else inf
     absences = [
-        one
-        for one in members.absences[boot.node]
-        if boot.first <= one.line.at <= booted + NOTICED
-        and one.began.low <= booted
-        and one.until >= (booted if then else boot.last) - SLACK
-        and one.line.at >= boot.last - (LOCK if one.certain else SLACK)
+        absence
+        for absence in members.absences[boot.node]
+        if boot.first <= absence.line.at <= booted + NOTICED
+        and absence.began.low <= booted
+        and absence.until >= (booted if then else boot.last) - SLACK
+        and absence.line.at >= boot.last - (LOCK if absence.certain else SLACK)
     ]
     complete = _shows_shutdowns(members, boot, then, absences)
-    certain = [one for one in absences if one.certain]
-    kind, began, stopped = _kind(members, boot, certain or absences, booted, complete=complete)
+    certain = [absence for absence in absences if absence.certain]
+    kind, began, stopped = _ending(members, boot, certain or absences, booted, complete=complete)
     if then is None and (stopped.high == inf or members.journals.live):
         return None
     stopped = Bounds(stopped.low, max(stopped.low, min(stopped.high, booted + SLACK)))
-    returns = [one.until for one in absences] + [line.at for line in (then.of("quorate") if then else ())]
+    returns = [absence.until for absence in absences] + [line.at for line in (then.of("quorate") if then else ())]
     cause = None
     if boot.of("going-down", "gone-down"):
         cause = causes.of_shutdown(boot, began.high)
@@ -182,66 +199,91 @@ def _shows_shutdowns(members: Members, boot: Boot, then: Boot | None, absences: 
     """Return whether the lack of a shutdown's lines means that there was none."""
     if then is None or members.journals.live or is_unfiltered([boot, then]):
         return True
-    vanished = any(one.line.kind == "ring" and not one.announced for one in absences)
+    vanished = any(absence.line.kind == "ring" and not absence.announced for absence in absences)
     return vanished or any(line.kind == "unclean" for line in causes.reports(then))
 
 
-def _kind(
-    members: Members, boot: Boot, absences: Sequence[Absence], booted: float, *, complete: bool
-) -> tuple[str, Bounds, Bounds]:
+def _ending(members: Members, boot: Boot, absences: Sequence[Absence], booted: float, *, complete: bool) -> _Ending:
     """Return the kind of a boot's end, when that began, and when the node stopped.
 
     Args:
+        booted: when the next boot began.
         complete: whether a shutdown would show. If not, the node may have run for days after its last line.
     """
     last = boot.last
     dropped = _agreed(absences) if absences else None
     alive = max(last, dropped.low) if dropped else last
     open_end = around(alive, inf)
-    going, gone = boot.of("going-down", "gone-down"), boot.of("gone-down")
     fires = between(boot.events, alive - 3 * WATCHDOG_RESETS, inf, *_FIRES)
-    witnesses = [one for one in absences if one.line.node != boot.node]
-    announced = any(one.announced for one in witnesses)
-    if going and (gone or not fires):
-        clean = "reboot" if any("reboot" in line.text.lower() for line in going) else "shutdown"
-        # a request takes seconds to reach logind
-        request = (between(boot.events, going[0].at - NOTICED, going[0].at, "key") or going)[0]
-        asked = around(request.at - ROUND, request.at)
-        finished = gone or announced or boot.last_line[1].startswith("Journal stopped")
-        # journald ends before the file systems are unmounted
-        return clean if finished else "unfinished-shutdown", asked, around(last, last + LOCK) if finished else open_end
+    announced = any(absence.announced for absence in absences if absence.line.node != boot.node)
+    if boot.of("gone-down") or (boot.of("going-down") and not fires):
+        return _shutdown(boot, open_end, announced=announced)
+
     lost = _lost_quorum(members, boot, fires[0].at if fires else last)
     crashes = between(boot.events, alive - RESET, lost.line.at if lost else inf, "crashed")
     ends_in_crash = complete and bool(crashes) and crashes[-1].at > last - ROUND
     if crashes and (dropped or fires or "panic" in crashes[-1].text or ends_in_crash):
-        fatal = dropped or "Kernel panic" in crashes[-1].text
-        stopped = around(last, max(last, dropped.high if dropped else last) + RESET) if fatal else open_end
-        return "kernel-crash", around(crashes[0].at, crashes[0].at), stopped
+        return _crash(boot, crashes, dropped, open_end)
     if fires:
-        return *_why_fired(boot, fires[0], lost, dropped), around(last, max(last, fires[0].at + WATCHDOG_GIVEN_UP))
+        kind, began = _why_fired(boot, fires[0], lost, dropped)
+        return _Ending(kind, began, around(last, max(last, fires[0].at + WATCHDOG_GIVEN_UP)))
     if not complete and between(boot.events, last - ROUND, inf, "cluster-stopped"):  # that costs its quorum, too
-        return "left", dropped or around(last, last), open_end
+        return _Ending("left", dropped or around(last, last), open_end)
     if lost and lost.until >= booted - SLACK:
-        warned = between(boot.events, lost.line.at, inf, "watchdog-near-miss")
-        if warned and booted < inf and last < (reset := warned[-1].at + ROUND + WATCHDOG_GIVEN_UP):
-            return "self-fenced", lost.began, around(last, reset)
-        return "stopped-without-quorum", lost.began, open_end
+        return _without_quorum(boot, lost, booted, open_end)
+
     if dropped and dropped.low == -inf:
         dropped = around(last, min(dropped.high, booted))
     began = dropped or around(last, booted)
     if announced:
-        return "left", began, open_end
-    return "no-trace" if complete else "booted-again", began, open_end
+        return _Ending("left", began, open_end)
+    return _Ending("no-trace" if complete else "booted-again", began, open_end)
+
+
+def _shutdown(boot: Boot, open_end: Bounds, *, announced: bool) -> _Ending:
+    """Return the end of a boot that began to shut down. ``announced`` means that others saw the node leave cleanly."""
+    going = boot.of("going-down", "gone-down")
+    keys = between(boot.events, going[0].at - NOTICED, going[0].at, "key")
+    request = keys[0] if keys else going[0]
+    asked = around(request.at - ROUND, request.at)  # a request takes seconds to reach logind
+    finished = boot.of("gone-down") or announced or boot.last_line.text.startswith("Journal stopped")
+    if not finished:
+        return _Ending("unfinished-shutdown", asked, open_end)
+    kind = "reboot" if any("reboot" in line.text.lower() for line in going) else "shutdown"
+    return _Ending(kind, asked, around(boot.last, boot.last + LOCK))  # journald ends before the unmounts
+
+
+def _crash(boot: Boot, crashes: Sequence[LogEvent], dropped: Bounds | None, open_end: Bounds) -> _Ending:
+    """Return the end of a boot whose kernel crashed. Only a panic, or a drop from the cluster, dates the stop."""
+    stopped = open_end
+    if dropped:
+        stopped = around(boot.last, max(boot.last, dropped.high) + RESET)
+    elif "Kernel panic" in crashes[-1].text:
+        stopped = around(boot.last, boot.last + RESET)
+    return _Ending("kernel-crash", around(crashes[0].at, crashes[0].at), stopped)
+
+
+def _without_quorum(boot: Boot, lost: Absence, booted: float, open_end: Bounds) -> _Ending:
+    """Return the end of a boot that never got its quorum back. It fenced itself if it ends at a watchdog's warning."""
+    warnings = between(boot.events, lost.line.at, inf, "watchdog-near-miss")
+    if warnings and booted < inf:
+        reset = warnings[-1].at + ROUND + WATCHDOG_GIVEN_UP
+        if boot.last < reset:
+            return _Ending("self-fenced", lost.began, around(boot.last, reset))
+    return _Ending("stopped-without-quorum", lost.began, open_end)
 
 
 def _lost_quorum(members: Members, boot: Boot, at: float) -> Absence | None:
     """Return the loss of quorum from which the node's HA hadn't recovered at that moment."""
     since = max([at - LOCK, boot.first, *(line.at for line in between(boot.events, at - LOCK, at, "averted"))])
-    own = [one for one in members.absences[boot.node] if one.line.node == boot.node and since <= one.line.at <= at]
-    return next((one for one in reversed(own) if one.until > at - 2 * ROUND), None)
+    for absence in reversed(members.absences[boot.node]):
+        if absence.line.node == boot.node and since <= absence.line.at <= at and absence.until > at - 2 * ROUND:
+            return absence
+    return None
 
 
 def _why_fired(boot: Boot, fire: LogEvent, lost: Absence | None, dropped: Bounds | None) -> tuple[str, Bounds]:
+    """Return the kind of a loss that ended in the watchdog's reset, and when the failure began."""
     if fire.kind != "watchdog-expired":
         return "ha-daemon", around(fire.at, fire.at)
     if lost:

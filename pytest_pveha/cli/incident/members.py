@@ -49,9 +49,18 @@ class Members:
         """By node, oldest first."""
         for absence in self._absences():
             self.absences[absence.node].append(absence)
-        listed = {one for event in self.events if event.kind == "members" for one in event.about[1].split()}
-        nodes = {*self.own, *journals.missing, *(node for node, some in self.absences.items() if some)}
-        self.nodes = sorted(nodes | set(map(self.name, listed)) if len(listed) > len(nodes) else nodes)
+        self.nodes = self._all_nodes()
+
+    def _all_nodes(self) -> list[str]:
+        """Return the nodes that have a journal or an absence. If corosync lists more than that, add its members."""
+        absent = {node for node, absences in self.absences.items() if absences}
+        nodes = {*self.own, *self.journals.missing, *absent}
+        listed_ids: set[str] = set()
+        for event in between(self.events, -inf, inf, "members"):
+            listed_ids.update(event.present)
+        if len(listed_ids) > len(nodes):
+            nodes.update(map(self.name, listed_ids))
+        return sorted(nodes)
 
     def name(self, node_id: str) -> str:
         return self._names.get(node_id, f"node id {node_id}")
@@ -60,9 +69,13 @@ class Members:
         """Return False if the node's journal shows that it had no quorum then."""
         changes = self._quorum[node]
         place = bisect_right(changes, (at, True))
-        return not place or changes[place - 1][1]
+        if place == 0:
+            return True
+        _, has_quorum = changes[place - 1]
+        return has_quorum
 
     def _changes(self, node: str) -> Iterator[tuple[float, bool]]:
+        """Yield each moment at which the node's quorum may have changed, and whether it had quorum from then on."""
         for boot in self.journals.boots[node]:
             lines = boot.of("quorate", "quorum-lost")
             gains = bool(lines) and (lines[0].kind, lines[0].unit) == ("quorate", "corosync")
@@ -70,27 +83,37 @@ class Members:
             yield from ((line.at, line.kind == "quorate") for line in lines)
 
     def _named(self) -> dict[str, str]:
-        """Return the node of each id. Corosync logs only ids, and HA only names."""
+        """Return the node of each id. Corosync logs only ids, and HA only names, so we match them by elimination."""
         names = dict(self.journals.ids)
-        possible = {node: _own_ids(events) for node, events in self.own.items()}
-        hints = list(possible.items())
+        candidates = self._candidate_ids()
+        while True:
+            for node, ids in candidates:
+                unnamed = ids - names.keys()
+                if node not in names.values() and len(unnamed) == 1:
+                    names[unnamed.pop()] = node
+                    break
+            else:
+                return names
+
+    def _candidate_ids(self) -> list[tuple[str, set[str]]]:
+        """Return pairs of a node and the ids that it may have. Each observation gives one pair."""
+        candidates = [(node, _own_ids(events)) for node, events in self.own.items()]
         away: dict[str, set[str]] = defaultdict(set)
         for event in self.events:
             if event.kind == "ring":
-                away[event.node] = (away[event.node] | set(event.about[2].split())) - set(event.about[1].split())
+                away[event.node] = (away[event.node] | set(event.left)) - set(event.present)
             elif event.kind in ("offline", "fenced"):
-                hints.append((event.about[0], away[event.node]))
+                candidates.append((event.about[0], away[event.node]))
             elif event.kind == "recovered":
-                hints.append((event.about[1], away[event.node]))
+                candidates.append((event.about[1], away[event.node]))
         for node, boots in self.journals.boots.items():  # a paste may end before corosync starts
             for ended, then in pairwise(boots):
-                rings = between(self.events, ended.last - NOTICED, then.first, "ring")
-                hints.append((node, {one for ring in rings if ring.node != node for one in ring.about[2].split()}))
-        while True:
-            left = ((node, ids - names.keys()) for node, ids in hints if node not in names.values())
-            if not (found := next(({min(ids): node} for node, ids in left if len(ids) == 1), None)):
-                return names
-            names |= found
+                left: set[str] = set()
+                for ring in between(self.events, ended.last - NOTICED, then.first, "ring"):
+                    if ring.node != node:
+                        left.update(ring.left)
+                candidates.append((node, left))
+        return candidates
 
     def _absences(self) -> Iterator[Absence]:
         """Yield each absence when it begins. Later lines set its end."""
@@ -105,32 +128,40 @@ class Members:
                 pending.pop(key).until = event.at
 
     def _begun(self, event: LogEvent, absent: set[str]) -> Iterator[Absence]:
-        own = self.own[event.node]
+        """Yield the absences that begin with this line. ``absent`` has the nodes that are known to be out."""
         if event.kind == "quorum-lost":
             yield Absence(event.node, event, self._began(event))
-        elif event.kind == "ring" and event.about[2]:
-            # with a quorum device, the votes are counted up to half a minute later
-            counted = next(iter(between(own, event.at, event.at + NOTICED, "members")), event)
-            silent = "".join(one.about[0] for one in between(own, event.at, event.at + SLACK, "vanished")).split()
-            timed_out = between(own, event.at - 10, event.at, "token")
-            for one in event.about[2].split():
-                announced = one not in silent and not timed_out
-                began = around(event.at, event.at) if announced else self._began(event)
-                yield Absence(self.name(one), event, began, self.quorate(event.node, counted.at + SLACK), announced)
+        elif event.kind == "ring" and event.left:
+            yield from self._left_the_ring(event)
         elif event.kind in ("offline", "fenced") and event.about[0] not in absent:
             node = event.about[0]
             late = RECOVERED if event.kind == "fenced" else ROUND  # HA may still speak of an absence that is over
-            if not any(one.until > event.at - late for one in self.absences.get(node, ())[-1:]):
+            earlier = self.absences.get(node)
+            if not earlier or earlier[-1].until <= event.at - late:
                 yield Absence(node, event, around(-inf, event.at))
         elif event.kind in DECISIONS and not self.absences.get(event.about[1]):  # the text begins after the fence
             yield Absence(event.about[1], event, around(-inf, event.at))
 
+    def _left_the_ring(self, ring: LogEvent) -> Iterator[Absence]:
+        """Yield an absence for each node that corosync's new membership has lost."""
+        own = self.own[ring.node]
+        # with a quorum device, the votes are counted up to half a minute later
+        counted = next(iter(between(own, ring.at, ring.at + NOTICED, "members")), ring)
+        certain = self.quorate(ring.node, counted.at + SLACK)
+        silent_ids = "".join(line.about[0] for line in between(own, ring.at, ring.at + SLACK, "vanished")).split()
+        timed_out = between(own, ring.at - 10, ring.at, "token")
+        for node_id in ring.left:
+            announced = node_id not in silent_ids and not timed_out
+            began = around(ring.at, ring.at) if announced else self._began(ring)
+            yield Absence(self.name(node_id), ring, began, certain, announced)
+
     def _ends(self, absence: Absence, event: LogEvent) -> bool:
+        """Return whether this line shows that the absent node is back."""
         if event.kind == "quorate":
             return event.node == absence.node and event.at >= absence.line.at
         if event.kind == "online":
             return event.about[0] == absence.node
-        if event.kind not in ("ring", "members") or absence.node not in map(self.name, event.about[1].split()):
+        if event.kind not in ("ring", "members") or absence.node not in map(self.name, event.present):
             return False
         if event.node == absence.node:
             return False
@@ -141,11 +172,11 @@ class Members:
     def _began(self, noticed: LogEvent) -> Bounds:
         """Return when the contact was lost that this line reports. The token's lines say since when it is missing."""
         lines = between(self.own[noticed.node], noticed.at - NOTICED, noticed.at, "token", "ring", "quorate")
-        joins = [line.at for line in lines if line.kind == "ring" and line.about[1] and line.at < noticed.at]
+        joins = [line.at for line in lines if line.kind == "ring" and line.present and line.at < noticed.at]
         tokens = [line for line in lines if line.kind == "token" and line.at > max(joins, default=-inf)]
         well = max((line.at - ROUND for line in lines if line.kind == "quorate"), default=noticed.at - NOTICED)
         low = min((line.at - int(line.about[0]) / 1000 for line in tokens), default=well)
-        alone = noticed.kind != "ring" or len(noticed.about[2].split()) == 1  # a second node may have failed later
+        alone = noticed.kind != "ring" or len(noticed.left) == 1  # a second node may have failed later
         return around(low, tokens[-1].at if tokens and alone else noticed.at)
 
 
@@ -153,5 +184,7 @@ def _own_ids(events: Sequence[LogEvent]) -> set[str]:
     """Return the ids that a node may have: it is in all its lists of members, and never loses itself."""
     lists = {event.about for event in events if event.kind == "members"}
     whole = [set(ids.split()) for count, ids in lists if str(len(ids.split())) == count]
-    peers = {one for event in events if event.kind == "link-down" for one in re.findall(r"host: (\d+)", event.text)}
+    peers: set[str] = set()
+    for event in between(events, -inf, inf, "link-down"):
+        peers.update(re.findall(r"host: (\d+)", event.text))
     return set.intersection(*whole) - peers if whole else set()

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from math import inf
 
 from pytest_pveha.cli.incident import causes, clocks, patterns
-from pytest_pveha.cli.incident.boots import SLACK, Bounds, LogEvent, NodeLogs, between
+from pytest_pveha.cli.incident.boots import SLACK, Boot, Bounds, LogEvent, NodeLogs, between
 from pytest_pveha.cli.incident.deaths import DEATHS, LoggedDeath, deaths
 from pytest_pveha.cli.incident.guests import GuestLogs, Restart
 from pytest_pveha.cli.incident.losses import CLEAN, NodeLoss, losses
@@ -19,6 +19,12 @@ from pytest_pveha.terms.ha_timers import RECOVERED, ROUND
 JUST_BEFORE = 600.0
 LONGEST_TASK = 86400.0
 _WORK = {"Backup": "backup", tasks.BACKUP: "backup job", **dict.fromkeys(tasks.MIGRATIONS, "migration")}
+_NOT_OWN_STEPS = frozenset(
+    {"ring", "offline", "master", "fenced", "recovered", "kept", "no-node"}
+    | {"vanished", "member-lost", "fencing", "was-off", "frozen", "reset-note"}
+    | {kind.name for kind in patterns.OF_GUESTS}
+)
+"""The kinds in a lost node's journal that are about other nodes, about guests, or about an earlier boot."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +84,11 @@ class Incident:
     site: str = ""
     simulated: bool = False
     troubles: list[LoggedTrouble] = field(default_factory=list)
+
+    @property
+    def losses(self) -> list[NodeLoss]:
+        """The losses of all outages."""
+        return [loss for outage in self.outages for loss in outage.losses]
 
     @property
     def doubts(self) -> list[LoggedTrouble]:
@@ -162,9 +173,12 @@ def _opening(began: Bounds) -> float:
 
 
 def _together(group: Sequence[NodeLoss], loss: NodeLoss) -> bool:
+    """Return whether the loss is that of a further node, and began at the same time as the group's first."""
+    if any(other.node == loss.node for other in group):
+        return False
     first = group[0].began.high
     overlap = loss.stopped and group[0].stopped and -inf < loss.began.low <= first  # as when all lose power
-    return bool(overlap or loss.began.high <= first + 2 * ROUND) and all(one.node != loss.node for one in group)
+    return bool(overlap) or loss.began.high <= first + 2 * ROUND
 
 
 def _said(line: LogEvent) -> OutageStep:
@@ -173,7 +187,8 @@ def _said(line: LogEvent) -> OutageStep:
 
 def _chain(members: Members, group: Sequence[NodeLoss], restarts: Sequence[Restart]) -> list[OutageStep]:
     """Return the steps in order. Of those that say the same about one node, only the first is kept."""
-    steps = [step for loss in group for step in _steps(members, loss, {one.node for one in group})]
+    lost = {loss.node for loss in group}
+    steps = [step for loss in group for step in _steps(members, loss, lost)]
     steps += [_said(line) for restart in restarts for line in restart.lines]
     first: dict[tuple[str, str], OutageStep] = {}
     for step in sorted(steps, key=lambda step: step.line.at):
@@ -182,49 +197,63 @@ def _chain(members: Members, group: Sequence[NodeLoss], restarts: Sequence[Resta
 
 
 def _steps(members: Members, loss: NodeLoss, lost: set[str]) -> Iterator[OutageStep]:
+    """Yield the steps of one loss, from its cause to the next boot. ``lost`` has all nodes of the outage."""
     node, boot, begin = loss.node, loss.boot, _opening(loss.began)
     end = min(loss.back + SLACK, loss.booted, begin + LONGEST_TASK)
-    hidden = {"ring", "offline", "master", "fenced", "recovered", "kept", "no-node"}
-    hidden |= {"vanished", "member-lost", "fencing", "was-off", "frozen", "reset-note"}
-    hidden |= {kind.name for kind in patterns.OF_GUESTS}
-    if loss.kind in CLEAN:
-        hidden |= {"quorum-lost", "link-down", "uplink-lost"}
     if loss.cause and loss.cause.line.at < loss.booted:
         yield _said(loss.cause.line)
-    for line in between(boot.events if boot else [], begin, end):
-        if line.kind == "link-down" and line.kind not in hidden:
-            yield _link(line)
-        elif line.kind == "ring" and line.about[2]:
-            yield OutageStep(
-                f"it lost contact with {', '.join(sorted(map(members.name, line.about[2].split())))}", line
-            )
-        elif line.kind not in hidden and patterns.KINDS[line.kind].meaning:
-            yield _said(line)
-        if line.kind in ("watchdog-expired", "daemon-ended"):
-            hidden.add("mux-ended")
-    seen = (one for one in members.absences[node] if one.line.kind == "ring" and begin <= one.line.at <= end)
-    if witness := next((one.line for one in seen if one.certain or one.line.node not in lost), None):
-        for line in between(members.own[witness.node], begin, witness.at, "link-down"):
-            if members.name(line.text.partition("host: ")[2].split()[0]) == node:
-                yield _link(line, f" to {node}")
-        yield OutageStep(f"{node} left the cluster", witness)
+    if boot:
+        yield from _own_steps(members, loss, between(boot.events, begin, end))
+    yield from _witness_steps(members, node, Bounds(begin, end), lost)
     until = loss.fenced.at if loss.fenced else min(end, loss.began.high + RECOVERED)
     for line in between(members.events, loss.began.high - SLACK, until, "master", "offline", "fenced"):
         if line.about in ((), (node,)):
             yield _said(line)
     if boot and boot.last <= end and loss.kind not in (*CLEAN, "cut-off"):
-        yield OutageStep(
-            "its journal ends", LogEvent(boot.last, node, boot.last_line[0], "last", (), boot.last_line[1].strip())
-        )
-    for then in members.journals.boots.get(node, ()):
-        if then.first == loss.booted:
-            first = between(then.events, -inf, then.first + ROUND, "kernel", "journal")
-            yield OutageStep(
-                "it booted", first[0] if first else LogEvent(then.first, node, "journal", "kernel", (), "-- Boot --")
-            )
-            routine = ("reset-note", "unclean") if loss.planned else ()
-            yield from (_said(line) for line in causes.reports(then) if line.kind not in routine)
-            yield from map(_said, [*then.of("dump")[:1], *then.of("quorate")[:1]])
+        unit, text = boot.last_line
+        yield OutageStep("its journal ends", LogEvent(boot.last, node, unit, "last", (), text.strip()))
+    for next_boot in members.journals.boots.get(node, ()):
+        if next_boot.first == loss.booted:
+            yield from _boot_steps(loss, next_boot)
+
+
+def _own_steps(members: Members, loss: NodeLoss, lines: Sequence[LogEvent]) -> Iterator[OutageStep]:
+    """Yield the steps among the lines that the lost node wrote itself."""
+    hidden = set(_NOT_OWN_STEPS)
+    if loss.kind in CLEAN:
+        hidden |= {"quorum-lost", "link-down", "uplink-lost"}
+    for line in lines:
+        if line.kind == "link-down" and line.kind not in hidden:
+            yield _link(line)
+        elif line.kind == "ring" and line.left:
+            yield OutageStep(f"it lost contact with {', '.join(sorted(map(members.name, line.left)))}", line)
+        elif line.kind not in hidden and patterns.KINDS[line.kind].meaning:
+            yield _said(line)
+        if line.kind in ("watchdog-expired", "daemon-ended"):
+            hidden.add("mux-ended")
+
+
+def _witness_steps(members: Members, node: str, period: Bounds, lost: set[str]) -> Iterator[OutageStep]:
+    """Yield how the first reliable witness saw the node's links go down, and the node leave."""
+    for absence in members.absences[node]:
+        ring = absence.line
+        reliable = absence.certain or ring.node not in lost
+        if ring.kind == "ring" and period.low <= ring.at <= period.high and reliable:
+            for line in between(members.own[ring.node], period.low, ring.at, "link-down"):
+                if members.name(line.text.partition("host: ")[2].split()[0]) == node:
+                    yield _link(line, f" to {node}")
+            yield OutageStep(f"{node} left the cluster", ring)
+            return
+
+
+def _boot_steps(loss: NodeLoss, boot: Boot) -> Iterator[OutageStep]:
+    """Yield the start of the boot after a loss, its reports about the reset, and its return to quorum."""
+    starts = between(boot.events, -inf, boot.first + ROUND, "kernel", "journal")
+    mark = LogEvent(boot.first, loss.node, "journal", "kernel", (), "-- Boot --")
+    yield OutageStep("it booted", starts[0] if starts else mark)
+    routine = ("reset-note", "unclean") if loss.planned else ()
+    yield from (_said(line) for line in causes.reports(boot) if line.kind not in routine)
+    yield from map(_said, [*boot.of("dump")[:1], *boot.of("quorate")[:1]])
 
 
 def _link(line: LogEvent, to: str = "") -> OutageStep:

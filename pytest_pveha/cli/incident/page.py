@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from math import inf, isfinite
+from typing import NamedTuple
 
 from markupsafe import Markup
 
@@ -32,34 +33,55 @@ _WIDEST = 1800.0
 """The most seconds that a timeline shows, so that a late repair doesn't hide the failover."""
 
 
+class _Downtime(NamedTuple):
+    """When a node or guest went down, and when it was up again."""
+
+    label: str
+    down: Bounds
+    up: Bounds
+
+
 def page(result: Incident) -> str:
     template = templates().get_template("incident.html.j2")
     return template.render(result=result, text=text, timeline=_timeline, version=__version__)
 
 
 def _timeline(outage: PastOutage, number: int) -> tuple[Markup, list[svg.Mark]]:
+    """Return the drawing of an outage, with a lane for each node and guest, and the marks for its legend."""
     low, high = outage.began
     zero = low if low > -inf else high
-    rows = []
+    downtimes = _downtimes(outage)
+    edges = [edge for downtime in downtimes for edge in (*downtime.down, *downtime.up)]
+    reach = max(filter(isfinite, edges)) - zero
+    end = min(max(reach, 60.0) * 1.08, _WIDEST)
+    lanes = [_lane(downtime, zero, end) for downtime in downtimes]
+    marks: dict[str, svg.Mark] = {}  # the first of each kind
+    for step in outage.chain:
+        line = step.line
+        if line.kind in _MARKED and line.kind not in marks and line.at - zero <= end:
+            marks[line.kind] = svg.Mark(len(marks) + 1, line.at - zero, printable(f"{line.node}: {step.says}"))
+    legend = list(marks.values())
+    return svg.lanes(f"lanes-{number}", "Timeline", printable(outage.headline), lanes, legend), legend
+
+
+def _downtimes(outage: PastOutage) -> list[_Downtime]:
+    began = outage.began.high
+    last_step = max((step.line.at for step in outage.chain), default=began)
+    downtimes = []
     for loss in outage.losses:
         back = loss.back if loss.back < inf else loss.booted
-        seen = max((step.line.at for step in outage.chain), default=high)
-        rows.append((loss.node, loss.began, Bounds(back if back < inf else seen, back)))
+        downtimes.append(_Downtime(loss.node, loss.began, Bounds(back if back < inf else last_step, back)))
     for guest in outage.guests:
         down = guest.stopped if guest.ran else Bounds(-inf, guest.stopped.high)
-        rows.append((text.label(guest), down, guest.started or Bounds(high + guest.after.low, inf)))
-    reach = max(edge - zero for _, down, up in rows for edge in (*down, *up) if isfinite(edge))
-    end = min(max(reach, 60.0) * 1.08, _WIDEST)
-    lanes = []
-    for label, down, up in rows:
-        edges = (-inf, down.low, min(down.high, up.low), up.low, up.high, inf)
-        times = [min(max(edge - zero, -end / 15), end) for edge in edges]
-        parts = zip(times, times[1:], ("good", "unknown", "bad", "unknown", "good"), strict=False)
-        lanes.append(svg.Lane(printable(label), tuple(svg.Segment(*part) for part in parts if part[1] > part[0])))
-    steps = [step for step in outage.chain if step.line.kind in _MARKED and step.line.at - zero <= end]
-    firsts = sorted({step.line.kind: step for step in reversed(steps)}.values(), key=steps.index)
-    marks = [
-        svg.Mark(place, step.line.at - zero, printable(f"{step.line.node}: {step.says}"))
-        for place, step in enumerate(firsts, 1)
-    ]
-    return svg.lanes(f"lanes-{number}", "Timeline", printable(outage.headline), lanes, marks), marks
+        downtimes.append(_Downtime(text.label(guest), down, guest.started or Bounds(began + guest.after.low, inf)))
+    return downtimes
+
+
+def _lane(downtime: _Downtime, zero: float, end: float) -> svg.Lane:
+    """Return a lane in seconds after ``zero``, up to ``end``. The time between a pair of bounds is unknown."""
+    label, down, up = downtime
+    edges = (-inf, down.low, min(down.high, up.low), up.low, up.high, inf)
+    times = [min(max(edge - zero, -end / 15), end) for edge in edges]
+    parts = zip(times, times[1:], ("good", "unknown", "bad", "unknown", "good"), strict=False)
+    segments = tuple(svg.Segment(start, stop, state) for start, stop, state in parts if stop > start)
+    return svg.Lane(printable(label), segments)

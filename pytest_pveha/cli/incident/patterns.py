@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 from dataclasses import replace
 from functools import lru_cache
+from typing import NamedTuple
 
 from pytest_pveha.observe.logs.news import HEADLINES, Headline
 from pytest_pveha.terms import tasks
@@ -344,13 +345,22 @@ _BY_UNIT = {
 UNITS = frozenset(_BY_UNIT)
 
 
+class KnownLine(NamedTuple):
+    kind: str
+    about: tuple[str, ...]
+    """The groups of the kind's pattern."""
+    text: str
+
+
 @lru_cache(maxsize=4096)
-def recognise(unit: str, text: str) -> tuple[str, tuple[str, ...], str] | None:
-    """Return a line's kind, its groups and its text, which equal lines then share. None if it tells nothing."""
+def recognise(unit: str, text: str) -> KnownLine | None:
+    """Return what a line says, or None if it is of no known kind. Equal lines share one result, to save memory."""
     for kind, pattern in _BY_UNIT[unit]:
         if match := pattern.search(text):
-            groups = match.groups("")
-            return kind.name, (_sid("".join(groups)),) if kind.name in _NAME_A_GUEST else groups, text
+            about = match.groups("")
+            if kind.name in _NAME_A_GUEST:
+                about = (_sid("".join(about)),)
+            return KnownLine(kind.name, about, text)
     return None
 
 

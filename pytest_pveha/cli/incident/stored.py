@@ -57,8 +57,9 @@ def to_json(result: Incident) -> dict[str, Any]:
 def keep(result: Incident, evidence: ResultFiles) -> list[str]:
     """Write and seal a new folder, and return lines for the terminal. UsageError if it can't be written."""
     parent, name = evidence.root / result.site / INCIDENTS, f"{datetime.fromtimestamp(result.at, UTC):%Y%m%dT%H%M%SZ}"
-    events = sorted((one for boots in result.journals.boots.values() for boot in boots for one in boot.events), key=AT)
-    lines = (printable(f"{_utc(one.at)} {one.node} {one.unit}: {one.text}") + "\n" for one in events)
+    boots = [boot for own in result.journals.boots.values() for boot in own]
+    events = sorted((event for boot in boots for event in boot.events), key=AT)
+    lines = (printable(f"{_utc(event.at)} {event.node} {event.unit}: {event.text}") + "\n" for event in events)
     try:
         folders = (parent / (f"{name}-{number}" if number > 1 else name) for number in count(1))
         folder = next(folder for folder in folders if not folder.exists())
@@ -127,7 +128,8 @@ def _trouble(trouble: LoggedTrouble) -> dict[str, Any]:
 
 
 def _steps(steps: Sequence[OutageStep]) -> list[dict[str, Any]]:
-    return [
-        {"at": _utc(one.line.at), "node": one.line.node, "what": one.says, "line": f"{one.line.unit}: {one.line.text}"}
-        for one in steps
-    ]
+    rows = []
+    for step in steps:
+        line = step.line
+        rows.append({"at": _utc(line.at), "node": line.node, "what": step.says, "line": f"{line.unit}: {line.text}"})
+    return rows

@@ -47,17 +47,37 @@ def title(outage: PastOutage) -> str:
 
 
 def tally(result: Incident) -> str:
-    count, planned = len(result.outages), sum(outage.planned for outage in result.outages)
-    if count:
-        said = f"{count} outage{'s' * (count > 1)}" + (f", {planned} by a clean reboot or shutdown" if planned else "")
-        if unseen := sum({loss.kind for loss in outage.losses} == {"booted-again"} for outage in result.outages):
-            said += f", {unseen} of which may have been planned"
-        return f"{said}, and other trouble" if result.doubts or result.journals.undated else said
+    """Return the sentence that sums up the result, without its full stop."""
+    if result.outages:
+        return _outage_count(result)
+    if doubt := _doubt(result):
+        return doubt
+    if result.verdict == "warning":
+        return "The journals have warnings, but no line shows that a node or a guest was down"
+    return "No outage in the journals that were read"
+
+
+def _outage_count(result: Incident) -> str:
+    count = len(result.outages)
+    parts = ["1 outage" if count == 1 else f"{count} outages"]
+    if planned := sum(outage.planned for outage in result.outages):
+        parts.append(f"{planned} by a clean reboot or shutdown")
+    if unseen := sum({loss.kind for loss in outage.losses} == {"booted-again"} for outage in result.outages):
+        parts.append(f"{unseen} of which may have been planned")
+    if result.doubts or result.journals.undated:
+        parts.append("and other trouble")
+    return ", ".join(parts)
+
+
+def _doubt(result: Incident) -> str | None:
+    """Return the main reason why journals that show no outage can't rule one out."""
     if result.journals.cut:
         return "Can't tell: a pager has cut off the ends of the lines"
-    if stopped := next((one.first for one in result.doubts if one.grave and one.first.kind in OF_STORAGES), None):
-        return f"Can't tell which guests were down: on {stopped.node}, {meaning(stopped.kind, stopped.about)}"
-    if failed := [one.first.about[0] for one in result.doubts if one.grave and one.first.kind == "not-started"]:
+    grave_lines = [trouble.first for trouble in result.doubts if trouble.grave]
+    for line in grave_lines:
+        if line.kind in OF_STORAGES:
+            return f"Can't tell which guests were down: on {line.node}, {meaning(line.kind, line.about)}"
+    if failed := [line.about[0] for line in grave_lines if line.kind == "not-started"]:
         return f"Can't tell whether guests were down: {', '.join(dict.fromkeys(failed))} failed to start"
     if rebooted := [trouble.first.node for trouble in result.troubles if trouble.first.kind == "rebooted"]:
         return f"Can't tell why {', '.join(rebooted)} booted again: no line shows a finished shutdown"
@@ -67,9 +87,7 @@ def tally(result: Incident) -> str:
         return "Can't tell whether guests were down: the journals show trouble"
     if result.verdict == "unknown":
         return "Can't tell: no line shows an outage, but a journal is missing or ends too early"
-    if result.verdict == "warning":
-        return "The journals have warnings, but no line shows that a node or a guest was down"
-    return "No outage in the journals that were read"
+    return None
 
 
 def as_step(trouble: LoggedTrouble) -> OutageStep:
@@ -114,7 +132,7 @@ def _the_rest(result: Incident) -> Iterator[str]:
         numbers = ", ".join(map(str, unfinished))
         yield f"We can't tell how these outages ended, because no line shows that everything is back: {numbers}."
         moments += [outage.began.high for outage in unfinished.values()]
-    if unseen := [loss for outage in result.outages for loss in outage.losses if loss.kind == "booted-again"]:
+    if unseen := [loss for loss in result.losses if loss.kind == "booted-again"]:
         yield "To tell a reboot from a crash, we need the journal without filters such as -u, -p, -k or grep."
         moments += [loss.began.high for loss in unseen]
     if not result.outages:
@@ -170,6 +188,7 @@ def about_guest(guest: Restart, day: float) -> str:
 
 
 def brief(result: Incident) -> Iterator[str]:
+    """Yield a line for each node that was briefly out of the cluster, with the latest times and durations."""
     for node in sorted({loss.node for loss in result.brief}):
         own = [loss for loss in result.brief if loss.node == node]
         day, shown = None, []
@@ -192,7 +211,7 @@ def terminal(result: Incident) -> Iterator[str]:
         yield ""
     if result.troubles:
         yield from (f"{TROUBLE}:", *(f"   {_row(step)}" for step in trouble_steps(result)), "")
-    yield f"{'SIMULATED: ' * result.simulated}{tally(result)}."
+    yield f"SIMULATED: {tally(result)}." if result.simulated else f"{tally(result)}."
     for number, outage in enumerate(result.outages, 1):
         yield f"{number:>4}. {title(outage)}  {outage.headline} {missed(outage)}".rstrip()
     if result.brief:
