@@ -80,9 +80,8 @@ class Causes:
         """The guests whose storage is offline."""
         self._errors: dict[str, PreflightAnswer] = {}
         """The text of an error → the answer that reports it."""
-        self._of_every_node = {
-            check.title for checks in REGISTERED.values() for check in checks.values() if check.needs_every_node
-        }
+        checks = [check for of_part in REGISTERED.values() for check in of_part.values()]
+        self._of_every_node = {check.title for check in checks if check.needs_every_node}
 
     def way_in(self, node: str, answer: PreflightAnswer) -> PreflightAnswer:
         """Remember the answer about a way to that node, and return it."""

@@ -55,6 +55,7 @@ class MissingPackages:
     def _lines(self, for_bmcs: Iterable[Program]) -> list[str]:
         declared = {program for fault in FAULTS.values() for program in fault.prerequisites.programs}
         unneeded = set(PROGRAMS) - declared - set(for_bmcs)
-        return install_lines(
-            {name: [one.package for one in missing if one not in unneeded] for name, missing in self._missing.items()}
-        )
+        packages = {}
+        for name, missing in self._missing.items():
+            packages[name] = [program.package for program in missing if program not in unneeded]
+        return install_lines(packages)

@@ -13,6 +13,8 @@ from pytest_pveha.errors import UsageError
 
 if TYPE_CHECKING:
     from pytest_pveha.cli.describe.access import Access
+    from pytest_pveha.cli.describe.changes import InventoryChange
+    from pytest_pveha.cli.describe.draft import Draft
     from pytest_pveha.inventory import InventoryFile
 
 UNCHANGED, WRITTEN, CHANGED, CANT_TELL = 0, 0, 1, 6
@@ -29,13 +31,7 @@ def update(path: Path, options: argparse.Namespace) -> int:
     inventory = load(path)
     written, found = by_id(data_of(path)), recorded(path)
     forwards = options.forwards or (Path(found["forwards"]) if found and "forwards" in found else None)
-    way_in = access(inventory, forwards, options.fingerprint)
-    way_in = dataclasses.replace(
-        way_in,
-        ssh_port=options.ssh_port or way_in.ssh_port,
-        ssh_jump=options.ssh_jump or way_in.ssh_jump,
-        known_addresses={} if forwards else _addresses(found["inventory"] if found else written),
-    )
+    way_in = _way_in(inventory, forwards, options, found["inventory"] if found else written)
     now = describe(way_in, lambda draft: None, lambda what: None, any_size=True)
     if found is None:
         say(f"{record_of(path)} is missing, so the site is compared with the inventory itself")
@@ -47,10 +43,7 @@ def update(path: Path, options: argparse.Namespace) -> int:
             now.draft.unread.setdefault(("nodes", name, "bmc"), "the node shows no BMC any more")
     changed = list(changes(before, now.draft))
     elsewhere = list(changes(_settled(copy), Draft(_settled(now.simulator))))
-    for change in (*changed, *(change for change in elsewhere if change.where not in {one.where for one in changed})):
-        say(str(change))
-    for where, why in now.draft.unread.items():
-        say(f"{'.'.join(where)}: can't tell, {why}")
+    _print_changes(changed, elsewhere, now.draft)
     if options.write and (changed or copy != now.simulator or found is None):
         if inventory.model.find_guests is not None or inventory.model.standby is not None:
             wanted, overruled = apply(only_listed(changed, written), written)
@@ -70,6 +63,26 @@ def update(path: Path, options: argparse.Namespace) -> int:
         return CANT_TELL
     say(f"nothing has changed on {inventory.name}")
     return UNCHANGED
+
+
+def _print_changes(changed: list[InventoryChange], elsewhere: list[InventoryChange], now: Draft) -> None:
+    """Print the changes of the inventory, the further ones of its simulated copy, and what couldn't be read."""
+    printed = {change.where for change in changed}
+    for change in changed + [change for change in elsewhere if change.where not in printed]:
+        say(str(change))
+    for where, why in now.unread.items():
+        say(f"{'.'.join(where)}: can't tell, {why}")
+
+
+def _way_in(inventory: InventoryFile, forwards: Path | None, options: argparse.Namespace, before: Any) -> Access:
+    """Return the inventory's access with the command's options, and the addresses at which we found the nodes."""
+    way_in = access(inventory, forwards, options.fingerprint)
+    return dataclasses.replace(
+        way_in,
+        ssh_port=options.ssh_port or way_in.ssh_port,
+        ssh_jump=options.ssh_jump or way_in.ssh_jump,
+        known_addresses={} if forwards else _addresses(before),
+    )
 
 
 def access(inventory: InventoryFile, forwards: Path | None, renewed: str | None) -> Access:

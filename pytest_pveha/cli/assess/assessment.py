@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
-from itertools import groupby
 from pathlib import Path
 from shlex import quote
 from typing import Any, Literal
@@ -74,14 +73,13 @@ class Assessment:
         """Return the findings of that level, worst first. Those with one code are one problem."""
         guests = self.forecast.topology.guests if self.forecast else ()
         names = {guest.sid: f"{guest.sid} ({guest.name})" for guest in guests if guest.name != guest.sid}
-        findings = [  # the forecast calls guests by their names
-            replace(one, headline=one.headline.replace(one.subject, names.get(one.subject, one.subject), 1))
-            for one in self.checked.findings
-            if one.level == level
-        ]
-        order = list(dict.fromkeys(finding.code for finding in findings))
-        findings.sort(key=lambda finding: order.index(finding.code))
-        return [list(alike) for _, alike in groupby(findings, lambda finding: finding.code)]
+        by_code: dict[str, list[Finding]] = {}
+        for finding in self.checked.findings:
+            if finding.level == level:
+                name = names.get(finding.subject, finding.subject)  # the forecast calls guests by their names
+                named = replace(finding, headline=finding.headline.replace(finding.subject, name, 1))
+                by_code.setdefault(finding.code, []).append(named)
+        return list(by_code.values())
 
     @property
     def single_points(self) -> list[str]:

@@ -62,9 +62,9 @@ def check_all(subject: AssessedSite, tell: Callable[[str], None]) -> Checked:
     found = [(True, finding) for finding in _refused_logins(subject)]
     for number, check in enumerate(checks, 1):
         tell(f"check {number} of {len(checks)}: {_name(check)}")
-        found += [(check.blocks, finding) for finding in _sorted_in(subject, check, checked)]
+        found += [(check.blocks, finding) for finding in _ask_and_note(subject, check, checked)]
     found.sort(key=lambda pair: _rank(*pair))
-    checked.findings = list({(one.code, one.text): one for _, one in found}.values())
+    checked.findings = list({(finding.code, finding.text): finding for _, finding in found}.values())
     return checked
 
 
@@ -90,18 +90,9 @@ def _has_replication(subject: AssessedSite) -> bool:
 
 
 def _askable(subject: AssessedSite, checked: Checked) -> Iterator[Check]:
-    """Yield the checks that can be asked, and note what the others need."""
+    """Yield the checks that can be asked, and note in ``checked`` which access the others need."""
     site, inventory = subject.site, subject.inventory
-    managed = bool(site.cluster.wanted())
-    parts = [part for part, there in PARTS.items() if there(site) and (part != "rooms" or room_count(inventory) == 2)]
-    with suppress(SiteError):  # the checks of storages report that
-        if "storage paths" not in parts and storage_paths.candidates(site):
-            parts.append("storage paths")
-    for check in (check for part in parts for check in checks_about(part)):
-        if check is bmcs_respond or (check.name in OF_THE_MANAGER and not managed):
-            continue
-        if check in (storage.replicas, storage.replica_rpo) and not _has_replication(subject):
-            continue
+    for check in _checks_of_parts(subject):
         if check.name in OF_DECLARATIONS and not subject.declared:
             checked.lacks("inventory", check)
         else:
@@ -126,8 +117,30 @@ def _askable(subject: AssessedSite, checked: Checked) -> Iterator[Check]:
             checked.lacks("ssh", check)
 
 
+def _checks_of_parts(subject: AssessedSite) -> Iterator[Check]:
+    """Yield the registered checks that apply to the parts of this site, except the one that logs in to BMCs."""
+    site = subject.site
+    has_ha_resources = bool(site.cluster.wanted())
+    parts = [part for part, is_there in PARTS.items() if is_there(site)]
+    if "rooms" in parts and room_count(subject.inventory) != 2:
+        parts.remove("rooms")
+    with suppress(SiteError):  # the checks of storages report that
+        if "storage paths" not in parts and storage_paths.candidates(site):
+            parts.append("storage paths")
+    for part in parts:
+        for check in checks_about(part):
+            if check is bmcs_respond or (check.name in OF_THE_MANAGER and not has_ha_resources):
+                continue
+            if check in (storage.replicas, storage.replica_rpo) and not _has_replication(subject):
+                continue
+            yield check
+
+
 def _refused_logins(subject: AssessedSite) -> Iterator[Finding]:
-    """Yield what the check of migrations can't: a node that refuses the first one is also closed to us."""
+    """Yield a finding if nodes refuse the first node's SSH login.
+
+    We reach the others through the first node, so the check of migrations can't log in there to report it.
+    """
     site = subject.site
     first, *others = site.nodes
     closed = {node.name: login for node in others if isinstance(login := subject.logins.get(node.name), AuthRefused)}
@@ -147,25 +160,31 @@ def _refused_logins(subject: AssessedSite) -> Iterator[Finding]:
     yield migration.ways.code("", "; ".join(said))
 
 
-def _sorted_in(subject: AssessedSite, check: Check, checked: Checked) -> list[Finding]:
+def _ask_and_note(subject: AssessedSite, check: Check, checked: Checked) -> list[Finding]:
     """Ask the check; note whether it passed or lacked something, and return its failures and warnings."""
-    before = subject.denials.count
+    denials_before = subject.denials.count
     answer = ask(check.ask, subject.observer)
     if answer.verdict == "not_there":
         return []
-    every = CheckResult(check, answer).findings
-    denied = subject.denials.count > before or (not subject.logins and any(one.code == NO_RIGHT.name for one in every))
-    unknown = [one for one in every if one.verdict == "inconclusive"]
-    undeclared = [one for one in every if one.code in (UNDECLARED.name, backups.PLACE_UNKNOWN.name)]
-    seen = [one for one in every if one not in unknown and one not in undeclared]
-    if denied:
+    findings = CheckResult(check, answer).findings
+    token_lacks_right = not subject.logins and any(finding.code == NO_RIGHT.name for finding in findings)
+    unknown, undeclared, seen = [], [], []
+    for finding in findings:
+        if finding.verdict == "inconclusive":
+            unknown.append(finding)
+        elif finding.code in (UNDECLARED.name, backups.PLACE_UNKNOWN.name):
+            undeclared.append(finding)
+        else:
+            seen.append(finding)
+
+    if subject.denials.count > denials_before or token_lacks_right:
         checked.lacks("ssh", check)
-        seen = [one.at("warning") for one in seen]  # what it couldn't see might have excused this
+        seen = [finding.at("warning") for finding in seen]  # what it couldn't see might have excused this
     elif unknown and subject.declared and check is backups.covered and subject.site.backups is None:
         checked.lacks("inventory", check)  # its token needn't see backups
     elif unknown:
-        checked.may_hide_failure |= any(one.counts for one in unknown)
-        for why in dict.fromkeys(one.details if not answer.findings else one.text for one in unknown):
+        checked.may_hide_failure |= any(finding.counts for finding in unknown)
+        for why in dict.fromkeys(finding.text if answer.findings else finding.details for finding in unknown):
             checked.untold.setdefault(why, []).append(_name(check))
     elif undeclared and not seen:
         checked.lacks("inventory", check)
@@ -179,17 +198,17 @@ def _sorted_in(subject: AssessedSite, check: Check, checked: Checked) -> list[Fi
 def _without_promises(subject: AssessedSite, check: Check, found: list[Finding]) -> Iterator[Finding]:
     """Yield the findings as they hold for a site that has promised nothing."""
     site = subject.site
-    for one in found:
-        if one.code == backups.NO_BACKUP.name:  # the check of HA guests warns of that
+    for finding in found:
+        if finding.code == backups.NO_BACKUP.name:  # the check of HA guests warns of that
             continue
-        if one.code == ceph.DOMAIN.name:
+        if finding.code == ceph.DOMAIN.name:
             remedy = "Give the pool a CRUSH rule by host and 3 replicas (`ceph osd pool set POOL crush_rule RULE`)"
-            yield replace(one, headline="Ceph would stop serving data if one host fails", remedy=remedy)
-        elif one.code == storage.replicas.name:
+            yield replace(finding, headline="Ceph would stop serving data if one host fails", remedy=remedy)
+        elif finding.code == storage.replicas.name:
             # a job that fails is a fact, and the limit of a replica's age is a guess
             broken = ask(check.ask, observer_of(replace(site, replica_age=math.inf))).findings
-            certain = any((other.code, other.subject) == (one.code, one.subject) for other in broken)
-            failed = replace(one, headline=f"{one.subject} has no current replica")
-            yield failed if certain else storage.REPLICA_LATE(one.subject, one.details)
+            certain = any((other.code, other.subject) == (finding.code, finding.subject) for other in broken)
+            failed = replace(finding, headline=f"{finding.subject} has no current replica")
+            yield failed if certain else storage.REPLICA_LATE(finding.subject, finding.details)
         else:
-            yield one
+            yield finding

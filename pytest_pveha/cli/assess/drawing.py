@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
-from pytest_pveha.cli.assess.situation import RUNS, Situation
+from pytest_pveha.cli.assess.situation import RUNS, GuestNow, Situation
 from pytest_pveha.run.forecast.topology import GuestPart, NodePart
 from pytest_pveha.run.forecast.what_if import FailureRow, WhatIf
 from pytest_pveha.terms.counts import counted
@@ -26,6 +26,13 @@ _WIDEST, _BAR, _HEAD, _GUEST = 250, 40, 50, 26
 _LETTER = 7.4
 """Pixels that a letter takes at most, on average."""
 _COMES_BACK = ("restarts", "may-stay-down")
+
+
+class _ShownGuest(NamedTuple):
+    kind: str
+    """``lost``, ``ha`` or ``not-ha``."""
+    name: str
+    tip: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,11 +99,7 @@ def outage_bands(now: Situation) -> Iterator[Band]:
     for nodes, width in _side_by_side(list(now.nodes)):
         boxes = []
         for number, node in enumerate(nodes):
-            guests = [
-                ("lost" if one.state not in RUNS else "ha" if one.ha else "not-ha", one.name, f"{one.sid}: {one.state}")
-                for one in now.guests
-                if one.node == node
-            ]
+            guests = [_as_it_is_now(guest) for guest in now.guests if guest.node == node]
             x, state = GAP + number * (width + GAP), now.nodes[node]
             boxes.append(Box(x, _cut(node, width - 44), state, state != "online", node, *_chips(guests, GAP, width)))
         yield Band(_height(boxes) + 2 * GAP, GAP, width, _height(boxes), (), tuple(boxes))
@@ -114,17 +117,24 @@ def _height(boxes: Sequence[Box]) -> int:
     return _HEAD + _GUEST * max(len(box.chips) + bool(box.more) for box in boxes) + GAP // 2
 
 
-def _chips(guests: Sequence[tuple[str, str, str]], top: int, width: int) -> tuple[tuple[GuestLabel, ...], str]:
-    """Return the chips of guests that are given as kind, name and tip, and the line about those that don't fit."""
-    shown = sorted(guests, key=lambda guest: ("lost", "ha", "not-ha").index(guest[0]))[:GUESTS]
-    chips = tuple(
-        GuestLabel(top + _HEAD + number * _GUEST, _cut(f"{'✕ ' * (kind == 'lost')}{name}", width - 30), kind, tip)
-        for number, (kind, name, tip) in enumerate(shown)
-    )
-    return chips, f"and {counted(len(guests) - GUESTS, 'more guest')}" if guests[GUESTS:] else ""
+def _as_it_is_now(guest: GuestNow) -> _ShownGuest:
+    kind = "ha" if guest.ha else "not-ha"
+    return _ShownGuest(kind if guest.state in RUNS else "lost", guest.name, f"{guest.sid}: {guest.state}")
+
+
+def _chips(guests: Sequence[_ShownGuest], top: int, width: int) -> tuple[tuple[GuestLabel, ...], str]:
+    """Return the labels of the guests that fit into a box, the lost ones first, and a line about the rest."""
+    shown = sorted(guests, key=lambda guest: ("lost", "ha", "not-ha").index(guest.kind))[:GUESTS]
+    chips = []
+    for number, guest in enumerate(shown):
+        name = f"✕ {guest.name}" if guest.kind == "lost" else guest.name
+        chips.append(GuestLabel(top + _HEAD + number * _GUEST, _cut(name, width - 30), guest.kind, guest.tip))
+    rest = f"and {counted(len(guests) - GUESTS, 'more guest')}" if len(guests) > GUESTS else ""
+    return tuple(chips), rest
 
 
 def _band(forecast: WhatIf, nodes: Sequence[NodePart], width: int) -> Band:
+    """Lay out these nodes side by side, with bars for the quorum device and links above, and for storages below."""
     parts, rows = forecast.topology, {(row.kind, row.name): row for row in forecast.rows}
     left = {node.name: LABELS + number * (width + GAP) for number, node in enumerate(nodes)}
 
@@ -145,7 +155,9 @@ def _band(forecast: WhatIf, nodes: Sequence[NodePart], width: int) -> Band:
         y = len(bars) * _BAR + _BAR // 2
         bars.append(bar(y, f"link {link.name}", "corosync", link.addresses, [rows["link", link.name]]))
     top = len(bars) * _BAR + GAP // 2
-    running = {node.name: [one for one in parts.guests if one.node == node.name and one.running] for node in nodes}
+    running = {
+        node.name: [guest for guest in parts.guests if guest.node == node.name and guest.running] for node in nodes
+    }
     boxes = tuple(
         _box(node, running[node.name], rows["node", node.name], left[node.name], top, width) for node in nodes
     )
@@ -162,24 +174,28 @@ def _band(forecast: WhatIf, nodes: Sequence[NodePart], width: int) -> Band:
 
 
 def _box(node: NodePart, guests: Sequence[GuestPart], row: FailureRow, x: int, top: int, width: int) -> Box:
+    """Lay out a node with its guests. ``row`` says what happens to them if the node fails."""
     fates = {guest.sid: guest.fate for guest in row.guests}
+    shown = []
+    for guest in guests:
+        kind = "not-ha"
+        if guest.ha:
+            kind = "ha" if fates.get(guest.sid, "restarts") in _COMES_BACK else "lost"
+        disks = ", ".join(guest.storages) or "none"
+        tip = f"{guest.sid} {guest.name}, {guest.memory / 2**30:g} GiB, disks on: {disks}"
+        shown.append(_ShownGuest(kind, guest.name, tip))
+    note = "single point of failure" if row.single_point else _note(node)
+    tip = f"{row.title}: {' '.join(row.sentences)}"
+    return Box(x, _cut(node.name, width - 44), note, row.single_point, tip, *_chips(shown, top, width))
 
-    def kind(guest: GuestPart) -> str:
-        return "not-ha" if not guest.ha else "ha" if fates.get(guest.sid, "restarts") in _COMES_BACK else "lost"
 
-    def tip(one: GuestPart) -> str:
-        return f"{one.sid} {one.name}, {one.memory / 2**30:g} GiB, disks on: {', '.join(one.storages) or 'none'}"
-
-    roles = [*["HA master"] * node.master, *["maintenance"] * node.maintenance]
-    note = ", ".join(roles or [f"{node.used / 2**30:.0f} of {node.memory / 2**30:.0f} GiB used"] * bool(node.memory))
-    return Box(
-        x,
-        _cut(node.name, width - 44),
-        "single point of failure" if row.single_point else note,
-        row.single_point,
-        f"{row.title}: {' '.join(row.sentences)}",
-        *_chips([(kind(guest), guest.name, tip(guest)) for guest in guests], top, width),
-    )
+def _note(node: NodePart) -> str:
+    """Return the node's special roles, or else its use of memory."""
+    if node.master:
+        return "HA master, maintenance" if node.maintenance else "HA master"
+    if node.maintenance:
+        return "maintenance"
+    return f"{node.used / 2**30:.0f} of {node.memory / 2**30:.0f} GiB used" if node.memory else ""
 
 
 def _cut(text: str, pixels: int) -> str:

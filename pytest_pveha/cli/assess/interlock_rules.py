@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
+from itertools import product
 
 from pytest_pveha.faults.fault import Reach
 from pytest_pveha.faults.safety.interlock import Rule, SiteSurvey
@@ -19,18 +20,18 @@ from pytest_pveha.run.gate import site_terms
 
 
 def interlock_rules(inventory: InventoryFile, *, has_ceph: bool) -> Iterator[Check]:
-    """Yield the checks."""
+    """Yield a check for each rule of the interlock that applies to this cluster without a fault."""
 
     def objections(observer: Observer, losses: Iterable[Sequence[str]], *rules: Rule) -> Answer:
         surveys = [SiteSurvey(observer, site_terms(inventory), Reach(frozenset(lost))) for lost in losses]
-        found = [one for survey in surveys for rule in rules for one in rule(survey, survey.reach)]
-        # other objections are about work that passes, or about a run
-        lasting = [one for one in found if cause_of(one) is ObjectionKind.SITE]
-        untold = [
-            replace(one, level="warning", verdict="inconclusive")
-            for one in found
-            if cause_of(one) is ObjectionKind.UNKNOWN
-        ]
+        lasting, untold = [], []
+        for survey, rule in product(surveys, rules):
+            for objection in rule(survey, survey.reach):
+                cause = cause_of(objection)  # other causes are about work that passes, or about a run
+                if cause is ObjectionKind.SITE:
+                    lasting.append(objection)
+                elif cause is ObjectionKind.UNKNOWN:
+                    untold.append(replace(objection, level="warning", verdict="inconclusive"))
         return unless([*lasting, *untold], yes(""))
 
     def of_cluster(short: str, title: str, *rules: Rule) -> Check:

@@ -83,13 +83,13 @@ def read_outage(site: Site, cluster: str) -> OutageFacts | None:
     with one_pass(site.clock):
         endpoints = site.cluster.endpoints if site.cluster.proxmox else ()
         views = _views(site, cluster, endpoints)
-        if 0 < len(views) < len(endpoints) and all(all(one.online.values()) for one in views.values()):
+        if 0 < len(views) < len(endpoints) and all(all(seen.online.values()) for seen in views.values()):
             site.clock.sleep(_NOTICING)
             views = _views(site, cluster, list(views))
         if not views:
             return None
-        view = max(views.values(), key=lambda one: (one.quorate, sum(one.online.values())))
-        agreeing = {name for name, one in views.items() if one.online == view.online}
+        view = max(views.values(), key=lambda seen: (seen.quorate, sum(seen.online.values())))
+        agreeing = {name for name, seen in views.items() if seen.online == view.online}
         site.cluster.shun("outage", frozenset(site.cluster.endpoints) - agreeing)
         state = ClusterState(site)
         state.membership = view
@@ -101,7 +101,7 @@ def read_outage(site: Site, cluster: str) -> OutageFacts | None:
         # an LRM writes in every round while there is quorum, and our own clock may be wrong
         stamps = [lrm.timestamp for name, lrm in manager.lrms.items() if view.quorate and name not in lost]
         now = max(stamps, default=site.clock.now().utc / SECOND)
-        outage = OutageFacts(view, lost, frozenset(one.local for one in views.values()), manager, now)
+        outage = OutageFacts(view, lost, frozenset(seen.local for seen in views.values()), manager, now)
         outage.guarded = state.resetting(state.online)
         state.optional(lambda: _guests(state, outage), "Not all guests could be read.")
         # last, because a Ceph that hangs would hold up a shell's other requests
@@ -127,6 +127,7 @@ def _views(site: Site, cluster: str, endpoints: Sequence[str]) -> dict[str, Memb
 
 
 def _guests(state: ClusterState, outage: OutageFacts) -> None:
+    """Add the guests to ``outage``: their names, HA's wishes, and which of them run or were restarted."""
     cluster, guests = state.site.cluster, outage.guests
     guests |= state.guests
     outage.wanted = cluster.wanted()
@@ -158,6 +159,7 @@ def _settings(site: Site, outage: OutageFacts) -> Iterator[tuple[str, str, str]]
 
 
 def _journals(site: Site, outage: OutageFacts) -> None:
+    """Read the members' journals, and add to ``outage`` when nodes left or were fenced, and which guests restarted."""
     names = {str(number): name for name, number in site.cluster.node_ids().items()}
     deadline = site.clock.deadline(PATIENCE)
     since = (min(map(outage.last_seen, outage.lost), default=0) or outage.now - WEEK) - ha_timers.RECOVERED
@@ -174,26 +176,31 @@ def _journals(site: Site, outage: OutageFacts) -> None:
     outage.now = min(now for now, _ in read.values())
     outage.elected = 0.0 if outage.manager.master in read else None
     for line in sorted((line for _, lines in read.values() for line in lines), key=lambda line: line.at):
-        for change, numbers in _MEMBERS.findall(line.text):
-            for node in {names.get(number, "") for number in numbers.split()}.intersection(outage.lost):
-                if change == "left":
-                    outage.left.setdefault(node, line.at)
-                else:
-                    outage.left.pop(node, None)
-                    outage.fenced.pop(node, None)
-        if match := _FENCED.search(line.text):
-            outage.fenced.setdefault(match[1], line.at)
-        elif (match := _RECOVERED.search(line.text)) and match[2] in outage.lost:
-            outage.restarted.add(match[1])
-        elif _ELECTED.search(line.text):
-            outage.elected = line.at
-        elif _QUORATE.search(line.text):
-            outage.quorate_since = line.at
+        _note_line(outage, line, names)
+
+
+def _note_line(outage: OutageFacts, line: JournalLine, names: Mapping[str, str]) -> None:
+    """Add what a line of corosync or HA says to ``outage``. ``names`` has the node of each corosync id."""
+    for change, numbers in _MEMBERS.findall(line.text):
+        for node in {names.get(number, "") for number in numbers.split()}.intersection(outage.lost):
+            if change == "left":
+                outage.left.setdefault(node, line.at)
+            else:
+                outage.left.pop(node, None)
+                outage.fenced.pop(node, None)
+    if match := _FENCED.search(line.text):
+        outage.fenced.setdefault(match[1], line.at)
+    elif (match := _RECOVERED.search(line.text)) and match[2] in outage.lost:
+        outage.restarted.add(match[1])
+    elif _ELECTED.search(line.text):
+        outage.elected = line.at
+    elif _QUORATE.search(line.text):
+        outage.quorate_since = line.at
 
 
 def _ceph(state: ClusterState, outage: OutageFacts) -> None:
     site = state.site
-    if site.has_ceph or any(one.type in CEPH_TYPES and not one.external for one in state.storages.values()):
+    if site.has_ceph or any(storage.type in CEPH_TYPES and not storage.external for storage in state.storages.values()):
         deadline = site.clock.deadline(PATIENCE)
         outage.ceph = site.ceph.status(deadline)
         with suppress(SiteError):  # they only add the number of copies

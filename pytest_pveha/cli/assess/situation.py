@@ -85,7 +85,9 @@ def situation(outage: OutageFacts) -> Situation:
 def _node_state(outage: OutageFacts, node: str) -> str:
     if node in outage.members:
         return "being fenced" if node in outage.lost else "online"
-    return "cut off" if node in outage.responding else "down" if outage.view.quorate else "out of reach"
+    if node in outage.responding:
+        return "cut off"
+    return "down" if outage.view.quorate else "out of reach"
 
 
 def _guests(outage: OutageFacts) -> Iterator[GuestNow]:
@@ -97,25 +99,39 @@ def _guests(outage: OutageFacts) -> Iterator[GuestNow]:
 
 
 def _guest_state(outage: OutageFacts, sid: str, node: str, status: str) -> str:
-    """Return its state; empty if it is stopped on purpose. HA's states: pve-ha-manager 5.2, Manager.pm."""
-    service, here = outage.manager.services.get(sid), node in outage.members
-    listed_as = "unknown" if not here else {"running": "running", "stopped": "no-quorum"}.get(status, "unknown")
-    maybe_reset = here and not outage.view.quorate
-    if outage.wanted.get(sid) in ("stopped", "disabled") or (not service and status == "stopped" and not maybe_reset):
+    """Return a guest's state, or an empty string if it is stopped on purpose. ``status`` is from the cluster's list."""
+    service, wanted = outage.manager.services.get(sid), outage.wanted.get(sid)
+    on_member = node in outage.members
+    maybe_reset = on_member and not outage.view.quorate
+    if wanted in ("stopped", "disabled") or (not service and status == "stopped" and not maybe_reset):
         return ""
+    listed_as = "unknown"
+    if on_member:
+        listed_as = {"running": "running", "stopped": "no-quorum"}.get(status, "unknown")
     if not outage.view.quorate:  # HA's status is as old as the loss
         return listed_as
     if service is None:
-        return listed_as if here or node in outage.responding or outage.wanted.get(sid) == "started" else "not-ha"
-    if service.state in ("error", "recovery"):
-        return "error" if service.state == "error" else "no-node"
+        return listed_as if on_member or node in outage.responding or wanted == "started" else "not-ha"
+    return _ha_guest_state(outage, sid, node, status)
+
+
+def _ha_guest_state(outage: OutageFacts, sid: str, node: str, status: str) -> str:
+    """Return the state of a guest in HA's current status. HA's states: pve-ha-manager 5.2, Manager.pm."""
+    service = outage.manager.services[sid]
+    if service.state == "error":
+        return "error"
+    if service.state == "recovery":
+        return "no-node"
     if node in outage.lost:
-        held = outage.manager.disarmed and service.state != "fence"
-        return "disarmed" if held else "frozen" if service.state == "freeze" else "waiting"
+        if outage.manager.disarmed and service.state != "fence":
+            return "disarmed"
+        return "frozen" if service.state == "freeze" else "waiting"
     # after a reset, HA's flag is still set from before (seen on PVE 9.2)
     if service.state == "started" and (not service.running or status == "stopped"):
         return "starting"
-    return "unknown" if status != "running" else "restarted" if sid in outage.restarted else "running"
+    if status != "running":
+        return "unknown"
+    return "restarted" if sid in outage.restarted else "running"
 
 
 def _wait(outage: OutageFacts, nodes: set[str]) -> float | None:
@@ -137,9 +153,9 @@ def _no_quorum(outage: OutageFacts) -> Iterator[str]:
     yield f"There is no quorum on {listed(outage.members)}, so no guest can be started or recovered there."
     recent = outage.now - ha_timers.RESET - ha_timers.ROUND
     if soon := [node for node in outage.guarded if outage.last_seen(node) > recent]:
-        one = "Unless it returns, {nodes} resets itself by {at}, and its guests stop."
-        several = "Unless it returns, {nodes} reset themselves by {at}, and their guests stop."
-        yield about(soon, one, several, at=_moment(outage, max(map(outage.last_seen, soon)) + ha_timers.RESET))
+        singular = "Unless it returns, {nodes} resets itself by {at}, and its guests stop."
+        plural = "Unless it returns, {nodes} reset themselves by {at}, and their guests stop."
+        yield about(soon, singular, plural, at=_moment(outage, max(map(outage.last_seen, soon)) + ha_timers.RESET))
 
 
 def _node(outage: OutageFacts, node: str, state: str) -> Iterator[str]:
@@ -160,11 +176,11 @@ def _node(outage: OutageFacts, node: str, state: str) -> Iterator[str]:
 
 
 def _of_guests(guests: Sequence[GuestNow]) -> Iterator[str]:
-    for state, (one, several) in _SAID.items():
+    for state, (singular, plural) in _SAID.items():
         for node in sorted({guest.node for guest in guests if guest.state == state}):
             names = [guest.name for guest in guests if (guest.state, guest.node) == (state, node)]
             every = listed([", ".join(names[:-1]), names[-1]])  # somebody has to look after each of them
-            yield (several if names[1:] else one).format(guests=every, node=node)
+            yield (plural if names[1:] else singular).format(guests=every, node=node)
     if running := [guest.name for guest in guests if guest.state == "running"]:
         yield about(running, "{guests} is running.", "{guests} are running.")
 
@@ -201,6 +217,6 @@ def _caution(nodes: dict[str, str], guests: Sequence[GuestNow], *, quorate: bool
     if not quorate:
         yield "Bring back the missing nodes, the quorum device or their network."
         yield "Never type `pvecm expected` unless the missing nodes are certainly off: guests would run twice."
-    elif homes := sorted({one.node for one in guests if not one.ha and nodes.get(one.node) != "online"}):
+    elif homes := sorted({guest.node for guest in guests if not guest.ha and nodes.get(guest.node) != "online"}):
         any_home = listed(homes, conjunction="or")
         yield f"Start no guest of {any_home} elsewhere by hand unless that node is certainly off."

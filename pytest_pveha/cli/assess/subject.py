@@ -69,8 +69,8 @@ def declared(inventory: InventoryFile, site: Site, tested: float) -> Iterator[As
             f"{inventory.model.cluster.name}; correct cluster.api.endpoints"
         )
     site = by_process_without_agent(site)
-    # an agent's ping is a POST
-    with_ha, others = (Guests(replace(one, agent=False) for one in some) for some in (site.guests, site.without_ha))
+    with_ha = Guests(replace(guest, agent=False) for guest in site.guests)  # an agent's ping is a POST
+    others = Guests(replace(guest, agent=False) for guest in site.without_ha)
     observer = observer_of(replace(site, guests=with_ha, without_ha=others), tested)
     with each_node_asked(observer) as logins:
         yield AssessedSite(observer, inventory, declared=True, logins=logins)

@@ -50,7 +50,7 @@ def tally(result: Assessment) -> str:
         counts.insert(1, counted(len(unsafe), "unsafe finding"))
     if result.single_points:  # never "0": nobody sees every cable and switch
         points = counted(len(result.single_points), "single point of failure", "single points of failure")
-        counts.append(points + f" ({len(result.single_parts)} among the findings)" * bool(result.single_parts))
+        counts.append(f"{points} ({len(result.single_parts)} among the findings)" if result.single_parts else points)
     if untold := _untold(result):
         counts.append(f"{counted(untold, 'check')} without an answer")
     return ", ".join(counts)
@@ -82,19 +82,21 @@ def status_line(result: Assessment) -> str:
         "single_points": len(result.single_points),
         "unanswered": _untold(result),
     }
-    failures = result.situation.lines if result.situation else [one[0].headline for one in result.problems("fail")]
-    warnings = [*result.missed_objectives, *(one.headline for one in result.checked.findings)]
+    failures = result.situation.lines if result.situation else [first.headline for first, *_ in result.problems("fail")]
+    warnings = [*result.missed_objectives, *(finding.headline for finding in result.checked.findings)]
     untold = result.checked.untold
     others = [*untold, *warnings] if result.verdict == "unknown" else [*warnings, *untold]
-    worst = "".join(f"; {short(text)}" for text in [*failures, *others][:1])
-    line = f"HA {_STATES[result.verdict]} - {result.cluster}{' (simulated)' * result.simulated}: {tally(result)}{worst}"
+    cluster = f"{result.cluster} (simulated)" if result.simulated else result.cluster
+    line = f"HA {_STATES[result.verdict]} - {cluster}: {tally(result)}"
+    if worst_first := [*failures, *others]:
+        line += f"; {short(worst_first[0])}"
     return f"{line.replace('|', '/')} | {' '.join(f'{name}={count}' for name, count in figures.items())}"
 
 
 def page(result: Assessment, width: int) -> list[str]:
     """Return the terminal's lines."""
     width = max(width, 60)
-    title = f"Cluster {result.cluster}{' (SIMULATED)' * result.simulated}: {tally(result)}"
+    title = f"Cluster {result.cluster}{' (SIMULATED)' if result.simulated else ''}: {tally(result)}"
     lines = [*_wrapped("", title, width), *_wrapped("", about(result), width), ""]
     if result.situation:
         lines += [line for said in result.situation.lines for line in _wrapped("", said, width)]
@@ -149,6 +151,7 @@ def _problem(word: str, findings: Sequence[Finding], width: int) -> Iterator[str
 
 
 def _forecast(result: Assessment, width: int) -> Iterator[str]:
+    """Yield the table "What happens if…": each failure on the left, and its consequences on the right."""
     if result.forecast is None:
         return
     yield ""
@@ -161,7 +164,7 @@ def _forecast(result: Assessment, width: int) -> Iterator[str]:
             sentences = row.sentences if title == titles[0] else ("The same.",)
             left = textwrap.wrap(title, column - 2, subsequent_indent="  ", break_on_hyphens=False)
             right = [line for said in sentences for line in _wrapped("", said, width - column - 2)]
-            for mark, name, said in zip_longest("!" * row.single_point, left, right, fillvalue=""):
+            for mark, name, said in zip_longest(["!"] if row.single_point else [], left, right, fillvalue=""):
                 yield f"{mark:<2}{name:<{column}}{said}".rstrip()
     if notes := list(filter(None, (*result.missed_objectives, result.track_record, *result.forecast.unknown))):
         yield ""

@@ -82,7 +82,8 @@ def as_root(
                 stack.callback(shell.close)
             online = cluster.membership().online
             missing = [apis[node] for node in others if not online[node]]  # they may only be cut off
-            members = [kind[node] for kind in (apis, shells) for node in others if online[node]]
+            present = [node for node in others if online[node]]
+            members = [apis[node] for node in present] + [shells[node] for node in present]
             in_parallel((*missing, *members), log_in, at_once=AT_ONCE + len(missing))
         way_in = WayIn(name, Pvesh(apis), shells, clock)
         if isinstance(way, OwnSsh):

@@ -85,7 +85,7 @@ def lines(page: AcceptanceDocument) -> Iterator[str]:
     from pytest_pveha.results.report import terminal
 
     summary = page.summary
-    yield summary.subject + " (SIMULATED)" * summary.simulated
+    yield f"{summary.subject} (SIMULATED)" if summary.simulated else summary.subject
     yield from (f"  {name:<15}{text}" for name, text in summary.facts.items())
     for table in (table for table in page.tables if not table.background):
         yield from ("", table.title)

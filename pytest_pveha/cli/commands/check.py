@@ -118,7 +118,7 @@ class Screen:
 
 
 def _told(answer: PreflightAnswer) -> str:
-    """Return its text. One command at the end installs all packages, so no answer advises that."""
+    """Return the answer's text without its advice to install a package: one command at the end installs them all."""
     if answer.finding is not None and answer.finding.fields.get("package"):
         return f"{answer.what}: {answer.finding.text}"
     return _ADVICE_TO_CHECK.sub("", str(answer))
@@ -185,6 +185,7 @@ def _consequence(bad: list[PreflightAnswer]) -> str:
 
 
 def _conclude(given: list[PreflightAnswer]) -> int:
+    """Print the last line, which sums up the answers, and return the exit code."""
     answers = [answer for answer in given if not answer.warns]
     words = Counter(map(_word, given))
     count, warned, untold = len(answers), words["WARNING"], words["UNKNOWN"]
@@ -201,12 +202,14 @@ def _conclude(given: list[PreflightAnswer]) -> int:
         prose(f"CAN'T TELL: {len(unknown)} of {count} questions have no answer; {then}")
         return CANT_TELL
     apart = sum(answer.verdict == "not_there" for answer in answers)
-    rest = f"; {apart} questions are about parts that the cluster doesn't have" if apart else ""
-    rest += f"; {warned} warning{'s' * (warned > 1)}" if warned else ""
-    rest += (
-        f"; {untold} question{'s have' if untold > 1 else ' has'} no answer, which refuses no test" if untold else ""
-    )
-    prose(f"READY: {'' if untold else 'all '}{count - apart} answers are OK{rest}")
+    parts = [f"READY: {'' if untold else 'all '}{count - apart} answers are OK"]
+    if apart:
+        parts.append(f"{apart} questions are about parts that the cluster doesn't have")
+    if warned:
+        parts.append(counted(warned, "warning"))
+    if untold:
+        parts.append(f"{counted(untold, 'question has', 'questions have')} no answer, which refuses no test")
+    prose("; ".join(parts))
     return READY
 
 

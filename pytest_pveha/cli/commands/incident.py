@@ -60,7 +60,9 @@ def run(options: argparse.Namespace) -> int:
     from pytest_pveha.inventory import load
     from pytest_pveha.run.result_files import ResultFiles
 
-    kind, now, evidence = _checked_kind(options), LiveClock().now().utc / SECOND, None
+    kind = _checked_kind(options)
+    now = LiveClock().now().utc / SECOND
+    evidence = None
     since = parse_since(options.since or _WEEK, now)
     if kind == "a file":
         paths = [Path("/dev/stdin" if source == "-" else source) for source in options.sources]

@@ -166,7 +166,10 @@ def planned_run(options: argparse.Namespace) -> str:
     """Return the command that starts the planned run."""
     values = {f"--{name}": getattr(options, name) for name in ("preset", "scope", "node", "production")}
     values |= {"-m": "" if options.m == "destructive" else options.m, "-k": options.k}
-    words = [word for name, value in values.items() if value for word in (name, value)]
+    words = []
+    for name, value in values.items():
+        if value:
+            words += [name, value]
     words += ["--pveha-restore-all"] if options.pveha_restore_all else []
     words += ["--if-due"] if options.standing else []
     return shlex.join(["pveha", "run", str(options.inventory), *words, *options.tests])

@@ -82,4 +82,6 @@ def run(options: argparse.Namespace) -> int:
     if (report.ok or report.cant_tell) and options.signed and not report.signed:
         complain("--signed: this run is not signed")
         return DOES_NOT_HOLD
-    return HOLDS if report.ok else CANT_TELL if report.cant_tell else DOES_NOT_HOLD
+    if report.ok:
+        return HOLDS
+    return CANT_TELL if report.cant_tell else DOES_NOT_HOLD

@@ -79,7 +79,9 @@ def proposal(doors: Iterable[tuple[int, Place]], clock: Clock) -> Proposal | Non
 
 
 def _command(recipe: _Recipe, place: Place, clock: Clock) -> Proposal | None:
-    words = [word.format(host=place[0], port=place[1], place=joined(*place)) for word in recipe.line.split()]
+    """Propose a probe that runs the application's client; None unless the client succeeds twice."""
+    host, port = place
+    words = [word.format(host=host, port=port, place=joined(host, port)) for word in recipe.line.split()]
     text = {"contains": recipe.contains} if recipe.contains else {}
     probe = {"command": {"run": words, **text, "every": "2 s", "timeout": recipe.timeout}}
     if shutil.which(words[0]) is None:

@@ -48,11 +48,11 @@ def _changes(
             yield InventoryChange(here, old, new)
 
 
-def same(one: Any, other: Any) -> bool:
+def same(first: Any, second: Any) -> bool:
     """Return whether two values mean the same. The order in a list has no meaning here."""
-    if isinstance(one, list | tuple) and isinstance(other, list | tuple):
-        return sorted(map(in_line, one)) == sorted(map(in_line, other))
-    return bool(one == other)
+    if isinstance(first, list | tuple) and isinstance(second, list | tuple):
+        return sorted(map(in_line, first)) == sorted(map(in_line, second))
+    return bool(first == second)
 
 
 def only_listed(found: Iterable[InventoryChange], written: Mapping[str, Any]) -> Iterator[InventoryChange]:

@@ -92,8 +92,9 @@ def keep_out_of_git(secret: Path) -> None:
     try:
         before = path.read_bytes() if path.exists() else b""
         if pattern not in before.splitlines():
+            line_break = b"\n" if before and not before.endswith(b"\n") else b""
             with path.open("ab") as file:
-                file.write(b"\n" * (before[-1:] not in (b"", b"\n")) + pattern + b"\n")
+                file.write(line_break + pattern + b"\n")
     except OSError as error:
         raise UsageError(
             f"{path}: cannot be written ({error.strerror}), so git would take the secret {secret.name}; make it "

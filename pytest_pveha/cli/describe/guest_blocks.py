@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from ipaddress import ip_address
+from itertools import chain, product
 from typing import Any
 
 from pytest_pveha.cli.describe.applications import Proposal, proposal
@@ -44,24 +45,8 @@ def guests(source: Source, draft: Draft) -> None:
         tested = source.tested()
         names = Counter(source.guests[sid].name for sid in tested)
         addresses = {sid: sorted(_addresses(source, sid), key=_first_v4) for sid in tested}
-        reached = {
-            (address, port): place
-            for some in addresses.values()
-            for address in some
-            for port in PORTS
-            if (place := source.access.forwards.to(address, port)) is not None
-        }
-        answering = _open_ports(reached.values(), source.clock, _KNOCKING)
-        doors = {
-            sid: [
-                (port, reached[address, port])
-                for port in PORTS
-                for address in addresses[sid]
-                if reached.get((address, port)) in answering
-            ]
-            for sid in tested
-        }
-        tried = in_parallel(tested, lambda sid: proposal(doors[sid], source.clock))
+        listening = _listening(source, addresses)
+        tried = in_parallel(tested, lambda sid: proposal(listening[sid], source.clock))
         proposals = affordable({sid: found for sid, found in tried.items() if found})
         homes = _homes(source.ha)
         for sid in tested:
@@ -70,8 +55,23 @@ def guests(source: Source, draft: Draft) -> None:
             _tier(source, draft, sid)
             if sid in homes:
                 draft.put("guests", sid, "preferred_node", value=homes[sid])
-            door = next((place for _, place in doors[sid]), None)
-            _probes(source, draft, sid, addresses[sid], door, proposals.get(sid))
+            first_open = next((place for _, place in listening[sid]), None)
+            _probes(source, draft, sid, addresses[sid], first_open, proposals.get(sid))
+
+
+def _listening(source: Source, addresses: Mapping[str, list[str]]) -> dict[str, list[tuple[int, Place]]]:
+    """Return each guest's open ports in the order of ``PORTS``, each with the place at which we reach it."""
+    reached = {}
+    for address, port in product(chain.from_iterable(addresses.values()), PORTS):
+        if (place := source.access.forwards.to(address, port)) is not None:
+            reached[address, port] = place
+    answering = _open_ports(reached.values(), source.clock, _KNOCKING)
+    listening: dict[str, list[tuple[int, Place]]] = {sid: [] for sid in addresses}
+    for sid, own in addresses.items():
+        for port, address in product(PORTS, own):
+            if reached.get((address, port)) in answering:
+                listening[sid].append((port, reached[address, port]))
+    return listening
 
 
 def as_rules(draft: Draft, *, keep_list: bool) -> None:
@@ -143,21 +143,23 @@ def _tier(source: Source, draft: Draft, sid: str) -> None:
 
 
 def _probes(
-    source: Source, draft: Draft, sid: str, addresses: list[str], door: Place | None, asked: Proposal | None
+    source: Source, draft: Draft, sid: str, addresses: list[str], first_open: Place | None, proposed: Proposal | None
 ) -> None:
+    """Put a guest's probes into the draft: its application, a port or a ping, its agent, or else only its process."""
     probes: list[dict[str, Any]] = []
     guess = ""
-    if door is not None:
-        probes.append({"tcp": {"host": door[0], "port": door[1]}})
+    if first_open is not None:
+        host, port = first_open
+        probes.append({"tcp": {"host": host, "port": port}})
         guess = "the first open port of a usual application"
     elif echo := next((address for address in addresses if _echoes(source, address)), None):
         probes.append({"icmp": {"host": echo}})
         guess = "no port of a usual application is open; name the port that its users need"
-    if asked is not None and not asked.but:
-        probes = [asked.probe] if asked.alone and asked.place == door else [*probes, asked.probe]
-        guess = f"{asked.application} answers there"
-        if "command" in asked.probe:
-            guess += f"; the machine that runs the tests needs {asked.probe['command']['run'][0]}"
+    if proposed is not None and not proposed.but:
+        probes = [proposed.probe] if proposed.alone and proposed.place == first_open else [*probes, proposed.probe]
+        guess = f"{proposed.application} answers there"
+        if "command" in proposed.probe:
+            guess += f"; the machine that runs the tests needs {proposed.probe['command']['run'][0]}"
     if _agent_answers(source, sid):
         probes.append({"agent": True})
     if not probes:
@@ -165,8 +167,8 @@ def _probes(
         guess = "no port or agent responds, so only its process is observed; name the port that its users need"
     elif not guess:
         guess = "it has no open port that this machine reaches; name the port that its users need"
-    if asked is not None and asked.but:
-        guess += f". To ask {asked.application}, add {in_line(asked.probe)} {asked.but}"
+    if proposed is not None and proposed.but:
+        guess += f". To ask {proposed.application}, add {in_line(proposed.probe)} {proposed.but}"
     draft.put("guests", sid, "probes", value=probes, guess=guess)
 
 
@@ -193,12 +195,10 @@ def _agent_answers(source: Source, sid: str) -> bool:
 
 def _homes(ha: Rules) -> dict[str, str]:
     """Return the node that an HA rule or group prefers for a guest, for guests that return to it by themselves."""
-    wishes = {
-        sid: rule.get("nodes", "")
-        for rule in ha.followed.values()
-        if rule.get("type") == "node-affinity"
-        for sid in rule.get("resources", "").split(",")
-    }
+    wishes: dict[str, str] = {}
+    for rule in ha.followed.values():
+        if rule.get("type") == "node-affinity":
+            wishes |= dict.fromkeys(rule.get("resources", "").split(","), rule.get("nodes", ""))
     for sid, resource in ha.resources.items():
         group = (ha.groups or {}).get(resource.get("group", ""))
         if group is not None and group.get("nofailback") not in ("1", "true"):
@@ -229,7 +229,7 @@ def _knock_at_once(places: list[Place], clock: Clock, seconds: float) -> set[Pla
     tried = {place: knock(clock, *place) for place in places}
     sockets = {place: attempt[0] for place, attempt in tried.items() if attempt is not None}
     try:
-        pending = {sock.fileno(): place[1] for place, sock in sockets.items()}
+        pending = {sock.fileno(): port for (_, port), sock in sockets.items()}
         decided = clock.connected(pending, clock.now().mono + round(seconds * SECOND))
         return {
             place for place, sock in sockets.items() if sock.fileno() in decided and decided[sock.fileno()].connected

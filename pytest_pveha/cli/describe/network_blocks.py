@@ -52,9 +52,8 @@ def networks(source: Source, draft: Draft) -> None:
         if draft.get("ceph") is not None:
             for kind, network in _CEPH.findall(_ceph_conf(source, draft)):
                 _network(draft, f"ceph_{kind}", network)
-        bridges = Counter(
-            bridge for sid in source.tested() if sid in source.hardware for bridge in source.hardware[sid].bridges
-        )
+        hardware = [source.hardware[sid] for sid in source.tested() if sid in source.hardware]
+        bridges = Counter(bridge for devices in hardware for bridge in devices.bridges)
         if bridges:
             (bridge, _), *_ = bridges.most_common(1)
             guess = "" if len(bridges) == 1 else "most HA guests use it"
@@ -184,27 +183,23 @@ def _lan_settings(source: Source, node: Node, first: str) -> Iterator[str]:
 
 def _tried(source: Source, lan: dict[str, str]) -> _Channel:
     """Find out whether the channel speaks IPMI or HTTPS with this machine."""
-    address, access = lan["IP Address"], source.access
-    ipmi, redfish = (access.forwards.to(address, port) for port in (IPMI_PORT, REDFISH_PORT))
-    block: dict[str, Any] = {"address": address}
-    guess = ""
+    address, forwards = lan["IP Address"], source.access.forwards
+    ipmi, redfish = forwards.to(address, IPMI_PORT), forwards.to(address, REDFISH_PORT)
     if ipmi is not None and speaks_ipmi(*ipmi, seconds=2):
-        block = {"address": ipmi[0], **({"port": ipmi[1]} if ipmi[1] != IPMI_PORT else {})}
-    else:
-        try:
-            pin = certificate(*redfish, source.clock, source.clock.deadline(5)) if redfish else ""
-        except SiteError:
-            pin = ""
-        if redfish and pin:
-            port = {"port": redfish[1]} if redfish[1] != REDFISH_PORT else {}
-            block = {"driver": "redfish", "address": redfish[0], **port, "fingerprint": pin}
-            guess = "it responds by HTTPS, and not by IPMI"
-        else:
-            guess = _NO_RESPONSE
-    return _Channel(lan, block, guess)
+        return _Channel(lan, _address_keys(*ipmi, usual_port=IPMI_PORT), "")
+    with suppress(SiteError):
+        if redfish and (pin := certificate(*redfish, source.clock, source.clock.deadline(5))):
+            block = {"driver": "redfish", **_address_keys(*redfish, usual_port=REDFISH_PORT), "fingerprint": pin}
+            return _Channel(lan, block, "it responds by HTTPS, and not by IPMI")
+    return _Channel(lan, {"address": address}, _NO_RESPONSE)
+
+
+def _address_keys(host: str, port: int, *, usual_port: int) -> dict[str, Any]:
+    return {"address": host} if port == usual_port else {"address": host, "port": port}
 
 
 def _bmc(source: Source, draft: Draft, name: str, channel: _Channel) -> None:
+    """Put the node's BMC into the draft, and mark the keys that are guesses."""
     lan, block, guess = channel
     access = source.access
     login = {"user": access.bmc_user or "pveha", "password": access.bmc_password}
@@ -212,6 +207,7 @@ def _bmc(source: Source, draft: Draft, name: str, channel: _Channel) -> None:
     if not access.bmc_user:
         draft.guesses["nodes", name, "bmc", "user"] = "a user who may switch power"
     if guess:
-        draft.guesses["nodes", name, "bmc", next(iter(block))] = guess
+        guessed_key = "driver" if "driver" in block else "address"
+        draft.guesses["nodes", name, "bmc", guessed_key] = guess
     if "MAC Address" in lan:
         draft.put("nodes", name, "bmc", "identity", "mac", value=lan["MAC Address"])

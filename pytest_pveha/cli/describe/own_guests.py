@@ -14,7 +14,7 @@ _FIRST, _FEWEST = 9100, 40
 def propose(source: Source, draft: Draft) -> None:
     """Add test guests that spare production. Without HA guests, also add the storages that test guests can prove."""
     with draft.reading("test_guests"):
-        fitting = [one for one in source.storages.values() if one.allocates and "images" in one.content]
+        fitting = [storage for storage in source.storages.values() if storage.allocates and "images" in storage.content]
         shared = [storage for storage in fitting if storage.shared]
         new = not source.tested()
         replicable = [storage for storage in fitting if storage.replicable and (new or draft.get("replication"))]
@@ -23,10 +23,8 @@ def propose(source: Source, draft: Draft) -> None:
             return
         if new:
             served(source, draft, shared)
-            backups = [storage for storage in source.storages.values() if storage.takes_backups and storage.shared]
-            if backups:
-                best = min(backups, key=lambda one: (one.type != PBS, "images" in one.content, one.name))
-                draft.put("backup", "storage", value=best.name, guess="a test guest is backed up there")
+            if backups := _for_backups(source):
+                draft.put("backup", "storage", value=backups, guess="a test guest is backed up there")
                 restores_onto(source, draft, usable[0])
         if new and not shared:
             draft.put("replication", "max_age", value="30 min", guess="twice Proxmox's default interval of a job")
@@ -37,3 +35,10 @@ def propose(source: Source, draft: Draft) -> None:
         count = max(_FEWEST, len(draft.get("nodes")) * len(fitting))
         draft.put("test_guests", "ids", value=free_range(source, first, count, copies), guess="free numbers")
         draft.put("production", value="spare")
+
+
+def _for_backups(source: Source) -> str | None:
+    """Return a shared storage for backups: if possible a backup server, or else one that holds no disks."""
+    fitting = [storage for storage in source.storages.values() if storage.takes_backups and storage.shared]
+    fitting.sort(key=lambda storage: (storage.type != PBS, "images" in storage.content, storage.name))
+    return fitting[0].name if fitting else None

@@ -95,8 +95,9 @@ def _asked(machines: Mapping[str, Machine], person: Person, bmc_login: Mapping[s
         if word not in choices:
             person.say(f"Type one of: {', '.join(choices)}.")
             continue
+        _, ask_details = choices[word]
         try:
-            blocks = choices[word][1](machines, person)
+            blocks = ask_details(machines, person)
             for block in blocks.values():
                 Node.model_validate(_strict(block))
         except ValidationError as error:
@@ -117,7 +118,8 @@ def _strict(value: Any) -> Any:
 
 
 def _agent(machines: Mapping[str, Machine], person: Person) -> Blocks:
-    fitting = next((AGENTS[one.hypervisor] for one in machines.values() if one.hypervisor in AGENTS), ())
+    """Ask for a fence agent, its login and each node's outlet or VM, and return the nodes' blocks."""
+    fitting = next((AGENTS[machine.hypervisor] for machine in machines.values() if machine.hypervisor in AGENTS), ())
     examples = " or ".join(fitting or ("fence_apc_snmp", "fence_amt_ws"))
     agent = person.ask(f"Fence agent of the package fence-agents, such as {examples}", fitting[0] if fitting else "")
     places, address = {}, ""

@@ -35,7 +35,32 @@ def rehearsal(written: Mapping[str, Any], simulator: Mapping[str, Any] | None) -
         simulator: the block that the site's record has; None if there is no record.
     """
     nodes = written["nodes"]
-    block: dict[str, Any] = dict(simulator) if simulator else {"links": _links(written)}
+    block = _simulator_block(written, simulator)
+    site = {**written["site"], "name": f"{written['site']['name'][: _LONGEST - len(_SUFFIX)]}{_SUFFIX}"}
+    copy: dict[str, Any] = {
+        "site": site,
+        "cluster": _only(written["cluster"], "name", "restarts_after_panic"),
+        "nodes": {name: _node(node) for name, node in nodes.items()},
+        "switches": {name: _operated(switch) for name, switch in written.get("switches", {}).items()},
+        "networks": {name: _network(name, network) for name, network in written.get("networks", {}).items()},
+        "guests": {sid: _guest(guest) for sid, guest in written.get("guests", {}).items()},
+        "services": {name: _guest(service) for name, service in written.get("services", {}).items()},
+        **{name: written[name] for name in _KEPT if name in written},
+        "test_guests": _only(written.get("test_guests", {}), "ids"),
+        "storages": _storages(written.get("storages", {})),
+        "backup": _backup(written.get("backup", {}), block),
+        "alerts": _only(written.get("alerts", {}), "every"),
+        "consent": _without(written.get("consent", {}), "approval"),
+        "evidence": _without(written.get("evidence", {}), "signing_key", "signer"),
+        "simulator": block,
+    }
+    return {name: value for name, value in copy.items() if value or name in written}
+
+
+def _simulator_block(written: Mapping[str, Any], recorded: Mapping[str, Any] | None) -> dict[str, Any]:
+    """Return the simulator's block, with the same BMCs, PDUs and operator as the inventory has."""
+    nodes = written["nodes"]
+    block: dict[str, Any] = dict(recorded) if recorded else {"links": _links(written)}
     if without := [name for name, node in nodes.items() if "bmc" not in node]:
         block["bmcs"] = [{"node": name, "state": "absent"} for name in without]
     if any("pdu" in node for node in nodes.values()):
@@ -44,25 +69,11 @@ def rehearsal(written: Mapping[str, Any], simulator: Mapping[str, Any] | None) -
             block["without_pdu"] = without
     if any("operator" in place for place in (*nodes.values(), *written.get("switches", {}).values())):
         block["operator"] = {}
-    site = {**written["site"], "name": f"{written['site']['name'][: _LONGEST - len(_SUFFIX)]}{_SUFFIX}"}
-    copy: dict[str, Any] = {
-        "site": site,
-        "cluster": {key: value for key, value in written["cluster"].items() if key in ("name", "restarts_after_panic")},
-        "nodes": {name: _node(node) for name, node in nodes.items()},
-        "switches": {name: _operated(switch) for name, switch in written.get("switches", {}).items()},
-        "networks": {name: _network(name, network) for name, network in written.get("networks", {}).items()},
-        "guests": {sid: _guest(guest) for sid, guest in written.get("guests", {}).items()},
-        "services": {name: _guest(service) for name, service in written.get("services", {}).items()},
-        **{name: written[name] for name in _KEPT if name in written},
-        "test_guests": {key: value for key, value in written.get("test_guests", {}).items() if key == "ids"},
-        "storages": _storages(written.get("storages", {})),
-        "backup": _backup(written.get("backup", {}), block),
-        "alerts": {key: value for key, value in written.get("alerts", {}).items() if key == "every"},
-        "consent": _without(written.get("consent", {}), "approval"),
-        "evidence": _without(written.get("evidence", {}), "signing_key", "signer"),
-        "simulator": block,
-    }
-    return {name: value for name, value in copy.items() if value or name in written}
+    return block
+
+
+def _only(block: Mapping[str, Any], *keys: str) -> dict[str, Any]:
+    return {key: value for key, value in block.items() if key in keys}
 
 
 def _without(block: Mapping[str, Any], *keys: str) -> dict[str, Any]:

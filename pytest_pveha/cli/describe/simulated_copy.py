@@ -121,7 +121,9 @@ def _played(storage: Defined) -> bool:
 def _storage(storage: Defined) -> dict[str, Any]:
     kind = _TYPES[storage.type]
     if storage.shared_by_word:  # the machines behind it aren't known, and the simulator's own server may play them
-        kind = "nfs" if kind != "lvm" else "iscsi" if storage.base else "san"
+        if kind != "lvm":
+            return {"type": "nfs"}
+        return {"type": "iscsi" if storage.base else "san"}
     return {"type": kind}
 
 
@@ -140,9 +142,11 @@ def _guest(source: Source, sid: str, storages: set[str]) -> dict[str, Any]:
         guest["ha"] = False
     else:
         state = resource.get("state", "started")
-        guest |= {"state": state} if state in ("stopped", "disabled", "ignored") else {}
+        if state in ("stopped", "disabled", "ignored"):
+            guest["state"] = state
         guest |= {key: int(resource[key]) for key in ("max_restart", "max_relocate") if key in resource}
-        guest |= {"failback": False} if resource.get("failback") == "0" else {}
+        if resource.get("failback") == "0":
+            guest["failback"] = False
         if resource.get("group", "") in (source.ha.groups or {}):
             guest["group"] = resource["group"]
     disks = [disk.name for disk in source.disks_of(sid) if disk.name in storages]

@@ -51,7 +51,10 @@ def propose_standby(source: Source, draft: Draft, person: Person | None) -> bool
     _drop_ha(draft)
     others = _strays(source, stored)
     others += _other_copies({name: there for name, there in stored.items() if name not in others}, person)
-    found = {sid: one for storage in stored if storage not in others for sid, one in stored[storage].items()}
+    found: dict[str, _Found] = {}
+    for storage, there in stored.items():
+        if storage not in others:
+            found |= there
     _put_standby(source, draft, dict(sorted(found.items(), key=lambda pair: GuestId.of(pair[0]).vmid)), others)
     if person is not None and (name := person.ask("What do you call the site on which they run?")):
         draft.put("standby", "first_site", value=name)
@@ -59,12 +62,15 @@ def propose_standby(source: Source, draft: Draft, person: Person | None) -> bool
 
 
 def _elsewhere(source: Source, draft: Draft) -> dict[str, dict[str, _Found]]:
-    """Return each storage that has backups of such guests, with these guests. Templates alone don't count."""
+    """Return each storage that has backups of another cluster's guests, with these guests. Templates don't suffice."""
     nodes, stored = list(draft.get("nodes")), dict[str, dict[str, _Found]]()
-    for storage in (one for one in source.storages.values() if one.takes_backups):
+    for storage in source.storages.values():
+        if not storage.takes_backups:
+            continue
         with suppress(SiteError):  # a storage that is offline must not hide the others
-            newest = {one.sid: one for one in reversed(Storages(source.api).backups_on(storage, nodes, ()))}
-            if not _is_fed_from_elsewhere(source, storage, [one for one in newest.values() if _is_new(source, one)]):
+            newest = {backup.sid: backup for backup in reversed(Storages(source.api).backups_on(storage, nodes, ()))}
+            foreign = [backup for backup in newest.values() if _is_new(source, backup)]
+            if not _is_fed_from_elsewhere(source, storage, foreign):
                 continue
             node = next(filter(storage.on, nodes))
             found = {sid: guest for sid, backup in newest.items() if (guest := _guest(source, backup, node))}
@@ -92,7 +98,7 @@ def _other_copies(stored: dict[str, dict[str, _Found]], person: Person | None) -
     rivals = [name for name, there in stored.items() if any(copies[sid] > 1 for sid in there)]
     if not rivals:
         return []
-    own = min(rivals, key=lambda name: max(one.newest.taken for one in stored[name].values()))
+    own = min(rivals, key=lambda name: max(guest.newest.taken for guest in stored[name].values()))
     question = f"{' and '.join(rivals)} have backups of the same guests. Which storage outlives the first site?"
     if person is not None and (answer := person.ask(question, own)) in rivals:
         own = answer
@@ -137,14 +143,15 @@ def _drop_ha(draft: Draft) -> None:
 
 
 def _put_standby(source: Source, draft: Draft, found: dict[str, _Found], others: list[str]) -> None:
+    """Put the standby's objectives, storages and guests into the draft. ``others`` are storages that don't count."""
     if "standby" not in (name := draft.get("site", "name")):  # the runs of its HA tests have a folder of their own
         draft.put("site", "name", value=f"{name}-standby")
     promise = {"rto": "4 h", "rpo": "48 h"}
     draft.put("objectives", "tiers", GOLD, value=promise, guess="what you promise if the first site is lost")
-    startable = {sid: one for sid, one in found.items() if not one.is_template}
-    latest = max(one.newest.taken for one in startable.values())
-    current = {sid: one for sid, one in startable.items() if latest - one.newest.taken < WEEK}
-    storages = [one.newest.storage for one in current.values()]
+    startable = {sid: guest for sid, guest in found.items() if not guest.is_template}
+    latest = max(guest.newest.taken for guest in startable.values())
+    current = {sid: guest for sid, guest in startable.items() if latest - guest.newest.taken < WEEK}
+    storages = [guest.newest.storage for guest in current.values()]
     usual = max(storages, key=storages.count)
     rivals = f", but {' or '.join(others)} may be that copy" if others else ""
     draft.put("backup", "storage", value=usual, guess=f"it must be a copy that outlives the first site{rivals}")
@@ -152,8 +159,12 @@ def _put_standby(source: Source, draft: Draft, found: dict[str, _Found], others:
     draft.put("backup", "restore", "ids", value=copies, guess="free numbers")
     draft.put("backup", "restore", "storage", value=_largest(source, draft), guess="it has the most free space")
     draft.note("backup", "restore", line='to check an application, add guests: {"vm:101": {command: [PROGRAM]}}')
-    for sid, one in current.items():
-        keys = {"name": one.name, "tier": GOLD, "storage": one.newest.storage if one.newest.storage != usual else ""}
+    for sid, guest in current.items():
+        keys = {
+            "name": guest.name,
+            "tier": GOLD,
+            "storage": guest.newest.storage if guest.newest.storage != usual else "",
+        }
         draft.put("standby", "guests", sid, value={key: value for key, value in keys.items() if value})
     draft.note("standby", line='to take DNS or a domain controller over first, add order: ["vm:101"]')
     draft.guesses["standby", "guests"] = "give each guest its tier, or move it to `left_out`"
@@ -168,5 +179,7 @@ def _largest(source: Source, draft: Draft) -> str:
         states = Storages(source.api).found(next(iter(draft.get("nodes"))), source.deadline())
         free = {name: state.total - state.used for name, state in states.items()}
     fitting = [storage for storage in source.storages.values() if storage.allocates]
-    best = max(fitting, key=lambda one: (one.content >= HOLDS_GUESTS, free.get(one.name, 0)), default=None)
+    best = max(
+        fitting, key=lambda candidate: (candidate.content >= HOLDS_GUESTS, free.get(candidate.name, 0)), default=None
+    )
     return best.name if best else "local-lvm"

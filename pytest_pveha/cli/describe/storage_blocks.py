@@ -135,7 +135,9 @@ def _with_backups(source: Source) -> list[Defined]:
     tested, now = set(source.tested()), source.clock.now().utc / SECOND
     online = [node for node, member in source.cluster.membership(source.deadline()).online.items() if member]
     ranks = {}
-    for storage in filter(lambda one: one.takes_backups, source.storages.values()):
+    for storage in source.storages.values():
+        if not storage.takes_backups:
+            continue
         found: list[Backup] = []
         with suppress(SiteError):  # a storage that is offline must not hide the others
             found = Storages(source.api).backups_on(storage, sorted(online), sorted(tested))
@@ -158,7 +160,9 @@ def _for_copies(source: Source) -> Defined | None:
     disks = [storage for sid in source.tested() for storage in source.disks_of(sid)]
     needed = {"images" if GuestId.of(sid).is_vm else "rootdir" for sid in source.tested()}
     fitting = [storage for storage in source.storages.values() if disks and storage.allocates]
-    return max(fitting, key=lambda one: (needed <= one.content, disks.count(one), one.type != "dir"), default=None)
+    if not fitting:
+        return None
+    return max(fitting, key=lambda storage: (needed <= storage.content, disks.count(storage), storage.type != "dir"))
 
 
 def replication(source: Source, draft: Draft) -> None:

@@ -88,9 +88,9 @@ def _texts(path: Path) -> Iterator[tuple[str, io.TextIOWrapper]]:
         stream = _unpacked(stream)
         if stream.peek(512)[257:262] == b"ustar":
             tar = stack.enter_context(tarfile.open(fileobj=stream, mode="r|"))
-            yield from (
-                (Path(member.name).name, _decoded(tar.extractfile(member))) for member in tar if member.isfile()
-            )
+            for member in tar:
+                if member.isfile():
+                    yield Path(member.name).name, _decoded(tar.extractfile(member))
         else:
             yield path.name, _decoded(stream)
             if zstd and zstd.wait():

@@ -40,8 +40,9 @@ def moves(state: ClusterState, home: str) -> Iterator[ManualMove]:
 
 
 def _obstacle(state: ClusterState, sid: str, home: str, node: str) -> str:
+    """Return why a guest of ``home`` couldn't be started on ``node``, or an empty string if it could."""
     hardware, replicas = state.hardware(sid), state.state.replicas(sid)
     if hardware is None or replicas is None or not state.storages:
         return "its disks couldn't be read"
-    found = (one.why for one in obstacles(hardware, home, node, state.storages, lambda: replicas))
+    found = (obstacle.why for obstacle in obstacles(hardware, home, node, state.storages, lambda: replicas))
     return next(found, "") or state.state.lacks(sid, node) or ""
