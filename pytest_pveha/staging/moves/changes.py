@@ -136,7 +136,7 @@ _PLAIN: Final[Mapping[str, Any]] = {
 
 
 def name_of(change: Change) -> str:
-    """Return its id. A later change with the same id replaces it."""
+    """Return the change's id. A later change with the same id replaces it."""
     if isinstance(change, Unproven | Maintained):
         return f"{type(change).__name__.lower()} {change.node}"
     subject = f"{change.key} of {change.path}" if isinstance(change, Held) else change.sid
@@ -164,9 +164,10 @@ def left_in(lines: Iterable[Line]) -> list[Change]:
         EvidenceError: their record can't be used.
     """
     lines = list(lines)
-    *_, stage = StageLine(), *(line for _, line in of_kind(lines, StageLine))
+    stages = [line for _, line in of_kind(lines, StageLine)]
+    last_stage = stages[-1] if stages else StageLine()
     try:
-        changes = {name_of(change): change for change in _of_stage(stage)}
+        changes = {name_of(change): change for change in _of_stage(last_stage)}
         for _, line in of_kind(lines, ChangeLine):
             if line.state != ChangeLine.OPEN:
                 changes.pop(line.change, None)
@@ -183,8 +184,8 @@ def _of_stage(stage: StageLine) -> Iterator[Change]:
     """Yield the changes of version 0.2, which wrote all of them into one line, without their times."""
     for guest in stage.guests:
         yield Created(OwnGuest.from_json(guest))
-    for one in stage.settings:
-        yield Held(one["path"], one["key"], one["before"], one["during"], stage.emptied)
+    for setting in stage.settings:
+        yield Held(setting["path"], setting["key"], setting["before"], setting["during"], stage.emptied)
     for sid, target in stage.moves.items():
         yield Moved(sid, stage.emptied, target, since=0.0)
     containers = [sid for sid in stage.moves if GuestId.of(sid).is_container]

@@ -35,7 +35,7 @@ def interrupted_on_purpose(
         but: types of task that don't count.
         how: what a task must do to count. A snapshot explains a short silence, but not that the guest is down.
     """
-    if not _can_ask(site, node):
+    if node not in site.nodes or node not in site.cluster.online_nodes():
         return False
     if (row := site.cluster.guests().get(sid)) is None or row.lock == "backup":
         return True
@@ -68,6 +68,11 @@ def has_failed_back(site: Site, move: Moved, row: GuestRow, held: Iterable[Held]
     preferred = rightful(site.cluster.ha_rules(), site.nodes.names).get(move.sid, ())
     if move.target in preferred or move.home not in preferred or row.node not in preferred:
         return False
+    return _has_moved_by_itself(site, move)
+
+
+def _has_moved_by_itself(site: Site, move: Moved) -> bool:
+    """Return whether the guest's tasks show at most one migration after ours, and no request of a person."""
     migrations = 0
     for node in site.cluster.online_nodes():
         for task in site.cluster.guest_tasks(move.sid, node, move.since):
@@ -93,11 +98,12 @@ def stopped_by_others(observer: Observer, stop: Stopped, row: GuestRow) -> bool:
         return True
     if stop.sid in observer.requested:  # we have asked HA to stop it, as the way out of the state `error`
         return False
-    tasks = [task for task in site.cluster.guest_tasks(row.sid, row.node, stop.since) if not task.error]
+    return _was_started_and_stopped(site, row, stop.since)
+
+
+def _was_started_and_stopped(site: Site, row: GuestRow, since: float) -> bool:
+    """Return whether a task has started the guest since then, and another has stopped it after its last start."""
+    tasks = [task for task in site.cluster.guest_tasks(row.sid, row.node, since) if not task.error]
     last_start = max((task.began for task in tasks if task.type in STARTS), default=None)
     stops = [task.began for task in tasks if ChangeKind.STOPPED in task_type(task.type).does]
     return last_start is not None and any(began > last_start for began in stops)
-
-
-def _can_ask(site: Site, node: str) -> bool:
-    return node in site.nodes and node in site.cluster.online_nodes()

@@ -49,45 +49,61 @@ def depart(
     Raises:
         PreflightRefused: a guest couldn't leave or was harmed. What was done so far is among the open changes.
     """
-    node, cluster = evacuation.node, guarded_moves.changes.observer.site.cluster
+    node = evacuation.node
 
     def require(trouble: MoveTrouble) -> None:
         if why := str(trouble):
             raise refusal(RUN_ENDED if trouble.harm else NOT_EMPTIED, f"{node} couldn't be emptied", details=why)
 
-    def still_there(targets: dict[str, str]) -> list[PlannedMove]:
-        rows, states = cluster.guests(), cluster.guests_on(node)
-        groups = {sid: group[0] for group in evacuation.together for sid in group}
-        running = [sid for sid in targets if sid in rows and states.get(sid) == "running"]
-        return [guarded_moves.prepare(rows[sid], targets[sid], groups.get(sid, "")) for sid in running]
-
     require(guarded_moves.try_routes(node, set(evacuation.moves.values()).difference(just_tried), may_go))
-    moves = still_there(dict(evacuation.moves))
+    moves = _prepare_running(guarded_moves, evacuation, dict(evacuation.moves))
     # a restart proves nothing if we can't see the VM respond
     restarts = [move for move in moves if move.sid in evacuation.restarts and move.liveness.ways]
     require(guarded_moves.move_all([move for move in moves if move not in restarts], leaving=True, may_go=may_go))
-    for move in sorted(restarts, key=_turn):
+    for move in sorted(restarts, key=_start_position):
         require(restart(guarded_moves, move, may_go, await_boot))
-    staying = sorted(still_there(dict.fromkeys(evacuation.shutdowns, node)), key=_turn, reverse=True)
-    for _, guests in groupby(staying, key=_turn):
+    staying = _prepare_running(guarded_moves, evacuation, dict.fromkeys(evacuation.shutdowns, node))
+    staying.sort(key=_start_position, reverse=True)
+    for _, guests in groupby(staying, key=_start_position):
         may_go()
         require(_shut_down(guarded_moves, list(guests)))
+
+
+def _prepare_running(guarded_moves: GuardedMoves, evacuation: Evacuation, targets: dict[str, str]) -> list[PlannedMove]:
+    """Plan the move to its target for each of these guests that still runs on the node."""
+    cluster = guarded_moves.changes.observer.site.cluster
+    rows, states = cluster.guests(), cluster.guests_on(evacuation.node)
+    group_names = {}
+    for group in evacuation.together:
+        for sid in group:
+            group_names[sid] = group[0]
+    moves = []
+    for sid, target in targets.items():
+        if sid in rows and states.get(sid) == "running":
+            moves.append(guarded_moves.prepare(rows[sid], target, group_names.get(sid, "")))
+    return moves
 
 
 def who_brought(observer: Observer, sids: Iterable[str]) -> str:
     """Say who last asked to move or start each of these guests, as far as the cluster's tasks tell."""
     tasks = sorted(observer.site.cluster.recent_tasks(observer.opened), key=lambda task: task.began)
-    asked = [task for task in tasks if task.type == ASK_TO_MOVE or starts_or_moves(task.type)]
-    told = []
+    requests = [task for task in tasks if task.type == ASK_TO_MOVE or starts_or_moves(task.type)]
+    sentences = []
     for sid in sorted(sids):
-        # HA and a migration's target work as root, so a request just before says more
-        users = [task.user for task in asked if task.id == GuestId.of(sid).number][-3:]
-        named = [user for user in users if user != "root@pam"] or users or ["somebody"]
-        told.append(f"{named[-1]} moved or started {sid}")
-    return "; ".join(told)
+        users = [task.user for task in requests if task.id == GuestId.of(sid).number]
+        sentences.append(f"{_likely_requester(users)} moved or started {sid}")
+    return "; ".join(sentences)
 
 
-def _turn(move: PlannedMove) -> float:
+def _likely_requester(users: Sequence[str]) -> str:
+    """Return the last of these users. HA and a migration's target work as root, so another one just before counts."""
+    for user in reversed(users[-3:]):
+        if user != "root@pam":
+            return user
+    return users[-1] if users else "somebody"
+
+
+def _start_position(move: PlannedMove) -> float:
     return start_order(move.startup)
 
 

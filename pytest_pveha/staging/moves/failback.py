@@ -35,7 +35,7 @@ def with_versions(observer: Observer, settings: Sequence[Held], home: str, other
     now = routes.read_patiently(observer, home, *others)
     is_older = any(routes.objection(node, home, now, observer.found_software) for node in now)
     versions = " ".join(f"{node}={packages[routes.MANAGER]}" for node, packages in now.items())
-    return [replace(one, protects=is_older, versions=versions) if one.moves_guests else one for one in settings]
+    return [replace(held, protects=is_older, versions=versions) if held.moves_guests else held for held in settings]
 
 
 def keep_ha_away(changes: OpenChanges, node: str, *, protects: bool) -> None:
@@ -46,11 +46,13 @@ def keep_ha_away(changes: OpenChanges, node: str, *, protects: bool) -> None:
     held = [setting for setting in changes.of(Held) if setting.node == node and setting.moves_guests]
     if protects:
         changes.open(*(replace(setting, protects=True) for setting in held if not setting.protects))
-    elif protecting := [setting for setting in held if setting.protects and not setting.until_alike]:
-        observer = changes.observer
-        with observer.tolerating(f"failback to {node} stays off", SiteError):
-            allowed = with_versions(observer, protecting, node, _away_from(changes, node).values())
-            changes.open(*(setting for setting in allowed if not setting.protects))
+        return
+    protecting = [setting for setting in held if setting.protects and not setting.until_alike]
+    if not protecting:
+        return
+    with changes.observer.tolerating(f"failback to {node} stays off", SiteError):
+        rechecked = with_versions(changes.observer, protecting, node, _away_from(changes, node).values())
+        changes.open(*(setting for setting in rechecked if not setting.protects))
 
 
 def _away_from(changes: OpenChanges, home: str) -> dict[str, str]:

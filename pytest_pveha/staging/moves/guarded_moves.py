@@ -20,7 +20,6 @@ from pytest_pveha.staging.moves.move_watch import SILENCE, MoveWatch
 from pytest_pveha.staging.moves.mover import SHOWS, Goal, Mover
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.moves.planned_moves import PlannedMove
-from pytest_pveha.staging.provision.own_guest import OwnGuest
 from pytest_pveha.terms.finding import Finding, in_words
 from pytest_pveha.terms.identity import one_way
 from pytest_pveha.terms.move_harm import CRASHED, UNSEEN
@@ -47,8 +46,35 @@ class MoveTrouble:
         """Why no other guest may follow; empty if they may."""
         return self.harm[0].text if self.harm else self.unseen
 
+    @property
+    def has_occurred(self) -> bool:
+        return bool(str(self))
+
     def __str__(self) -> str:
         return self.danger or "; ".join(dict.fromkeys(self.failed.values()))
+
+
+@dataclass(slots=True)
+class _Journey:
+    """The guests that are moved or watched together."""
+
+    mover: Mover
+    watches: dict[str, MoveWatch]
+    trouble: MoveTrouble
+    settle_later: bool
+    retreating: dict[str, MoveWatch] = field(default_factory=dict)
+    """The watch of the way back, for each guest that we have turned round."""
+
+    @property
+    def current_watches(self) -> dict[str, MoveWatch]:
+        return self.watches | self.retreating
+
+    def may_settle_later(self, watch: MoveWatch) -> bool:
+        """Return whether the journey may end although the guest hasn't responded for long enough yet."""
+        return self.settle_later and watch.is_settling and not self.trouble.harm
+
+    def is_worth_waiting(self) -> bool:
+        return any(watch.gets_more_time for watch in self.current_watches.values())
 
 
 class GuardedMoves:
@@ -76,31 +102,44 @@ class GuardedMoves:
 
     def try_routes(self, node: str, others: Iterable[str], may_go: Callable[[], None] = lambda: None) -> MoveTrouble:
         """Migrate a test guest from the node to each of the others and back, until that fails. Raises SiteError."""
-        trouble, tours = MoveTrouble(), dict[str, list[str]]()
-        for other in self._there_and_back(node, set(others)):
+        tours: dict[str, list[str]] = {}
+        for other in self._two_way_targets(node, set(others)):
             if sid := self._test_guest_for(node, other):
                 tours.setdefault(sid, []).append(other)
             else:
                 self._note(f"no test guest can try the route between {node} and {other}")
+        trouble = MoveTrouble()
         for sid, tour in tours.items():
-            self.changes.open(held := out_of_ha(sid))
-            if not self._take_out_of_ha(held, node):
+            held = out_of_ha(sid)
+            self.changes.open(held)
+            if self._take_out_of_ha(held, node):
+                self._make_tour(sid, node, tour, trouble, may_go)
+            else:
                 self._note(f"{sid} can't try the routes of {node}, because HA hasn't started it again yet")
-                tour = []
-            legs = []
-            for target in (stop for other in tour for stop in (other, node)):
-                may_go()
-                row = self._site.cluster.guests().get(sid)
-                if row is not None and row.node != target and not str(trouble):
-                    watch = self._start_watch(self.prepare(row, target), SETTLES)
-                    self._travel([watch], [], trouble)
-                    if watch.works:
-                        legs.append((row.node, target))
-            if not str(trouble):
-                self.passed_routes.update(frozenset(leg) for leg in legs if leg[::-1] in legs)
             release(self._site, held)
             self.changes.close(held)
         return trouble
+
+    def _make_tour(
+        self, sid: str, home: str, others: Sequence[str], trouble: MoveTrouble, may_go: Callable[[], None]
+    ) -> None:
+        """Migrate the test guest to each of the other nodes and home again, and note the routes that have passed."""
+        good_legs = []
+        for other in others:
+            for target in (other, home):
+                may_go()
+                row = self._site.cluster.guests().get(sid)
+                if row is None or row.node == target or trouble.has_occurred:
+                    continue
+                watch = self._start_watch(self.prepare(row, target), SETTLES)
+                self._travel([watch], [], trouble)
+                if watch.works:
+                    good_legs.append((row.node, target))
+        if trouble.has_occurred:
+            return
+        for source, target in good_legs:
+            if (target, source) in good_legs:
+                self.passed_routes.add(frozenset((source, target)))
 
     def move_all(
         self, planned: Sequence[PlannedMove], *, leaving: bool, may_go: Callable[[], None] = lambda: None
@@ -111,41 +150,56 @@ class GuardedMoves:
             leaving: whether they leave their home. A failed migration, or a target that has filled up, then stops all.
             may_go: raises if no further guest may move.
         """
-        waiting, watches, trouble = list(planned), list[MoveWatch](), MoveTrouble()
-        nodes = {node for move in planned for node in (move.source, move.target)}
+        waiting = list(planned)
+        watches: list[MoveWatch] = []
+        trouble = MoveTrouble()
+        nodes = {move.source for move in planned} | {move.target for move in planned}
         at_once = planned_moves.at_once(self._site, nodes, self._observer.tolerate)
         while waiting and not trouble.danger and not (leaving and trouble.failed):
             may_go()
-            responding = [one for one in watches if one.works or one.is_settling]
-            arrived = [one.move for one in responding if one.node == one.move.target]
+            arrived = [watch.move for watch in watches if watch.responds and watch.is_on_target]
             batch = planned_moves.next_batch(waiting, arrived, at_once)
             waiting = [move for move in waiting if move not in batch]
-            silent = planned_moves.still_silent(
-                self._observer, batch, max(self._boot_limit(move.sid) for move in batch)
-            )
-            trouble.failed |= silent
-            if silent and leaving:
-                break
-            if batch := [move for move in batch if move.sid not in silent and self._is_as_planned(move)]:
-                if leaving and (lacking := planned_moves.without_room(self._site, batch)):
-                    trouble.failed |= lacking
-                    break
-                heed_interrupt(self._site.clock)  # the checks above may have taken long
-                self._announce(batch, leaving=leaving)
-                is_first = planned_moves.is_first(batch[0], arrived)
-                going = [self._start_watch(move, FIRST_SETTLES if is_first else SETTLES) for move in batch]
-                another_waits = at_once == 1 and bool(waiting)
-                self._travel(going, watches, trouble, settle_later=another_waits and not is_first)
-                watches += going
-        if not trouble.harm and any(one.is_settling for one in watches):
-            self._travel([], [one for one in watches if one.works or one.is_settling], trouble)
+            batch = self._fit_to_move(batch, trouble, leaving=leaving)
+            if not batch:
+                continue
+            heed_interrupt(self._site.clock)  # the checks above may have taken long
+            self._announce(batch, leaving=leaving)
+            is_first = planned_moves.is_first(batch[0], arrived)
+            going = [self._start_watch(move, FIRST_SETTLES if is_first else SETTLES) for move in batch]
+            another_waits = at_once == 1 and bool(waiting)
+            self._travel(going, watches, trouble, settle_later=another_waits and not is_first)
+            watches += going
+        self._await_settling(watches, trouble)
         return trouble
+
+    def _fit_to_move(self, batch: Sequence[PlannedMove], trouble: MoveTrouble, *, leaving: bool) -> list[PlannedMove]:
+        """Return the guests of the batch that may move now, and record in ``trouble`` why others must stay.
+
+        If they are leaving their home, one silent guest or one full target keeps the whole batch there.
+        """
+        longest_boot = max(self._boot_limit(move.sid) for move in batch)
+        silent = planned_moves.still_silent(self._observer, batch, longest_boot)
+        trouble.failed |= silent
+        if silent and leaving:
+            return []
+        fit = [move for move in batch if move.sid not in silent and self._is_as_planned(move)]
+        if fit and leaving and (lacking := planned_moves.without_room(self._site, fit)):
+            trouble.failed |= lacking
+            return []
+        return fit
+
+    def _await_settling(self, watches: Sequence[MoveWatch], trouble: MoveTrouble) -> None:
+        """Unless a guest was harmed, watch those that respond until each has done so for long enough."""
+        if not trouble.harm and any(watch.is_settling for watch in watches):
+            self._travel([], [watch for watch in watches if watch.responds], trouble)
 
     def confirm_starts(self) -> MoveTrouble:
         """Wait until the guests that we had shut down and have started respond as before."""
         ours = [sid for sid in self.shut_down if sid not in self._observer.left_to_others]
         started = [sid for sid in ours if not self.changes.of(Stopped, sid)]
-        watches, trouble = [self._start_watch(self.shut_down[sid], 0.0) for sid in started], MoveTrouble()
+        watches = [self._start_watch(self.shut_down[sid], 0.0) for sid in started]
+        trouble = MoveTrouble()
         if watches:
             self._travel([], watches, trouble)
         for sid in started:  # after an error they must be asked again
@@ -194,11 +248,12 @@ class GuardedMoves:
         row = self._site.cluster.guests().get(held.sid)
         return row is not None and self._site.cluster.guest_status(held.sid, row.node) == "running"
 
-    def _there_and_back(self, node: str, others: set[str]) -> list[str]:
+    def _two_way_targets(self, node: str, others: set[str]) -> list[str]:
         """Return the nodes to which a guest may go, and from which it may return. A trial tries a one-way route."""
         if not others:
             return []
-        now, found = routes.read_patiently(self._observer, node, *others), self._observer.found_software
+        now = routes.read_patiently(self._observer, node, *others)
+        found = self._observer.found_software
         managers = {name: packages[routes.MANAGER] for name, packages in now.items()}
 
         def is_open(other: str) -> bool:
@@ -207,16 +262,19 @@ class GuardedMoves:
 
         return sorted(filter(is_open, others))
 
-    def _test_guest_for(self, node: str, other: str) -> str:
+    def _test_guest_for(self, node: str, other: str) -> str | None:
         """Return a running test guest that can migrate between both nodes, if possible one on shared storage."""
-        rows, harmed = self._site.cluster.guests(), {finding.subject for finding in self.harm}
-
-        def can_go(guest: OwnGuest) -> bool:
-            suits = guest.node == node and other in (guest.replicas or guest.only_on or (other,))
-            return suits and guest.sid in rows and guest.sid not in harmed and self._runs(rows[guest.sid])
-
-        able = [change.guest for change in self.changes.of(Created) if can_go(change.guest)]
-        return min(able, key=lambda guest: len(guest.replicas)).sid if able else ""
+        rows = self._site.cluster.guests()
+        harmed = {finding.subject for finding in self.harm}
+        able = []
+        for change in self.changes.of(Created):
+            guest = change.guest
+            limited_to = guest.replicas or guest.only_on
+            if guest.node != node or (limited_to and other not in limited_to):
+                continue
+            if guest.sid in rows and guest.sid not in harmed and self._runs(rows[guest.sid]):
+                able.append(guest)
+        return min(able, key=lambda guest: len(guest.replicas)).sid if able else None
 
     def _runs(self, row: GuestRow) -> bool:
         """Return whether the guest runs. Its node is asked too, because the cluster's list lags behind pvestatd."""
@@ -230,6 +288,7 @@ class GuardedMoves:
         return self._site.cluster.guests_on(move.source).get(move.sid) == "running"
 
     def _announce(self, batch: Sequence[PlannedMove], *, leaving: bool) -> None:
+        """Record the undos of the batch's moves and restarts, and which of its guests we can't see into."""
         now = self._site.clock.now().utc / SECOND
         moves = [Moved(move.sid, move.source, move.target, now, move.group) for move in batch if leaving]
         stops = [Stopped(move.sid, move.source, now, move.startup) for move in batch if move.restarts]
@@ -248,7 +307,7 @@ class GuardedMoves:
         return max(STALLED, self._rtos.get(sid, 0.0))
 
     def _longest_boot(self, sid: str) -> float:
-        """Return how long a guest may be silent of which we can't tell whether it boots."""
+        """Return how long a guest may be silent if we can't tell whether it is still booting."""
         return self._boot_limit(sid) if self._rtos.get(sid) else BOOTS
 
     def _travel(
@@ -266,78 +325,88 @@ class GuardedMoves:
         """
         goals = {watch.move.sid: _goal(watch.move) for watch in going}
         mover = Mover(self._observer, self.changes.dead_men, goals)
-        watches = {one.move.sid: one for one in (*earlier, *going)}
-        retreating: dict[str, MoveWatch] = {}
-        kinds = {one.move.restarts for one in watches.values()}  # a VM may fall silent at the end of a container's boot
-        within = len(kinds) * max(map(self._boot_limit, watches)) + SILENCE
-        name = ", ".join(f"{one.move.sid} works on {one.move.target}" for one in going or earlier)
+        watches = {watch.move.sid: watch for watch in (*earlier, *going)}
+        journey = _Journey(mover, watches, trouble, settle_later)
+        name = ", ".join(f"{watch.move.sid} works on {watch.move.target}" for watch in going or earlier)
+        mover.reach(name, self._patience(watches), lambda: self._undecided(journey, going), journey.is_worth_waiting)
+        self._note_outcome(journey)
 
-        def can_wait(watch: MoveWatch) -> bool:
-            return settle_later and watch.is_settling and not trouble.harm
+    def _patience(self, watches: Mapping[str, MoveWatch]) -> float:
+        """Return after how many seconds without progress we give up on these guests."""
+        longest_boot = max(self._boot_limit(sid) for sid in watches)
+        restarts = [watch.move.restarts for watch in watches.values()]
+        if any(restarts) and not all(restarts):  # a VM may fall silent at the end of a container's boot
+            return 2 * longest_boot + SILENCE
+        return longest_boot + SILENCE
 
-        def undecided() -> list[str]:
-            self._watch(mover, watches, retreating, trouble)
-            for one in going:
-                if can_wait(one) and one.node == one.move.target:
-                    mover.goals.pop(one.move.sid, None)  # HA needs up to two more rounds to note its arrival
-            watched = (watches | retreating).items()
-            return [f"{sid} is being checked" for sid, one in watched if not (one.is_decided or can_wait(one))]
+    def _undecided(self, journey: _Journey, going: Sequence[MoveWatch]) -> list[str]:
+        """Look at the guests, and return a sentence about each one that we must still wait for."""
+        self._watch(journey)
+        for watch in going:
+            if journey.may_settle_later(watch) and watch.is_on_target:
+                journey.mover.goals.pop(watch.move.sid, None)  # HA needs up to two more rounds to note its arrival
+        waiting = []
+        for sid, watch in journey.current_watches.items():
+            if not (watch.is_decided or journey.may_settle_later(watch)):
+                waiting.append(f"{sid} is being checked")
+        return waiting
 
-        def is_worth_waiting() -> bool:
-            return any(watch.gets_more_time for watch in (watches | retreating).values())
-
-        mover.reach(name, within, undecided, is_worth_waiting)
+    def _note_outcome(self, journey: _Journey) -> None:
+        """Record which guests have failed to move, which work, and which we couldn't see."""
+        mover, trouble = journey.mover, journey.trouble
         trouble.failed |= mover.failed
         for sid in sorted(mover.unanswered & mover.failed.keys()):
             trouble.unseen = mover.failed[sid]
-        for sid in sorted(retreating.keys() & mover.failed.keys()):
+        for sid in sorted(journey.retreating.keys() & mover.failed.keys()):
             self._note(mover.failed[sid])
-        for sid, watch in (watches | retreating).items():
+        for sid, watch in journey.current_watches.items():
             if watch.works or watch.theirs:
                 self._conclude(watch)
-            elif not (watch.harm or sid in mover.failed or can_wait(watch)):
+            elif not (watch.harm or sid in mover.failed or journey.may_settle_later(watch)):
                 trouble.unseen = watch.unseen or f"we can't tell whether {sid} works on {watch.node}"
 
     def _conclude(self, watch: MoveWatch) -> None:
         """End the outage of a guest that works or that a colleague has taken over, and keep watching ours."""
         move, changes = watch.move, self.changes
         silences = changes.of(Silent, move.sid)
-        ended = [one for one in silences if watch.theirs or move.liveness.show_life(by_network=one.by_network)]
+        ended = silences
+        if not watch.theirs:
+            ended = [silence for silence in silences if move.liveness.show_life(by_network=silence.by_network)]
         changes.close(*changes.of(Stopped, move.sid), *ended)
         is_well = watch.works and ended == silences
         is_recovering = move.source == move.target and any(harm.subject == move.sid for harm in self.harm)
         if is_well and not is_recovering and not changes.of(Created, move.sid):
             self.moved.add(watch, self._longest_boot(move.sid))
 
-    def _watch(
-        self, mover: Mover, watches: dict[str, MoveWatch], retreating: dict[str, MoveWatch], trouble: MoveTrouble
-    ) -> None:
+    def _watch(self, journey: _Journey) -> None:
         """Look at each guest, and turn a harmed one round with its group."""
+        mover, trouble = journey.mover, journey.trouble
         rows = self._site.cluster.guests()
-        watched = watches | retreating
-        restarting = any(one.move.restarts and not one.is_decided for one in watched.values())
-        for sid, watch in watched.items():
+        watches = journey.current_watches
+        restarting = any(watch.move.restarts and not watch.is_decided for watch in watches.values())
+        for sid, watch in watches.items():
             watch.look(rows.get(sid), moving=sid in mover.goals, others_restart=restarting)
             if watch.theirs:
                 mover.goals.pop(sid, None)
-            if watch.harm is None or sid in retreating or watch.harm in trouble.harm:
+            if watch.harm is None or sid in journey.retreating or watch.harm in trouble.harm:
                 continue
             trouble.harm.append(watch.harm)
             self._record(watch.harm)
-            if self.changes.of(Created, sid):
+            if self.changes.of(Created, sid):  # a test guest needs no rescue
                 mover.goals.pop(sid, None)
                 continue
             self._open_outage(watch)
-            for member in _with_group(watch, watches.values()):
-                retreating[member.move.sid] = self._turn_round(member, rows, mover)
+            for member in _with_group(watch, journey.watches.values()):
+                journey.retreating[member.move.sid] = self._turn_round(member, rows, mover)
 
     def _turn_round(self, watch: MoveWatch, rows: Mapping[str, GuestRow], mover: Mover) -> MoveWatch:
         """Send the guest back to where it worked, and return the watch of that move. It stays if that node is older."""
         move = watch.move
         self.moved.forget(move.sid)
         mover.goals[move.sid] = Goal(move.source, "running", rescue=True)
-        back = replace(move, source=rows[move.sid].node if move.sid in rows else watch.node, target=move.source)
-        return self._start_watch(back, SETTLES, down=watch.harm is not None and watch.harm.code == CRASHED.name)
+        present_node = rows[move.sid].node if move.sid in rows else watch.node
+        has_crashed = watch.harm is not None and watch.harm.code == CRASHED.name
+        return self._start_watch(replace(move, source=present_node, target=move.source), SETTLES, down=has_crashed)
 
     def _open_outage(self, watch: MoveWatch) -> None:
         move, since = watch.move, watch.last_good
@@ -364,4 +433,5 @@ def _with_group(harmed: MoveWatch, watches: Iterable[MoveWatch]) -> list[MoveWat
     """Return the guests that must go back with the harmed one. A guest that was only started has nowhere to go."""
     if harmed.move.source == harmed.move.target:
         return []
-    return [one for one in watches if one is harmed or (one.move.group and one.move.group == harmed.move.group)]
+    group = harmed.move.group
+    return [watch for watch in watches if watch is harmed or (group and watch.move.group == group)]

@@ -16,7 +16,7 @@ from pytest_pveha.terms.guest_id import GuestId
 WRITE = 60.0
 """Seconds for one ``pvesh set``: as long as Proxmox lets a change hold the cluster's lock."""
 
-_BALANCES, _RESTS = "ha-auto-rebalance=1", "ha-auto-rebalance=0"
+_REBALANCING_ON, _REBALANCING_OFF = "ha-auto-rebalance=1", "ha-auto-rebalance=0"
 _RESOURCE, _GROUP, _OPTIONS, _NODES = "/cluster/ha/resources/", "/cluster/ha/groups/", "/cluster/options", "/nodes/"
 
 
@@ -66,34 +66,40 @@ class Held:
 
     @property
     def by_hand(self) -> str:
-        advice = f"When {self.node or 'the cluster'} works, run `{quote(*_setting(self, self.before))}`"
-        if commands := [quote(*_setting(heir, heir.before)) for heir in self.heirs]:
+        advice = f"When {self.node or 'the cluster'} works, run `{quote(*_set_command(self, self.before))}`"
+        if commands := [quote(*_set_command(heir, heir.before)) for heir in self.heirs]:
             return f"{advice}. If the group has become a rule, run `{each_of(*commands)}` instead"
         return advice
 
     @property
     def script(self) -> list[ShellLine]:
-        """The lines with which a node restores it, unless somebody else has changed it."""
-        versions = (pair.partition("=") for pair in self.versions.split())
-        as_before = [_has(f"{_NODES}{node}/version", "version", version) for node, _, version in versions]
+        """The lines with which a node restores the setting, unless somebody else has changed it."""
+        same_versions = []
+        for pair in self.versions.split():
+            node, _, version = pair.partition("=")
+            same_versions.append(_has(f"{_NODES}{node}/version", "version", version))
         if self.path == _OPTIONS:
-            return [all_of(*as_before, quote("sed", "-i", f"s/{_RESTS}/{_BALANCES}/", "/etc/pve/datacenter.cfg"))]
-        return [
-            all_of(*as_before, _has(one.path, one.key, one.during), quote(*_setting(one, one.before)))
-            for one in (self, *self.heirs)
-        ]
+            switch_on = quote("sed", "-i", f"s/{_REBALANCING_OFF}/{_REBALANCING_ON}/", "/etc/pve/datacenter.cfg")
+            return [all_of(*same_versions, switch_on)]
+        lines = []
+        for form in (self, *self.heirs):
+            is_still_ours = _has(form.path, form.key, form.during)
+            lines.append(all_of(*same_versions, is_still_ours, quote(*_set_command(form, form.before))))
+        return lines
 
 
 def to_hold(site: Site, evacuation: Evacuation) -> tuple[Held, ...]:
     """Return the settings that this evacuation must change. Only reads."""
     node, rules = evacuation.node, site.cluster.ha_rules()
-    settings = [
-        Held(path, key, site.cluster.setting(path, key), during, node, members=" ".join(_members(rules, path)))
-        for path, key, during in dict.fromkeys(_wanted(site, rules, evacuation))
-    ]
-    if _BALANCES in (crs := scheduling(site)):
+    settings = []
+    for path, key, during in dict.fromkeys(_wanted(site, rules, evacuation)):
+        before = site.cluster.setting(path, key)
+        is_off_by_default = key == "onboot" and not before
+        if before != during and not is_off_by_default:
+            settings.append(Held(path, key, before, during, node, members=" ".join(_members(rules, path))))
+    if _REBALANCING_ON in (crs := scheduling(site)):
         settings.append(rebalancing_off(crs, node))
-    return tuple(one for one in settings if one.before != one.during and (one.before or one.key != "onboot"))
+    return tuple(settings)
 
 
 def scheduling(site: Site) -> str:
@@ -103,12 +109,14 @@ def scheduling(site: Site) -> str:
 
 def rebalances(site: Site) -> bool:
     """Return whether HA's automatic rebalancing is switched on."""
-    return _BALANCES in scheduling(site)
+    return _REBALANCING_ON in scheduling(site)
 
 
 def rebalancing_off(crs: str, node: str) -> Held:
     """Return the setting with which automatic rebalancing rests. In ``crs`` it may be on, or off already."""
-    return Held(_OPTIONS, "crs", crs.replace(_RESTS, _BALANCES), crs.replace(_BALANCES, _RESTS), node)
+    before = crs.replace(_REBALANCING_OFF, _REBALANCING_ON)
+    during = crs.replace(_REBALANCING_ON, _REBALANCING_OFF)
+    return Held(_OPTIONS, "crs", before, during, node)
 
 
 def out_of_ha(sid: str) -> Held:
@@ -126,7 +134,8 @@ def ignored_by_ha(site: Site, sid: str, node: str) -> Held | None:
 def _wanted(site: Site, rules: Rules, evacuation: Evacuation) -> Iterator[tuple[str, str, str]]:
     """Yield the path, key and value of each setting of a guest or group."""
     ruled = rightful(rules, site.nodes.names).keys() & evacuation.moves.keys()
-    for sid in sorted(ruled.union(*(bundle for bundle in together(rules) if bundle & ruled))):
+    bundles = [bundle for bundle in together(rules) if bundle & ruled]
+    for sid in sorted(ruled.union(*bundles)):
         if group := rules.resources[sid].get("group"):
             yield _GROUP + group, "nofailback", "1"
         else:
@@ -164,13 +173,13 @@ def hold(site: Site, setting: Held) -> None:
 
 
 def is_held(site: Site, setting: Held) -> bool:
-    """Return whether it still has our value. A node's timer or a colleague may have changed it."""
+    """Return whether the setting still has our value. A node's timer or a colleague may have changed it."""
     return any(_has_our_value(site, form) for form in _present_forms(site, setting))
 
 
 def _has_our_value(site: Site, setting: Held) -> bool:
     now = site.cluster.setting(setting.path, setting.key)
-    return _RESTS in now if setting.path == _OPTIONS else now == setting.during
+    return _REBALANCING_OFF in now if setting.path == _OPTIONS else now == setting.during
 
 
 def release(site: Site, setting: Held) -> None:
@@ -190,7 +199,7 @@ def release(site: Site, setting: Held) -> None:
         if not _has_our_value(site, form):
             continue
         if form.path == _OPTIONS:
-            _write(site, form, site.cluster.setting(_OPTIONS, form.key).replace(_RESTS, _BALANCES))
+            _write(site, form, site.cluster.setting(_OPTIONS, form.key).replace(_REBALANCING_OFF, _REBALANCING_ON))
         else:
             _write(site, form, form.before)
 
@@ -206,7 +215,7 @@ def _config(sid: str, node: str) -> str:
     return f"{_NODES}{node}/{guest.api_type}/{guest.number}/config"
 
 
-def _setting(setting: Held, value: str) -> tuple[str, ...]:
+def _set_command(setting: Held, value: str) -> tuple[str, ...]:
     return "pvesh", "set", setting.path, f"--{setting.key}={value}" if value else f"--delete={setting.key}"
 
 
@@ -215,7 +224,7 @@ def _write(site: Site, setting: Held, value: str) -> None:
     failure = SiteError("no node is online")
     for node in sorted(site.nodes.named(site.cluster.online_nodes()), key=lambda node: node.name != setting.node):
         try:
-            node.act(site.clock.deadline(WRITE), *_setting(setting, value))
+            node.act(site.clock.deadline(WRITE), *_set_command(setting, value))
         except SiteError as error:
             failure = error
         else:

@@ -30,7 +30,7 @@ EXPLAINS = 600.0
 """Seconds for which a colleague's task, such as a snapshot or a shutdown, explains that a guest doesn't respond."""
 
 
-class _Is(Enum):
+class _State(Enum):
     WELL = auto()
     GONE = auto()
     """It was removed from the cluster."""
@@ -42,7 +42,7 @@ class _Is(Enum):
 
 
 class _Sight(NamedTuple):
-    state: _Is
+    state: _State
     details: str = ""
     runs_anew: bool = False
     """Whether another process of the guest runs on the same node."""
@@ -94,7 +94,8 @@ class LaterWatch:
     def add(self, watch: MoveWatch, boot_limit: float) -> None:
         """Watch a guest that works. It may be silent for ``boot_limit`` seconds, since it may reboot by itself."""
         # a MoveWatch doesn't follow a restarted guest's process, so a crash since its first response is ours to find
-        arrived = watch.first_good if GuestId.of(watch.move.sid).is_container or watch.move.timed else self._now
+        was_restarted = GuestId.of(watch.move.sid).is_container or watch.move.timed
+        arrived = watch.first_good if was_restarted else self._now
         guest = _Guest(watch.move, watch.node, watch.pid, boot_limit, arrived, watch.last_good)
         self._guests.setdefault(watch.move.sid, guest)
 
@@ -141,37 +142,45 @@ class LaterWatch:
             try:
                 rows = self._site.cluster.guests()
             except SiteError as error:
-                return dict.fromkeys(sids, _Sight(_Is.UNKNOWN, str(error)))
+                return dict.fromkeys(sids, _Sight(_State.UNKNOWN, str(error)))
             return in_parallel(sids, lambda sid: self._sight(self._guests[sid], rows.get(sid), emptied))
 
     def _sight(self, guest: _Guest, row: GuestRow | None, emptied: str) -> _Sight:
+        """Return how the guest is, by its place, its process and its probes."""
         if row is None:
-            return _Sight(_Is.GONE)
+            return _Sight(_State.GONE)
         if row.node != guest.node:
-            return _Sight(_Is.ENDED, f"HA took it to {row.node}")
-        stay = self._now - guest.arrived
+            return _Sight(_State.ENDED, f"HA took it to {row.node}")
         try:
-            state = self._site.cluster.guest_state(row.sid, row.node)
-            guest.pid = guest.pid or state.pid
-            if GuestId.of(row.sid).is_vm:
-                is_another = state.pid != guest.pid
-            else:
-                is_another = state.uptime < stay - SLACK and self._was_started_again(guest)
-            if state.status == "stopped" or is_another:
-                return _Sight(_Is.ENDED, f"its process ended on {row.node}", runs_anew=state.status != "stopped")
-            if state.status != "running":
-                return _Sight(_Is.PAUSED, f"it is {state.status}")
-            sight = self._by_probes(guest)
+            sight = self._by_process(guest, row)
         except SiteError as error:
-            return _Sight(_Is.UNKNOWN, str(error))
-        if sight.state is _Is.WELL:
+            return _Sight(_State.UNKNOWN, str(error))
+        if sight.state is not _State.WELL:
+            return sight
+        sight = self._by_probes(guest)
+        if sight.state is _State.WELL:
             return sight
         # Its owner may have stopped a service or changed an address since the move. Any other probe is as good.
         liveness = learn(self._observer, row.sid, row.node, emptied)
         if liveness.show_life(by_network=guest.move.liveness.by_network):
             guest.move = replace(guest.move, liveness=liveness)
-            return _Sight(_Is.WELL)
+            return _Sight(_State.WELL)
         return sight
+
+    def _by_process(self, guest: _Guest, row: GuestRow) -> _Sight:
+        """Return whether the process that we moved still runs. Raises SiteError."""
+        stay = self._now - guest.arrived
+        state = self._site.cluster.guest_state(row.sid, row.node)
+        guest.pid = guest.pid or state.pid
+        if GuestId.of(row.sid).is_vm:
+            is_another = state.pid != guest.pid
+        else:
+            is_another = state.uptime < stay - SLACK and self._was_started_again(guest)
+        if state.status == "stopped" or is_another:
+            return _Sight(_State.ENDED, f"its process ended on {row.node}", runs_anew=state.status != "stopped")
+        if state.status != "running":
+            return _Sight(_State.PAUSED, f"it is {state.status}")
+        return _Sight(_State.WELL)
 
     def _was_started_again(self, guest: _Guest) -> bool:
         """Return whether a task has started the container since its arrival. A reboot from inside needs none.
@@ -187,55 +196,58 @@ class LaterWatch:
         try:
             missing = guest.move.liveness.missing()
         except SiteError as error:
-            return _Sight(_Is.UNKNOWN, str(error))
-        return _Sight(_Is.SILENT, f"{missing} doesn't respond") if missing else _Sight(_Is.WELL)
+            return _Sight(_State.UNKNOWN, str(error))
+        return _Sight(_State.SILENT, f"{missing} doesn't respond") if missing else _Sight(_State.WELL)
 
     def _is_decided(self, guest: _Guest, sight: _Sight, waited: float, result: Round, *, excused: bool) -> bool:
         """Put what the sight shows into the result. Return False if the guest must be asked again."""
         sid = guest.move.sid
-        if sight.state is not _Is.UNKNOWN:
+        if sight.state is not _State.UNKNOWN:
             guest.missed = guest.missed or self._now
-        if sight.state is _Is.WELL:
+        if sight.state is _State.WELL:
             guest.last_good, guest.missed = self._now, 0.0
-        elif sight.state is _Is.GONE or excused:
+        elif sight.state is _State.GONE or excused:
             self.forget(sid)
-        elif sight.state is _Is.UNKNOWN:
+        elif sight.state is _State.UNKNOWN:
             if waited < UNASKED:
                 return False
             result.unseen.append(f"we can't tell whether {sid} still works on {guest.node}: {sight.details}")
         elif self._is_on_purpose(guest, sight):
-            if sight.state is _Is.ENDED and not self._is_backed_up(sid):
+            if sight.state is _State.ENDED and not self._is_being_backed_up(sid):
                 self.forget(sid)
-        elif sight.state is not _Is.ENDED and waited < guest.boot_limit:
+        elif sight.state is not _State.ENDED and waited < guest.boot_limit:
             return False
         else:
             self.forget(sid)
             result.harmed.append(self._harm(guest, sight))
         return True
 
-    def _is_backed_up(self, sid: str) -> bool:
-        """Only the end of a backup shows whether it has stopped the guest for a while, or the guest has crashed."""
+    def _is_being_backed_up(self, sid: str) -> bool:
+        """Return whether a backup has locked the guest. Only its end shows whether a stopped guest has crashed."""
         row = self._site.cluster.guests().get(sid)
         return row is not None and row.lock == "backup"
 
     def _is_on_purpose(self, guest: _Guest, sight: _Sight) -> bool:
-        """A stop or a pause lasts, so an old task explains it. A snapshot only explains a silence, and not for long."""
+        """Return whether a colleague's task explains the sight.
+
+        A stop or a pause lasts, so an old task explains it. A snapshot only explains a silence, and not for long.
+        """
 
         def by_task(how: ChangeKind, since: float) -> bool:
             return interrupted_on_purpose(self._site, guest.move.sid, guest.node, max(since, guest.arrived), how=how)
 
-        if sight.state is _Is.ENDED:
-            # a backup in the mode `stop` asks the guest to power off, and starts it again
-            return by_task(
-                ChangeKind.DOWN | ChangeKind.ASKED_OFF if sight.runs_anew else ChangeKind.DOWN,
-                guest.last_good - EXPLAINS,
-            )
-        if sight.state is _Is.PAUSED and by_task(ChangeKind.PAUSED, guest.arrived):
+        if sight.state is _State.ENDED:
+            how = ChangeKind.DOWN
+            if sight.runs_anew:  # a backup in the mode `stop` asks the guest to power off, and starts it again
+                how |= ChangeKind.ASKED_OFF
+            return by_task(how, guest.last_good - EXPLAINS)
+        if sight.state is _State.PAUSED and by_task(ChangeKind.PAUSED, guest.arrived):
             return True
         return by_task(ChangeKind.INTERRUPTED, self._now - EXPLAINS)
 
     def _harm(self, guest: _Guest, sight: _Sight) -> LateHarm:
-        code, move = CRASHED if sight.state is _Is.ENDED else SILENCED, guest.move
+        move = guest.move
+        code = CRASHED if sight.state is _State.ENDED else SILENCED
         details = f"{sight.details}; we noticed that {length(self._now - guest.arrived)} later"
         finding = code(move.sid, details, source=move.source, target=move.target)
         if move.source == move.target:

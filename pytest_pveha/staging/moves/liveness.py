@@ -40,8 +40,10 @@ class LivenessProbes:
     by_network: bool = False
 
     def show_life(self, *, by_network: bool) -> bool:
-        """Return whether these are enough for a guest that has responded before, over the network or not."""
-        return self.by_network or (bool(self.ways) and not by_network)
+        """Return whether the guest responds as well as before. If it did ``by_network``, its agent isn't enough."""
+        if by_network:
+            return self.by_network
+        return self.by_network or bool(self.ways)
 
     def missing(self) -> str:
         """Return the name of a way in which the guest doesn't respond now; empty if there is none.
@@ -57,20 +59,30 @@ def learn(observer: Observer, sid: str, node: str, target: str = "") -> Liveness
     if ways := dict(_probes(observer, sid)) or dict(_pings(observer, sid, node, target)):
         return LivenessProbes(ways, by_network=True)
     agent = partial(_agent_responds, observer, sid, {})
-    responds = partial(_works, observer, agent, f"we don't watch {sid} by its agent")
     if GuestId.of(sid).is_vm:
         with suppress(SiteError):  # this only lets a freeze end; the probe decides
             despite_freeze(observer.site, sid, node, observer.site.inside(sid, node).ping)
-    return LivenessProbes({"its agent": agent} if responds() or responds() else {})
+    for _ in range(2):
+        if _works(observer, agent, f"we don't watch {sid} by its agent"):
+            return LivenessProbes({"its agent": agent})
+    return LivenessProbes({})
 
 
 def unseen(observer: Observer, evacuations: Iterable[Evacuation]) -> Iterator[str]:
-    """Yield the plan's line about the guests that will move, and of which only the process can be seen."""
-    routes = {sid: (one.node, target) for one in evacuations for sid, target in one.moves.items()}
-    liveness = in_parallel(sorted(routes), lambda sid: learn(observer, sid, *routes[sid]))
-    if blind := [sid for sid, found in liveness.items() if not found.ways]:
+    """Yield the plan's lines about the guests that will move, and that we can't see or can't reach."""
+    routes = {}
+    for evacuation in evacuations:
+        for sid, target in evacuation.moves.items():
+            routes[sid] = evacuation.node, target
+    blind, inside = [], []
+    for sid, probes in in_parallel(sorted(routes), lambda sid: learn(observer, sid, *routes[sid])).items():
+        if not probes.ways:
+            blind.append(sid)
+        elif not probes.by_network:
+            inside.append(sid)
+    if blind:
         yield f"we can't see into {', '.join(blind)}: no agent or address responds, so we would miss a freeze"
-    if inside := [sid for sid, found in liveness.items() if found.ways and not found.by_network]:
+    if inside:
         yield f"we can't reach {', '.join(inside)} over the network, so we would miss a lost VLAN"
     if (blind or inside) and not observer.site.simulated and shutil.which("ping") is None:
         yield "this machine lacks ping, which might reach them; install the package iputils-ping"
@@ -108,16 +120,16 @@ def _probes(observer: Observer, sid: str) -> Iterator[tuple[str, LivenessProbe]]
 def _pings(observer: Observer, sid: str, node: str, target: str) -> Iterator[tuple[str, LivenessProbe]]:
     """Yield the addresses that answer the runner or a third node. A guest's own node reaches it without a switch."""
     site = observer.site
-    thirds = site.nodes.named({*site.cluster.online_nodes()} - {node, target}).names
+    third_nodes = site.nodes.named({*site.cluster.online_nodes()} - {node, target}).names
 
     def from_runner(address: str) -> bool:
         return Host(address).echoes(site.clock, site.clock.deadline(ECHO))
 
     def from_node(address: str) -> bool:
-        return bool(echoes(site.nodes[thirds[0]], address, 1, 1.0, site.clock.deadline(READ)).times)
+        return bool(echoes(site.nodes[third_nodes[0]], address, 1, 1.0, site.clock.deadline(READ)).times)
 
     pings = [] if site.simulated else [from_runner]  # a simulated address may be a real one on the runner's network
-    if thirds:
+    if third_nodes:
         pings.append(from_node)
     known = _addresses(observer, sid)
     for address in known[:ADDRESSES]:
@@ -152,4 +164,5 @@ def _addresses(observer: Observer, sid: str) -> list[str]:
 
     # without an agent it ends half-way, and the configured addresses are all that we know
     _works(observer, read, f"we may not know all addresses of {sid}")
-    return sorted([address for address in found if ":" not in address] or found)
+    ipv4 = [address for address in found if ":" not in address]
+    return sorted(ipv4 or found)

@@ -135,8 +135,8 @@ def _at_work(manager: Manager, node: str) -> list[str]:
 
 def _ignored_guests(changes: OpenChanges, node: str, *, protects: bool) -> list[Held]:
     """Return the holds of guests that can't leave the node. In maintenance, HA would try to migrate them for ever."""
-    holds = [one for one in changes.of(Held) if (one.node, one.key) == (node, "state")]
-    return [replace(one, protects=protects) for one in holds if one.protects != protects]
+    holds = [held for held in changes.of(Held) if held.node == node and held.key == "state"]
+    return [replace(held, protects=protects) for held in holds if held.protects != protects]
 
 
 def _every(seconds: float, clock: Clock, act: Callable[[], object], *, at_once: bool = True) -> Callable[[], None]:

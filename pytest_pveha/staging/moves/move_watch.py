@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from pytest_pveha.clock import READ, SECOND, Deadline, Instant
 from pytest_pveha.errors import SiteError
-from pytest_pveha.handles.cluster.cluster import GuestRow, GuestState
+from pytest_pveha.handles.cluster.cluster import GuestRow, GuestState, RecentTask
 from pytest_pveha.handles.guests.guest_system import BOOTED, system_state
 from pytest_pveha.observe.observer import Observer
 from pytest_pveha.staging.moves.colleagues import interrupted_on_purpose
@@ -68,9 +68,12 @@ class MoveWatch:
         self._pids: dict[str, int] = {}
         self._page_faults = self._count_page_faults() if boots is None else 0
         self._settled: Deadline | None = None
+        """When the guest will have responded for long enough; None before its first response."""
         self._patience: Deadline | None = None
+        """When its present silence needs an explanation; None while it responds."""
         self._long_patience: Deadline | None = None
-        self._due: Deadline | None = None
+        """When no boot, snapshot or backup explains that silence any more."""
+        self._next_look: Deadline | None = None
 
     @property
     def is_decided(self) -> bool:
@@ -81,6 +84,15 @@ class MoveWatch:
     def is_settling(self) -> bool:
         """Whether it responds on its new node, but hasn't done so for long enough yet."""
         return self._settled is not None and self._patience is None and not self.is_decided
+
+    @property
+    def responds(self) -> bool:
+        """Whether the guest works or is settling."""
+        return self.works or self.is_settling
+
+    @property
+    def is_on_target(self) -> bool:
+        return self.node == self.move.target
 
     @property
     def gets_more_time(self) -> bool:
@@ -101,13 +113,12 @@ class MoveWatch:
             moving: its requests are still under way.
             others_restart: we have taken down another guest, which may be its router or its database.
         """
-        self.theirs = self.theirs or row is None
-        if row is None or self.theirs or self.harm:
+        if row is None:
+            self.theirs = True
             return
-        is_asked_seldom = self.works or (self.gets_more_time and self._boots is not None)
-        if is_asked_seldom and self._due and not self._due.expired():
+        if self.theirs or self.harm or not self._is_look_due():
             return
-        self._due = self._clock.deadline(SELDOM)
+        self._next_look = self._clock.deadline(SELDOM)
         try:
             asked = self._clock.now()
             state = self._check_process(row)
@@ -116,6 +127,11 @@ class MoveWatch:
         except SiteError as error:
             if not moving and self._is_overdue():
                 self.unseen = f"we can't tell whether {row.sid} works on {row.node}: {error}"
+
+    def _is_look_due(self) -> bool:
+        """Return whether to ask now. A guest that works, or whose boot is overdue, is asked only now and then."""
+        is_asked_seldom = self.works or (self.gets_more_time and self._boots is not None)
+        return not is_asked_seldom or self._next_look is None or self._next_look.expired()
 
     def _check_process(self, row: GuestRow) -> GuestState | None:
         """Note a crash if the VM's process has ended since it came to this node. Return its state if it lives on.
@@ -131,11 +147,13 @@ class MoveWatch:
             return None
         stay = (self._clock.now().mono - self._there_since) / SECOND
         state = self._site.cluster.guest_state(row.sid, row.node)
-        is_another = self._pids.setdefault(row.node, state.pid) != state.pid
-        ended = state.status == "stopped" or is_another or state.uptime < stay * (1 - DRIFT) - SLACK
-        if ended and self._site.cluster.guests().get(row.sid, row).node == row.node:
+        first_pid = self._pids.setdefault(row.node, state.pid)
+        is_too_young = state.uptime < stay * (1 - DRIFT) - SLACK
+        if state.status != "stopped" and state.pid == first_pid and not is_too_young:
+            return state
+        if self._site.cluster.guests().get(row.sid, row).node == row.node:  # otherwise it has just migrated
             self._suffers(CRASHED, f"its process ended on {row.node}", how=ChangeKind.DOWN | ChangeKind.ASKED_OFF)
-        return None if ended else state
+        return None
 
     def _has_only_migrated(self, row: GuestRow) -> bool:
         """Return whether a mere migration, such as HA's failback, has taken the guest to an unexpected node.
@@ -145,11 +163,8 @@ class MoveWatch:
         Raises:
             SiteError: nothing shows how it got there.
         """
-        cluster, tasks = self._site.cluster, []
-        online = cluster.online_nodes()
-        for node in sorted({self.node, self.move.target}.intersection(online)):
-            tasks += cluster.guest_tasks(row.sid, node, self._began - _LONGEST_MIGRATION)
-        tasks = [task for task in tasks if task.took is None or task.began + task.took >= self._began - SLACK]
+        online = self._site.cluster.online_nodes()
+        tasks = self._tasks_during_watch(row.sid, {self.node, self.move.target}.intersection(online))
         if self.node not in online or any(task.type in STARTS and task.error for task in tasks):
             self._suffers(CRASHED if self._boots is None else SILENCED, f"HA took it to {row.node}", left=True)
         elif self._is_asked_for(ChangeKind.INTERRUPTED, left=True):
@@ -159,6 +174,15 @@ class MoveWatch:
         else:
             raise SiteError(f"no task shows how it has left {self.node}")
         return False
+
+    def _tasks_during_watch(self, sid: str, nodes: set[str]) -> list[RecentTask]:
+        """Return the guest's tasks on these nodes that hadn't ended when the watch began."""
+        tasks = []
+        for node in sorted(nodes):
+            for task in self._site.cluster.guest_tasks(sid, node, self._began - _LONGEST_MIGRATION):
+                if task.took is None or task.began + task.took >= self._began - SLACK:
+                    tasks.append(task)
+        return tasks
 
     def _check_liveness(
         self, row: GuestRow, asked: Instant, state: GuestState | None, *, moving: bool, may_wait: bool
@@ -175,7 +199,10 @@ class MoveWatch:
             self._judge_silence(row, trouble)
 
     def _judge_silence(self, row: GuestRow, trouble: str) -> None:
-        """A stop or a pause lasts. A snapshot, a backup or a reboot only explains a silence that ends."""
+        """Decide whether a guest that is silent for too long is harmed, a colleague's, or worth waiting for.
+
+        A colleague's stop or pause explains any silence. A snapshot, a backup or a reboot only explains one that ends.
+        """
         may_be_silent = self._long_patience is not None and not self._long_patience.expired()
         if row.lock in _SAVING:
             if not may_be_silent:
@@ -209,15 +236,19 @@ class MoveWatch:
         except SiteError:  # it has no agent, or that hasn't started yet
             return True
 
-    def _trouble(self, state: GuestState) -> str:
+    def _trouble(self, state: GuestState) -> str | None:
+        """Return what is wrong with the guest; None if it runs and responds in every way."""
         if state.status != "running":
             return f"it is {state.status}"
-        missing = self.move.liveness.missing()
-        return missing and f"{missing} doesn't respond"
+        if missing := self.move.liveness.missing():
+            return f"{missing} doesn't respond"
+        return None
 
     def _responded(self, *, moving: bool) -> None:
-        self.last_good, self._patience, self.unseen = self._clock.now().utc / SECOND, None, ""
-        self._long_patience = None
+        """Note a response. The guest works once it has settled, unless its counters show that it has rebooted."""
+        self.last_good = self._clock.now().utc / SECOND
+        self.unseen = ""
+        self._patience = self._long_patience = None
         self.first_good = self.first_good or self.last_good
         self._settled = self._settled or self._clock.deadline(self._settles)
         if self.works or moving or not self._settled.expired():
@@ -242,6 +273,7 @@ class MoveWatch:
         return 0
 
     def _is_asked_for(self, how: ChangeKind, *, left: bool = False) -> bool:
+        """Return whether somebody else's task has done that to the guest. ``left`` says that it has left its node."""
         # after our own arrival only others migrate it; HA also does if it can't start the guest
         ours = () if left and self.works else MIGRATIONS
         return interrupted_on_purpose(self._site, self.move.sid, self.node, self._began, but=ours, how=how)
@@ -254,4 +286,5 @@ class MoveWatch:
         if self._is_asked_for(how, left=left):
             self.theirs = True
         else:
-            self.works, self.harm = False, code(move.sid, details, source=move.source, target=move.target)
+            self.works = False
+            self.harm = code(move.sid, details, source=move.source, target=move.target)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterator, Mapping
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from pytest_pveha.clock import READ, SECOND, Deadline, heed_interrupt
 from pytest_pveha.errors import CantTell, NotMet, ProtocolError, SiteError, Unreachable
@@ -55,6 +56,15 @@ class Goal:
     restarts_from: str = ""
     """The node on which a VM without HA is shut down before it moves, and runs again if it can't start elsewhere."""
 
+    def needs_move_from(self, node: str) -> bool:
+        return self.node not in ("", node)
+
+
+class _Request(NamedTuple):
+    sid: str
+    step: str
+    goal: Goal
+
 
 class Mover:
     """Takes each guest's next step. It decides by the site's present state, so it can continue a killed run's work."""
@@ -69,8 +79,9 @@ class Mover:
         self.unanswered: set[str] = set()
         """The guests whose last request, or our last look at them, got no answer."""
         self._since = self._clock.now().utc / SECOND
-        self._due: dict[tuple[str, str, Goal], Deadline] = {}
-        self._tries = Counter[tuple[str, str, Goal]]()
+        self._due: dict[_Request, Deadline] = {}
+        """When each request may be repeated."""
+        self._tries = Counter[_Request]()
         self._known_failures: set[str] = set()
         self._tasks: tuple[RecentTask, ...] | None = None
         """The cluster's tasks, if the present look has read them."""
@@ -117,15 +128,17 @@ class Mover:
         return marks
 
     def _waiting(self, manager: Manager) -> Iterator[str]:
+        """Take each guest's next step, and yield what it waits for. A guest that waits for nothing loses its goal."""
         if not self.goals:
             return
         self._tasks = None
         busy = {task.id for task in self._cluster.running_tasks() if task_type(task.type).begun == "also by HA"}
         rows, wanted = self._cluster.guests(), self._cluster.wanted()
         for sid, goal in list(self.goals.items()):
+            is_meant_for_ha = wanted.get(sid, "ignored") != "ignored"
             if (row := rows.get(sid)) is None:  # somebody has removed it
                 why = ""
-            elif (sid in manager.services) != (wanted.get(sid, "ignored") != "ignored"):
+            elif (sid in manager.services) != is_meant_for_ha:
                 why = "waits for HA's next round"
             elif row.lock or GuestId.of(sid).number in busy:
                 why = f"is busy ({row.lock or 'task'})"
@@ -139,7 +152,7 @@ class Mover:
     def _advance(self, row: GuestRow, goal: Goal, manager: Manager) -> str:
         """Request the guest's next step; return what it waits for, or nothing if it has arrived or failed."""
         try:
-            if goal.node not in ("", row.node) and self._is_replicating(row):
+            if goal.needs_move_from(row.node) and self._is_replicating(row):
                 return "is being replicated"
             if (service := manager.services.get(row.sid)) is None:
                 return self._without_ha(row, goal)
@@ -148,7 +161,7 @@ class Mover:
             return f"can't be seen: {error}"
 
     def _is_replicating(self, row: GuestRow) -> bool:
-        """A replication holds the guest's migration lock, for which a migration waits only ten seconds."""
+        """Return whether a replication holds the guest's migration lock. A migration waits only ten seconds for it."""
         try:
             jobs = self._observer.site.replication.on(row.node).values()
         except ProtocolError as error:
@@ -164,7 +177,7 @@ class Mover:
             return self._request(row, "leaves HA's state error", goal)
         if service.state not in ("started", "stopped") or service.node != row.node:
             return f"is in HA's state {service.state}"
-        if goal.node not in ("", row.node):
+        if goal.needs_move_from(row.node):
             if why := cannot_start(self._observer, manager, goal.node):
                 return f"waits: {why}"
             return self._request(row, "is moved by HA", goal)
@@ -181,7 +194,7 @@ class Mover:
         if is_container and container_move.is_under_way(self._observer.site, self._dead_men, row.sid):
             return "restarts"
         runs = self._runs(row)
-        if goal.node not in ("", row.node):
+        if goal.needs_move_from(row.node):
             if not runs:
                 return self._request(row, "migrates", goal)
             if goal.restarts_from:
@@ -194,7 +207,8 @@ class Mover:
         return ""
 
     def _request(self, row: GuestRow, step: str, goal: Goal) -> str:
-        asked = row.sid, step, goal
+        """Ask for the step if that is due and allowed. Return what the guest waits for; empty if we give it up."""
+        asked = _Request(row.sid, step, goal)
         costs_a_restart = GuestId.of(row.sid).is_container and step in ("restarts", "is moved by HA")
         has_no_try_left = self._tries[asked] == (1 if costs_a_restart else progress.TRIES)
         if self._has_new_failure(row, step) and asked in self._due:
@@ -244,7 +258,9 @@ class Mover:
         if step not in _MOVES and not (step == "shuts down" and goal.restarts_from):
             return ""
         starts_anew = step == "migrates" or GuestId.of(row.sid).is_container
-        return "" if goal.rescue and starts_anew else routes.against(self._observer, row.node, goal.node)
+        if goal.rescue and starts_anew:
+            return ""
+        return routes.against(self._observer, row.node, goal.node)
 
     def _send(self, row: GuestRow, step: str, target: str) -> None:
         sid, cluster, deadline = row.sid, self._cluster, self._clock.deadline(READ)

@@ -13,7 +13,7 @@ from pytest_pveha.handles.cluster import migration
 from pytest_pveha.handles.cluster.cluster import GuestRow
 from pytest_pveha.handles.guests import guest_process
 from pytest_pveha.handles.network import nic_load
-from pytest_pveha.handles.network.ring_cards import wiring
+from pytest_pveha.handles.network.ring_cards import RingWiring, wiring
 from pytest_pveha.handles.site import Site
 from pytest_pveha.observe.answer import Answer, no, yes
 from pytest_pveha.observe.condition import Condition, wait_until
@@ -84,7 +84,7 @@ def prepare(observer: Observer, row: GuestRow, target: str, rto: float = math.in
 
 def is_first(move: PlannedMove, arrived: Collection[PlannedMove]) -> bool:
     """Return whether no guest has taken this route yet."""
-    return not any((one.source, one.target) == (move.source, move.target) for one in arrived)
+    return not any((other.source, other.target) == (move.source, move.target) for other in arrived)
 
 
 def next_batch(waiting: Sequence[PlannedMove], arrived: Collection[PlannedMove], at_once: int) -> list[PlannedMove]:
@@ -92,14 +92,23 @@ def next_batch(waiting: Sequence[PlannedMove], arrived: Collection[PlannedMove],
 
     The least important guest tries each route alone. Only one guest at a time tries a VLAN on its target.
     """
-    turn = min((start_order(move.startup) for move in waiting if move.restarts), default=math.inf)
-    ready = [move for move in waiting if not move.restarts or start_order(move.startup) == turn]
-    ready.sort(key=lambda move: move.importance)
-    batch = [move for move in ready if is_first(move, arrived)][:1]
-    if not batch:
-        batch = _on_different_networks(ready, arrived)[:at_once]
-    groups = {move.group for move in batch if move.group}
-    return [move for move in waiting if move in batch or move.group in groups]
+    ready = sorted(_in_turn(waiting), key=lambda move: move.importance)
+    for move in ready:
+        if is_first(move, arrived):
+            return _with_groups([move], waiting)
+    return _with_groups(_on_different_networks(ready, arrived)[:at_once], waiting)
+
+
+def _in_turn(waiting: Sequence[PlannedMove]) -> list[PlannedMove]:
+    """Leave out the guests that restart, and that come after another such guest in the start order."""
+    earliest = min((start_order(move.startup) for move in waiting if move.restarts), default=math.inf)
+    return [move for move in waiting if not move.restarts or start_order(move.startup) == earliest]
+
+
+def _with_groups(chosen: Collection[PlannedMove], among: Sequence[PlannedMove]) -> list[PlannedMove]:
+    """Return the chosen guests and the other members of their groups, in the order of ``among``."""
+    groups = {move.group for move in chosen if move.group}
+    return [move for move in among if move in chosen or move.group in groups]
 
 
 def _on_different_networks(ready: Sequence[PlannedMove], arrived: Collection[PlannedMove]) -> list[PlannedMove]:
@@ -108,8 +117,12 @@ def _on_different_networks(ready: Sequence[PlannedMove], arrived: Collection[Pla
     def needs(move: PlannedMove) -> set[tuple[str, str]]:
         return {(move.target, network) for network in move.networks}
 
-    shown = {need for move in arrived if move.liveness.by_network for need in needs(move)}
-    tried, batch = set[tuple[str, str]](), []
+    shown: set[tuple[str, str]] = set()
+    for move in arrived:
+        if move.liveness.by_network:
+            shown |= needs(move)
+    tried: set[tuple[str, str]] = set()
+    batch = []
     for move in sorted(ready, key=lambda move: not move.liveness.by_network):
         if needs(move).isdisjoint(tried):
             batch.append(move)
@@ -137,21 +150,23 @@ def still_silent(observer: Observer, batch: Sequence[PlannedMove], within: float
     try:
         wait_until(Condition("the guests respond before they move", respond), within, observer, every=5.0)
     except (NotMet, CantTell) as error:
-        groups = {move.group for move in waiting if move.group}
-        staying = [move for move in batch if move in waiting or move.group in groups]
+        staying = _with_groups(waiting, batch)
         return {move.sid: f"{move.sid} stays on {move.source}, because {error.last_seen}" for move in staying}
     return {}
 
 
 def without_room(site: Site, batch: Sequence[PlannedMove]) -> dict[str, str]:
     """Return the guests whose target lacks the memory for them now, each with the reason. Raises SiteError."""
-    rows, free, lacking = site.cluster.guests(), memory.free_memory(site.memory()), dict[str, str]()
+    rows = site.cluster.guests()
+    free = memory.free_memory(site.memory())
+    lacking: dict[str, str] = {}
 
     def held(sid: str) -> int:
         return guest_process.held_memory(site.nodes[rows[sid].node], sid)
 
     for target in sorted({move.target for move in batch}):
-        sids, room = [move.sid for move in batch if move.target == target and move.sid in rows], free.get(target, 0)
+        sids = [move.sid for move in batch if move.target == target and move.sid in rows]
+        room = free.get(target, 0)
         if sum(memory.needs(rows[sid]) for sid in sids) <= room:
             continue
         needed = sum(memory.needs_to_move(rows[sid], held) for sid in sids)
@@ -164,14 +179,20 @@ def without_room(site: Site, batch: Sequence[PlannedMove]) -> dict[str, str]:
 def at_once(site: Site, nodes: Collection[str], tolerate: Tolerate = unrecorded) -> int:
     """Return how many guests may migrate between these nodes at a time: one if that could fill corosync's only NIC."""
     try:
-        network, rings, own = migration.network(site.cluster), site.cluster.ring_addresses(), site.cluster.addresses()
+        network = migration.network(site.cluster)
+        rings = site.cluster.ring_addresses()
+        addresses = site.cluster.addresses()
         for node in site.nodes.named(nodes):
             wired = wiring(node)
-            sending = wired.link_in(network) if network else wired.addresses.get(own.get(node.name, ""), "")
-            links = [wired.addresses.get(address, sending) for address in rings.get(node.name, ())]
-            if all(link == sending or nic_load.nics(wired, link) & nic_load.nics(wired, sending) for link in links):
+            sending = wired.link_in(network) if network else wired.addresses.get(addresses.get(node.name, ""), "")
+            ring_links = [wired.addresses.get(address, sending) for address in rings.get(node.name, ())]
+            if all(_share_a_nic(wired, link, sending) for link in ring_links):
                 return 1
         return site.cluster.max_workers()
     except SiteError as error:
         tolerate("the guests migrate one at a time", error)
         return 1
+
+
+def _share_a_nic(wired: RingWiring, link: str, other: str) -> bool:
+    return link == other or bool(nic_load.nics(wired, link) & nic_load.nics(wired, other))

@@ -36,13 +36,13 @@ class Timers:
     def __init__(self, observer: Observer, dead_men: DeadMen, armed: Sequence[Change] = ()) -> None:
         """``armed`` are the changes for which an earlier process has armed the nodes."""
         self._observer, self._site, self._dead_men = observer, observer.site, dead_men
-        self._scripts = self._for(armed)
+        self._scripts = self._scripts_for(armed)
         self._renewing: Task | None = None
         self._paused = True
 
     def cover(self, changes: Sequence[Change]) -> list[str]:
         """Let the nodes undo these changes, and no others. Return why a node won't do as it should."""
-        wanted, troubles = self._for(changes), []
+        wanted, troubles = self._scripts_for(changes), []
         if wanted == self._scripts:
             return []
         self.close()
@@ -106,13 +106,14 @@ class Timers:
         faults = piped(units, quote("grep", "-Fv", self._dead_men.tag(LASTING)), quote("grep", "-q", " waiting "))
         return all_of(piped(quorate, quote("grep", "-q", "0")), *later), all_of(faults, *later)
 
-    def _for(self, changes: Sequence[Change]) -> dict[str, Script]:
+    def _scripts_for(self, changes: Sequence[Change]) -> dict[str, Script]:
         scripts = {node: tuple(self._lines(node, changes)) for node in self._site.nodes.names}
         return {node: script for node, script in scripts.items() if script}
 
     def _lines(self, node: str, changes: Sequence[Change]) -> Iterator[ShellLine]:
-        stopped = [one for one in changes if isinstance(one, Stopped) and one.node == node]
-        for guest in sorted(stopped, key=lambda one: start_order(one.startup)):
+        """Yield the node's script: start its stopped guests in their order, then restore the settings."""
+        stopped = [change for change in changes if isinstance(change, Stopped) and change.node == node]
+        for guest in sorted(stopped, key=lambda guest: start_order(guest.startup)):
             runs = piped(quote(*command(guest.sid, "status")), quote("grep", "-q", "running"))
             yield one_of(runs, quote(*command(guest.sid, "start")))
             if delay := start_delay(guest.startup):

@@ -34,6 +34,7 @@ from pytest_pveha.staging.moves.liveness import learn
 from pytest_pveha.staging.moves.mover import SHOWS, Goal, Mover
 from pytest_pveha.staging.moves.open_changes import OpenChanges
 from pytest_pveha.staging.provision.removal import remove
+from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.startup import start_delay, start_order
 from pytest_pveha.terms.tasks import MIGRATIONS, ChangeKind
 
@@ -94,18 +95,21 @@ def recover(guarded_moves: GuardedMoves) -> None:
 
 def start_stopped(changes: OpenChanges, only: Collection[str] | None = None) -> None:
     """Start the guests that we stopped, or ``only`` some of them, in their start order, on each node that is online."""
-    observer, delay = changes.observer, 0
+    observer = changes.observer
+    delay = 0
     stopped = [guest for guest in changes.of(Stopped) if only is None or guest.sid in only]
     stopped.sort(key=lambda guest: start_order(guest.startup))
     for _, group in groupby(stopped, key=lambda guest: start_order(guest.startup)):
         guests = list(group)
         with _trying(changes, guests):
-            if guests := _still_ours(changes, _on_live_nodes(changes, guests)):
-                _pause(observer, "the start delay has passed", delay)
-                mover = Mover(observer, changes.dead_men, {guest.sid: Goal(state="running") for guest in guests})
-                mover.reach("the guests that we stopped run again")
-                _conclude(changes, guests, mover.failed)
-                delay = max(start_delay(guest.startup) for guest in guests)
+            ours = _still_ours(changes, _on_live_nodes(changes, guests))
+            if not ours:
+                continue
+            _pause(observer, "the start delay has passed", delay)
+            mover = Mover(observer, changes.dead_men, {guest.sid: Goal(state="running") for guest in ours})
+            mover.reach("the guests that we stopped run again")
+            _close_unless_failed(changes, ours, mover.failed)
+            delay = max(start_delay(guest.startup) for guest in ours)
 
 
 def remove_test_guests(changes: OpenChanges) -> list[str]:
@@ -123,10 +127,11 @@ def require_undone(changes: OpenChanges, *, but_test_guests: bool = False) -> No
     now = changes.observer.site.clock.now().utc / SECOND
     left = [line for line in changes.lines if not (but_test_guests and line.type == Created.__name__)]
     if left:
-        left.sort(key=lambda line: line.down_since is None)
+        left.sort(key=lambda line: line.down_since is None)  # guests that are down come first
+        remedies = " ".join(f"{line.told(now)}. {line.by_hand}." for line in left)
         raise HealFailed(
-            f"the site is DIRTY: {' '.join(f'{line.told(now)}. {line.by_hand}.' for line in left)} Then type "
-            "`pveha heal`. If the guests should stay where they are, type `pveha heal --accept`."
+            f"the site is DIRTY: {remedies} Then type `pveha heal`. "
+            "If the guests should stay where they are, type `pveha heal --accept`."
         )
 
 
@@ -142,7 +147,7 @@ def _trying(changes: OpenChanges, these: Sequence[Change]) -> Iterator[None]:
                 changes.failed(change, str(error))
 
 
-def _conclude(changes: OpenChanges, these: Sequence[Change], failed: dict[str, str]) -> None:
+def _close_unless_failed(changes: OpenChanges, these: Sequence[Change], failed: dict[str, str]) -> None:
     changes.close(*(change for change in these if change.sid not in failed))
     for change in these:
         if change.sid in failed:
@@ -170,6 +175,7 @@ def _retry(observer: Observer, name: str, act: Callable[[], object]) -> None:
 
 
 def _await_requests(changes: OpenChanges) -> None:
+    """Wait until our latest request to move or stop a guest must show on the site."""
     latest = max((change.since for change in changes if isinstance(change, Moved | Stopped)), default=0.0)
     age = changes.observer.site.clock.now().utc / SECOND - latest
     _pause(changes.observer, "our last requests show", min(SHOWS, SHOWS - age))
@@ -196,6 +202,7 @@ def _await_nodes(changes: OpenChanges, within: float) -> bool:
 
 
 def _on_live_nodes(changes: OpenChanges, guests: Sequence[Stopped]) -> list[Stopped]:
+    """Leave out the guests whose node is offline, and record that as the reason why they stay down."""
     cluster = changes.observer.site.cluster
     rows, online = cluster.guests(), cluster.online_nodes()
     lost = [guest for guest in guests if guest.sid in rows and rows[guest.sid].node not in online]
@@ -221,7 +228,10 @@ def _still_ours(changes: OpenChanges, guests: Sequence[Stopped]) -> list[Stopped
 
 
 def _is_theirs(observer: Observer, guest: Stopped) -> bool:
-    """Ask twice if a call fails, but no more often, because the guest is down meanwhile. Raises SiteError."""
+    """Return whether a colleague has retired the guest. Raises SiteError.
+
+    A call that fails is repeated only once, because the guest is down meanwhile.
+    """
 
     def ask() -> bool:
         row = observer.site.cluster.guests().get(guest.sid)
@@ -241,21 +251,21 @@ def _leave_to_others(changes: OpenChanges) -> dict[str, str]:
     unclear = {move.sid: "we can't tell whether somebody has moved it since" for move in changes.of(Moved)}
     for move in changes.of(Moved):
         with _trying(changes, [move]):
-            _retry(observer, f"we know what has become of {move.sid}", partial(_follow, changes, move))
+            _retry(observer, f"we know what has become of {move.sid}", partial(_follow_guest, changes, move))
             del unclear[move.sid]
     return unclear
 
 
-def _follow(changes: OpenChanges, move: Moved) -> None:
+def _follow_guest(changes: OpenChanges, move: Moved) -> None:
+    """Record it if a colleague has moved or stopped the guest since its move, or if it has crashed."""
     site = changes.observer.site
     row = site.cluster.guests().get(move.sid)
-    if row is None or row.node == move.home:
+    if row is None or row.node == move.home or changes.of(Stopped, move.sid):
         return
-    is_ours_to_start = bool(changes.of(Stopped, move.sid))
-    if not is_ours_to_start and placed_by_others(site, move, row):
+    if placed_by_others(site, move, row):
         if not has_failed_back(site, move, row, changes.of(Held)):
             changes.close(move, state=ChangeLine.THEIRS)
-    elif not is_ours_to_start and row.node == move.target and _is_down(site, row):
+    elif row.node == move.target and _is_down(site, row):
         stopped = Stopped(row.sid, row.node, site.clock.now().utc / SECOND)
         if interrupted_on_purpose(site, move.sid, move.target, move.since, how=ChangeKind.DOWN):
             changes.close(stopped, state=ChangeLine.THEIRS)
@@ -291,22 +301,29 @@ def _hold_for_older_homes(changes: OpenChanges) -> dict[str, str]:
 
 def _move_home(guarded_moves: GuardedMoves, home: str, danger: str, staying: Mapping[str, str]) -> None:
     """Move the node's guests back, unless there is a ``danger``. ``staying`` has why single guests must not move."""
-    changes, observer = guarded_moves.changes, guarded_moves.changes.observer
+    changes = guarded_moves.changes
     if Unproven(home) in changes:
         danger = str(Unproven(home))
     trouble = MoveTrouble(unseen=danger)
     moves = _still_away(changes, home)
-    if (going := [move for move in moves if move.sid not in staying]) and not danger:
-        if why := _unfit(observer, home):
-            raise SiteError(why)
+    going = [move for move in moves if move.sid not in staying]
+    if going and not danger:
+        _require_in_service(changes.observer.site, home)
         trouble = _travel_home(guarded_moves, going, home)
         moves = _still_away(changes, home)
-    why = f"{trouble.harm[0].subject} was harmed on its way there" if trouble.harm else trouble.unseen
     for move in moves:
-        own_reason = trouble.failed.get(move.sid) or ("" if danger else staying.get(move.sid))
-        changes.failed(move, own_reason or why or "it wasn't running where we had left it")
+        changes.failed(move, danger or _why_away(move.sid, trouble, staying))
     must_stay = any(move.sid in staying or trouble.danger for move in moves)
     keep_ha_away(changes, home, protects=must_stay)
+
+
+def _why_away(sid: str, trouble: MoveTrouble, staying: Mapping[str, str]) -> str:
+    """Return why the guest isn't back: its own reason, or else the one that has stopped all guests."""
+    if own_reason := trouble.failed.get(sid) or staying.get(sid):
+        return own_reason
+    if trouble.harm:
+        return f"{trouble.harm[0].subject} was harmed on its way there"
+    return trouble.unseen or "it wasn't running where we had left it"
 
 
 @contextmanager
@@ -319,52 +336,68 @@ def _protecting_after_error(changes: OpenChanges, home: str) -> Iterator[None]:
         raise
 
 
-def _unfit(observer: Observer, home: str) -> str:
-    """Return why the node can take no guest; empty if it can."""
-    cluster = observer.site.cluster
-    if home not in cluster.online_nodes():
-        return f"{home} is offline"
-    return f"{home} is in maintenance" if cluster.manager().nodes.get(home) == "maintenance" else ""
+def _require_in_service(site: Site, home: str) -> None:
+    """Raise SiteError if the node can take no guest."""
+    if home not in site.cluster.online_nodes():
+        raise SiteError(f"{home} is offline")
+    if site.cluster.manager().nodes.get(home) == "maintenance":
+        raise SiteError(f"{home} is in maintenance")
 
 
 def _still_away(changes: OpenChanges, home: str) -> list[Moved]:
-    """Wait for migrations that are under way, and close the moves of the guests that are at home or gone."""
+    """Wait for migrations that are under way. Close the moves of guests that are at home or gone; return the others."""
     observer, cluster = changes.observer, changes.observer.site.cluster
     moves = [move for move in changes.of(Moved) if move.home == home]
-    services, tasks = cluster.manager().services, cluster.running_tasks()
-    numbers = {task.id for task in tasks if task.type in MIGRATIONS}
-    passing = {sid for sid, service in services.items() if service.state in ("migrate", "relocate")}
-    under_way = [move.sid for move in moves if move.sid in passing or move.sid.partition(":")[2] in numbers]
-    mover = Mover(observer, changes.dead_men, dict.fromkeys(under_way, Goal()))
+    mover = Mover(observer, changes.dead_men, dict.fromkeys(_under_way(observer.site, moves), Goal()))
     mover.reach("no guest of ours is on its way")
     rows = cluster.guests()
-    away = [move for move in moves if move.sid in mover.failed or (move.sid in rows and rows[move.sid].node != home)]
-    changes.close(*(move for move in moves if move not in away))
+    away, over = [], []
+    for move in moves:
+        is_elsewhere = move.sid in rows and rows[move.sid].node != home
+        if is_elsewhere or move.sid in mover.failed:
+            away.append(move)
+        else:
+            over.append(move)
+    changes.close(*over)
     return away
 
 
+def _under_way(site: Site, moves: Sequence[Moved]) -> list[str]:
+    """Return those of the guests that HA or a task is migrating now."""
+    services = site.cluster.manager().services
+    moved_by_ha = {sid for sid, service in services.items() if service.state in ("migrate", "relocate")}
+    numbers = {task.id for task in site.cluster.running_tasks() if task.type in MIGRATIONS}
+    return [move.sid for move in moves if move.sid in moved_by_ha or GuestId.of(move.sid).number in numbers]
+
+
 def _travel_home(guarded_moves: GuardedMoves, moves: Sequence[Moved], home: str) -> MoveTrouble:
+    """Move the stopped guests home, then let a test guest try the routes, then move the running ones."""
     changes, cluster = guarded_moves.changes, guarded_moves.changes.observer.site.cluster
     rows, online = cluster.guests(), cluster.online_nodes()
-    reachable = [move for move in moves if move.sid in rows and rows[move.sid].node in online]
-    running = [move for move in reachable if cluster.guest_status(move.sid, rows[move.sid].node) != "stopped"]
-    stopped = {move.sid: Goal(home) for move in reachable if move not in running}
+    stopped, running = {}, []
+    for move in moves:
+        if move.sid not in rows or rows[move.sid].node not in online:
+            continue
+        if cluster.guest_status(move.sid, rows[move.sid].node) == "stopped":
+            stopped[move.sid] = Goal(home)
+        else:
+            running.append(move)
     mover = Mover(changes.observer, changes.dead_men, stopped)
     mover.reach(f"the stopped guests are back on {home}")
     if stopped:
         start_stopped(changes)
     trouble = _try_routes_home(guarded_moves, home, [rows[move.sid].node for move in running])
     if not trouble.danger:
-        trouble = guarded_moves.move_all(
-            [guarded_moves.prepare(rows[move.sid], home, move.group) for move in running], leaving=False
-        )
+        planned = [guarded_moves.prepare(rows[move.sid], home, move.group) for move in running]
+        trouble = guarded_moves.move_all(planned, leaving=False)
     trouble.failed |= mover.failed
     return trouble
 
 
 def _try_routes_home(guarded_moves: GuardedMoves, home: str, nodes: Sequence[str]) -> MoveTrouble:
     """Let a test guest try the routes, and once more after an error. One that can't migrate at all is no danger."""
-    known, unseen = len(guarded_moves.harm), ""
+    earlier_harms = len(guarded_moves.harm)
+    unseen = ""
     for _ in range(2):
         try:
             unseen = guarded_moves.try_routes(home, nodes).unseen
@@ -372,12 +405,13 @@ def _try_routes_home(guarded_moves: GuardedMoves, home: str, nodes: Sequence[str
         except SiteError as error:
             guarded_moves.changes.observer.tolerate(f"the test guest didn't finish its way to {home}", error)
             unseen = f"no test guest could try the way there: {error}"
-        if guarded_moves.harm[known:]:
+        if guarded_moves.harm[earlier_harms:]:
             break
-    return MoveTrouble(guarded_moves.harm[known:], unseen)
+    return MoveTrouble(guarded_moves.harm[earlier_harms:], unseen)
 
 
 def _recheck_silent(changes: OpenChanges) -> None:
+    """Close the silence of each guest that responds again, is gone, or was stopped by a colleague."""
     observer, site = changes.observer, changes.observer.site
     for guest in changes.of(Silent):
         with _trying(changes, [guest]):
@@ -399,6 +433,7 @@ def _is_retired(site: Site, row: GuestRow, since: float) -> bool:
 
 
 def _release_settings(changes: OpenChanges) -> None:
+    """Restore the held settings, the newest first, apart from those that still protect guests."""
     observer, released = changes.observer, []
     for setting in reversed(changes.of(Held)):
         with _trying(changes, [setting]):

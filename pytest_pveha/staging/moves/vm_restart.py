@@ -35,7 +35,7 @@ def restart(
     heed_interrupt(site.clock)
     hold(site, ignored)
     trouble = guarded_moves.move_all([move.as_restart()], leaving=True, may_go=may_go)
-    if str(trouble):
+    if trouble.has_occurred:
         return trouble
     release(site, ignored)
     changes.close(ignored)
