@@ -12,7 +12,7 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.judge.coverage import plain_role
 from pytest_pveha.run.plan import PlannedTest, PlanScene, proves
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
-from pytest_pveha.run.selection.suite_test import SuiteTest
+from pytest_pveha.run.selection.suite_test import SuiteTest, event_of
 from pytest_pveha.run.selection.targets import switches
 from pytest_pveha.scenario.roles import NO_TURNS, Fits, Turns, any_node
 from pytest_pveha.scenario.target_needs import ha_guests, no_ha_guests
@@ -69,11 +69,6 @@ def suits_scene(test: SuiteTest, scene: PlanScene) -> bool:
 def has_work(test: SuiteTest, scene: PlanScene) -> bool:
     """Return whether the test is destructive, and the site has what the test needs."""
     return test.declared is not None and suits_scene(test, scene)
-
-
-def event_of(test: SuiteTest) -> str:
-    """Return the id of the event that the test shares with others, or else the test's own id."""
-    return test.event or test.id
 
 
 def injecting_tests(tests: Iterable[SuiteTest], scene: PlanScene) -> list[SuiteTest]:

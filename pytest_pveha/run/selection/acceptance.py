@@ -14,7 +14,7 @@ from pytest_pveha.inventory import InventoryFile
 from pytest_pveha.run.selection import preset
 from pytest_pveha.run.selection.covering import EVENT
 from pytest_pveha.run.selection.suite_files import is_built_in
-from pytest_pveha.run.selection.suite_test import Pin, SuiteTest
+from pytest_pveha.run.selection.suite_test import Pin, SuiteTest, event_of
 from pytest_pveha.scenario.footprint import Risk
 from pytest_pveha.scenario.roles import place_of
 from pytest_pveha.terms.purposes import ACCEPTANCE
@@ -85,20 +85,26 @@ def with_own_faults(tests: Sequence[SuiteTest]) -> list[SuiteTest]:
 
 
 def only_due(tests: Sequence[SuiteTest], due: Collection[str], nodes: Collection[str]) -> list[SuiteTest]:
-    """Return the tests with these ids, and a power loss for each of these nodes. One of those is the CRM master's.
+    """Return the tests with the ids ``due``, and a power loss for each of ``nodes``. One of those is the CRM master's.
 
     Tests that cost nothing stay too: readiness tests, and those that judge the same events.
     """
-    steps = {test.event or test.id for test in tests if test.id in due or test.only_looks}
-    losses = {test.event or test.id: place_of(test.role) for test in tests if EVENT in test.fixtures}
-    for loss in sorted(losses, key=losses.__getitem__):  # the master's place is 0
-        if len(steps & losses.keys()) < len(nodes):
-            steps.add(loss)
-    kept = [test for test in tests if (test.event or test.id) in steps]
+    steps = {event_of(test) for test in tests if test.id in due or test.only_looks}
+    power_losses = _power_losses(tests)
+    for power_loss in power_losses:
+        if len(steps.intersection(power_losses)) < len(nodes):
+            steps.add(power_loss)
+    kept = [test for test in tests if event_of(test) in steps]
     for test in kept:
         if test.role and test.footprint.hits_a_node:
             test.due_nodes = frozenset(nodes)
     return kept
+
+
+def _power_losses(tests: Sequence[SuiteTest]) -> list[str]:
+    """Return the steps that are the event ``power_loss``: first the CRM master's, then by the number of their role."""
+    places = {event_of(test): place_of(test.role) for test in tests if EVENT in test.fixtures}
+    return sorted(places, key=lambda step: places[step])
 
 
 def restores_last(

@@ -46,15 +46,21 @@ def surplus(tests: Sequence[SuiteTest], nodes: int, busy: Callable[[], int]) -> 
         nodes: how many the site has. One of them is CRM master, and has a power loss of its own.
         busy: returns how many of them run HA guests; it may ask the site. The others have a test of their own.
     """
-    others = [test for test in tests if str(test.params.get("victim", "")).startswith("other-")]
-    # riskier tests follow the master's loss, when the node that is left may have become master
-    sure = [test for test in others if not _judges_event(test) and test.footprint.risk is Risk.NODE]
-    elsewhere = {test.id for test in sure if POWER & test.footprint.kinds}
-    places = [(test, int(test.params["victim"].removeprefix("other-"))) for test in others if _judges_event(test)]
-    needed = max(1, nodes - 1 - len(elsewhere))
-    if any(1 < place <= needed for _, place in places):  # the master may be one of the busy nodes
+    power_losses: list[tuple[SuiteTest, int]] = []
+    other_cuts = set()
+    for test in tests:
+        victim = str(test.params.get("victim", ""))
+        if not victim.startswith("other-"):
+            continue
+        if _judges_event(test):
+            power_losses.append((test, int(victim.removeprefix("other-"))))
+        # riskier tests follow the master's loss, when the node that is left may have become master
+        elif test.footprint.risk is Risk.NODE and POWER & test.footprint.kinds:
+            other_cuts.add(test.id)
+    needed = max(1, nodes - 1 - len(other_cuts))
+    if any(1 < place <= needed for _, place in power_losses):  # the master may be one of the busy nodes
         needed = max(1, min(needed, busy() - 1))
-    return [test for test, place in places if place > needed]
+    return [test for test, place in power_losses if place > needed]
 
 
 def takes_every_node(test: SuiteTest) -> bool:

@@ -12,14 +12,14 @@ def granted(test: SuiteTest, inventory: InventoryFile, *, on_any_target: bool = 
 
     Without a consent, all tests are alike.
     """
-    taken, consent = test.footprint, inventory.model.consent
-    if consent is None or not taken.risk:
+    footprint, consent = test.footprint, inventory.model.consent
+    if consent is None or not footprint.risk:
         return True
-    if (taken.site_reset and not consent.site_reset) or (taken.combined and not consent.combined):
+    if (footprint.site_reset and not consent.site_reset) or (footprint.combined and not consent.combined):
         return False
-    if not all(grants(inventory, fault=family) for family in taken.families):
+    if not all(grants(inventory, fault=family) for family in footprint.families):
         return False
-    named = filter(None, (taken.node, taken.guest, taken.storage))
+    named = filter(None, (footprint.node, footprint.guest, footprint.storage))
     return on_any_target or all(grants(inventory, target=name) for name in named)
 
 
@@ -35,7 +35,7 @@ def grants_more_tests(inventory: InventoryFile, family: str) -> bool:
 
 
 def proposal_grants_more_tests(inventory: InventoryFile, *, standing: bool) -> bool:
-    """Return the same for the consent that a plan proposes.
+    """Return whether the consent that a plan proposes would let a run add tests to those that were selected.
 
     A standing one limits the downtime, and any other keeps the limits of the present consent.
     """

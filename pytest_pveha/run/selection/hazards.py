@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 from pytest_pveha.faults.backup_restore import GuestRestored
 from pytest_pveha.inventory import InventoryFile
@@ -62,6 +62,9 @@ WATCHDOG_UNPROVEN = define(
 
 _TRY_AGAIN: Final = "Repair the watchdog, and try it with `--node {node} -k " + WATCHDOG + "`"
 
+_WHOLE_SITE: Final = ""
+"""The subject of a reason that stops every fault of a test."""
+
 Sharing = Callable[[str], Collection[str]]
 """Returns the guests that may have a disk on a storage of that guest, with itself; none if nobody can tell."""
 
@@ -74,14 +77,21 @@ class EarlierResult:
     verdict: str
     findings: Sequence[Finding] = ()
     nodes: Sequence[str] = ()
-    """Those that played its role; none if it ended before they were chosen."""
+    """The nodes that played the test's role; none if it ended before they were chosen."""
 
     @property
     def is_open(self) -> bool:
-        """Whether it was refused, or may have missed what it tried. A rejection for another reason can hide that."""
+        """Whether the test was refused, or may have missed what it tried. A rejection can hide that."""
         if self.verdict == "rejected":
             return any(finding.counts and finding.verdict in ("inconclusive", "invalid") for finding in self.findings)
         return self.verdict in ("inconclusive", "invalid", "not proven")
+
+
+class _Failure(NamedTuple):
+    """What a test has found in an earlier run."""
+
+    test_id: str
+    finding: Finding
 
 
 def hazards(test: SuiteTest, earlier: Sequence[EarlierResult], sharing: Sharing) -> list[Finding]:
@@ -102,8 +112,11 @@ def still_failed(earlier: Sequence[EarlierResult], history: History) -> list[Ear
     """Return the last failure of each test that this run has repeated without a result. What it disproved stands."""
     if not history.failed:
         return []
-    failures = [(result.test, history.failed.get(plain(result.test.id))) for result in earlier if result.is_open]
-    return [EarlierResult(test, _in_an_earlier_run(findings[0]), findings) for test, findings in failures if findings]
+    failures = []
+    for result in earlier:
+        if result.is_open and (findings := history.failed.get(plain(result.test.id))):
+            failures.append(EarlierResult(result.test, _in_an_earlier_run(findings[0]), findings))
+    return failures
 
 
 def _in_an_earlier_run(finding: Finding) -> str:
@@ -126,28 +139,42 @@ def to_repeat(tests: Sequence[SuiteTest], history: History, *, requires_restore:
 
 
 def _against(test: SuiteTest, result: EarlierResult, sharing: Sharing) -> Iterator[Finding]:
-    before, later = result.test.footprint, test.footprint
-    relied = later.relies_on
-    if test.pin.emptied:  # production's guests migrate for it, whatever its fault is
-        relied |= Premise.GUEST | Premise.HA
-    if later.storage_loss and (later.storage != before.storage or later.storage_loss < before.storage_loss):
-        relied &= ~Premise.STORAGE  # it is another storage, or less of it
+    """Yield a reason against the test for each premise that it relies on, and that the result has disproved."""
+    earlier = result.test.footprint
+    relied_on = _relied_on(test, earlier)
     for finding in result.findings:
         guest = _guest_of(finding)
-        for premise in _disproved(finding, before) & relied:
-            subjects: Collection[str] = ()
-            if guest and premise is Premise.GUEST:
-                subjects = [guest]
-            elif guest and premise is Premise.WRITES:
-                subjects = sharing(guest)
-            words = WORDS[premise].format(guest=guest or "a guest", storage=before.storage or "a storage")
-            for subject in subjects or [""]:
+        for premise in _disproved(finding, earlier) & relied_on:
+            words = WORDS[premise].format(guest=guest or "a guest", storage=earlier.storage or "a storage")
+            for subject in _endangered_guests(premise, guest, sharing) or [_WHOLE_SITE]:
                 yield UNSAFE_AFTER(
                     subject, finding.headline, test=result.test.id, verdict=result.verdict, premise=words
                 )
 
 
-def _disproved(finding: Finding, test: Footprint) -> Premise:
+def _relied_on(test: SuiteTest, earlier: Footprint) -> Premise:
+    """Return the premises of the test that an earlier test with that footprint can disprove."""
+    later = test.footprint
+    premises = later.relies_on
+    if test.pin.emptied:  # production's guests migrate for it, whatever its fault is
+        premises |= Premise.GUEST | Premise.HA
+    if later.storage_loss and (later.storage != earlier.storage or later.storage_loss < earlier.storage_loss):
+        premises &= ~Premise.STORAGE  # it is another storage, or less of it
+    return premises
+
+
+def _endangered_guests(premise: Premise, guest: str | None, sharing: Sharing) -> Collection[str]:
+    """Return the guests for which a finding about ``guest`` disproves the premise; none if it does for all."""
+    if guest is None:
+        return ()
+    if premise is Premise.GUEST:
+        return [guest]
+    if premise is Premise.WRITES:
+        return sharing(guest)
+    return ()
+
+
+def _disproved(finding: Finding, footprint: Footprint) -> Premise:
     """Return what the finding disproves, in a test with that footprint."""
     if finding.verdict == "dirty":
         return Premise.HEALED
@@ -155,23 +182,25 @@ def _disproved(finding: Finding, test: Footprint) -> Premise:
     is_advice = not finding.counts or (code is not None and code.level == "warning")  # a site may have raised it
     if is_advice or finding.verdict not in ("rejected", "invalid"):
         return Premise.NOTHING
-    said = Premise.TESTED if code is None else code.disproves
-    if Premise.IF_TRIED in said:
-        said &= test.tries
+    premises = Premise.TESTED if code is None else code.disproves
+    if Premise.IF_TRIED in premises:
+        premises &= footprint.tries
     if finding.verdict == "invalid":  # the test has tried nothing
-        return said & ~Premise.TESTED
-    if not said and finding.fields.get("censored") is True:  # what never ended was no mere delay
-        said = Premise.GUEST if _guest_of(finding) else Premise.TESTED
-    if Premise.TESTED in said or (said and not said & (test.relies_on | test.tries)):
-        # harm to something that the test didn't even rely on shows that the site doesn't survive its fault
-        return said | test.tries
-    return said
+        return premises & ~Premise.TESTED
+    if not premises and finding.fields.get("censored") is True:  # what never ended was no mere delay
+        premises = Premise.GUEST if _guest_of(finding) else Premise.TESTED
+    # harm to something that the test didn't even rely on shows that the site doesn't survive its fault
+    is_side_effect = bool(premises) and not premises & (footprint.relies_on | footprint.tries)
+    if Premise.TESTED in premises or is_side_effect:
+        return premises | footprint.tries
+    return premises
 
 
-def _guest_of(finding: Finding) -> str:
-    """Return the guest that the finding is about; empty if there is none."""
+def _guest_of(finding: Finding) -> str | None:
+    """Return the guest that the finding is about; None if there is none."""
     name = str(finding.fields.get("guest") or finding.subject)
-    return name if GuestId.of(name).is_vm or GuestId.of(name).is_container else ""
+    guest = GuestId.of(name)
+    return name if guest.is_vm or guest.is_container else None
 
 
 def watchdogs_unproven(
@@ -187,17 +216,26 @@ def watchdogs_unproven(
         homes: production's HA guests → their nodes.
         proven: the nodes whose watchdog an earlier run has tried. That counts unless this run's fault has hit them.
     """
-    missed = [result for result in earlier if result.is_open]
-    seen = [result for result in earlier if result.verdict in ("accepted", "rejected") and not result.is_open]
-    tried = {node for result in seen for node in result.nodes}
-    lapsed = {node for result in missed if result.verdict != "not proven" for node in result.nodes}
-    untried = set(homes.values()) - tried - (set(proven) - lapsed)
-    causes = [(one.test.id, one.verdict) for one in missed if not one.nodes or untried.intersection(one.nodes)]
-    causes += [(why.fields["test"], why.fields["verdict"]) for why in stops if homes.get(why.subject) in tried]
-    if not causes:
-        return []
-    test, verdict = causes[0]
-    return [WATCHDOG_UNPROVEN(node, test=test, verdict=verdict) for node in sorted(untried)]
+    tried: set[str] = set()
+    still_proven = set(proven)
+    for result in earlier:
+        if result.is_open:
+            if result.verdict != "not proven":
+                still_proven.difference_update(result.nodes)
+        elif result.verdict in ("accepted", "rejected"):
+            tried.update(result.nodes)
+    untried = set(homes.values()) - tried - still_proven
+
+    def caused_by(test_id: object, verdict: object) -> list[Finding]:
+        return [WATCHDOG_UNPROVEN(node, test=test_id, verdict=verdict) for node in sorted(untried)]
+
+    for result in earlier:
+        if result.is_open and (not result.nodes or untried.intersection(result.nodes)):
+            return caused_by(result.test.id, result.verdict)
+    for why in stops:
+        if homes.get(why.subject) in tried:
+            return caused_by(why.fields["test"], why.fields["verdict"])
+    return []
 
 
 def watchdogs_failed(test: SuiteTest, earlier: Sequence[EarlierResult], history: History) -> list[Finding]:
@@ -205,27 +243,36 @@ def watchdogs_failed(test: SuiteTest, earlier: Sequence[EarlierResult], history:
 
     The hang or cut that found it may be repeated, because the quick preset has no other test of a watchdog.
     """
-    failed: dict[str, tuple[str, Finding]] = {}
-    for run in history.oldest_first:
-        for name, hit in run.targets.items():
-            for finding in run.failed.get(plain(name), ()):
-                if Premise.WATCHDOG in _disproved(finding, Footprint()):
-                    named = {finding.subject, str(finding.fields.get("victim"))}.intersection(hit)
-                    failed |= dict.fromkeys(named or hit, (plain(name), finding))
-            if plain(name) in run.accepted:
-                for node in failed.keys() & hit:
-                    if _kills_a_daemon(name) or without_target(name) == without_target(failed[node][0]):
-                        del failed[node]
-    resets = [one for one in earlier if one.test.footprint.tries_watchdog or one.test.footprint.waits_for_watchdog]
-    repaired = {node for result in resets if result.verdict == "accepted" for node in result.nodes}
+    failures = _failed_watchdogs(history)
+    repaired: set[str] = set()
+    for result in earlier:
+        footprint = result.test.footprint
+        if (footprint.tries_watchdog or footprint.waits_for_watchdog) and result.verdict == "accepted":
+            repaired.update(result.nodes)
     found = []
-    for node in sorted(failed.keys() - repaired):
-        name, finding = failed[node]
-        if _kills_a_daemon(name) or without_target(name) != without_target(test.id):
+    for node in sorted(failures.keys() - repaired):
+        failed_test, finding = failures[node]
+        if _kills_a_daemon(failed_test) or without_target(failed_test) != without_target(test.id):
             verdict, words = _in_an_earlier_run(finding), f"the watchdog of {node}"
-            why = UNSAFE_AFTER(node, finding.headline, test=name, verdict=verdict, premise=words)
+            why = UNSAFE_AFTER(node, finding.headline, test=failed_test, verdict=verdict, premise=words)
             found.append(why.advising(_TRY_AGAIN.format(node=node)))
     return found
+
+
+def _failed_watchdogs(history: History) -> dict[str, _Failure]:
+    """Return, by node, the last failure of each watchdog that no later test of the history has seen to work."""
+    failures: dict[str, _Failure] = {}
+    for run in history.oldest_first:
+        for test_id, targets in run.targets.items():
+            for finding in run.failed.get(plain(test_id), ()):
+                if Premise.WATCHDOG in _disproved(finding, Footprint()):
+                    named = {finding.subject, str(finding.fields.get("victim"))}.intersection(targets)
+                    failures |= dict.fromkeys(named or targets, _Failure(plain(test_id), finding))
+            if plain(test_id) in run.accepted:
+                for node in failures.keys() & targets:
+                    if _kills_a_daemon(test_id) or without_target(test_id) == without_target(failures[node].test_id):
+                        del failures[node]
+    return failures
 
 
 def _kills_a_daemon(test: str) -> bool:
@@ -251,6 +298,11 @@ def restore_unproven(test: SuiteTest, earlier: Sequence[EarlierResult], history:
             return RESTORE_FAILED(test=result.test.id, verdict=result.verdict)
     if any(result.verdict == "accepted" for result in tried):
         return None
+    return _unproven_by_earlier_runs(history)
+
+
+def _unproven_by_earlier_runs(history: History) -> Finding | None:
+    """Return why earlier runs prove no restore: none has tried one, or one has failed since the last proof."""
     restores = {proof.test for proof in history.proofs if proof.cell.fault == GuestRestored.kind}
     for run in reversed(history.oldest_first):
         for name, findings in run.failed.items():

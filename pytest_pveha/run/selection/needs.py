@@ -34,9 +34,8 @@ def not_applicable(item: pytest.Item, inventory: InventoryFile) -> str | None:
 
 def _out_of_scope(item: pytest.Item, inventory: InventoryFile) -> str | None:
     _refuse_unknown(item)
-    if not inventory.model.cluster.proxmox and not any(
-        mark.kwargs.get("proxmox") is False for mark in item.iter_markers("needs")
-    ):
+    needs_no_api = any(mark.kwargs.get("proxmox") is False for mark in item.iter_markers("needs"))
+    if not inventory.model.cluster.proxmox and not needs_no_api:
         return "it needs a Proxmox API, and the inventory says that there is none (cluster.proxmox)"
     if inventory.model.standby is not None and not _needs(item).get("standby"):
         return "the inventory describes a standby"
@@ -64,6 +63,25 @@ def of_target(test: pytest.Item, ours: Set[str]) -> tuple[Need, ...]:
     Raises:
         pytest.UsageError: a need is unknown, or the test has no such target.
     """
+    marked = _marked_target_needs(test)
+    kinds = {"cluster"} | {kind for fixture, kind in KINDS.items() if fixture in ours}
+    for name in sorted(marked):
+        need = NEEDS[name]
+        if need.of not in kinds:
+            fixtures = ", ".join(fixture for fixture, kind in KINDS.items() if kind == need.of)
+            raise pytest.UsageError(
+                f"{test.nodeid}: needs(target={need.name!r}) is about a {need.of}; use one of the fixtures {fixtures}"
+            )
+    needs = []
+    for need in NEEDS.values():
+        comes_with_a_fixture = not ours.isdisjoint(need.fixtures)
+        if need.of in kinds and (need.name in marked or comes_with_a_fixture):
+            needs.append(need)
+    return tuple(needs)
+
+
+def _marked_target_needs(test: pytest.Item) -> set[str]:
+    """Return the names in the test's markers ``needs(target=...)``, and refuse an unknown one."""
     names: set[str] = set()
     for marker in test.iter_markers("needs"):
         given = marker.kwargs.get("target", ())
@@ -72,15 +90,7 @@ def of_target(test: pytest.Item, ours: Set[str]) -> tuple[Need, ...]:
         raise pytest.UsageError(
             f"{test.nodeid}: the mark needs has no target={unknown[0]!r}; it knows {', '.join(NEEDS)}"
         )
-    kinds = {"cluster", *(kind for fixture, kind in KINDS.items() if fixture in ours)}
-    for need in (NEEDS[name] for name in sorted(names) if NEEDS[name].of not in kinds):
-        fixtures = ", ".join(fixture for fixture, kind in KINDS.items() if kind == need.of)
-        raise pytest.UsageError(
-            f"{test.nodeid}: needs(target={need.name!r}) is about a {need.of}; use one of the fixtures {fixtures}"
-        )
-    return tuple(
-        need for need in NEEDS.values() if need.of in kinds and (need.name in names or ours & {*need.fixtures})
-    )
+    return names
 
 
 def without_means(
@@ -91,13 +101,16 @@ def without_means(
     lacking = [name for name, node in nodes.items() if name in victims and not (node.pdu or node.operator)]
     if lacking and _needs(item).get("mains"):
         return f"the inventory has neither pdu nor operator for {', '.join(lacking)}"
-    return next((why for kind in kinds if (why := impossible(kind, inventory.model, victims))), None)
+    for kind in kinds:
+        if why := impossible(kind, inventory.model, victims):
+            return why
+    return None
 
 
 def within_reach(params: Mapping[str, Any], inventory: InventoryFile) -> set[str]:
     """Return the nodes that a test with these parameters hits, or all among which it may choose."""
     nodes = inventory.model.nodes
-    if named := {str(params.get(fixture)) for fixture in ("victim", "node")} & nodes.keys():
+    if named := {str(params.get("victim")), str(params.get("node"))} & nodes.keys():
         return named
     if "feed" in params:
         return {name for name, node in nodes.items() if node.feed == (params["feed"],)}
@@ -108,11 +121,11 @@ def within_reach(params: Mapping[str, Any], inventory: InventoryFile) -> set[str
 
 
 def _refuse_unknown(item: pytest.Item) -> None:
-    for role in (role for marker in item.iter_markers("roles") for role in marker.args):
-        if not ROLE.fullmatch(str(role)):
+    for marker in item.iter_markers("roles"):
+        if unknown := [role for role in marker.args if not ROLE.fullmatch(str(role))]:
             raise pytest.UsageError(
-                f"{item.nodeid}: the mark roles has no {role!r}; it knows other, crm-master, each, fullest, other-room "
-                "and room-with-master"
+                f"{item.nodeid}: the mark roles has no {unknown[0]!r}; it knows other, crm-master, each, fullest, "
+                "other-room and room-with-master"
             )
     for marker in item.iter_markers("needs"):
         if marker.args:
@@ -130,28 +143,29 @@ def unprovable(item: pytest.Item, inventory: InventoryFile) -> str | None:
 
     Such a test is reported as not proven, because it is what HA is for.
     """
-    if _needs(item).get("losses") == 1 and (short := _short(inventory, 1)):
-        return f"{short}; add a quorum device (`pvecm qdevice setup`) or a node, also to the inventory"
-    if (
-        inventory.model.cluster.proxmox
-        and not inventory.tested
-        and not inventory.lacks_guests
-        and not inventory.model.test_guests
-        and _is_about_ha(item)
-    ):
+    if _needs(item).get("losses") == 1 and (why := _loses_quorum(inventory, 1)):
+        return f"{why}; add a quorum device (`pvecm qdevice setup`) or a node, also to the inventory"
+    may_have_ha_guests = inventory.tested or inventory.lacks_guests or inventory.model.test_guests
+    if inventory.model.cluster.proxmox and not may_have_ha_guests and _is_about_ha(item):
         return "HA is idle without a guest; add an HA guest (`ha-manager add`), also to the inventory"
     return None
 
 
 def _is_about_ha(item: pytest.Item) -> bool:
     """Return whether the test breaks a guest, a node, the membership or HA's daemons."""
-    breaks = {kind for marker in item.iter_markers("destructive") for kind in Declared.of(marker.kwargs).breaks}
+    breaks: set[str] = set()
+    for marker in item.iter_markers("destructive"):
+        breaks.update(Declared.of(marker.kwargs).breaks)
     of_ha = not breaks.isdisjoint({"partition", "service-restarted"})
     return of_ha or "losses" in _needs(item) or "guest" in getattr(item, "fixturenames", ())
 
 
 def _needs(item: pytest.Item) -> dict[str, Any]:
-    return {name: wanted for marker in item.iter_markers("needs") for name, wanted in marker.kwargs.items()}
+    """Return the arguments of all the test's markers ``needs`` together."""
+    needs: dict[str, Any] = {}
+    for marker in item.iter_markers("needs"):
+        needs.update(marker.kwargs)
+    return needs
 
 
 def ruled_out(item: pytest.Item, inventory: InventoryFile) -> str | None:
@@ -159,17 +173,20 @@ def ruled_out(item: pytest.Item, inventory: InventoryFile) -> str | None:
     needs = _needs(item)
     if _out_of_scope(item, inventory):
         return None
-    if (losses := needs.get("losses", 0)) > 1 and (short := _short(inventory, losses)):
+    losses = needs.get("losses", 0)
+    if losses > 1 and (why := _loses_quorum(inventory, losses)):
         nodes = len(inventory.model.nodes)
-        return f"on {nodes} nodes, a failure while another node is down stops the cluster: {short}"
+        return f"on {nodes} nodes, a failure while another node is down stops the cluster: {why}"
     if not needs.get("second_link"):
         return None
-    if (missing := _no_second_link(inventory)) is None and needs.get("switches") and not names_switches(inventory):
+    if why := _no_second_link(inventory):
+        return why
+    if needs.get("switches") and not names_switches(inventory):
         return (
             "the inventory names no switch, so whether the site outlasts the loss of one isn't known; add `switch` to "
             "each corosync network under networks"
         )
-    return missing
+    return None
 
 
 def _no_second_link(inventory: InventoryFile) -> str | None:
@@ -190,16 +207,18 @@ def _no_second_link(inventory: InventoryFile) -> str | None:
     return None
 
 
-def _short(inventory: InventoryFile, losses: int) -> str:
-    """Return why the cluster would lose quorum with so many nodes; empty if it would stay quorate.
+def _loses_quorum(inventory: InventoryFile, losses: int) -> str | None:
+    """Return why the cluster would lose quorum if it lost so many nodes; None if it would stay quorate.
 
     Each node has one vote. A quorum device has one with ffsplit, and one less than all nodes together with lms
     (corosync-qdevice(8)).
     """
     nodes, device = len(inventory.model.nodes), inventory.model.quorum_device
-    votes = nodes + (0 if device is None else 1 if device.algorithm == "ffsplit" else nodes - 1)
+    votes = nodes
+    if device is not None:
+        votes += 1 if device.algorithm == "ffsplit" else nodes - 1
     left, quorum = votes - losses, votes // 2 + 1
     if left >= quorum:
-        return ""
+        return None
     lost = "one node" if losses == 1 else f"{losses} nodes"
     return f"of {votes} votes the loss of {lost} leaves {left}, and quorum takes {quorum}"

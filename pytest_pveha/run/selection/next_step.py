@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from pytest_pveha.judge.classic import CLASSICS
 from pytest_pveha.run.selection.covering import EVENT
-from pytest_pveha.run.selection.suite_test import Pin, SuiteTest
+from pytest_pveha.run.selection.suite_test import Pin, SuiteTest, event_of
 
 
 def next_emptied(step: Sequence[SuiteTest], later: Sequence[SuiteTest], given_up: Collection[str]) -> Pin | None:
@@ -42,9 +42,9 @@ def pass_on_evacuation(skipped: SuiteTest, later: Sequence[SuiteTest]) -> None:
     pin = skipped.pin
     if not (pin.moves or pin.stops):
         return
-    on_node = [test for test in later if test.pin.node == pin.node and _step_of(test) != _step_of(skipped)]
+    on_node = [test for test in later if test.pin.node == pin.node and event_of(test) != event_of(skipped)]
     for test in on_node:
-        if _step_of(test) == _step_of(on_node[0]):
+        if event_of(test) == event_of(on_node[0]):
             test.pin = replace(test.pin, moves=pin.moves, stops=pin.stops, restarts=pin.restarts, routes=pin.routes)
 
 
@@ -52,7 +52,3 @@ def _may_change_node(test: SuiteTest) -> bool:
     if test.role != "other-1" or EVENT in test.fixtures:
         return False
     return any(classic.is_in_preset(test.id) for classic in CLASSICS)
-
-
-def _step_of(test: SuiteTest) -> str:
-    return test.event or test.id

@@ -20,7 +20,8 @@ def outside(tests: Sequence[SuiteTest], name: str, nodes: Sequence[str]) -> list
     return [test for test in tests if test.declared is not None and not _breaks_only(test, name)]
 
 
-def _breaks_only(test: SuiteTest, name: str) -> bool:
-    taken = test.footprint
-    more = taken.losses > 1 or taken.combined or taken.site_reset
-    return not more and (test.role == "other-1" or taken.node == name)
+def _breaks_only(test: SuiteTest, node: str) -> bool:
+    footprint = test.footprint
+    if footprint.losses > 1 or footprint.combined or footprint.site_reset:
+        return False
+    return test.role == "other-1" or footprint.node == node

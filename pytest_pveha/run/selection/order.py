@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import NamedTuple
 
 from pytest_pveha.results.history import plain
-from pytest_pveha.run.selection.suite_test import SuiteTest
+from pytest_pveha.run.selection.suite_test import SuiteTest, event_of
 from pytest_pveha.scenario.footprint import Risk, StorageLoss
 
 
@@ -32,18 +32,18 @@ def in_order(tests: Iterable[SuiteTest], accepted: Mapping[str, str]) -> list[Su
     first: dict[str, int] = {}
     risks: dict[str, Risk] = {}
     for place, test in enumerate(given):
-        event = test.event or test.id
+        event = event_of(test)
         when = accepted.get(plain(test.id), "")
         oldest[event] = min(when, oldest.get(event, when))
         first.setdefault(event, place)
         risks[event] = max(test.footprint.risk, risks.get(event, Risk.NOTHING))
 
     def turn(test: SuiteTest) -> _Turn:
-        event, taken = test.event or test.id, test.footprint
+        event, footprint = event_of(test), test.footprint
         return _Turn(
             risk=risks[event],
-            storage_loss=taken.storage_loss,
-            relies_on_all_it_tries=taken.tries in taken.relies_on,
+            storage_loss=footprint.storage_loss,
+            relies_on_all_it_tries=footprint.tries in footprint.relies_on,
             last_accepted=oldest[event],
             place=first[event],
         )
@@ -68,20 +68,21 @@ def nights(
     """
     accepted = {**accepted, **{plain(test.id): "" for test in repeated}}
 
-    def turn(judging: list[SuiteTest]) -> tuple[bool, str]:
-        is_repeated = any(test in repeated for test in judging)
-        return not is_repeated, min(accepted.get(plain(test.id), "") for test in judging)
+    def turn(event: list[SuiteTest]) -> tuple[bool, str]:
+        is_repeated = any(test in repeated for test in event)
+        last_accepted = min(accepted.get(plain(test.id), "") for test in event)
+        return not is_repeated, last_accepted
 
     events: dict[str, list[SuiteTest]] = {}
     for test in in_order(tests, accepted):
-        events.setdefault(test.event or test.id, []).append(test)
+        events.setdefault(event_of(test), []).append(test)
     plans: list[list[SuiteTest]] = []
-    left = 0.0
-    for judging in sorted(events.values(), key=turn):
-        needed = takes(judging[0])
-        if not plans or needed > left:
+    seconds_left = 0.0
+    for event in sorted(events.values(), key=turn):
+        needed = takes(event[0])
+        if not plans or needed > seconds_left:
             plans.append([])
-            left = within
-        plans[-1] += judging
-        left -= needed
+            seconds_left = within
+        plans[-1] += event
+        seconds_left -= needed
     return [in_order(night, accepted) for night in plans]

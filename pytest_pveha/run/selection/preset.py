@@ -18,17 +18,28 @@ def outside(tests: Sequence[SuiteTest], *, restore_all: bool = False) -> list[Su
     Args:
         tests: the selected ones that apply to the site, each with its targets in the order of the scope.
     """
+    taken = _inside(tests, restore_all=restore_all)
+    events = {test.event for test in taken if test.event}
+    return [test for test in tests if test.declared is not None and test not in taken and test.event not in events]
+
+
+def _inside(tests: Sequence[SuiteTest], *, restore_all: bool) -> set[SuiteTest]:
+    """Return the tests that the preset takes: each with its first target, or with ``restore_all`` every restore."""
     first: dict[str, SuiteTest] = {}
     for test in tests:
         first.setdefault(test.place, test)
-    taken = {next((first[name] for name in classic.tests if name in first), None) for classic in CLASSICS}
-    if restore_all:
-        taken |= {test for test in tests if test.footprint.risk is Risk.RESTORE and first[test.place] in taken}
-    taken |= {first.get(name) for classic in CLASSICS for name in classic.besides}
-    # a standby has no classic test
-    taken |= {test for test in tests if {"standby_tier", "standby_drill"} & test.params.keys()}
-    events = {test.event for test in taken if test is not None and test.event}
-    return [test for test in tests if test.declared is not None and test not in taken and test.event not in events]
+    classics: set[SuiteTest] = set()
+    more: set[SuiteTest] = set()
+    for classic in CLASSICS:
+        if applicable := [first[place] for place in classic.tests if place in first]:
+            classics.add(applicable[0])
+        more.update(first[place] for place in classic.besides if place in first)
+    for test in tests:
+        if restore_all and test.footprint.risk is Risk.RESTORE and first[test.place] in classics:
+            more.add(test)
+        if "standby_tier" in test.params or "standby_drill" in test.params:  # a standby has no classic test
+            more.add(test)
+    return classics | more
 
 
 def covers(asked: Sequence[SuiteTest], every: Sequence[SuiteTest]) -> bool:

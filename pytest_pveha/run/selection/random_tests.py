@@ -63,15 +63,15 @@ class DrawRequest:
 def step_of(item: pytest.Item, step: int) -> pytest.Item:
     """Return a copy of the test as this step of the campaign."""
     assert isinstance(item, pytest.Function)
-    inner = target_of(item.name)
-    name = f"{item.originalname}[{f'{inner}-' if inner else ''}step-{step}]"
+    target = target_of(item.name)
+    prefix = f"{target}-" if target else ""
+    name = f"{item.originalname}[{prefix}step-{step}]"
     clone: pytest.Function = type(item).from_parent(
         item.parent, name=name, callobj=item.obj, fixtureinfo=item._fixtureinfo
     )
     clone.originalname = item.originalname
-    if (
-        callspec := getattr(item, "callspec", None)
-    ) is not None:  # not an argument above: pytest would make another name of it
+    callspec = getattr(item, "callspec", None)
+    if callspec is not None:  # not an argument above: pytest would make another name of it
         clone.callspec = callspec
     had = {mark.name for mark in clone.own_markers}
     for mark in item.own_markers:  # marks that were added to the item itself

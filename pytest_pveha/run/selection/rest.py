@@ -6,6 +6,7 @@ import json
 import os
 import shlex
 from collections.abc import Mapping, Sequence
+from itertools import pairwise
 from pathlib import Path
 from typing import Any, Final
 
@@ -50,14 +51,15 @@ def command(arguments: Sequence[str], run: Path) -> str:
     """Return the command that was typed, for what the run in that folder has left.
 
     Args:
-        arguments: pytest's.
+        arguments: pytest's arguments, which count if ``pveha`` didn't start the run.
     """
     words = shlex.split(os.environ.get(TYPED, "")) or ["pytest", *arguments]
-    kept = [
-        word
-        for before, word in zip(["", *words], words, strict=False)
-        if OPTION not in (before, word.partition("=")[0])
-    ]
-    if {"--lf", "--last-failed"} & {*kept} and not any(word.startswith(("--lfnf", "--last-failed-")) for word in kept):
+    kept = []
+    for previous, word in pairwise(["", *words]):
+        names_an_earlier_run = previous == OPTION or word.partition("=")[0] == OPTION
+        if not names_an_earlier_run:
+            kept.append(word)
+    only_failed = "--lf" in kept or "--last-failed" in kept
+    if only_failed and not any(word.startswith(("--lfnf", "--last-failed-")) for word in kept):
         kept += ["--lfnf", "none"]  # otherwise --lf selects every test once no failure is left
     return shlex.join([*kept, f"{OPTION}={run}"])

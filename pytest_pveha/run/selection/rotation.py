@@ -34,12 +34,18 @@ def riskiest_first(guests: Sequence[Guest], systems: Mapping[str, System]) -> li
 
 def of_each_tier(guests: Sequence[Guest], suits: Suits) -> set[str]:
     """Return the first VM and the first container of each tier that suit; its first guest if none does."""
-    chosen: dict[tuple[str, bool], str] = {}
+    suitable: dict[tuple[str, bool], str] = {}
     for guest in guests:
-        if (kind := (guest.tier, GuestId.of(guest.id).is_vm)) not in chosen and suits(guest.id):
-            chosen[kind] = guest.id
-    tiers = {tier for tier, _ in chosen}
-    return {*chosen.values(), *{one.tier: one.id for one in reversed(guests) if one.tier not in tiers}.values()}
+        kind = (guest.tier, GuestId.of(guest.id).is_vm)
+        if kind not in suitable and suits(guest.id):
+            suitable[kind] = guest.id
+    chosen = set(suitable.values())
+    covered_tiers = {tier for tier, _ in suitable}
+    for guest in guests:
+        if guest.tier not in covered_tiers:
+            covered_tiers.add(guest.tier)
+            chosen.add(guest.id)
+    return chosen
 
 
 def in_turn(guests: Sequence[Guest], test: str, agenda: Agenda) -> list[Guest]:
@@ -62,9 +68,14 @@ def within_budget(
         longer: returns the seconds that the size of such a guest's backup adds to the usual time; that is its least.
     """
     slowest = max(known.values(), default=GuestRestored.takes)
+
+    def estimated(sid: str) -> float:
+        for_its_size = longer(sid)
+        return max(slowest, GuestRestored.takes + for_its_size) if for_its_size else slowest
+
     chosen: set[str] = set()
     for sid in sids:
-        seconds = known.get(sid) or max(slowest, GuestRestored.takes + longer(sid) if longer(sid) else 0.0)
+        seconds = known.get(sid) or estimated(sid)
         if (seconds <= budget or not chosen) and suits(sid):
             chosen.add(sid)
             budget -= seconds

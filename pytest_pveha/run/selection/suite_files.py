@@ -63,22 +63,29 @@ def every_test(session: pytest.Session, more: Iterable[Path] = ()) -> Iterator[p
         more: further files of tests.
     """
     config = session.config
-    declared = [config.rootpath / _path_of(config, argument) for argument in config.getini("testpaths")]
-    asked = [config.invocation_params.dir / _path_of(config, str(argument)) for argument in config.args]
-    installed = [INSTALLED] if any(INSTALLED in path.parents for path in [*declared, *asked]) else []
-    skipping = [config.pluginmanager.get_plugin(name) for name in ("lfplugin-collwrapper", "lfplugin-collskip")]
-    report = config.pluginmanager.subset_hook_caller(
-        "pytest_make_collect_report", [plugin for plugin in skipping if plugin]
+    paths = _test_paths(config)
+    last_failed = map(config.pluginmanager.get_plugin, ("lfplugin-collwrapper", "lfplugin-collskip"))
+    collect = config.pluginmanager.subset_hook_caller(
+        "pytest_make_collect_report", remove_plugins=[plugin for plugin in last_failed if plugin]
     )
     ignored = {name: getattr(config.option, name, None) for name in ("ignore", "ignore_glob")}
     try:
         for name in ignored:
             setattr(config.option, name, None)
-        for path in dict.fromkeys([*declared, *asked, *installed, *more]):
-            yield from _items(report, _collectors(session, path))
+        for path in dict.fromkeys([*paths, *more]):
+            yield from _items(collect, _collectors(session, path))
     finally:
         for name, value in ignored.items():
             setattr(config.option, name, value)
+
+
+def _test_paths(config: pytest.Config) -> list[Path]:
+    """Return ``testpaths`` and the command line's paths. A part of the installed suites brings all of them."""
+    paths = [config.rootpath / _path_of(config, argument) for argument in config.getini("testpaths")]
+    paths += [config.invocation_params.dir / _path_of(config, str(argument)) for argument in config.args]
+    if any(INSTALLED in path.parents for path in paths):
+        paths.append(INSTALLED)
+    return paths
 
 
 def parametrised_again(test: pytest.Function) -> list[pytest.Item]:
@@ -100,9 +107,9 @@ def _collectors(session: pytest.Session, path: Path) -> Sequence[pytest.Item | p
     return session.ihook.pytest_collect_file(file_path=path, parent=session) if path.is_file() else []
 
 
-def _items(report: Any, nodes: Iterable[pytest.Item | pytest.Collector]) -> Iterator[pytest.Item]:
+def _items(collect: Any, nodes: Iterable[pytest.Item | pytest.Collector]) -> Iterator[pytest.Item]:
     for node in nodes:
         if isinstance(node, pytest.Item):
             yield node
         else:
-            yield from _items(report, report(collector=node).result)
+            yield from _items(collect, collect(collector=node).result)

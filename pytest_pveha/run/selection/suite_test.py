@@ -61,17 +61,17 @@ class Pin:
     node: str = ""
     """Empty if the run chooses it when the test begins."""
     emptied: bool = False
-    """Whether its production guests leave first."""
+    """Whether the node's production guests leave first."""
     refused: tuple[Finding, ...] = ()
-    """Why they can't."""
+    """Why the node can't be emptied."""
     moves: tuple[str, ...] = ()
-    """Those that migrate live for this test, because it is the first one there."""
+    """The guests that migrate live for this test, because it is the first one on the node."""
     stops: tuple[str, ...] = ()
-    """Those that are restarted elsewhere, or shut down, for the same reason."""
+    """The guests that are restarted elsewhere, or shut down, for the same reason."""
     restarts: int = field(default=0, kw_only=True)
     """How many of ``moves`` restart on their way out, one after the other."""
     routes: int = 0
-    """The number of nodes to which they go."""
+    """The number of nodes to which the guests go."""
     all_at_home: bool = False
     """Whether production returns to the emptied node before this test, which hits no node."""
 
@@ -98,17 +98,16 @@ class SuiteTest:
 
     @property
     def place(self) -> str:
-        """Its folder, file and function, which are the same in every copy of the suites."""
+        """The test's folder, file and function, which are the same in every copy of the suites."""
         path = self.item.path
         return f"{path.parent.name}/{path.name}::{without_target(self.item.name)}"
 
     @cached_property
     def title(self) -> str:
         """What the test promises: the first line of its docstring."""
-        text = (
-            getattr(getattr(self.item, "function", None), "__doc__", None) or without_target(self.item.name)
-        ).strip()
-        return str(text.splitlines()[0])
+        function = getattr(self.item, "function", None)
+        text: str = getattr(function, "__doc__", None) or without_target(self.item.name)
+        return text.strip().splitlines()[0]
 
     @cached_property
     def only_looks(self) -> bool:
@@ -156,8 +155,8 @@ class SuiteTest:
     @property
     def has_no_limit(self) -> bool:
         """Whether the site's own code injects the faults, and doesn't say how many. A plan can't limit their cost."""
-        taken, event = self.footprint, self._kind_of_event
-        if taken.in_a_row or "faults" not in self.fixtures or not (taken.on_nodes or taken.on_guests):
+        footprint, event = self.footprint, self._kind_of_event
+        if footprint.in_a_row or "faults" not in self.fixtures or not (footprint.on_nodes or footprint.on_guests):
             return False
         return not is_built_in(Path(inspect.getfile(event.steps)) if event else self.item.path)
 
@@ -186,14 +185,17 @@ class SuiteTest:
 
     @property
     def role(self) -> str:
-        """The role of the nodes that it hits, such as ``other-1``; empty if it has none."""
-        given = next((str(self.params[name]) for name in ("victim", "minority", "room") if name in self.params), "")
-        return given if ROLE.fullmatch(given) else ""
+        """The role of the nodes that the test hits, such as ``other-1``; empty if it has none."""
+        for fixture in ("victim", "minority", "room"):
+            if fixture in self.params:
+                value = str(self.params[fixture])
+                return value if ROLE.fullmatch(value) else ""
+        return ""
 
     @property
     def of_all_roles(self) -> str:
         """What the test's instances for all roles have in common: the id of the test or its event without the role."""
-        return (self.event or self.id).replace(self.role, "", 1) if self.role else self.id
+        return event_of(self).replace(self.role, "", 1) if self.role else self.id
 
     @cached_property
     def needs(self) -> tuple[Need, ...]:
@@ -206,8 +208,9 @@ class SuiteTest:
 
     def barred_from(self, node: str) -> Finding | None:
         """Return why the node can't play the test's role, whatever the site's state; None if it can."""
-        if (only := self.pin.node or self.item.config.getoption(NODE_OPTION)) and node != only:
-            return left_out.OTHER_NODE(node=only)
+        fixed_node = self.pin.node or self.item.config.getoption(NODE_OPTION)
+        if fixed_node and node != fixed_node:
+            return left_out.OTHER_NODE(node=fixed_node)
         if self.due_nodes and node not in self.due_nodes:
             return left_out.NOT_DUE()
         why = self._without_means({node})
@@ -265,8 +268,10 @@ class SuiteTest:
         nodes = within_reach(self.params, self._inventory)
         # a test that loses two nodes takes the second one beside its victim and the CRM master
         enough = 3 if self._losses > 1 else 1
-        if is_single(self.role) and sum(self._without_means({node}) is None for node in nodes) >= enough:
-            return None
+        if is_single(self.role):
+            with_means = [node for node in nodes if self._without_means({node}) is None]
+            if len(with_means) >= enough:
+                return None
         return self._without_means(nodes)
 
     @cached_property
@@ -309,6 +314,11 @@ def suite_test(item: pytest.Item) -> SuiteTest | None:
     return item.stash[_KEPT]
 
 
+def event_of(test: SuiteTest) -> str:
+    """Return the id of the event that the test shares with others, or else the test's own id."""
+    return test.event or test.id
+
+
 def only_reads(test: pytest.Item) -> bool:
     """Return whether a test has the mark ``readiness``, or has no mark, fault or event."""
     if test.get_closest_marker("readiness") is not None:
@@ -342,10 +352,13 @@ def _events_of(test: pytest.Item) -> dict[str, Event]:
 
 
 def _own_parameters(test: pytest.Item) -> set[str]:
+    """Return the arguments that the test's own marks ``parametrize`` give values to."""
     found: set[str] = set()
     for mark in test.iter_markers("parametrize"):
-        argument = mark.args[0] if mark.args else mark.kwargs.get("argnames", ())
-        found.update(name.strip() for name in (argument.split(",") if isinstance(argument, str) else argument))
+        names = mark.args[0] if mark.args else mark.kwargs.get("argnames", ())
+        if isinstance(names, str):
+            names = names.split(",")
+        found.update(name.strip() for name in names)
     return found
 
 

@@ -36,50 +36,57 @@ def targets(inventory: InventoryFile, scope: str, roles: Sequence[str]) -> dict[
         roles = ROLES if scope == "all" else ("other",)
     if not inventory.model.cluster.proxmox:
         roles = tuple(role for role in roles if role != "crm-master")
-    nodes = list(inventory.model.nodes)
-    guests = [guest.id for guest in inventory.model.ha_guests]
-    in_every_scope = {
+    nodes = _nodes(inventory, scope)
+    if scope in ("all", "one-per-room"):
+        others = [f"other-{number}" for number in range(1, len(nodes))]
+    else:
+        others = ["other-1"] if len(inventory.model.nodes) > 1 else []
+    sides = minorities(len(inventory.model.nodes), others if scope == "all" else others[:1], roles)
+    if scope == "covering":
+        sides = [side for side in sides if side in ("other-1", "crm-master")]
+    standby = inventory.model.standby
+    return {
+        "victim": _victims(roles, others),
+        "minority": sides,
+        "node": nodes,
+        "guest": _guests(inventory, scope),
         "link": [str(link) for link in range(corosync_links(inventory))],
-        "room": [role for role in ROOM_ROLES if role.startswith(tuple(roles)) or set(roles) == set(ROLES)],
+        "room": _rooms(roles),
         "feed": feeds(inventory),
         "switch": switches(inventory),
         "served": list(inventory.model.served),
         "whole_tier": whole_tiers(inventory),
-        "standby_tier": inventory.model.standby.tiers if inventory.model.standby else [],
-        "standby_drill": [ALL_TIERS] if inventory.model.standby else [],
+        "standby_tier": standby.tiers if standby else [],
+        "standby_drill": [ALL_TIERS] if standby else [],
     }
+
+
+def _nodes(inventory: InventoryFile, scope: str) -> list[str]:
+    """Return all nodes, one of each room, or only one. Nodes that the consent grants are preferred."""
     if scope == "all":
-        others = [f"other-{number}" for number in range(1, len(nodes))]
-        return {
-            "victim": _victims(roles, others),
-            "minority": minorities(len(nodes), others, roles),
-            "node": nodes,
-            "guest": guests,
-            **in_every_scope,
-        }
-    nodes.sort(key=lambda name: not grants(inventory, target=name))
-    taken = of_each_tier(inventory.model.ha_guests, lambda sid: grants(inventory, target=sid))
-    guests = [sid for sid in guests if sid in taken]
-    if scope == "one-per-room":
-        first_of_room: dict[str, str] = {}
-        for name in nodes:
-            first_of_room.setdefault(inventory.model.nodes[name].room or name, name)
-        others = [f"other-{number}" for number in range(1, len(first_of_room))]
-        return {
-            "victim": _victims(roles, others),
-            "minority": minorities(len(nodes), others[:1], roles),
-            "node": list(first_of_room.values()),
-            "guest": guests,
-            **in_every_scope,
-        }
-    sides = minorities(len(nodes), ["other-1"], roles)
-    return {
-        "victim": _victims(roles, ["other-1"] if len(nodes) > 1 else []),
-        "minority": [side for side in sides if side in ("other-1", "crm-master")] if scope == "covering" else sides,
-        "node": nodes[:1],
-        "guest": guests,
-        **in_every_scope,
-    }
+        return list(inventory.model.nodes)
+    granted_first = sorted(inventory.model.nodes, key=lambda name: not grants(inventory, target=name))
+    if scope != "one-per-room":
+        return granted_first[:1]
+    first_of_room: dict[str, str] = {}
+    for name in granted_first:
+        first_of_room.setdefault(inventory.model.nodes[name].room or name, name)
+    return list(first_of_room.values())
+
+
+def _guests(inventory: InventoryFile, scope: str) -> list[str]:
+    """Return all HA guests, or one VM and one container of each tier. Guests that the consent grants are preferred."""
+    guests = inventory.model.ha_guests
+    if scope == "all":
+        return [guest.id for guest in guests]
+    chosen = of_each_tier(guests, lambda sid: grants(inventory, target=sid))
+    return [guest.id for guest in guests if guest.id in chosen]
+
+
+def _rooms(roles: Sequence[str]) -> list[str]:
+    if set(roles) == set(ROLES):
+        return list(ROOM_ROLES)
+    return [role for role in ROOM_ROLES if role.startswith(tuple(roles))]
 
 
 def _victims(roles: Iterable[str], others: list[str]) -> list[str]:
@@ -95,8 +102,11 @@ def minorities(nodes: int, others: list[str], roles: Sequence[str]) -> list[str]
     These are the single nodes, and for each larger size one set with the CRM master and one without it.
     """
     largest = (nodes - 1) // 2
-    larger = [side for size in range(2, largest + 1) for side in (f"crm-master+{size - 1}", f"others-{size}")]
-    sides = [*others, "crm-master", *larger] if largest else []
+    if not largest:
+        return []
+    sides = [*others, "crm-master"]
+    for size in range(2, largest + 1):
+        sides += [f"crm-master+{size - 1}", f"others-{size}"]
     return [side for side in sides if side.startswith(tuple(roles))]
 
 
@@ -109,13 +119,16 @@ def feeds(inventory: InventoryFile) -> list[str]:
 
 def switches(inventory: InventoryFile) -> list[str]:
     """Return the switches that are the only path of a corosync link or to the quorum device."""
-    names = [
-        network.switch[0]
-        for name, network in inventory.model.networks.items()
-        if str(name).startswith("corosync") and len(network.switch) == 1
-    ]
+    names = [of_link[0] for of_link in _switches_of_links(inventory) if len(of_link) == 1]
     device = inventory.model.quorum_device
-    return list(dict.fromkeys([*names, *([device.switch] if device and device.switch else [])]))
+    if device and device.switch:
+        names.append(device.switch)
+    return list(dict.fromkeys(names))
+
+
+def _switches_of_links(inventory: InventoryFile) -> list[tuple[str, ...]]:
+    """Return, for each corosync link under ``networks``, the switches that it goes over."""
+    return [network.switch for name, network in inventory.model.networks.items() if str(name).startswith("corosync")]
 
 
 def whole_tiers(inventory: InventoryFile) -> list[str]:
@@ -129,27 +142,30 @@ def whole_tiers(inventory: InventoryFile) -> list[str]:
 
 def names_switches(inventory: InventoryFile) -> bool:
     """Return whether the inventory names a switch that corosync or the quorum device needs."""
-    networks, device = inventory.model.networks, inventory.model.quorum_device
-    rings = [network for name, network in networks.items() if str(name).startswith("corosync")]
-    return any(network.switch for network in rings) or bool(device and device.switch)
+    device = inventory.model.quorum_device
+    return any(_switches_of_links(inventory)) or bool(device and device.switch)
 
 
 def corosync_links(inventory: InventoryFile) -> int:
     """Return the number of corosync links: that of the simulated site, or of the links that ``networks`` names."""
     if inventory.model.simulator is not None:
         return inventory.model.simulator.links
-    return sum(str(name).startswith("corosync") for name in inventory.model.networks)
+    return len(_switches_of_links(inventory))
 
 
-def only_ring_switch(inventory: InventoryFile) -> str:
-    """Return the switch that alone carries every corosync link; empty if there is none, or a link names no switch."""
-    over = {network.switch for name, network in inventory.model.networks.items() if str(name).startswith("corosync")}
-    alone = over.pop() if len(over) == 1 else ()
-    return alone[0] if len(alone) == 1 else ""
+def only_ring_switch(inventory: InventoryFile) -> str | None:
+    """Return the switch that alone carries every corosync link; None if there is none, or a link names no switch."""
+    paths = set(_switches_of_links(inventory))
+    if len(paths) != 1:
+        return None
+    (shared,) = paths
+    return shared[0] if len(shared) == 1 else None
 
 
 def left_out(inventory: InventoryFile, scope: str) -> list[str]:
     """Return the targets that this scope leaves out, such as ``node pve2``."""
-    kinds = ("victim", "minority", "node", "guest")
     every, taken = targets(inventory, "all", ROLES), targets(inventory, scope, ROLES)
-    return [f"{name} {target}" for name in kinds for target in every[name] if target not in taken[name]]
+    missing = []
+    for fixture in ("victim", "minority", "node", "guest"):
+        missing += [f"{fixture} {target}" for target in every[fixture] if target not in taken[fixture]]
+    return missing

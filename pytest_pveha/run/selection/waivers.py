@@ -65,9 +65,11 @@ def deleted_tests(history: History, tests: Collection[str]) -> set[str]:
 def refusal(inventory: InventoryFile, place: int, tests: Collection[str]) -> InventoryError:
     """Return the error for a waiver that names no test, with the closest one."""
     name = inventory.model.waivers[place].test
-    plain = sorted({without_target(test) for test in tests})
-    same = [test for test in tests if without_target(test).endswith(without_target(name))]
-    known = sorted(same) if "[" in name and same else plain
+    of_same_function = [test for test in tests if without_target(test).endswith(without_target(name))]
+    if "[" in name and of_same_function:
+        known = sorted(of_same_function)
+    else:
+        known = sorted({without_target(test) for test in tests})
     closest = next(iter(get_close_matches(name, known, n=1, cutoff=0.0)), "")
     what = f"no test has the id {name}, so this waiver would let its test run; the closest is {closest}"
     return inventory.refuse(("waivers", place, "test"), what, f'"{closest}"' if "[" in closest else closest)
