@@ -79,7 +79,7 @@ class PlanScene:
     cluster: str
     nodes: tuple[str, ...]
     guests: tuple[PlacedGuest, ...]
-    """Those that run."""
+    """The guests that run."""
     connected: bool
     master: str | None = None
     busy: Mapping[str, int] = field(default_factory=dict)
@@ -212,51 +212,63 @@ def _with_guests_in_tests(planned: RunPlan) -> RunPlan:
 
 
 def _tests(inventory: InventoryFile, scene: PlanScene, subjects: Sequence[PlannedTest]) -> Iterator[PlanEntry]:
-    settled = scene.master  # the master that is known; it moves when it is lost
-    cast = NodeChooser()
-    events: dict[str, list[str]] = {}
+    master = scene.master  # None once a test may have made another node CRM master
+    chooser = NodeChooser()
+    event_targets: dict[str, list[str]] = {}
     for subject in subjects:
-        declared, taken = subject.declared, subject.footprint
-        if declared is None:
-            targets = []
-        elif subject.event in events:  # it has happened by then
-            targets = events[subject.event]
+        if subject.declared is None:
+            yield _entry(subject, [])
+            continue
+        if subject.event in event_targets:  # it has happened by then
+            targets = event_targets[subject.event]
         else:
-            hits = cast.hits(
-                subject.of_all_roles, taken.families, subject.turns, waits_for_watchdog=taken.waits_for_watchdog
-            )
-            targets = events[subject.event or subject.id] = _targets(inventory, scene, settled, subject, hits)
-            if len(targets) == 1:
-                tries = taken.tries_watchdog and all(grants(inventory, fault=family) for family in taken.families)
-                cast.note(subject.of_all_roles, taken.families, targets, tries_watchdog=tries)
-        if (
-            settled is not None
-            and declared is not None
-            and ((settled in targets and taken.may_unseat) or _next_masters(inventory, scene, settled, subject))
-        ):
-            settled = None
-        said = declared or Declared()
-        yield PlanEntry(
-            id=subject.id,
-            title=subject.title,
-            role=subject.role or _named(taken),
-            destructive=declared is not None,
-            blast=said.blast,
-            breaks=tuple(announced_kinds(said)),
-            spares_guests=taken.spares_guests,
-            may=tuple(said.may),
-            families=tuple(said.families),
-            expected_seconds=said.expected,
-            site_reset=said.site_reset,
-            combined=said.combined,
-            targets=tuple(map(Target, targets)),
-            second_node=taken.losses > 1,
-            in_a_row=taken.in_a_row,
-            emptied=subject.emptied,
-            shell_faults=_shell_faults(said) or None,
-            event=subject.event,
-            risk=str(taken.risk),
-        )
+            targets = _choose_targets(inventory, scene, master, subject, chooser)
+            event_targets[subject.event or subject.id] = targets
+        if master is not None:
+            is_unseated = master in targets and subject.footprint.may_unseat
+            if is_unseated or _next_masters(inventory, scene, master, subject):
+                master = None
+        yield _entry(subject, targets)
+
+
+def _choose_targets(
+    inventory: InventoryFile, scene: PlanScene, master: str | None, subject: PlannedTest, chooser: NodeChooser
+) -> list[str]:
+    """Return the test's targets. If that is one node, the chooser remembers it for later tests."""
+    footprint = subject.footprint
+    hits = chooser.hits(
+        subject.of_all_roles, footprint.families, subject.turns, waits_for_watchdog=footprint.waits_for_watchdog
+    )
+    targets = _targets(inventory, scene, master, subject, hits)
+    if len(targets) == 1:
+        tries = footprint.tries_watchdog and all(grants(inventory, fault=family) for family in footprint.families)
+        chooser.note(subject.of_all_roles, footprint.families, targets, tries_watchdog=tries)
+    return targets
+
+
+def _entry(subject: PlannedTest, targets: Sequence[str]) -> PlanEntry:
+    declared, footprint = subject.declared or Declared(), subject.footprint
+    return PlanEntry(
+        id=subject.id,
+        title=subject.title,
+        role=subject.role or _named(footprint),
+        destructive=subject.declared is not None,
+        blast=declared.blast,
+        breaks=tuple(announced_kinds(declared)),
+        spares_guests=footprint.spares_guests,
+        may=tuple(declared.may),
+        families=tuple(declared.families),
+        expected_seconds=declared.expected,
+        site_reset=declared.site_reset,
+        combined=declared.combined,
+        targets=tuple(map(Target, targets)),
+        second_node=footprint.losses > 1,
+        in_a_row=footprint.in_a_row,
+        emptied=subject.emptied,
+        shell_faults=_shell_faults(declared) or None,
+        event=subject.event,
+        risk=str(footprint.risk),
+    )
 
 
 def _shell_faults(declared: Declared) -> dict[str, OwnFault]:
@@ -269,10 +281,12 @@ def _shell_faults(declared: Declared) -> dict[str, OwnFault]:
     return described
 
 
-def _named(taken: Footprint) -> str | None:
+def _named(footprint: Footprint) -> str | None:
     """Return the target that a test without a role names."""
-    names = ("node", "victim", "guest", "served", "feed", "switch")
-    return next((taken.targets[name] for name in names if name in taken.targets), None)
+    for fixture in ("node", "victim", "guest", "served", "feed", "switch"):
+        if fixture in footprint.targets:
+            return footprint.targets[fixture]
+    return None
 
 
 def _next_masters(inventory: InventoryFile, scene: PlanScene, master: str, subject: PlannedTest) -> tuple[str, ...]:
@@ -298,34 +312,47 @@ def _targets(
     inventory: InventoryFile, scene: PlanScene, master: str | None, subject: PlannedTest, hits: Hits
 ) -> list[str]:
     """Return the test's target, or all candidates if it isn't known yet."""
-    nodes, taken = list(inventory.model.nodes), subject.footprint
-    if subject.pinned and not taken.storage:
+    if subject.pinned and not subject.footprint.storage:
         return [subject.pinned]
-    if subject.role is not None and master is not None:
-        rooms, found = rooms_of(inventory), set[str]()
-        for leading in _next_masters(inventory, scene, master, subject) or (master,):
-            found.update(cast_side(subject.role, nodes, leading, scene.busy, rooms, hits, subject.fit) or nodes)
-        return [name for name in nodes if name in found]
-    if subject.role is not None:
+    if subject.role is None:
+        return _named_targets(inventory, scene, subject.footprint)
+    nodes = list(inventory.model.nodes)
+    if master is None:
         return possible(subject.role, nodes, subject.fit, hands_over=_hands_over(inventory, subject, nodes))
-    if named := taken.node or taken.targets.get("victim"):
-        return [named]
-    if feed := taken.targets.get("feed"):
-        return [name for name, node in inventory.model.nodes.items() if node.feed == (feed,)]
-    if tier := taken.targets.get("whole_tier"):
-        return [guest.id for guest in inventory.model.ha_guests if guest.tier == tier]
-    if "standby_drill" in taken.targets and inventory.model.standby:
-        return list(inventory.model.standby.guests)
-    if (tier := taken.targets.get("standby_tier")) and inventory.model.standby:
-        return inventory.model.standby.of_tier(tier)
-    if taken.storage:
-        return [taken.storage]
-    if taken.guest:
-        if taken.kinds and {"guest", "restore"}.issuperset(taken.families):
-            return [taken.guest]
-        guest = scene.guest(taken.guest)
-        return [guest.node] if guest is not None and guest.node is not None else nodes
-    return nodes
+    rooms = rooms_of(inventory)
+    chosen: set[str] = set()
+    for next_master in _next_masters(inventory, scene, master, subject) or (master,):
+        chosen.update(cast_side(subject.role, nodes, next_master, scene.busy, rooms, hits, subject.fit) or nodes)
+    return [name for name in nodes if name in chosen]
+
+
+def _named_targets(inventory: InventoryFile, scene: PlanScene, footprint: Footprint) -> list[str]:
+    """Return what the parameters of a test without a role stand for; all nodes if they name nothing."""
+    model = inventory.model
+    if node := footprint.node or footprint.targets.get("victim"):
+        return [node]
+    if feed := footprint.targets.get("feed"):
+        return [name for name in model.nodes if model.nodes[name].feed == (feed,)]
+    if tier := footprint.targets.get("whole_tier"):
+        return [guest.id for guest in model.ha_guests if guest.tier == tier]
+    if model.standby:
+        if "standby_drill" in footprint.targets:
+            return list(model.standby.guests)
+        if tier := footprint.targets.get("standby_tier"):
+            return model.standby.of_tier(tier)
+    if footprint.storage:
+        return [footprint.storage]
+    if footprint.guest and (target := _guest_or_its_node(scene, footprint)) is not None:
+        return [target]
+    return list(model.nodes)
+
+
+def _guest_or_its_node(scene: PlanScene, footprint: Footprint) -> str | None:
+    """Return the test's guest if the faults hit only that, or else its node; None if that isn't known."""
+    if footprint.kinds and {"guest", "restore"}.issuperset(footprint.families):
+        return footprint.guest
+    guest = scene.guest(footprint.guest)
+    return None if guest is None else guest.node
 
 
 def rooms_of(inventory: InventoryFile) -> dict[str, list[str]]:

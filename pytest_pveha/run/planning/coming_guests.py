@@ -30,13 +30,13 @@ def lacked(asked: TargetSurvey, own: Sequence[OwnGuest], need: Need, target: str
     here = [guest for guest in own if guest.node == target]
     if need is needs.no_ha_guests and here:
         return replace(NOT_APPLICABLE(why=f"{target} isn't idle, because it gets a test guest"), subject=target)
-    given = {
+    met_by_test_guests = {
         needs.ha_guests: bool(here),
         needs.guests_to_migrate: bool(here),
         needs.ha_guests_elsewhere: len(own) > len(here),
         needs.replicas: any(guest.replicas for guest in here),
     }
-    if given.get(need) or any(guest.sid == target for guest in own):
+    if met_by_test_guests.get(need) or any(guest.sid == target for guest in own):
         return None
     if own and need in (needs.disks, needs.disks_of_one_node) and homes_on(asked.site, own, target):
         return None
@@ -58,8 +58,10 @@ def homes_on(site: Site, own: Sequence[OwnGuest], storage: str) -> list[str]:
 
 def armed_watchdogs(site: Site, scene: PlanScene, own: Sequence[OwnGuest]) -> Iterator[str]:
     """Yield a line for each idle node with other guests whose watchdog the test guests will arm."""
-    lrms = site.cluster.manager().lrms if own else {}
-    for node in scene.nodes if own else ():
+    if not own:
+        return
+    lrms = site.cluster.manager().lrms
+    for node in scene.nodes:
         there = [guest.id for guest in scene.guests if guest.node == node and not guest.ha]
         if there and not (node in lrms and lrms[node].guarded):
             yield (

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache
 from itertools import chain, filterfalse
@@ -47,7 +47,7 @@ class Decision:
     """What is known about a test before it begins."""
 
     refused: tuple[Finding, ...] = ()
-    """Why it can't run."""
+    """Why the test can't run."""
     doubts: tuple[Finding, ...] = ()
     """What refuses it if the run chooses a certain node, or if work that is under way doesn't end in time."""
     predicted: tuple[Finding, ...] = ()
@@ -57,20 +57,19 @@ class Decision:
 
     @property
     def runs(self) -> bool:
-        """Whether it may come to a fault."""
+        """Whether the test may get as far as a fault."""
         return not self.refused and not self.skipped
 
     @property
     def verdict(self) -> str:
-        """Its verdict if all that isn't known goes well."""
+        """The test's verdict if all that isn't known goes well."""
         if not self.runs:
             return self.skipped[0].verdict if self.skipped else "not proven"
         return "rejected" if self.predicted else "accepted"
 
     def row(self, test: str) -> Foreseen:
-        """Return it as the journal has it for the test with that id."""
-        reasons = (self.refused, self.doubts, self.predicted, self.skipped)
-        return Foreseen(test, *(tuple(dict.fromkeys(one.code for one in findings)) for findings in reasons))
+        """Return the journal's row for the test with that id."""
+        return Foreseen(test, _codes(self.refused), _codes(self.doubts), _codes(self.predicted), _codes(self.skipped))
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,26 +108,37 @@ class DecisionFacts:
             targets: what it hits, or the nodes among which the run will choose.
         """
         stops = self.stops(test, earlier)
-        if refused := self.gate.shut or tuple(why for why in stops if not why.subject):
+        stops_everywhere = tuple(why for why in stops if not why.subject)
+        if refused := self.gate.shut or stops_everywhere:
             return Decision(refused)
         skips = [self.skips(test, target) for target in targets]
         if skips and all(skips):
             return Decision(skipped=_each_once(filter(None, skips)))
         if refused := test.pin.refused or self._against_moves(test, stops):
             return Decision(refused)
+        return self._decide_about_faults(test, targets, stops)
+
+    def _decide_about_faults(self, test: SuiteTest, targets: Sequence[str], stops: Sequence[Finding]) -> Decision:
+        """Ask the interlock about each way that the test may go, and its faults about each target.
+
+        The test is only skipped or refused if that holds for every way, or for every target.
+        """
         possible = ways(test, targets, self.scene, self.osds_on, rooms_of(self.inventory).values())
-        against = [list(self._against(way, stops, asks=len(way) > 1 or not self.running)) for way in possible]
+        against_ways = []
+        for way in possible:
+            against_ways.append(self._against(way, stops, asks_interlock=len(way) > 1 or not self.running))
+        against_targets = []
         asks_faults = test.footprint.losses > 1 or not self.running
-        own = [self.preflights(test, target) for target in targets if asks_faults and not _all_refused(against)]
-        for choices in (against, own):
-            if choices and all(any(map(_rules_out, findings)) for findings in choices):
+        if asks_faults and not _all_refused(against_ways):
+            against_targets = [self.preflights(test, target) for target in targets]
+
+        for choices in (against_ways, against_targets):
+            if _all_ruled_out(choices):
                 return Decision(skipped=_each_once(filter(_rules_out, chain(*choices))))
-        found = _each_once(filterfalse(_rules_out, chain(*against, *own)))
-        if _all_refused(against) or _all_refused(own):
-            return Decision(tuple(filter(_lasts, found)))
-        hit = {""}.union(*(touched(reach, self.scene) for way in possible for reach in way))
-        hit = {""} if test.pin.emptied else hit
-        return Decision(doubts=found, predicted=tuple(one for one in self._predicted(test) if one.subject in hit))
+        objections = _each_once(filterfalse(_rules_out, chain(*against_ways, *against_targets)))
+        if _all_refused(against_ways) or _all_refused(against_targets):
+            return Decision(refused=tuple(filter(_lasts, objections)))
+        return Decision(doubts=objections, predicted=self._predicted(test, possible))
 
     def fits(self, judging: Sequence[SuiteTest]) -> Fits:
         """Return how well each node suits the role of a test, or of the tests that judge the same event."""
@@ -138,7 +148,7 @@ class DecisionFacts:
         test = judging[0]
         if test.barred_from(node):
             return Fit.BARRED
-        lacking = [self._lack(one, node) for one in judging]
+        lacking = [self._lack(judge, node) for judge in judging]
         if all(lacking):
             return Fit.LACKING
         if not grants(self.inventory, target=node):
@@ -152,31 +162,47 @@ class DecisionFacts:
         """Return why the test's faults would be refused on that node; nothing if they may be injected."""
         if test.declared is None:
             return ()
-        there = [guest.id for guest in self.scene.guests_on(node)]
-        if self.inventory.model.consent and (spared := [sid for sid in there if not permitted(self.inventory, sid)]):
-            return (GUESTS_NOT_GRANTED(node, guests=spared),)
+        if self.inventory.model.consent:
+            protected = [guest.id for guest in self.scene.guests_on(node) if not permitted(self.inventory, guest.id)]
+            if protected:
+                return (GUESTS_NOT_GRANTED(node, guests=protected),)
         if failed := tuple(why for why in self._watchdogs_failed(test, ()) if why.subject == node):
             return failed
-        against = [list(self._against(way, (), asks=True)) for way in ways(test, [node], self.scene, self.osds_on)]
-        return _each_once(filter(_lasts, chain(*against))) if _all_refused(against) else ()
+        possible = ways(test, [node], self.scene, self.osds_on)
+        against_ways = [self._against(way, (), asks_interlock=True) for way in possible]
+        if _all_refused(against_ways):
+            return _each_once(filter(_lasts, chain(*against_ways)))
+        return ()
 
     def skips(self, test: SuiteTest, target: str) -> Finding | None:
         """Return why the test skips itself on that target; None if it doesn't. What refuses it is no such reason."""
-        found = (test.barred_from(target) if test.role else None) or self._lack(test, target)
-        if place_of(test.role) > 1 and (why := found or self._ungranted(target)):
-            others = self.inventory.model.nodes
-            if any(not (test.barred_from(node) or self._lack(test, node) or self._ungranted(node)) for node in others):
+        barred = test.barred_from(target) if test.role else None
+        unsuited = barred or self._lack(test, target)
+        if place_of(test.role) > 1:  # earlier roles of the test have taken the better nodes
+            why = unsuited or self._ungranted(target)
+            if why and any(self._can_play(test, node) for node in self.inventory.model.nodes):
                 return NOT_APPLICABLE(why=f"the nodes that suit the test have other roles in it, and {why.text}")
-        return found if found is not None and found.level != "unsafe" else None
+        if unsuited is None or unsuited.level == "unsafe":
+            return None
+        return unsuited
+
+    def _can_play(self, test: SuiteTest, node: str) -> bool:
+        return not (test.barred_from(node) or self._lack(test, node) or self._ungranted(node))
 
     def _ungranted(self, node: str) -> Finding | None:
         return None if grants(self.inventory, target=node) else NODE_NOT_GRANTED(node=node)
 
     def _lack(self, test: SuiteTest, target: str) -> Finding | None:
         """Return the first need that the target lacks. A test of a guest or a storage may hit a node instead."""
-        guest, storage = (str(test.params.get(name, target)) for name in ("guest", "served"))
-        asked = {"cluster": "", "guest": guest, "storage": storage}
-        return next(filter(None, (self.lacks(need, asked.get(need.of, target)) for need in test.needs)), None)
+        subjects = {
+            "cluster": "",
+            "guest": str(test.params.get("guest", target)),
+            "storage": str(test.params.get("served", target)),
+        }
+        for need in test.needs:
+            if why := self.lacks(need, subjects.get(need.of, target)):
+                return why
+        return None
 
     def foresee(self, tests: Iterable[tuple[SuiteTest, Sequence[str]]]) -> dict[str, Decision]:
         """Decide about these tests and their targets in their order, as if all that may run were accepted."""
@@ -194,8 +220,8 @@ class DecisionFacts:
         if self._guards_watchdogs(test):
             found += self._watchdogs_unproven(earlier, found)
         found += self._watchdogs_failed(test, earlier)
-        if restore_required(self.inventory):
-            found += filter(None, [restore_unproven(test, earlier, self.history)])
+        if restore_required(self.inventory) and (why := restore_unproven(test, earlier, self.history)):
+            found.append(why)
         return tuple(found)
 
     def _guards_watchdogs(self, test: SuiteTest) -> bool:
@@ -204,8 +230,11 @@ class DecisionFacts:
 
     def _watchdogs_unproven(self, earlier: Sequence[EarlierResult], stops: Sequence[Finding]) -> list[Finding]:
         """Return the watchdogs that no test may rely on. A plan counts on no test of them that the consent lacks."""
-        tests = [one for one in earlier if one.test.footprint.tries_watchdog and granted(one.test, self.inventory)]
-        return watchdogs_unproven(tests, stops, self._homes, self.history.agenda.tried_watchdogs) if tests else []
+        of_watchdogs = [result for result in earlier if result.test.footprint.tries_watchdog]
+        counted_on = [result for result in of_watchdogs if granted(result.test, self.inventory)]
+        if not counted_on:
+            return []
+        return watchdogs_unproven(counted_on, stops, self._homes, self.history.agenda.tried_watchdogs)
 
     def _watchdogs_failed(self, test: SuiteTest, earlier: Sequence[EarlierResult]) -> list[Finding]:
         """Return the watchdogs that earlier runs have disproved, where production depends on them without a waiver."""
@@ -227,20 +256,40 @@ class DecisionFacts:
         leaving = {guest.id for guest in self.scene.guests_on(test.pin.node)}
         return _each_once(why for why in stops if why.subject in leaving - self.inventory.own_ids)
 
-    def _against(self, way: Way, stops: Sequence[Finding], *, asks: bool) -> Iterator[Finding]:
+    def _against(self, way: Way, stops: Sequence[Finding], *, asks_interlock: bool) -> list[Finding]:
+        """Return what the gate, earlier results and the interlock have against the faults of that way."""
+        findings: list[Finding] = []
         for reach in way:
             names = touched(reach, self.scene)
-            yield from (finding for finding in (*self.gate.narrow, *stops) if finding.subject in names)
-            if asks:
-                yield from self.objections(reach)
+            findings += [finding for finding in (*self.gate.narrow, *stops) if finding.subject in names]
+            if asks_interlock:
+                findings += self.objections(reach)
+        return findings
 
-    def _predicted(self, test: SuiteTest) -> Sequence[Finding]:
+    def _predicted(self, test: SuiteTest, possible: Iterable[Way]) -> tuple[Finding, ...]:
+        """Return the failures that are predicted for the whole site, or for a node or guest that the test may hit."""
         prediction = prediction_for(test)
-        return () if prediction is None else self.predicts(prediction)
+        if prediction is None:
+            return ()
+        hit: set[str] = set()
+        if not test.pin.emptied:
+            for reach in chain(*possible):
+                hit |= touched(reach, self.scene)
+        return tuple(failure for failure in self.predicts(prediction) if not failure.subject or failure.subject in hit)
+
+
+def _codes(findings: Iterable[Finding]) -> tuple[str, ...]:
+    return tuple(dict.fromkeys(finding.code for finding in findings))
 
 
 def _all_refused(choices: Sequence[Sequence[Finding]]) -> bool:
+    """Return whether there are choices, and each has an objection that won't pass by itself."""
     return bool(choices) and all(any(map(_lasts, against)) for against in choices)
+
+
+def _all_ruled_out(choices: Sequence[Sequence[Finding]]) -> bool:
+    """Return whether there are choices, and the test applies to none."""
+    return bool(choices) and all(any(map(_rules_out, against)) for against in choices)
 
 
 def _rules_out(finding: Finding) -> bool:

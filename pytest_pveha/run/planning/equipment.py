@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from pytest_pveha.errors import SiteError
 from pytest_pveha.faults.power import BMC, rescuers
@@ -40,6 +41,13 @@ class _Way:
     """Whether it may have failed only because of how we asked."""
 
 
+class _Failure(NamedTuple):
+    """The first device that a node couldn't ask."""
+
+    victim: str
+    way: _Way
+
+
 class Equipment:
     """Asks each question once: one command for all programs of a node, and one for each way that is needed."""
 
@@ -59,16 +67,16 @@ class Equipment:
         nodes = self._site.nodes.names if needs.on_every_node else (victim.name,)
         found = list(self._programs(needs.programs, nodes))
         switched = needs.switched(self._site, victim)
-        if any(name in unusable and device == "bmc" for name, device in switched.items()):
+        by_bmc = [name for name, device in switched.items() if device == "bmc"]
+        if any(name in unusable for name in by_bmc):
             return found
-        for name in (name for name, device in switched.items() if device == "bmc"):
+        for name in by_bmc:
             found += self._read_only(name)
-        if self._site.without_dead_men and "bmc" in switched.values():
-            return list(dict.fromkeys(found))
-        if switched:
+        only_we_switch = self._site.without_dead_men and by_bmc
+        if switched and not only_we_switch:
             found += self._rescue(switched)
-        if switched and (peer := needs.peer(self._site, victim)) is not None:
-            found += self._shortfall([peer.name], 1, {victim.name: "bmc"})
+            if (peer := needs.peer(self._site, victim)) is not None:
+                found += self._shortfall([peer.name], 1, {victim.name: "bmc"})
         return list(dict.fromkeys(found))
 
     def without(self, program: Program) -> list[str]:
@@ -80,7 +88,7 @@ class Equipment:
         if (node, program) not in self._missing:
             asked = dict.fromkeys((*PROGRAMS, program))
             missing = missing_programs(self._site.nodes[node], asked)
-            self._missing |= {(node, one): one in missing for one in asked}
+            self._missing |= {(node, known): known in missing for known in asked}
         return self._missing[node, program]
 
     def _programs(self, programs: Iterable[Program], nodes: Collection[str]) -> Iterator[Finding]:
@@ -116,7 +124,9 @@ class Equipment:
 
     def _shortfall(self, peers: list[str], wanted: int, switched: Switched) -> Iterator[Finding]:
         """Yield why fewer than ``wanted`` of these nodes reach all those devices; nothing if enough do, or all."""
-        able, failed, unanswered = 0, dict[str, tuple[str, _Way]](), list[Finding]()
+        able = 0
+        failed: dict[str, _Failure] = {}
+        unanswered: list[Finding] = []
         for peer in peers:
             try:
                 failure = self._first_failure(peer, switched)
@@ -126,33 +136,38 @@ class Equipment:
                 continue
             if failure is None:
                 able += 1
-            elif not failure[1].is_optional:
+            elif not failure.way.is_optional:
                 failed[peer] = failure
             if able == wanted:
                 return
         needed = min(wanted, able + len(failed) + len(unanswered))
         if able + len(unanswered) >= needed:
             yield from unanswered
-            return
-        for peer, (victim, way) in failed.items():
+        else:
+            yield from self._explained(failed, switched)
+
+    def _explained(self, failed: Mapping[str, _Failure], switched: Switched) -> Iterator[Finding]:
+        """Yield a finding for each node that has failed to ask a device."""
+        for peer, failure in failed.items():
+            victim, way = failure
             if way.missing is not None:
                 yield program_missing(way.missing, self._lacking(way.missing, peer))
             elif way.is_doubtful:
                 yield PDU_COMMAND_FAILS(victim, way.trouble, nodes=[peer])
             else:
-                alike = [name for name in failed if failed[name] == (victim, way)]
+                alike = [name for name in failed if failed[name] == failure]
                 yield OUT_OF_REACH(victim, way.trouble, device=switched[victim].upper(), nodes=alike)
 
     def _lacking(self, program: Program, peer: str) -> list[str]:
-        """Return all nodes without it, so that one installation is enough for every test."""
+        """Return all nodes without the program, so that one installation is enough for every test."""
         return (self.without(program) if program.package else []) or [peer]
 
-    def _first_failure(self, peer: str, switched: Switched) -> tuple[str, _Way] | None:
+    def _first_failure(self, peer: str, switched: Switched) -> _Failure | None:
         for victim, device in switched.items():
             if (peer, victim, device) not in self._ways:
                 self._ways[peer, victim, device] = self._try(self._site.nodes[peer], victim, device)
             if (way := self._ways[peer, victim, device]).trouble:
-                return victim, way
+                return _Failure(victim, way)
         return None
 
     def _try(self, peer: Node, victim: str, device: Device) -> _Way:

@@ -10,8 +10,8 @@ from typing import Literal
 from pytest_pveha.results.history import plain
 from pytest_pveha.run.plan import PlanScene, usual_time
 from pytest_pveha.run.planning.pace import VM_RESTART, Pace
-from pytest_pveha.run.planning.planned_tests import event_of, has_work, injecting_tests
-from pytest_pveha.run.selection.suite_test import Pin, SuiteTest
+from pytest_pveha.run.planning.planned_tests import has_work, injecting_tests
+from pytest_pveha.run.selection.suite_test import Pin, SuiteTest, event_of
 from pytest_pveha.terms.durations import length
 from pytest_pveha.terms.estimates import as_range
 from pytest_pveha.terms.run_plan import RunPlan

@@ -19,10 +19,10 @@ from pytest_pveha.run.backup_jobs import due, moment
 from pytest_pveha.run.first_loss import GO_ON, will_ask
 from pytest_pveha.run.planning import watchdogs
 from pytest_pveha.run.planning.decision import Decision, DecisionFacts
-from pytest_pveha.run.planning.planned_tests import event_of, has_work
+from pytest_pveha.run.planning.planned_tests import has_work
 from pytest_pveha.run.planning.proposed_consent import ProposedConsent, families_asked
 from pytest_pveha.run.selection import acceptance
-from pytest_pveha.run.selection.suite_test import SuiteTest
+from pytest_pveha.run.selection.suite_test import SuiteTest, event_of
 from pytest_pveha.run.stop_requests import WINDOW_END
 from pytest_pveha.scenario.footprint import loses_a_node
 from pytest_pveha.scenario.roles import is_single

@@ -24,11 +24,11 @@ def changed_by_a_boot(site: Site) -> BootChanges:
         return BootChanges()
     try:
         wanted = cluster.wanted()
-        rows = {
-            sid: row
-            for sid, row in sorted(cluster.guests().items())
-            if wanted.get(sid, "ignored") == "ignored" and not row.template and row.status in ("running", "stopped")
-        }
+        rows = {}
+        for sid, row in sorted(cluster.guests().items()):
+            is_managed = wanted.get(sid, "ignored") != "ignored"
+            if not is_managed and not row.template and row.status in ("running", "stopped"):
+                rows[sid] = row
         onboot = in_parallel(rows, lambda sid: cluster.starts_at_boot(sid, rows[sid].node))
     except SiteError as error:
         return BootChanges(risk=f"We can't tell which guests without HA start with their node: {error}")
@@ -37,8 +37,9 @@ def changed_by_a_boot(site: Site) -> BootChanges:
         some = (row for sid, row in rows.items() if (row.status, onboot[sid]) == (status, starts))
         return ", ".join(f"{row.sid} on {row.node}" for row in some)
 
-    by_hand, unwanted = named("running", starts=False), named("stopped", starts=True)
-    return BootChanges(
-        by_hand and f"running without HA and without onboot, so the run starts them after their node's boot: {by_hand}",
-        unwanted and f"Stopped guests with onboot START when their node boots, until the run stops them: {unwanted}",
-    )
+    remark = risk = ""
+    if by_hand := named("running", starts=False):
+        remark = f"running without HA and without onboot, so the run starts them after their node's boot: {by_hand}"
+    if unwanted := named("stopped", starts=True):
+        risk = f"Stopped guests with onboot START when their node boots, until the run stops them: {unwanted}"
+    return BootChanges(remark, risk)

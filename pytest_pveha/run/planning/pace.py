@@ -114,41 +114,48 @@ class Pace:
         transfer = migration_time([self.memory.get(sid, 0) for sid in moves], self.link, self.limit, workers)
         live = transfer + BATCH * rounds
         beside = -len(moves) % workers  # so many stops fill up the last batch of migrations
-        later, restarts = (RESTARTS * ceil(len(some) / workers) for some in (stops[beside:], stops))
-        return 2 * (max(live + later, restarts) + AROUND_MOVES * bool(moves or stops) + ROUTE * routes)
+        later_stops = RESTARTS * ceil(len(stops[beside:]) / workers)
+        all_stops = RESTARTS * ceil(len(stops) / workers)
+        one_way = max(live + later_stops, all_stops)
+        if moves or stops:
+            one_way += AROUND_MOVES
+        return 2 * (one_way + ROUTE * routes)
 
-    def added(self, taken: Footprint, marked: float, among: Sequence[str] = ()) -> float:
+    def added(self, footprint: Footprint, marked: float, among: Sequence[str] = ()) -> float:
         """Return the seconds to add to those of the test's mark. They are negative where nodes boot faster.
 
         Args:
             among: the nodes that the test may hit; their average counts. If none is known, the slowest node does.
         """
-        kinds = set(taken.kinds)
+        kinds = set(footprint.kinds)
         if GuestMoved.kind in kinds:
-            return 2 * self.migrations.get(taken.guest, 0.0)
-        if "standby_drill" in taken.targets:
+            return 2 * self.migrations.get(footprint.guest, 0.0)
+        if "standby_drill" in footprint.targets:
             return self.restores.get(ALL_TIERS, 0.0)
         if GuestRestored.kind in kinds:
-            tier = taken.targets.get("whole_tier") or taken.targets.get("standby_tier", "")
-            return self.restores.get(taken.guest or tier, 0.0)
-        if cuts := {kind for kind in kinds if by_kind()[kind].family == "power"}:  # a node's means decide on one
-            kinds = (kinds - cuts - {Isolation.kind}) | {min(cuts)}
-        boots = [kind for kind in kinds if _boots(kind, marked)]
-        trips = self._trips(kinds) if boots or Maintenance.kind in kinds else 0
-        waits = REPLICATIONS * (kinds in ({PowerCut.kind}, {MainsCut.kind}, {Isolation.kind}))
-        each = {
-            node: max(sum(_for_boot(kind, boot) for kind in boots), -marked / 2)
-            + trips * self.migrations.get(node, 0.0)
-            + waits * (node in self.replicating)
-            for node, boot in self.boots.items()
-        }
-        if taken.node:
-            return each.get(taken.node, 0.0)
-        if Maintenance.kind in kinds and not taken.targets:  # it has no victim, and takes all nodes in turn
-            return sum(each.values())
-        if possible := [each[node] for node in among if node in each]:
+            tier = footprint.targets.get("whole_tier") or footprint.targets.get("standby_tier", "")
+            return self.restores.get(footprint.guest or tier, 0.0)
+        by_node = self._added_by_node(_with_one_power_cut(kinds), marked)
+        if footprint.node:
+            return by_node.get(footprint.node, 0.0)
+        if Maintenance.kind in kinds and not footprint.targets:  # it has no victim, and takes all nodes in turn
+            return sum(by_node.values())
+        if possible := [by_node[node] for node in among if node in by_node]:
             return fmean(possible)
-        return max(each.values(), default=0.0)
+        return max(by_node.values(), default=0.0)
+
+    def _added_by_node(self, kinds: set[str], marked: float) -> dict[str, float]:
+        """Return, for each node, the seconds that its boots, migrations and replication add if these faults hit it."""
+        with_boot = [kind for kind in kinds if _boots(kind, marked)]
+        trips = self._trips(kinds) if with_boot or Maintenance.kind in kinds else 0
+        waits_for_replication = kinds in ({PowerCut.kind}, {MainsCut.kind}, {Isolation.kind})
+        added = {}
+        for node, boot in self.boots.items():
+            for_boots = sum(_for_boot(kind, boot) for kind in with_boot)
+            added[node] = max(for_boots, -marked / 2) + trips * self.migrations.get(node, 0.0)
+            if waits_for_replication and node in self.replicating:
+                added[node] += REPLICATIONS
+        return added
 
     def _trips(self, kinds: set[str]) -> int:
         """Return how often the guests of a node that is emptied or goes down migrate: away and home, or only home."""
@@ -156,6 +163,14 @@ class Pace:
         if Maintenance.kind in kinds or (kinds & _CLEAN and Handling.MIGRATED in possible):
             return 2
         return 0 if kinds == {CleanReboot.kind} and possible == {Handling.FROZEN} else 1
+
+
+def _with_one_power_cut(kinds: set[str]) -> set[str]:
+    """Return the kinds of fault with only one of the ways to cut a node off. The node's means decide on one."""
+    cuts = {kind for kind in kinds if by_kind()[kind].family == "power"}
+    if not cuts:
+        return kinds
+    return (kinds - cuts - {Isolation.kind}) | {min(cuts)}
 
 
 def _boots(kind: str, marked: float) -> bool:
@@ -196,25 +211,32 @@ def read_pace(site: Site, own: Sequence[OwnGuest] = (), trial_seconds: float = 0
                 pace = replace(_with_migrations(pace, site), policy=site.cluster.ha_options()["shutdown_policy"])
                 pace = replace(pace, one_at_a_time=bool(own) and at_once(site, site.nodes.names) == 1)
                 ours = frozenset(guest.node for guest in own if guest.replicas)
-                setup = TEST_GUESTS * bool(own) + SEVERAL_REPLICAS * any(len(guest.replicas) > 1 for guest in own)
-                setup += trial_seconds
+                setup = _for_test_guests(own) + trial_seconds
                 return replace(pace, replicating=_replicating(site) | ours, own_replicating=ours, setup=setup)
         return pace
 
 
+def _for_test_guests(own: Sequence[OwnGuest]) -> float:
+    if any(len(guest.replicas) > 1 for guest in own):
+        return TEST_GUESTS + SEVERAL_REPLICAS
+    return TEST_GUESTS if own else 0.0
+
+
 def _restores(site: Site) -> dict[str, float]:
+    """Return ``Pace.restores``. Each guest's first backup counts, and the inventory's storage is asked first."""
     if site.backups is None or site.backups.block.restore is None:
         return {}
-    own, left = site.backups.block.storage, {guest.sid: guest.tier for guest in site.guests}
+    preferred = site.backups.block.storage
+    pending_tiers = {guest.sid: guest.tier for guest in site.guests}
     if site.standby is not None:
-        left = {sid: guest.tier for sid, guest in site.standby.guests.items()}
+        pending_tiers = {sid: guest.tier for sid, guest in site.standby.guests.items()}
     longer: dict[str, float] = {}
-    for storage in sorted(site.storages.defined().values(), key=lambda storage: storage.name != own):
-        if not (left and storage.takes_backups):
+    for storage in sorted(site.storages.defined().values(), key=lambda storage: storage.name != preferred):
+        if not (pending_tiers and storage.takes_backups):
             continue
         with suppress(SiteError):
-            for backup in site.storages.backups_on(storage, site.nodes.names, list(left)):
-                if (tier := left.pop(backup.sid, None)) is not None:
+            for backup in site.storages.backups_on(storage, site.nodes.names, list(pending_tiers)):
+                if (tier := pending_tiers.pop(backup.sid, None)) is not None:
                     longer[backup.sid] = _longer(backup.size)
                     longer[tier] = longer.get(tier, 0.0) + max(0.0, longer[backup.sid])
     if site.standby is not None:
@@ -238,10 +260,11 @@ def _with_migrations(pace: Pace, site: Site) -> Pace:
     network, addresses = migration.network(cluster), cluster.addresses()
     speeds = site.nodes.answering(lambda node: migration.link_speed(node, network, addresses.get(node.name, "")))
     link = PAYLOAD * min(filter(None, speeds.values()), default=ASSUMED)
-    rates = link, migration.limit(cluster) or inf, cluster.max_workers()
-    seconds = {row.sid: migration_time([row.memory], *rates) for row in vms}
+    limit, workers = migration.limit(cluster) or inf, cluster.max_workers()
+    times = {row.sid: migration_time([row.memory], link, limit, workers) for row in vms}
     for node in site.nodes.names:
-        seconds[node] = migration_time([row.memory for row in vms if row.node == node and row.ha_state], *rates)
-    slow = {name: long for name, long in seconds.items() if long > IN_MARKS}
+        sizes = [row.memory for row in vms if row.node == node and row.ha_state]
+        times[node] = migration_time(sizes, link, limit, workers)
+    slow = {name: seconds for name, seconds in times.items() if seconds > IN_MARKS}
     memory = {row.sid: row.memory for row in vms}
-    return replace(pace, migrations=slow, memory=memory, link=link, limit=rates[1], workers=rates[2])
+    return replace(pace, migrations=slow, memory=memory, link=link, limit=limit, workers=workers)

@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
-from itertools import chain, islice
+from itertools import chain, islice, product
 
 from pytest_pveha.errors import PreflightRefused, SiteError
 from pytest_pveha.faults.catalogue import by_kind
 from pytest_pveha.faults.fault import Fault
+from pytest_pveha.faults.prerequisites import Prerequisites
+from pytest_pveha.handles.node import Node
 from pytest_pveha.handles.site import Site
 from pytest_pveha.inventory import InventoryFile, grants
 from pytest_pveha.observe.observer import Observer
@@ -57,16 +59,29 @@ def ask_faults(inventory: InventoryFile, observer: Observer, unusable: Collectio
         found += chain(*victims.each(partial(equipment.lacks, needs, unusable=unusable)).values())
     found = _by_program(found)
     of_programs = [why for why in found if why.code == PROGRAM_MISSING.name]
-    of_ways = [why for why in found if why not in of_programs]
+    of_ways = [why for why in found if why.code != PROGRAM_MISSING.name]
     yield from _answers(PROGRAMS, of_programs, "all are installed")
-    switched = sorted({name for needs in declared for node in victims for name in needs.switched(site, node)})
-    switched = [name for name in switched if name not in unusable]
-    if of_ways or (switched and not of_programs and not site.without_dead_men):
+    switched = sorted(_switched_nodes(site, declared, victims).difference(unusable))
+    all_were_asked = not of_programs and not site.without_dead_men
+    if of_ways or (switched and all_were_asked):
         yield from _answers(WAYS, _by_way(of_ways), f"enough nodes reach the BMC or PDU of {', '.join(switched)}")
+    yield from _vmids_for_restores(declared, observer)
+
+
+def _switched_nodes(site: Site, declared: Iterable[Prerequisites], victims: Iterable[Node]) -> set[str]:
+    """Return the nodes whose power these faults may switch, if they hit any of the victims."""
+    names: set[str] = set()
+    for needs, victim in product(declared, victims):
+        names.update(needs.switched(site, victim))
+    return names
+
+
+def _vmids_for_restores(declared: Iterable[Prerequisites], observer: Observer) -> list[PreflightAnswer]:
     try:
-        yield from refusing_some(RESTORES, filter(None, (needs.free_vmid(observer) for needs in declared)))
+        findings = [needs.free_vmid(observer) for needs in declared]
     except SiteError as error:
-        yield PreflightAnswer("cant_tell", RESTORES, str(error), refuses_some=True)
+        return [PreflightAnswer("cant_tell", RESTORES, str(error), refuses_some=True)]
+    return refusing_some(RESTORES, filter(None, findings))
 
 
 def _by_program(findings: Sequence[Finding]) -> list[Finding]:
@@ -89,9 +104,14 @@ def _by_way(findings: Sequence[Finding]) -> list[Finding]:
         key = finding.fields.get("device", finding.headline), finding.subject, finding.details
         alike.setdefault(key, []).append(finding)
     merged = []
-    for (device, victim, details), (first, *others) in alike.items():
-        nodes = sorted({name for one in (first, *others) for name in one.fields.get("nodes", ())})
-        merged.append(OUT_OF_REACH(victim, details, device=device, nodes=nodes) if others else first)
+    for (device, victim, details), group in alike.items():
+        if len(group) == 1:
+            merged += group
+            continue
+        nodes: set[str] = set()
+        for finding in group:
+            nodes.update(finding.fields.get("nodes", ()))
+        merged.append(OUT_OF_REACH(victim, details, device=device, nodes=sorted(nodes)))
     return merged
 
 

@@ -7,8 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import asdict, dataclass
-from functools import reduce
-from operator import or_
 
 from pytest_pveha.faults.fault import Effect
 from pytest_pveha.observe.failover.evacuation import Evacuation
@@ -50,13 +48,7 @@ class Rates:
         if self._leaves(guest) and Effect.MOVE in effects:
             cost += self._move(guest) + self._move(guest)
         else:
-            ways = [
-                self._shutdown(guest, effect, handling)
-                for effect in {Effect.REBOOT, Effect.POWER_OFF}.intersection(effects)
-                for policy in self.policies
-                for handling in handlings(policy, reboot=effect is Effect.REBOOT)
-            ]
-            cost += reduce(or_, ways, Cost())
+            cost += self._worst_shutdown(guest, effects)
         if Effect.CRASH in effects:
             cost += Cost(crashes=1) + self._without_node(guest, FAILOVER)
         return cost
@@ -64,15 +56,25 @@ class Rates:
     def of_guest_fault(self, guest: PlacedGuest, strike: Strike) -> Cost:
         """Return the cost of the faults that are aimed at the guest itself."""
         cost = Cost()
-        if Effect.CRASH in strike.taken.on_guests:
+        if Effect.CRASH in strike.footprint.on_guests:
             cost += Cost(crashes=1) + self._down(guest, ha_timers.ROUND)
-        if Effect.MOVE in strike.taken.on_guests and strike.taken.tours:
-            cost = sum([self._move(guest)] * 2 * (len(self.scene.nodes) - 1), cost)
-        elif Effect.MOVE in strike.taken.on_guests:
+        if Effect.MOVE in strike.footprint.on_guests and strike.footprint.tours:
+            for _ in range(len(self.scene.nodes) - 1):  # to each other node, and home again
+                cost += self._move(guest) + self._move(guest)
+        elif Effect.MOVE in strike.footprint.on_guests:
             cost += self._restart(guest) + self._move(guest)
-        if Effect.OFFLINE in strike.taken.on_guests:
+        if Effect.OFFLINE in strike.footprint.on_guests:
             cost += Cost(downtime=round(strike.seconds))
         return cost
+
+    def _worst_shutdown(self, guest: PlacedGuest, effects: Collection[Effect]) -> Cost:
+        """Return the most that a clean shutdown among these effects may cost, under any of the policies."""
+        worst = Cost()
+        for effect in {Effect.REBOOT, Effect.POWER_OFF}.intersection(effects):
+            for policy in self.policies:
+                for handling in handlings(policy, reboot=effect is Effect.REBOOT):
+                    worst |= self._shutdown(guest, effect, handling)
+        return worst
 
     def _shutdown(self, guest: PlacedGuest, effect: Effect, handling: Handling) -> Cost:
         """Return the cost of a node's clean shutdown."""
@@ -132,19 +134,17 @@ def price(strikes: Iterable[Strike], rates: Rates, emptied: Iterable[tuple[Evacu
         emptied: each evacuation, with the seconds for which it lasts.
     """
     guests = rates.scene.guests
-    each, total = dict.fromkeys((guest.id for guest in guests), Cost()), Cost()
+    each = {guest.id: Cost() for guest in guests}
+    total = Cost()
     stalls = 0
     for strike in strikes:
         stalls += strike.stalls
-        with_node, all_with_nodes = _with_their_nodes(strike, rates)
-        targets = filter(None, map(rates.scene.guest, strike.guests))
-        aimed = {guest.id: rates.of_guest_fault(guest, strike) for guest in targets}
-        for sid in with_node.keys() | aimed.keys():
-            one, other = with_node.get(sid, Cost()), aimed.get(sid, Cost())
-            each[sid] += one | other if strike.taken.combined else one + other
-        total += all_with_nodes + Cost.worst(aimed.values(), 1 if strike.taken.combined else len(aimed))
+        by_guest, together = _of_strike(strike, rates)
+        for sid, cost in by_guest.items():
+            each[sid] += cost
+        total += together
     for evacuation, seconds in emptied:
-        for guest in filter(None, map(rates.scene.guest, evacuation.guests)):
+        for guest in _running(evacuation.guests, rates.scene):
             cost = rates.of_evacuation(guest, evacuation, seconds)
             each[guest.id] += cost
             total += cost
@@ -153,18 +153,36 @@ def price(strikes: Iterable[Strike], rates: Rates, emptied: Iterable[tuple[Evacu
     return Price(rows, total, Stalls(stalls, STALL, on_ceph) if stalls and on_ceph else None)
 
 
+def _running(sids: Iterable[str], scene: PlanScene) -> list[PlacedGuest]:
+    return list(filter(None, map(scene.guest, sids)))
+
+
+def _of_strike(strike: Strike, rates: Rates) -> tuple[dict[str, Cost], Cost]:
+    """Return what the strike costs each guest, and all guests together."""
+    with_node, all_with_nodes = _with_their_nodes(strike, rates)
+    aimed = {guest.id: rates.of_guest_fault(guest, strike) for guest in _running(strike.guests, rates.scene)}
+    combined = strike.footprint.combined
+    costs = {}
+    for sid in with_node.keys() | aimed.keys():
+        by_node, directly = with_node.get(sid, Cost()), aimed.get(sid, Cost())
+        costs[sid] = by_node | directly if combined else by_node + directly
+    return costs, all_with_nodes + Cost.worst(aimed.values(), 1 if combined else len(aimed))
+
+
 def _with_their_nodes(strike: Strike, rates: Rates) -> tuple[dict[str, Cost], Cost]:
     """Return what the faults on nodes cost each guest that may be there, and all guests together."""
+    if not strike.nodes:
+        return {}, Cost()
+    effects = strike.footprint.on_nodes
     costs: dict[str, Cost] = {}
     of_node: dict[str | None, Cost] = {}
-    for guest in rates.scene.guests if strike.nodes else ():
-        if guest.node is None or guest.node in strike.nodes:
-            cost = (
-                rates.of_site_reset(guest) if strike.resets_all else rates.of_node_fault(guest, strike.taken.on_nodes)
-            )
-            if Effect.DISKS_HANG in strike.taken.on_nodes and guest.id in rates.scene.on_ceph:
-                cost += Cost(downtime=round(strike.seconds))
-            costs[guest.id] = cost
-            of_node[guest.node] = of_node.get(guest.node, Cost()) + cost
+    for guest in rates.scene.guests:
+        if guest.node is not None and guest.node not in strike.nodes:
+            continue
+        cost = rates.of_site_reset(guest) if strike.resets_all else rates.of_node_fault(guest, effects)
+        if Effect.DISKS_HANG in effects and guest.id in rates.scene.on_ceph:
+            cost += Cost(downtime=round(strike.seconds))
+        costs[guest.id] = cost
+        of_node[guest.node] = of_node.get(guest.node, Cost()) + cost
     unplaced = of_node.pop(None, Cost())
     return costs, unplaced + Cost.worst(of_node.values(), strike.count)

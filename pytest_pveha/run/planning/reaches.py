@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
+from itertools import product
 
 from pytest_pveha.faults.ceph import PUBLIC, CephNetworkCut, OsdKilled, OsdLost
 from pytest_pveha.faults.fault import Act, CephLoss, GuestLoss, QuorumLoss, Reach
@@ -37,46 +38,61 @@ def ways(
     if "room" in test.footprint.targets and len(targets) < len(scene.nodes):
         # if another node must become CRM master first, the targets are several rooms, and only one of them is lost
         choices = [room for room in rooms if set(room) <= set(targets)] or choices
-    found = [way for chosen in choices for way in _ways(test, chosen, scene, osds_on)]
-    if not test.pin.emptied:
-        return found
-    return [tuple(replace(reach, guests=replace(reach.guests, evacuated=True)) for reach in way) for way in found]
+    found = []
+    for chosen in choices:
+        found += _ways(test, chosen, scene, osds_on)
+    if test.pin.emptied:
+        return [_after_evacuation(way) for way in found]
+    return found
+
+
+def _after_evacuation(way: Way) -> Way:
+    return tuple(replace(reach, guests=replace(reach.guests, evacuated=True)) for reach in way)
 
 
 def _ways(test: SuiteTest, targets: Sequence[str], scene: PlanScene, osds_on: OsdsOn) -> list[Way]:
-    taken = test.footprint
-    if taken.guest and taken.families == ("guest",):
-        return [(_beside(guests=GuestLoss(down=frozenset({taken.guest}))),)]
-    if taken.shuts_down or taken.loses_a_node:
+    footprint = test.footprint
+    if footprint.guest and footprint.families == ("guest",):
+        return [(_beside(guests=GuestLoss(down=frozenset({footprint.guest}))),)]
+    if footprint.shuts_down or footprint.loses_a_node:
         return _node_losses(test, targets, scene)
-    if QdeviceLoss.kind in taken.kinds:
+    if QdeviceLoss.kind in footprint.kinds:
         return [(_beside(quorum=QuorumLoss(device=True)),)]
     return [(_part_of(node, test, scene, osds_on),) for node in targets] or [(NOTHING,)]
 
 
 def _node_losses(test: SuiteTest, targets: Sequence[str], scene: PlanScene) -> list[Way]:
-    taken, kinds = test.footprint, test.footprint.kinds
+    """Return the ways of a test that takes nodes away."""
+    footprint = test.footprint
+    is_of_group = "room" in footprint.targets or "feed" in footprint.targets
+    if is_of_group or side_size(footprint.targets.get("minority", "")) > 1:
+        if len(targets) < len(scene.nodes):  # the group is known, and is lost at once
+            return [(_loss(test, *targets),)]
+        return [(_loss(test, node),) for node in targets]
+    if footprint.side or footprint.node or footprint.guest:
+        if footprint.losses > 1:
+            pairs = product(targets, scene.nodes)
+            return [(_loss(test, first), _loss(test, second)) for first, second in pairs if second != first]
+        return [(_loss(test, node),) for node in targets]
+    if footprint.site_reset:
+        return [(_loss(test, *targets, may_lose_quorum=True),)]
+    if Maintenance.kind in footprint.kinds:  # every node in turn
+        return [tuple(_loss(test, node) for node in targets)]
+    return [(_loss(test, node, may_lose_quorum=Partition.kind in footprint.kinds),) for node in targets]
 
-    def loss(*nodes: str, quorum: bool = False) -> Reach:
-        asked = frozenset(
-            (f"/nodes/{node}", "Sys.PowerMgmt") for node in nodes if kinds <= {*_SHUTDOWNS, Maintenance.kind}
-        )
-        cut = QuorumLoss(intended=quorum, splits=Partition.kind in kinds or kinds == {Isolation.kind})
-        guests = GuestLoss(moved_by_operator=test.by_operator)
-        return Reach(frozenset(nodes), quorum=cut, guests=guests, act=Act(privileges=asked))
 
-    if {"room", "feed"} & taken.targets.keys() or side_size(taken.targets.get("minority", "")) > 1:
-        known = len(targets) < len(scene.nodes)
-        return [(loss(*targets),)] if known else [(loss(node),) for node in targets]
-    if taken.side or taken.node or taken.guest:
-        if taken.losses > 1:
-            return [(loss(node), loss(second)) for node in targets for second in scene.nodes if second != node]
-        return [(loss(node),) for node in targets]
-    if taken.site_reset:
-        return [(loss(*targets, quorum=True),)]
-    if Maintenance.kind in kinds:  # every node in turn
-        return [tuple(loss(node) for node in targets)]
-    return [(loss(node, quorum=Partition.kind in kinds),) for node in targets]
+def _loss(test: SuiteTest, *nodes: str, may_lose_quorum: bool = False) -> Reach:
+    """Return the reach of the test's fault if it takes these nodes away."""
+    kinds = test.footprint.kinds
+    privileges = []
+    if kinds <= {*_SHUTDOWNS, Maintenance.kind}:
+        privileges = [(f"/nodes/{node}", "Sys.PowerMgmt") for node in nodes]
+    return Reach(
+        frozenset(nodes),
+        quorum=QuorumLoss(intended=may_lose_quorum, splits=Partition.kind in kinds or kinds == {Isolation.kind}),
+        guests=GuestLoss(moved_by_operator=test.by_operator),
+        act=Act(privileges=frozenset(privileges)),
+    )
 
 
 def _part_of(node: str, test: SuiteTest, scene: PlanScene, osds_on: OsdsOn) -> Reach:

@@ -29,6 +29,7 @@ from pytest_pveha.terms.finding import carried_by
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.production import empties_nodes
 
+_OURS = "Our API token"
 _SEES_STORAGE = "Datastore.Audit|Datastore.AllocateSpace"
 """Either privilege shows a storage (pve-storage 9.1.7, API2/Storage/Config.pm)."""
 _SEES_MAPPING = "Mapping.Audit|Mapping.Use|Mapping.Modify"
@@ -46,8 +47,7 @@ def ask_rights(inventory: InventoryFile, observer: Observer) -> Iterator[Preflig
     vms = [guest for guest in site.guests if GuestId.of(guest.sid).is_vm]
     if probed := [guest for guest in vms if guest.agent]:
         yield _line("may ask the guests' agents", site, partial(_on, probed, AGENT_ASKED))
-    if declared := {name for fault in granted_faults(inventory) for name in fault.prerequisites.privileges}:
-        on_nodes = {(f"/nodes/{node}", name) for node in site.nodes.names for name in declared}
+    if on_nodes := _for_faults(inventory, site):
         yield _line("may shut nodes down cleanly", site, lambda: on_nodes, blocks=False)
     if canaries := [guest for guest in vms if guest.canary]:  # containers are reached over SSH
         yield _line("may count the canaries' writes", site, partial(_on, canaries, AGENT_USED), blocks=False)
@@ -55,13 +55,14 @@ def ask_rights(inventory: InventoryFile, observer: Observer) -> Iterator[Preflig
     if inventory.model.test_guests is not None:
         yield _line("may use test guests", site, partial(_for_test_guests, inventory, site))
     if site.backups is not None and site.standby is None:
-        seen = answer_to(f"{_OURS} sees the guests' backups", partial(_backups, observer, site.backups), blocks=False)
-        yield seen
-        if site.backups.block.restore is not None and seen.verdict == "yes":
-            yield answer_to(f"{_OURS} may restore them", partial(_restores, observer, site.backups), blocks=False)
+        yield from _backup_lines(observer, site.backups)
 
 
-_OURS = "Our API token"
+def _backup_lines(observer: Observer, backups: Backups) -> Iterator[PreflightAnswer]:
+    seen = answer_to(f"{_OURS} sees the guests' backups", partial(_backups, observer, backups), blocks=False)
+    yield seen
+    if backups.block.restore is not None and seen.verdict == "yes":
+        yield answer_to(f"{_OURS} may restore them", partial(_restores, observer, backups), blocks=False)
 
 
 def _expiry(inventory: InventoryFile, site: Site) -> Iterator[PreflightAnswer]:
@@ -98,12 +99,24 @@ def _always(site: Site) -> Iterator[Right]:
         yield _path(sid), "VM.PowerMgmt"
 
 
+def _for_faults(inventory: InventoryFile, site: Site) -> set[Right]:
+    """Return the rights that the granted faults need on each node."""
+    rights: set[Right] = set()
+    for fault in granted_faults(inventory):
+        for privilege in fault.prerequisites.privileges:
+            rights.update((f"/nodes/{node}", privilege) for node in site.nodes.names)
+    return rights
+
+
 def _for_test_guests(inventory: InventoryFile, site: Site) -> Iterator[Right]:
     """Yield the rights to watch test guests and to write in them, and to move production guests without HA."""
     assert inventory.model.test_guests is not None
     for sid in inventory.own_ids or [f"vm:{inventory.model.test_guests.ids[0]}"]:
-        yield from ((_path(sid), privilege) for privilege in ("VM.Audit", "VM.PowerMgmt", AGENT_USED))
-    for sid, row in site.cluster.guests().items() if empties_nodes(inventory.production) else ():
+        for privilege in ("VM.Audit", "VM.PowerMgmt", AGENT_USED):
+            yield _path(sid), privilege
+    if not empties_nodes(inventory.production):
+        return
+    for sid, row in site.cluster.guests().items():
         if row.status == "running" and row.ha_state in (None, "ignored"):
             yield _path(sid), "VM.Migrate"
 
@@ -148,12 +161,13 @@ def _restores(observer: Observer, backups: Backups) -> Answer:
         node = terms.node or (rows[guest.sid].node if guest.sid in rows else next(iter(site.nodes.names)))
         storage = backups_with(site, guest.sid)
         node = node_with_newest(site, storage, guest.sid, node)
-        if not (backups_of := storage.of(guest.sid, node)):
+        if not (newest_first := storage.of(guest.sid, node)):
             continue  # ask_backups() reports guests without a backup
+        newest = newest_first[0]
         copy = str(GuestId(GuestId.of(guest.sid).kind, str(terms.ids[0])))
-        if backups_of[0].key and not storage.key_on(site.nodes[node]):
+        if newest.key and not storage.key_on(site.nodes[node]):
             raise SiteError(f"the backup of {guest.sid} is encrypted, and {node} has no key to read its configuration")
-        settings = backups.settings(backups_of[0], node)
+        settings = backups.settings(newest, node)
         inside = AGENT_USED if guest.canary or terms.runs_programs(guest.sid) else AGENT_ASKED
         if why := not_restorable(site, settings, copy, terms.storage, inside, [node]):
             refused.setdefault(why, []).append(guest.sid)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
+from itertools import chain
 
 from pytest_pveha.faults.fault import Effect
 from pytest_pveha.inventory import InventoryFile, grants
@@ -19,18 +20,22 @@ from pytest_pveha.scenario.roles import ROOM_ROLES, Fit, is_single, place_of, si
 class Strike:
     """Faults that hit each node and guest once at most."""
 
-    taken: Footprint
+    footprint: Footprint
     nodes: frozenset[str]
-    """Those that may be hit."""
+    """The nodes that may be hit."""
     count: int
     """How many of them are hit at most."""
     resets_all: bool
     """Whether they may all be down at once."""
     guests: frozenset[str]
-    """Those at which a fault may be aimed."""
+    """The guests at which a fault may be aimed."""
     seconds: float
     stalls: int = 0
     """How often they may take OSDs or their network away. That reaches every guest on Ceph, on whichever node."""
+
+    def joined(self, other: Strike) -> Strike:
+        """Return one strike for both, given that the other hits one node that this one hasn't."""
+        return replace(self, nodes=self.nodes | other.nodes, count=self.count + 1, stalls=self.stalls + other.stalls)
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,17 +66,11 @@ class Strikes:
                 yield from self._in_a_row(strike, rounds)
                 continue
             earlier = in_turn.get(test.of_all_roles)
-            if not place or strike.count > 1 or strike.guests or (earlier and place == 1):
+            takes_turns = place > 0 and strike.count <= 1 and not strike.guests
+            if not takes_turns or (earlier and place == 1):
                 yield strike
-            elif earlier:
-                in_turn[test.of_all_roles] = replace(
-                    earlier,
-                    nodes=earlier.nodes | strike.nodes,
-                    count=earlier.count + 1,
-                    stalls=earlier.stalls + strike.stalls,
-                )
             else:
-                in_turn[test.of_all_roles] = strike
+                in_turn[test.of_all_roles] = earlier.joined(strike) if earlier else strike
         yield from in_turn.values()
 
     def _rounds(self, test: SuiteTest) -> int:
@@ -80,36 +79,37 @@ class Strikes:
         A site's own test that names neither that number nor a target may loop over all nodes. That is a guess, so it
         must not make a consent's ``max_downtime`` refuse the run.
         """
-        taken, consent = test.footprint, self.inventory.model.consent
-        may_loop = test.has_no_limit and taken.on_nodes and not taken.targets and not taken.site_reset
+        footprint, consent = test.footprint, self.inventory.model.consent
+        may_loop = test.has_no_limit and footprint.on_nodes and not footprint.targets and not footprint.site_reset
         if may_loop and (consent is None or consent.max_downtime is None):
             return len(self.inventory.model.nodes)
-        return taken.in_a_row or 1
+        return footprint.in_a_row or 1
 
     def _in_a_row(self, strike: Strike, rounds: int) -> list[Strike]:
         """Return a strike for each round. Guests move in between, so a round may hit those of all earlier ones."""
-        if strike.taken.on_nodes:
+        if strike.footprint.on_nodes:
             nodes = frozenset(filter(self._may_hit, self.inventory.model.nodes))
-            stalls = strike.stalls if strike.taken.targets else min(strike.stalls, 1)
+            stalls = strike.stalls if strike.footprint.targets else min(strike.stalls, 1)
             strike = replace(strike, nodes=nodes, count=strike.count * rounds, stalls=stalls)
         return [strike] * rounds
 
     def _strike(self, test: SuiteTest, subject: PlannedTest) -> Strike:
         assert test.declared is not None
-        taken = test.footprint
-        nodes, count = self._nodes(test, subject) if taken.on_nodes else ([], 0)
-        resets_all = taken.resets_all_nodes
-        if resets_all:
-            nodes, count = list(self.inventory.model.nodes), len(self.inventory.model.nodes)
-        aimed = [taken.guest] if taken.guest else [guest.id for guest in self.inventory.model.ha_guests]
+        footprint, model = test.footprint, self.inventory.model
+        nodes, count = self._nodes(test, subject) if footprint.on_nodes else ([], 0)
+        if footprint.resets_all_nodes:
+            nodes, count = list(model.nodes), len(model.nodes)
+        guests = []
+        if footprint.on_guests:
+            guests = [footprint.guest] if footprint.guest else [guest.id for guest in model.ha_guests]
         return Strike(
-            taken,
-            frozenset(filter(self._may_hit, nodes)),
-            count,
-            resets_all,
-            frozenset(filter(self._may_hit, aimed if taken.on_guests else ())),
-            test.declared.expected,
-            stalls=count if taken.on_nodes - {Effect.MOVE} else taken.stalls,
+            footprint,
+            nodes=frozenset(filter(self._may_hit, nodes)),
+            count=count,
+            resets_all=footprint.resets_all_nodes,
+            guests=frozenset(filter(self._may_hit, guests)),
+            seconds=test.declared.expected,
+            stalls=count if footprint.on_nodes - {Effect.MOVE} else footprint.stalls,
         )
 
     def _nodes(self, test: SuiteTest, subject: PlannedTest) -> tuple[list[str], int]:
@@ -121,13 +121,15 @@ class Strikes:
             return [node for node in nodes if subject.fit(node) < Fit.LACKING], 1
         if test.role in ROOM_ROLES:
             sides = [members for room, members in rooms.items() if room != third_room(rooms)]
-            return [node for side in sides for node in side], max(map(len, sides), default=0)
+            return list(chain(*sides)), max(map(len, sides), default=0)
         if test.role:
             return nodes, side_size(test.role)
         if test.marked("tiebreaker_node"):
             return rooms[third_room(rooms)], 1
         named = [name for name in candidates(self.inventory, self.scene, subject) if name in nodes] or nodes
-        return named, len(named) // 2 if test.marked("even") else len(named)
+        if test.marked("even"):  # the cluster is split into halves
+            return named, len(named) // 2
+        return named, len(named)
 
     def _may_hit(self, target: str) -> bool:
         """Return whether the consent lets a fault hit that node or guest. Without one, the plan is for asking."""

@@ -19,7 +19,7 @@ from pytest_pveha.terms.system import System
 
 
 class Targets:
-    """The first question reaches the site, and raises a PvehaError if that doesn't respond."""
+    """Asks the site about possible targets. The first question connects, and raises a PvehaError if that fails."""
 
     def __init__(self, inventory: InventoryFile, of: str, stack: ExitStack) -> None:
         self._inventory, self._of, self._stack = inventory, of, stack
@@ -72,6 +72,7 @@ def sharing_a_storage(site: Site, sid: str) -> list[str]:
             return None
 
     used = in_parallel(homes, storages)
-    if not (failed := used.get(sid)):
+    suspect = used.get(sid)
+    if not suspect:
         return []
-    return [guest for guest, its in used.items() if its is None or its & failed]
+    return [guest for guest, its_storages in used.items() if its_storages is None or its_storages & suspect]

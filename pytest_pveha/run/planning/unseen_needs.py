@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from pytest_pveha.inventory import InventoryFile
@@ -60,9 +60,8 @@ def _recovered(cluster: ClusterState, inventory: InventoryFile) -> Iterator[Reco
             guest, hardware = watched[sid], cluster.hardware(sid)
             storages = {drive.storage for drive in hardware.drives if not drive.medium} if hardware else set()
             has_network_probe = bool(guest.probes or guest.slow_ports or guest.hosts)
-            yield RecoveredGuest(
-                sid, node, outcome.nodes, storages, not guest.shows_only_its_process, has_network_probe
-            )
+            responds = not guest.shows_only_its_process
+            yield RecoveredGuest(sid, node, outcome.nodes, storages, responds, has_network_probe)
 
 
 def unseen_needs(
@@ -71,11 +70,11 @@ def unseen_needs(
     untried: Iterable[Trial],
     tried_storages: Collection[str],
 ) -> Iterator[Finding]:
-    """Yield the same. What no test guest shows, production may show by running on that node.
+    """Yield a finding for each need that neither a test guest nor production itself shows on a recovery node.
 
     Args:
         untried: the networks and the hardware that the trials leave out.
-        tried_storages: those with a test guest.
+        tried_storages: the storages that get a test guest.
     """
     targets: dict[str, str] = {}
     restarts: set[str] = set()
@@ -85,23 +84,43 @@ def unseen_needs(
 
     by_sid = {guest.sid: guest for guest in guests}
     for trial in untried:
-        for guest in (by_sid[sid] for sid in trial.guests if sid in by_sid):
-            target = targets.get(guest.sid)
+        for sid in trial.guests:
+            if sid not in by_sid:
+                continue
             if trial.what == "network":
-                if node := _other_than(guest, target if guest.has_network_probe else None):
-                    yield NOT_TRIED(guest.sid, trial.detail, need=f"network {trial.subject}", node=node)
-            # a restored copy boots on the first recovery node
-            elif node := _other_than(guest, target if guest.sid in restarts else guest.recovery_nodes[0]):
-                yield NOT_TRIED(guest.sid, trial.detail, need="hardware", node=node).advising(_FOR_HARDWARE)
+                yield from _unseen_network(by_sid[sid], trial, targets.get(sid))
+            else:
+                yield from _unseen_hardware(by_sid[sid], trial, targets.get(sid), restarts=sid in restarts)
+    yield from _unseen_storages(guests, targets, tried_storages)
 
-    in_use: dict[str, set[str]] = {}
+
+def _unseen_network(guest: RecoveredGuest, trial: Trial, moves_to: str | None) -> Iterator[Finding]:
+    """Yield a finding unless the guest's own probe shows the network on its only recovery node."""
+    seen_on = moves_to if guest.has_network_probe else None
+    if node := _other_than(guest, seen_on):
+        yield NOT_TRIED(guest.sid, trial.detail, need=f"network {trial.subject}", node=node)
+
+
+def _unseen_hardware(guest: RecoveredGuest, trial: Trial, moves_to: str | None, *, restarts: bool) -> Iterator[Finding]:
+    """Yield a finding unless the guest or its restored copy boots on its only recovery node."""
+    boots_on = moves_to if restarts else guest.recovery_nodes[0]  # a restored copy boots on the first one
+    if node := _other_than(guest, boots_on):
+        yield NOT_TRIED(guest.sid, trial.detail, need="hardware", node=node).advising(_FOR_HARDWARE)
+
+
+def _unseen_storages(
+    guests: Sequence[RecoveredGuest], targets: Mapping[str, str], tried_storages: Collection[str]
+) -> Iterator[Finding]:
+    """Yield a finding for each storage of a guest that no responding guest uses on one of its recovery nodes."""
+    used_on: dict[str, set[str]] = {}
     for guest in guests:
-        for storage in guest.storages if guest.responds else ():
-            in_use.setdefault(storage, set()).update((guest.home, targets.get(guest.sid, guest.home)))
+        if guest.responds:
+            for storage in guest.storages:
+                used_on.setdefault(storage, set()).update((guest.home, targets.get(guest.sid, guest.home)))
     for guest in guests:
-        for storage in sorted({*guest.storages}.difference(tried_storages)):
-            if nodes := sorted({*guest.recovery_nodes} - in_use.get(storage, set())):
-                yield NOT_TRIED(guest.sid, need=f"storage {storage}", node=nodes[0]).advising(_FOR_STORAGE)
+        for storage in sorted(set(guest.storages).difference(tried_storages)):
+            if unseen_on := set(guest.recovery_nodes) - used_on.get(storage, set()):
+                yield NOT_TRIED(guest.sid, need=f"storage {storage}", node=min(unseen_on)).advising(_FOR_STORAGE)
 
 
 def _other_than(guest: RecoveredGuest, seen_on: str | None) -> str | None:

@@ -14,8 +14,12 @@ from pytest_pveha.terms.run_plan import RunPlan
 def to_come_first(selected: Sequence[SuiteTest], others: Sequence[SuiteTest]) -> list[SuiteTest]:
     """Return those of the other tests that try the watchdogs for which the selected ones wait."""
     roles = {test.role for test in selected if test.footprint.waits_for_watchdog}
-    trying = [test for test in others if roles and test.footprint.tries_watchdog]
-    return [test for test in trying if test.role == "other-1" or roles != {"other-1"}]
+    if not roles:
+        return []
+    trying = [test for test in others if test.footprint.tries_watchdog]
+    if roles == {"other-1"}:
+        return [test for test in trying if test.role == "other-1"]
+    return trying
 
 
 def counted_on(tests: Sequence[SuiteTest], inventory: InventoryFile) -> list[SuiteTest]:
@@ -26,21 +30,28 @@ def counted_on(tests: Sequence[SuiteTest], inventory: InventoryFile) -> list[Sui
 def untried(document: RunPlan, tests: Sequence[SuiteTest], history: History) -> Iterator[str]:
     """Yield a sentence if one of these tests, which will run in this order, waits for an untried watchdog."""
     targets = {test.id: set(test.target_names) for test in document.tests}
-    hosts = {
-        node
-        for node, guests in document.down.items()
-        if document.unplaced or any(guest.ha and not guest.test_guest for guest in guests)
-    }
+    hosts = _production_hosts(document)
     trying = [test for test in tests if test.footprint.tries_watchdog]
-    possible = hosts & set().union(*(targets[test.id] for test in trying))
-    # each role takes another node
-    tried = possible if len({test.role for test in trying}) >= len(possible) else set()
-    tried = tried | history.agenda.tried_watchdogs
-    found: set[str] = set()
+    may_be_tried: set[str] = set()
+    for test in trying:
+        may_be_tried |= targets[test.id] & hosts
+    tried = set(history.agenda.tried_watchdogs)
+    if len({test.role for test in trying}) >= len(may_be_tried):  # each role takes another node
+        tried |= may_be_tried
+    at_risk: set[str] = set()
     for test in tests:
         if test in trying and len(targets[test.id]) == 1:
             tried |= targets[test.id]
         elif test.footprint.waits_for_watchdog and not test.pin.emptied:
-            found |= (targets[test.id] & hosts) - tried
-    if found:
-        yield f"The watchdog is untried on {', '.join(sorted(found))}. If it fails in a test, HA guests run twice."
+            at_risk |= (targets[test.id] & hosts) - tried
+    if at_risk:
+        yield f"The watchdog is untried on {', '.join(sorted(at_risk))}. If it fails in a test, HA guests run twice."
+
+
+def _production_hosts(document: RunPlan) -> set[str]:
+    """Return the plan's targets that may run production's HA guests: all, if some guest's node isn't known."""
+    hosts = set()
+    for node, guests in document.down.items():
+        if document.unplaced or any(guest.ha and not guest.test_guest for guest in guests):
+            hosts.add(node)
+    return hosts
