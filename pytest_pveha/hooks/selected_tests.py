@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Collection, Generator, Iterator, Mapping, Sequence, Set
+from collections.abc import Collection, Generator, Iterable, Iterator, Mapping, Sequence, Set
 from contextlib import suppress
 from functools import cached_property
-from itertools import pairwise
+from itertools import chain, pairwise
 from math import ceil
 from pathlib import Path
 from typing import Any, Literal, cast
@@ -35,7 +35,7 @@ from pytest_pveha.run.planning.estimate import seconds_of
 from pytest_pveha.run.planning.pace import Pace, read_pace
 from pytest_pveha.run.planning.planned_tests import to_prove
 from pytest_pveha.run.planning.planner import only_plans
-from pytest_pveha.run.planning.targets import targets_asked
+from pytest_pveha.run.planning.targets import Targets, targets_asked
 from pytest_pveha.run.planning.trials import ungranted_rows
 from pytest_pveha.run.present import look
 from pytest_pveha.run.read_only import visited
@@ -97,8 +97,15 @@ def suite_tests(items: list[pytest.Item]) -> list[SuiteTest]:
 
 def _take_places(items: list[pytest.Item], old: list[SuiteTest], new: list[SuiteTest]) -> None:
     """Put the new tests, which may be fewer, into the places of the old ones. Other items stay where they are."""
-    places, ordered = {test.item for test in old}, (test.item for test in new)
-    items[:] = list(filter(None, (next(ordered, None) if item in places else item for item in items)))
+    places = {test.item for test in old}
+    waiting = iter(new)
+    arranged = []
+    for item in items:
+        if item not in places:
+            arranged.append(item)
+        elif (test := next(waiting, None)) is not None:
+            arranged.append(test.item)
+    items[:] = arranged
 
 
 def _take_turns(tests: list[SuiteTest]) -> bool:
@@ -159,22 +166,27 @@ class SelectedTests:
 
     def pytest_generate_tests(self, metafunc: pytest.Metafunc) -> None:
         """Parametrise a test with the targets that the inventory names."""
-        marker = metafunc.definition.get_closest_marker("roles")
-        roles = marker.args if marker else ROLES
-        unlimited = self._every_target or only_reads(metafunc.definition)
-        # the surplus of the scope covering goes later
-        every = unlimited or self._takes_every_node(metafunc)
-        names = targets(self._inventory, "all" if every else self.scope, roles) if self._inventory else {}
-        if self._inventory is not None and not every and self.scope != "all" and uses_our(metafunc, "guest"):
-            unsuited = self._unsuited.get(metafunc.definition.nodeid, set())
-            names["guest"] = self._guests(metafunc.definition, lambda sid: sid not in unsuited)
-        if self._inventory is not None and uses_our(metafunc, "guest"):
-            names["guest"] = [*self._own_guests(metafunc.definition, self._inventory, every=every), *names["guest"]]
-        if self._inventory is not None and uses_our(metafunc, "node") and not unlimited:
-            names["node"] = self._nodes(metafunc.definition, self._inventory) or names["node"]
+        names = self._targets(metafunc, self._inventory) if self._inventory is not None else {}
         for fixture in PARAMETRISED:
             if uses_our(metafunc, fixture):
                 metafunc.parametrize(fixture, names.get(fixture, []), indirect=True)
+
+    def _targets(self, metafunc: pytest.Metafunc, inventory: InventoryFile) -> dict[str, list[str]]:
+        """Return the ids that each parametrised fixture gets in that test."""
+        function = metafunc.definition
+        marker = function.get_closest_marker("roles")
+        unlimited = self._every_target or only_reads(function)
+        every = unlimited or self._takes_every_node(metafunc)  # the surplus of the scope covering goes later
+        scope = "all" if every else self.scope
+        names = targets(inventory, scope, marker.args if marker else ROLES)
+        if uses_our(metafunc, "guest"):
+            if scope != "all":
+                unsuited = self._unsuited.get(function.nodeid, set())
+                names["guest"] = self._guests(function, lambda sid: sid not in unsuited)
+            names["guest"] = [*self._own_guests(function, inventory, every=every), *names["guest"]]
+        if uses_our(metafunc, "node") and not unlimited:
+            names["node"] = self._nodes(function, inventory) or names["node"]
+        return names
 
     def _takes_every_node(self, metafunc: pytest.Metafunc) -> bool:
         """Return whether the test gets a role for each node, although the scope is smaller."""
@@ -214,16 +226,9 @@ class SelectedTests:
                 if guest.id not in waived and may(guest.id):
                     return [guest.id]
 
-        block = inventory.model.backup
-        if block is not None and block.restore is not None and block.restore.budget is not None:
-            sids = [guest.id for guest in queue if not block.tiers or guest.tier in block.tiers]
-            known = {sid: seconds for sid in sids if (seconds := history.seconds.get(f"{test}[{sid}]"))}
-            counting = [sid for sid in sids if sid not in waived]
-            chosen = within_budget(
-                counting, block.restore.budget, known, lambda sid: self._pace.restores.get(sid, 0.0), may
-            )
-            if chosen or (sids and not counting):  # if none suits, the tests of one guest for each tier say why
-                return with_typed(guests, chosen | waived.intersection(sids), typed)
+        # if none suits, the tests of one guest for each tier say why
+        if in_budget := self._in_restore_budget(queue, waived, test, history, may):
+            return with_typed(guests, in_budget, typed)
 
         usual = with_typed(guests, of_each_tier(queue, may), typed)
         if not acceptance.is_chosen(self._config):
@@ -233,6 +238,24 @@ class SelectedTests:
             if guest.id not in restarting or guest.id in usual:
                 needed.append(guest.id)
         return list(filter(may, needed)) or usual
+
+    def _in_restore_budget(
+        self, queue: Sequence[Guest], waived: set[str], test: str, history: History, may: Suits
+    ) -> set[str]:
+        """Return the guests that fit into ``backup.restore.budget``, and the waived ones; none without a budget."""
+        assert self._inventory is not None
+        block = self._inventory.model.backup
+        if block is None or block.restore is None or block.restore.budget is None:
+            return set()
+        sids = [guest.id for guest in queue if not block.tiers or guest.tier in block.tiers]
+        timed = {sid: seconds for sid in sids if (seconds := history.seconds.get(f"{test}[{sid}]"))}
+        counting = [sid for sid in sids if sid not in waived]
+        chosen = within_budget(
+            counting, block.restore.budget, timed, lambda sid: self._pace.restores.get(sid, 0.0), may
+        )
+        if counting and not chosen:
+            return set()
+        return chosen | waived.intersection(sids)
 
     def _own_guests(self, function: pytest.Function, inventory: InventoryFile, *, every: bool) -> list[str]:
         """Return the test guests of a destructive test. A restore harms no guest, so it takes the site's own if any."""
@@ -258,8 +281,9 @@ class SelectedTests:
         """
         if only := self._config.getoption(NODE_OPTION):
             return [only] if only in inventory.model.nodes else []
-        choosy = self.scope != "all" and any(need.of == "node" for need in needs_of(function))
-        return [name for name in inventory.model.nodes if choosy and grants(inventory, target=name)]
+        if self.scope == "all" or not any(need.of == "node" for need in needs_of(function)):
+            return []
+        return [name for name in inventory.model.nodes if grants(inventory, target=name)]
 
     def pytest_pycollect_makemodule(self, module_path: Path, parent: pytest.Collector) -> pytest.Module | None:
         """Give the tests of installed suites the same ids however they are asked for.
@@ -318,14 +342,17 @@ class SelectedTests:
         self._own_tests.update(without_target(test.id) for test in tests if acceptance.is_own(test))
         for test in tests:
             _add_missing_mark(test)
-        codes = {test: why.RULED_OUT if test.ruled_out else why.NOT_APPLICABLE for test in tests if test.not_applicable}
-        self._leave_out(items, "not applicable", {test: code(why=test.not_applicable) for test, code in codes.items()})
+        reasons = {}
+        for test in tests:
+            if test.not_applicable:
+                code = why.RULED_OUT if test.ruled_out else why.NOT_APPLICABLE
+                reasons[test] = code(why=test.not_applicable)
+        self._leave_out(items, "not applicable", reasons)
         self._leave_out(items, "waived", {test: test.waived for test in suite_tests(items) if test.waived})
         for test in suite_tests(items):
             _ = test.declared  # a wrong mark is an error now, and not in the middle of a run
-        if (only_plans(config) or not config.option.collectonly) and any(
-            test.item.get_closest_marker("flaky") for test in tests
-        ):
+        plans_or_runs = only_plans(config) or not config.option.collectonly
+        if plans_or_runs and any(test.item.get_closest_marker("flaky") for test in tests):
             raise pytest.UsageError(f"{ONE_BY_ONE}; take away the mark flaky (it would break the site again)")
 
     def _keep_node(self, items: list[pytest.Item]) -> None:
@@ -345,26 +372,34 @@ class SelectedTests:
             return
         with suppress(PvehaError), targets_asked(inventory, "guest") as site:  # the plan or the run says what is wrong
             for name, tests in functions.items():
-                function, unsuited = cast("pytest.Function", tests[0].item), set[str]()
+                self._replace_guests(items, name, tests, site)
 
-                def suits(sid: str, test: SuiteTest = tests[0], unsuited: set[str] = unsuited) -> bool:
-                    unsuited.update([] if site.has(test.needs, sid) else [sid])
-                    return sid not in unsuited
+    def _replace_guests(self, items: list[pytest.Item], name: str, tests: list[SuiteTest], site: Targets) -> None:
+        """Replace those tests of the function ``name`` whose guests are no longer chosen once the site is asked."""
+        assert self._inventory is not None
+        function, needs = cast("pytest.Function", tests[0].item), tests[0].needs
+        unsuited: set[str] = set()
 
-                before = self._guests(function, lambda sid: True)
-                if len(before) == len(inventory.model.ha_guests) and not acceptance.is_chosen(self._config):
-                    continue
-                if backup in needs_of(function):
-                    self._systems[name] = site.systems()
-                now = self._guests(function, suits)
-                dropped, added = {*before} - {*now}, {*now} - {*before}
-                if gone := [test.item for test in tests if test.params["guest"] in dropped]:
-                    self._unsuited[name] = unsuited
-                    new = suite_tests(parametrised_again(function))
-                    taken = [test.item for test in new if test.params["guest"] in added]
-                    self._interpret(self._config, taken)
-                    place = items.index(gone[0])
-                    items[place:] = [*taken, *(item for item in items[place:] if item not in gone)]
+        def suits(sid: str) -> bool:
+            if not site.has(needs, sid):
+                unsuited.add(sid)
+            return sid not in unsuited
+
+        before = self._guests(function, lambda sid: True)
+        if len(before) == len(self._inventory.model.ha_guests) and not acceptance.is_chosen(self._config):
+            return
+        if backup in needs_of(function):
+            self._systems[name] = site.systems()
+        now = self._guests(function, suits)
+        dropped, added = set(before) - set(now), set(now) - set(before)
+        old_items = [test.item for test in tests if test.params["guest"] in dropped]
+        if not old_items:
+            return
+        self._unsuited[name] = unsuited
+        new_items = [test.item for test in suite_tests(parametrised_again(function)) if test.params["guest"] in added]
+        self._interpret(self._config, new_items)
+        place = items.index(old_items[0])
+        items[place:] = new_items + [item for item in items[place:] if item not in old_items]
 
     def _keep_preset(self, items: list[pytest.Item]) -> None:
         """Remove the destructive tests that aren't part of the preset."""
@@ -648,10 +683,8 @@ class SelectedTests:
         """Replace the destructive tests by those that the campaign draws from them."""
         breaking = [test for test in suite_tests(items) if test.declared is not None]
         self._not_drawn = {test.id for test in breaking if not granted(test, inventory)}
-        drawn = [
-            (step, step_of(item, step))
-            for step, item in campaign.of([test.item for test in breaking if test.id not in self._not_drawn])
-        ]
+        candidates = [test.item for test in breaking if test.id not in self._not_drawn]
+        drawn = [(step, step_of(item, step)) for step, item in campaign.of(candidates)]
         self.steps = {item.nodeid: step for step, item in drawn}
         replaced = {test.item for test in breaking}
         items[:] = [item for item in items if item not in replaced] + [item for _, item in drawn]
@@ -731,30 +764,20 @@ class SelectedTests:
         assert self._inventory is not None
         destructive = any(not test.only_looks for test in selected)
         rows = self._left_out
-        listed = {plain(test.id) for test in selected} | {row["id"] for some in rows.values() for row in some}
+        selected_ids = {plain(test.id) for test in selected}
+        listed = selected_ids | {row["id"] for row in chain(*rows.values())}
         every = suite_tests(list(every_test(session)))
         others = {test.id: test for test in [*self._deselected, *every]}
-        self._refuse_waivers(session, self._inventory, {plain(test.id) for test in selected} | others.keys())
+        self._refuse_waivers(session, self._inventory, selected_ids | others.keys())
         omitted = [test for test in others.values() if test.id not in listed and test.not_applicable is None]
         # the gate asks what the readiness tests ask, so a destructive run may do without them
         missed = [test for test in omitted if not test.only_looks or test.is_unmarked or not destructive]
-        not_selected = (
-            [test.row(self._why_omitted(test)) for test in missed] + rows["not collected"] + rows["not selected"]
-        )
-        if SCOPES.index(self.scope) < SCOPES.index(self._default_scope):
-            not_selected += [
-                why.row(f"scope: {target}", target, why.OUTSIDE_SCOPE(scope=self.scope))
-                for target in left_out(self._inventory, self.scope)
-            ]
-        if any(place_of(test.role) for test in selected):
-            not_selected += [
-                why.row(f"consent: node {name}", f"node {name}", why.NODE_NOT_GRANTED(node=name))
-                for name in self._inventory.model.nodes
-                if not grants(self._inventory, target=name)
-            ]
+        not_selected = [test.row(self._why_omitted(test)) for test in missed]
+        not_selected += rows["not collected"] + rows["not selected"]
+        not_selected += self._targets_left_out(selected, self._inventory)
         listed |= {row["id"] for row in not_selected}
-        not_granted = {row["id"] for row in rows["not granted"]}
-        known = [one for one in {**others, **{one.id: one for one in selected}}.values() if one.id not in not_granted]
+        left_to_the_gate = [test.row(why.ONLY_LOOKS()) for test in omitted if test.id not in listed]
+        known = others | {test.id: test for test in selected}
         steps = [(step, name) for name, step in self.steps.items()]
         staging = self._staged.staging if self._staged and destructive else Staging()
         return Plan(
@@ -764,15 +787,30 @@ class SelectedTests:
             not_applicable=rows["not applicable"],
             waived=rows["waived"],
             unprovable=rows["unprovable"],
-            not_asked=[*(test.row(why.ONLY_LOOKS()) for test in omitted if test.id not in listed), *rows["covered"]],
+            not_asked=[*left_to_the_gate, *rows["covered"]],
             not_granted=[*rows["not granted"], *ungranted_rows(staging)],
-            wanted=to_prove([test for test in known if test.not_applicable is None], self._inventory),
+            wanted=to_prove(self._wanted(known.values()), self._inventory),
             history=self._history,
             destructive=destructive,
             draw=None if self.campaign is None else self.campaign.to_json(steps),
             staging=staging,
             purpose=self._purpose(every, self._inventory),
         )
+
+    def _targets_left_out(self, selected: list[SuiteTest], inventory: InventoryFile) -> Iterator[dict[str, Any]]:
+        """Yield a row for each target that the usual scope has and this one lacks, or that the consent keeps out."""
+        if SCOPES.index(self.scope) < SCOPES.index(self._default_scope):
+            for target in left_out(inventory, self.scope):
+                yield why.row(f"scope: {target}", target, why.OUTSIDE_SCOPE(scope=self.scope))
+        if any(place_of(test.role) for test in selected):
+            for name in inventory.model.nodes:
+                if not grants(inventory, target=name):
+                    yield why.row(f"consent: node {name}", f"node {name}", why.NODE_NOT_GRANTED(node=name))
+
+    def _wanted(self, tests: Iterable[SuiteTest]) -> list[SuiteTest]:
+        """Return the tests that apply to the site, without those that were left out as not granted."""
+        not_granted = {row["id"] for row in self._left_out["not granted"]}
+        return [test for test in tests if test.id not in not_granted and test.not_applicable is None]
 
     def _purpose(self, every: list[SuiteTest], inventory: InventoryFile) -> Purpose:
         """Return what the run is for. Its tests decide that, whichever options have selected them."""
