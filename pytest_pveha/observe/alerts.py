@@ -102,10 +102,8 @@ class AlertListener:
     def _compare(self, alerts: Sequence[Alert], answered: Instant) -> None:
         """Write what is new and what has ended. An alert that returns, as after a restart of the source, isn't new."""
         known = self._named
-        self._named = {
-            one.text: known[one.text] if one.text in known else tuple(self._names.subjects_in(one.text))
-            for one in alerts
-        }
+        texts = [alert.text for alert in alerts]
+        self._named = {text: known[text] if text in known else tuple(self._names.subjects_in(text)) for text in texts}
         listed = {(alert.id, alert.started, self._named[alert.text]): alert for alert in alerts}
         for key in sorted(self._open - listed.keys()):
             AlertEnd(self._lines[key].number, answered.mono).write_to(self._write)

@@ -47,7 +47,7 @@ def no(saw: str) -> Answer:
 def wrong(finding: Finding, *more: Finding) -> Answer:
     """A check found this. It can't tell if none of the findings is an observation."""
     findings = (finding, *more)
-    seen = any(one.verdict == "rejected" for one in findings)
+    seen = any(found.verdict == "rejected" for found in findings)
     return Answer("no" if seen else "cant_tell", in_words(findings, len(findings)), findings=findings)
 
 
@@ -74,7 +74,7 @@ def not_there() -> Answer:
 
 def together(answers: Mapping[str, Answer], good: str) -> Answer:
     """Return one answer for several subjects: the worst, with what was seen of each that has it; else yes."""
-    for verdict, answer in (("no", no), ("cant_tell", cant_tell)):
+    for verdict, answer_with in (("no", no), ("cant_tell", cant_tell)):
         if reasons := [f"{name}: {answer.saw}" for name, answer in answers.items() if answer.verdict == verdict]:
-            return answer("; ".join(reasons))
+            return answer_with("; ".join(reasons))
     return yes(good)

@@ -92,20 +92,21 @@ def data_served(nodes: Nodes, mons: Nodes) -> Condition:
         if not mons:
             return yes(OUT_OF_SCOPE)
         observer.look()
-        teller = next((node for node in mons if observer.last(seen_name("mon", node=node.name)) == "in quorum"), None)
-        if teller is None:
+        mon = next((node for node in mons if observer.last(seen_name("mon", node=node.name)) == "in quorum"), None)
+        if mon is None:
             return cant_tell("no mon was seen in quorum")
         deadline = observer.site.clock.deadline
-        places = shell.places(teller, deadline(ASK))
-        pgs = shell.pgs(teller, deadline(ASK))
+        places = shell.places(mon, deadline(ASK))
+        pgs = shell.pgs(mon, deadline(ASK))
         if not pgs:
-            return cant_tell(f"{teller.name} told of no placement group")
+            return cant_tell(f"{mon.name} told of no placement group")
         if idle := [pg.id for pg in pgs if not serves(pg.state)]:
             return no(f"{len(idle)} of {len(pgs)} placement groups are not active")
-        hosts = {places[osd].host for pg in pgs for osd in pg.acting if osd in places}
+        acting = {osd for pg in pgs for osd in pg.acting}
+        hosts = {places[osd].host for osd in acting if osd in places}
         rooms = {node.room for node in nodes if node.name in hosts}
         saw = f"{len(pgs)} placement groups are active, on OSDs of {or_nobody(hosts)}"
-        return yes(saw) if rooms == {teller.room} else no(saw)
+        return yes(saw) if rooms == {mon.room} else no(saw)
 
     return Condition("Ceph serves all data from one room", ask, limit=ceph.PEERS)
 

@@ -24,7 +24,7 @@ def ask_beside(observer: Observer, names: Iterable[str], ask: Callable[[str], T]
     clock, waiting = observer.site.clock, set(names)
     answers: dict[str, T] = {}
 
-    def one(name: str) -> None:
+    def collect(name: str) -> None:
         try:
             answers[name] = ask(name)
         finally:
@@ -32,7 +32,7 @@ def ask_beside(observer: Observer, names: Iterable[str], ask: Callable[[str], T]
 
     with ExitStack() as tasks:
         for name in sorted(waiting):
-            tasks.callback(clock.spawn(f"beside-{name}", partial(one, name)).join)
+            tasks.callback(clock.spawn(f"beside-{name}", partial(collect, name)).join)
         due = max(observer.looked + round(every * SECOND), clock.now().mono + round(STEP * SECOND))
         while waiting:
             if clock.now().mono >= due:

@@ -251,7 +251,7 @@ def runs(copy: RestoredCopy) -> Condition:
 
 
 def started(copy: RestoredCopy, upid: str) -> Condition:
-    """The same, but waiting ends as soon as that start task has failed."""
+    """The copy's process runs. The wait ends early if the start task ``upid`` fails."""
     running = runs(copy)
 
     def ask(observer: Observer) -> Answer:
@@ -317,7 +317,7 @@ def _works_without_agent(observer: Observer, copy: RestoredCopy) -> bool:
 
 
 def still_up(copy: RestoredCopy) -> Condition:
-    """The same once more. It marks the end of the checks in the copy."""
+    """The copy is still up. This marks the end of the checks in the copy."""
     return replace(comes_up(copy), name=f"the copy of {copy.of.sid} is up after its checks")
 
 
@@ -382,7 +382,8 @@ def reaches(observer: Observer, copy: RestoredCopy, settings: Mapping[str, str])
     reasons += [f"{card} is up" for card in open_links(settings)]
     reasons += [f"{key} is set" for key in hazards(settings)]
     reasons += [f"{key} ({volume}) isn't its own volume" for key, volume in _foreign(observer, copy, settings).items()]
-    reasons += [f"it starts at boot ({settings['onboot']})"] if settings.get("onboot", "0") != "0" else []
+    if settings.get("onboot", "0") != "0":
+        reasons.append(f"it starts at boot ({settings['onboot']})")
     reasons += [f"the address {mac} is the original's" for mac in sorted(addresses(settings) & addresses(theirs))]
     if copy.tag not in re.split(r"[;, ]", settings.get("tags", "")):
         reasons.append(f"our tag is not on it ({settings.get('tags', 'none')})")

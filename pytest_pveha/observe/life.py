@@ -169,4 +169,8 @@ def booted_anew(observer: Observer, victim: Node) -> bool:
     """Whether the node's boot id has changed since the incident began."""
     changed = observer.change(f"boot_id/{victim.name}")
     now = observer.site.clock.now()
-    return changed is not None and changed[1] >= now.mono - (now.utc - round(observer.incident.since * SECOND))
+    if changed is None:
+        return False
+    _, first_seen = changed
+    incident_began = now.mono - (now.utc - round(observer.incident.since * SECOND))
+    return first_seen >= incident_began

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 from pytest_pveha.clock import READ as READ  # extensions import it from here
 from pytest_pveha.clock import SECOND, Instant
@@ -53,6 +53,12 @@ class View:
 
 
 Listener = Callable[[View], None]
+
+
+class _Reading(NamedTuple):
+    value: str
+    asked: int
+    """When it was last asked for (mono ns)."""
 
 
 class Observer:
@@ -126,7 +132,7 @@ class Observer:
         self.glances: list[Callable[[], None]] = []
         """What is also asked between two looks, because its changes must be timed more closely."""
         self._listening = False
-        self._last: dict[str, tuple[str, int]] = {}
+        self._last: dict[str, _Reading] = {}
         self._changes: dict[str, tuple[int, int]] = {}
         self._began: dict[str, int] = {}
         self._started: dict[str, int] = {}
@@ -314,7 +320,7 @@ class Observer:
             what = seen_name("process", sid, node.name)
             state = "running" if sid in processes.ages else "absent"
             if briefly and state == "absent" and what not in self._last:
-                self._last[what], self._began[what] = (state, asked.mono), asked.mono
+                self._last[what], self._began[what] = _Reading(state, asked.mono), asked.mono
             new = self.note(what, state, asked, answered, "ssh")
             if state == "absent":
                 continue
@@ -335,7 +341,7 @@ class Observer:
     def last(self, what: str) -> str | None:
         """Return the last value noted for that, or None."""
         seen = self._last.get(what)
-        return None if seen is None else seen[0]
+        return None if seen is None else seen.value
 
     def began(self, what: str) -> int | None:
         """When (mono ns) the present value was first seen; None if there is none."""
@@ -358,10 +364,10 @@ class Observer:
         asked for before the last one is ignored: a witness asks beside the test.
         """
         old = self._last.get(what)
-        if old is not None and asked.mono < old[1]:
+        if old is not None and asked.mono < old.asked:
             return False
-        self._last[what] = (value, asked.mono)
-        if old is not None and old[0] == value:
+        self._last[what] = _Reading(value, asked.mono)
+        if old is not None and old.value == value:
             return False
         self._began[what] = asked.mono
         was, low = old or (None, asked.mono)

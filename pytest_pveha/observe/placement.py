@@ -38,16 +38,20 @@ def by_the_rules(guests: Guests) -> Condition:
         absent = sorted(sid for sid in sids if sid not in where)
         if absent:
             return no(f"not started: {', '.join(absent)}")
-        may, untold = rightful(rules, online), rules.untold()
-        wrong = [
-            f"{sid} is on {where[sid]}, and by its rules belongs on {' or '.join(sorted(may[sid])) or 'no node'}"
-            for sid in sids
-            if sid in may and sid not in untold and where[sid] not in may[sid]
-        ]
-        wrong += [broken for together, kept in company(rules) if (broken := _parted_or_met(together, kept, where))]
-        if not wrong and (reasons := [untold[sid] for sid in sids if sid in untold]):
-            return cant_tell("; ".join(reasons))
-        return no("; ".join(wrong)) if wrong else yes(f"{guests_are(len(sids))} where the rules allow")
+        allowed, untold = rightful(rules, online), rules.untold()
+        wrong, unknown = [], []
+        for sid in sids:
+            if sid in untold:
+                unknown.append(untold[sid])
+            elif sid in allowed and where[sid] not in allowed[sid]:
+                homes = " or ".join(sorted(allowed[sid])) or "no node"
+                wrong.append(f"{sid} is on {where[sid]}, and by its rules belongs on {homes}")
+        for together, members in company(rules):
+            if broken := _parted_or_met(together, members, where):
+                wrong.append(broken)
+        if wrong:
+            return no("; ".join(wrong))
+        return cant_tell("; ".join(unknown)) if unknown else yes(f"{guests_are(len(sids))} where the rules allow")
 
     return Condition(f"{guests_are(len(guests))} where HA's rules allow", ask, limit=limits.ASKING)
 
@@ -77,15 +81,15 @@ def within_memory(nodes: Nodes) -> Condition:
         memory = memory_of(ClusterState(observer.site).state)
         if unknown := [name for name in nodes.names if name not in memory.nodes]:
             return cant_tell(f"the memory of {', '.join(unknown)} is not told")
-        sizes = {
-            name: f"{name} has {gib(memory.nodes[name][0])}, and its guests have {gib(memory.promised(name))}"
-            for name in nodes.names
-        }
-        overfull = {text: memory.is_overfull(name) for name, text in sizes.items()}
-        if over := [text for text, answer in overfull.items() if answer]:
-            return no("; ".join(over))
-        if open_ := [text for text, answer in overfull.items() if answer is None]:
-            return cant_tell(f"{'; '.join(open_)}; how much they use isn't reported yet")
-        return yes("; ".join(overfull))
+        sizes = {}
+        for name in nodes.names:
+            total, _ = memory.nodes[name]
+            sizes[name] = f"{name} has {gib(total)}, and its guests have {gib(memory.promised(name))}"
+        is_overfull = {name: memory.is_overfull(name) for name in sizes}
+        if overfull := [sizes[name] for name in sizes if is_overfull[name]]:
+            return no("; ".join(overfull))
+        if unreported := [sizes[name] for name in sizes if is_overfull[name] is None]:
+            return cant_tell(f"{'; '.join(unreported)}; how much they use isn't reported yet")
+        return yes("; ".join(sizes.values()))
 
     return Condition(f"the guests on {', '.join(nodes.names)} fit into memory", ask, limit=limits.ASKING)

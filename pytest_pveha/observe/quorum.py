@@ -142,7 +142,10 @@ def _began(observer: Observer) -> int:
 
 def _new_boot(observer: Observer, node: Node, began: int) -> bool:
     change = observer.change(f"boot_id/{node.name}")
-    return change is not None and change[1] >= began
+    if change is None:
+        return False
+    _, first_seen = change
+    return first_seen >= began
 
 
 def _why(observer: Observer, node: Node) -> str:
@@ -163,15 +166,17 @@ def one_side(one: Nodes, other: Nodes) -> Condition:
     """All nodes of one side are quorate, and none of the other side."""
 
     def ask(observer: Observer) -> Answer:
-        sides = [_quorate(observer, side) for side in (one, other)]
-        words = "; ".join(
-            f"{', '.join(sorted(name for name, yes in side.items() if yes)) or 'nobody'} of {', '.join(side)}"
-            for side in sides
-        )
-        if any(not any(a.values()) and all(b.values()) for a, b in (sides, sides[::-1])):
-            observer.look()
-            return yes(f"quorate: {words}")
-        return no(f"quorate: {words}")
+        first, second = _quorate(observer, one), _quorate(observer, other)
+        parts = []
+        for side in (first, second):
+            quorate = sorted(name for name in side if side[name])
+            parts.append(f"{', '.join(quorate) or 'nobody'} of {', '.join(side)}")
+        saw = f"quorate: {'; '.join(parts)}"
+        for winner, loser in ((first, second), (second, first)):
+            if all(winner.values()) and not any(loser.values()):
+                observer.look()
+                return yes(saw)
+        return no(saw)
 
     return Condition(
         f"one side of {_names(one)} and {_names(other)} goes on",

@@ -121,9 +121,8 @@ def started_from(replicas: Replicas) -> Condition:
             snapshots = replication.newest(replicas.before(every, observer.incident.broken_at), vmid)
             if not snapshots:
                 return cant_tell(f"{where} has no snapshot of replication of {guest.sid} from before the fault")
-            oldest = min(
-                snapshots.values(), key=lambda snapshot: snapshot.created
-            )  # the guest is as old as its oldest disk
+            # the guest is as old as its oldest disk
+            oldest = min(snapshots.values(), key=lambda snapshot: snapshot.created)
             what, told = seen_name("replica", guest.sid, where), str(replicas.last_sync(guest.sid, where))
             Seen(what, told, str(oldest.epoch), *replicas.origin(guest.sid, oldest)).write_to(observer.write)
             if jobs := replicas.reports[guest.sid].jobs:
@@ -169,10 +168,13 @@ def synced(replicas: Replicas, *, trigger: bool = False) -> Condition:
     Args:
         trigger: run each job once out of schedule, unless it is due in the scheduler's next round.
     """
-    first: list[float] = []
+    first_asked_at: float | None = None
 
     def ask(observer: Observer) -> Answer:
-        first.append(observer.site.clock.now().utc / SECOND)
+        nonlocal first_asked_at
+        asked_at = observer.site.clock.now().utc / SECOND
+        if first_asked_at is None:
+            first_asked_at = asked_at
         view = observer.look()
         if (manager := view.manager) is None:
             return view.unseen()
@@ -181,18 +183,17 @@ def synced(replicas: Replicas, *, trigger: bool = False) -> Condition:
         for guest in replicas:
             node = observer.site.nodes[manager.services[guest.sid].node]
             offset = node.clock_offset().offset
-            since, now = first[0] + offset + 1, first[-1] + offset  # a job's times are whole seconds, rounded down
+            since = first_asked_at + offset + 1  # a job's times are whole seconds, rounded down
             vmid = GuestId.of(guest.sid).vmid
             jobs = observer.site.replication.on(node.name).values()
             mine = [job for job in jobs if job.vmid == vmid and not job.disabled]
             replicas.update_jobs(guest.sid, node.name, mine)
-            late += [f"{guest.sid} has no job on {node.name}"] * (not mine)
+            if not mine:
+                late.append(f"{guest.sid} has no job on {node.name}")
             for job in mine:
                 if not job.fail_count and job.last_sync > since:
                     continue
-                # the command waits for the guest's lock, which a run of any of its jobs holds
-                idle = not any(other.running for other in mine)
-                if trigger and idle and 0 < job.last_try <= since and not 0 < job.next_sync <= now + _SCHEDULER:
+                if trigger and _needs_trigger(job, mine, since, now=asked_at + offset):
                     replication.run_soon(node, job.id, observer.site.clock.deadline(READ))
                 if not job.fail_count and any(other.running for other in jobs):  # a node runs one job at a time
                     queued.append(f"job {job.id} on {node.name} is running, or waits for one that is")
@@ -206,3 +207,11 @@ def synced(replicas: Replicas, *, trigger: bool = False) -> Condition:
     return Condition(
         "every guest was replicated again", ask, limit=2 * _USUAL + progress.STALLED, progress=progress.Replications()
     )
+
+
+def _needs_trigger(job: Status, of_guest: Iterable[Status], since: float, now: float) -> bool:
+    """Return whether the job last tried before ``since``, and isn't about to run. Times are by the node's clock."""
+    if any(other.running for other in of_guest):  # the command would wait for the guest's lock, which that run holds
+        return False
+    is_due = 0 < job.next_sync <= now + _SCHEDULER
+    return 0 < job.last_try <= since and not is_due

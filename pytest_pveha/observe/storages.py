@@ -96,7 +96,8 @@ def noticed(storage: Served, nodes: Nodes) -> Condition:
         observer.look()
         if paths and (storage.under_lvm or any(lun.device for lun, _ in paths)):
             disks = {path.device for _, path in paths}
-            if up := [path for lun in multipath.read(first).luns for path in lun.working if path.device in disks]:
+            working = [path for lun in multipath.read(first).luns for path in lun.working]
+            if up := [path for path in working if path.device in disks]:
                 return no(f"{first.name} calls the path {up[0]} working")
             return yes(f"{first.name} has no working path to {storage.name}")
         status = observer.site.storages.found(first.name, observer.site.clock.deadline(PATIENT)).get(storage.name)
@@ -164,7 +165,7 @@ def left_on(guests: Guests, node: Node) -> Condition:
         if (manager := view.manager) is None:
             return view.unseen()
         services = {sid: manager.services[sid] for sid in guests.sids if sid in manager.services}
-        if other := [sid for sid, one in services.items() if (one.state, one.node) != ("started", node.name)]:
+        if other := [sid for sid, row in services.items() if (row.state, row.node) != ("started", node.name)]:
             return yes("; ".join(f"HA has {sid} {services[sid].state} on {services[sid].node}" for sid in other))
         return yes(
             f"HA did nothing: it calls {', '.join(services)} started on {node.name} while their disks hang. It "

@@ -98,10 +98,12 @@ def audit(scene: Scene) -> list[tuple[Audit, Answer]]:
     """
     site, answers = scene.observer.site, []
     looking = Pass(site.clock)
-    for one in _after_every_test():
-        if (site.cluster.proxmox or not one.of_proxmox) and (one.only_if is None or one.only_if(scene)):
-            with looking.open() if one in CLUSTER else no_pass():
-                answers.append((one, asked(one, scene)))
+    for candidate in _after_every_test():
+        if candidate.of_proxmox and not site.cluster.proxmox:
+            continue
+        if candidate.only_if is None or candidate.only_if(scene):
+            with looking.open() if candidate in CLUSTER else no_pass():
+                answers.append((candidate, asked(candidate, scene)))
     return answers
 
 

@@ -56,7 +56,7 @@ def _leftovers(scene: Scene) -> Answer:
 
 @invariant("configuration", "What is configured is as found", configuration.LOST, rank=7)
 def _configuration(scene: Scene) -> Answer:
-    """What is configured is as found, or other people changed it.
+    """Say whether the configuration is as the run found it, apart from other people's changes.
 
     A node that has just booted gets a while to start its units and to copy corosync.conf.
     """
@@ -65,20 +65,21 @@ def _configuration(scene: Scene) -> Answer:
         return cant_tell("what is configured was not recorded when the run began")
     if not found:  # such as a cluster without systemd
         return yes("nothing of it could be read when the run began, so nothing is compared")
-    seen: list[configuration.Configured] = [{}]
+    now: configuration.Configured = {}
 
     def complete(observer: Observer) -> Answer:
-        seen[0] = now = configuration.read(observer, observer.site.nodes.names)
-        unexplained = (one for one in configuration.changes(found, now) if one not in observer.explained)
-        waiting = [configuration.in_words(one) for one in unexplained if configuration.is_loss(one)]
+        nonlocal now
+        now = configuration.read(observer, observer.site.nodes.names)
+        unexplained = (change for change in configuration.changes(found, now) if change not in observer.explained)
+        waiting = [configuration.in_words(change) for change in unexplained if configuration.is_loss(change)]
         waiting += configuration.unread(found, now)
         return no("; ".join(waiting)) if waiting else yes("nothing is missing")
 
     with suppress(NotMet, CantTell):
         wait_until(Condition("what is configured is there again", complete), STARTS, observer, every=PAUSE)
-    result = configuration.compare(observer, found, scene.found.configured_at, seen[0], scene.victims)
+    result = configuration.compare(observer, found, scene.found.configured_at, now, scene.victims)
     findings = [*result.findings]
-    if unread := configuration.unread(found, seen[0]):
+    if unread := configuration.unread(found, now):
         findings.append(
             configuration.LOST.unknown("a part of the configuration can no longer be read", "", ", ".join(unread))
         )

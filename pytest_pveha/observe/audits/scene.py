@@ -55,13 +55,14 @@ class Scene:
 
     def running(self, since: float = -math.inf) -> dict[str, str]:
         """Return the guests whose process began after that moment (epoch s), with their nodes."""
-        return {
-            sid: node.name
-            for node in self.observer.site.nodes
-            for told in [self.processes(node)]
-            for sid, age in told.ages.items()
-            if sid not in told.waiting and told.answered_at.utc / SECOND - age > since
-        }
+        running = {}
+        for node in self.observer.site.nodes:
+            processes = self.processes(node)
+            for sid, age in processes.ages.items():
+                began = processes.answered_at.utc / SECOND - age
+                if sid not in processes.waiting and began > since:
+                    running[sid] = node.name
+        return running
 
     def restarted(self) -> dict[str, str]:
         """Return the guests whose process began during the test, with their nodes."""

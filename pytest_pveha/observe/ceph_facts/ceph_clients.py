@@ -24,7 +24,7 @@ def ceph_storages(storages: Mapping[str, Defined]) -> set[str]:
 
 
 def guests_on_ceph(site: Site, homes: Mapping[str, str]) -> frozenset[str]:
-    """Return those of the guests, each given with its node, whose disks aren't all known to lie elsewhere."""
+    """Return the guests that may have a disk on Ceph. ``homes`` has each guest's node. In doubt, a guest counts."""
     if not site.cluster.proxmox:
         return frozenset(homes)
     try:

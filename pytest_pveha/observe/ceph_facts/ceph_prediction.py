@@ -58,9 +58,8 @@ class CephMap:
         domains = self.domains(kind)
         if not domains:
             return None
-        return max(
-            domains.items(), key=lambda domain: sum(self.rooms[osd].used for osd in domain[1] if osd in self.rooms)
-        )
+        fullest = max(domains, key=lambda name: sum(self.rooms[osd].used for osd in domains[name] if osd in self.rooms))
+        return fullest, domains[fullest]
 
     @property
     def gaps(self) -> tuple[str, ...]:
@@ -155,7 +154,7 @@ def without(ceph: CephMap, osds: Iterable[int], *, noout: bool = False) -> Predi
     live = ceph.up - lost
     stays_in = lost if noout else _not_marked_out(ceph, lost)
     undersized, inactive, unreadable, unsure = [], [], [], []
-    hit: dict[int, int] = {}
+    hit: dict[int, int] = {}  # each pool that loses a copy → how many copies of placement groups Ceph must rebuild
     for pg in ceph.pgs:
         pool = ceph.osd_map.pools.get(pg.pool)
         left = [osd for osd in pg.acting if osd in live]
@@ -282,13 +281,11 @@ def _fit(steps: Sequence[CrushStep], below: Sequence[tuple[int, CrushPlace]], wa
 def _not_marked_out(ceph: CephMap, lost: frozenset[int]) -> frozenset[int]:
     """Return the lost OSDs that the mons leave in: too few others would be in, or a whole rack or more is down."""
     down = lost | (ceph.places.keys() - ceph.up)
-    kept = {
-        osd
-        for kind in NOT_MARKED_OUT
-        for members in ceph.domains(kind).values()
-        if members <= down
-        for osd in members & lost
-    }
+    kept: set[int] = set()
+    for kind in NOT_MARKED_OUT:
+        for members in ceph.domains(kind).values():
+            if members <= down:
+                kept |= members & lost
     every = len(ceph.osd_map.osds)
     inside = sum(osd.in_ for osd in ceph.osd_map.osds.values())
     for osd in sorted(lost - kept):

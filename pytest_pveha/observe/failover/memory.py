@@ -58,7 +58,7 @@ class Memory:
         unpromised = {node: max(0, total - self.promised(node)) for node, (total, _) in self.nodes.items()}
         needed = {sid: needs(self.guests[sid]) for sid in coming}
         over = (*unplaced(needed, free_memory(self.nodes), coming), *unplaced(configured, unpromised, coming))
-        return {one.sid: one.figures("without overcommitting") for one in over}
+        return {guest.sid: guest.figures("without overcommitting") for guest in over}
 
     def short(self, coming: Coming, merged_on: Collection[str] = ()) -> dict[str, str]:
         """Return the guests that don't fit even if every guest is at its smallest, with the figures.
@@ -70,15 +70,15 @@ class Memory:
         reserves = {node: reserve for node in sorted(targets) if (reserve := self.reserve(node)) is not None}
         coming = {sid: nodes for sid, nodes in coming.items() if reserves.keys() >= {*nodes}}
         homes = {self.running[sid] for sid in coming}.intersection(merged_on)
-        merged = sum((self.reserve(node) or (0, 0))[1] for node in sorted(homes))
+        merged = sum(by_ksm for _, by_ksm in filter(None, map(self.reserve, sorted(homes))))
         room = {node: max(0, self._left(node, reserve) + merged) for node, reserve in reserves.items()}
         over = never_placed({sid: self._least(self.guests[sid]) for sid in coming}, room, coming)
-        found = {one.sid: one.figures("even with ballooning, KSM and swap") for one in over}
+        found = {guest.sid: guest.figures("even with ballooning, KSM and swap") for guest in over}
         # the kernel refuses QEMU one allocation of more than RAM and swap (Documentation/mm/overcommit-accounting.rst)
         whole = {node: self.nodes[node][0] + swap for node, (swap, _) in reserves.items()}
         for sid, nodes in coming.items():
-            for one in unplaced({sid: needs(self.guests[sid])}, whole, {sid: nodes}):
-                found.setdefault(sid, one.figures("even without other guests"))
+            for guest in unplaced({sid: needs(self.guests[sid])}, whole, {sid: nodes}):
+                found.setdefault(sid, guest.figures("even without other guests"))
         return found
 
     def is_overfull(self, node: str) -> bool | None:
@@ -140,7 +140,8 @@ def unplaced(
         allowed: guest → the only nodes that it may run on. A guest that is missing may run on any.
     """
     left, over = dict(room), []
-    for sid, size in sorted(sizes.items(), key=lambda guest: (-guest[1], guest[0])):
+    for sid in sorted(sizes, key=lambda sid: (-sizes[sid], sid)):
+        size = sizes[sid]
         open_to = {node: free for node, free in left.items() if node in (allowed or {}).get(sid, left)}
         best = max(open_to, key=open_to.__getitem__, default=None)
         if best is None or size > left[best]:
@@ -159,9 +160,9 @@ def never_placed(
     are together larger than all the room there.
     """
     open_to = {sid: frozenset(node for node in room if node in (allowed or {}).get(sid, room)) for sid in sizes}
-    over = {one.sid: one for sid, size in sizes.items() for one in unplaced({sid: size}, room, allowed)}
+    over = {guest.sid: guest for sid, size in sizes.items() for guest in unplaced({sid: size}, room, allowed)}
     for nodes in sorted({*open_to.values(), frozenset(room)}, key=lambda nodes: (len(nodes), sorted(nodes))):
         bound = {sid: size for sid, size in sizes.items() if open_to[sid] <= nodes and sid not in over}
         if sum(bound.values()) > sum(room[node] for node in nodes):
-            over |= {one.sid: one for one in unplaced(bound, room, allowed)}
+            over |= {guest.sid: guest for guest in unplaced(bound, room, allowed)}
     return [over[sid] for sid in sorted(over)]

@@ -148,8 +148,8 @@ def unequal_processors(hardware: Hardware, features: Mapping[str, frozenset[str]
 
     Both directions count: programs that start on the better CPU use its features, and crash after the way back.
     """
-    one, other = features
-    for source, target in ((one, other), (other, one)):
+    first, second = features
+    for source, target in ((first, second), (second, first)):
         if lost := sorted(hardware.inherited & features[source] - features[target]):
             why = f"it uses its node's CPU, and {target} lacks features of {source} ({', '.join(lost)})"
             yield MoveObstacle(why, "give it a CPU type that all nodes support")

@@ -96,19 +96,9 @@ class GuestOutcome:
 def failover(state: FailoverState, loss: LostParts) -> dict[str, GuestOutcome]:
     """Return what becomes of each guest that must leave these nodes: first those that HA moves, in its order."""
     ha, gone = state.ha, loss.nodes | loss.emptied
-    found: dict[str, GuestOutcome] = {}
-    if loss.by_operator:
-        left = tuple(sorted(ha.nodes.keys() - gone))
-        moved = (sid for sid in ha.recovered_from(gone) if sid in state.running)
-        found = {sid: GuestOutcome(sid, state.running[sid], "restarts", nodes=left, options=left) for sid in moved}
-    elif not loss.halts:
-        allowed = options(ha, gone)
-        found = {
-            sid: _placed(state, loss, sid, place, allowed[sid] | place.nodes)
-            for sid, place in places(ha, gone).items()
-            if sid in state.running
-        }
-    found |= _with_memory(state, gone, [one for one in found.values() if one.fate == "restarts" or not one.certain])
+    found = _moved(state, loss)
+    may_start = [outcome for outcome in found.values() if outcome.fate == "restarts" or not outcome.certain]
+    found |= _with_memory(state, gone, may_start)
     for sid, home in state.running.items():
         if home not in loss.nodes or sid in found:
             continue
@@ -120,9 +110,27 @@ def failover(state: FailoverState, loss: LostParts) -> dict[str, GuestOutcome]:
     return found
 
 
+def _moved(state: FailoverState, loss: LostParts) -> dict[str, GuestOutcome]:
+    """Return the outcome of each running guest that HA or the operator moves, as if there were enough memory."""
+    ha, gone = state.ha, loss.nodes | loss.emptied
+    if loss.by_operator:
+        left = tuple(sorted(ha.nodes.keys() - gone))
+        moved = (sid for sid in ha.recovered_from(gone) if sid in state.running)
+        return {sid: GuestOutcome(sid, state.running[sid], "restarts", nodes=left, options=left) for sid in moved}
+    if loss.halts:
+        return {}
+    allowed = options(ha, gone)
+    return {
+        sid: _placed(state, loss, sid, place, allowed[sid] | place.nodes)
+        for sid, place in places(ha, gone).items()
+        if sid in state.running
+    }
+
+
 def _placed(
     state: FailoverState, loss: LostParts, sid: str, place: RecoveryTarget, allowed: frozenset[str]
 ) -> GuestOutcome:
+    """Return whether a guest can start where HA puts it. ``allowed`` has all nodes that HA may try after a failure."""
     home, nodes, every = state.running[sid], sorted(place.nodes - {NOWHERE}), sorted(allowed - {NOWHERE})
     if not nodes:
         return GuestOutcome(sid, home, "no-node", why="HA's rules allow no other node")
@@ -153,9 +161,10 @@ def suitable(state: FailoverState, sid: str) -> frozenset[str]:
 
 
 def obstacle(state: FailoverState, sid: str, home: str, node: str) -> str:
+    """Return why the guest's disks or devices keep it from starting on ``node``; empty if they don't."""
     if (hardware := state.hardware(sid)) is not None:
         found = obstacles(hardware, home, node, state.storages(), lambda: state.replicas(sid))
-        return next((one.why for one in found), "")
+        return next((reason.why for reason in found), "")
     replicas = state.replicas(sid)  # its node may be dead already, and with it the way to its configuration
     return f"it has no replica on {node}" if replicas and node not in replicas else ""
 
@@ -165,13 +174,13 @@ def _with_memory(
 ) -> dict[str, GuestOutcome]:
     """Return the outcomes that a lack of memory changes."""
     memory = memory_of(state, gone)
-    coming = {one.sid: one.nodes for one in starting if one.sid in state.guests and memory.knows(one.nodes)}
+    coming = {guest.sid: guest.nodes for guest in starting if guest.sid in state.guests and memory.knows(guest.nodes)}
     tight = memory.overcommitted(coming)
     short = memory.short(coming, merged_on=gone) if tight else {}
-    changed = {one.sid: replace(one, overcommits=tight[one.sid]) for one in starting if one.sid in tight}
-    for one in starting:
-        if one.sid in short and one.fate != "cannot-start":
-            changed[one.sid] = replace(one, fate="no-memory", certain=True, why=short[one.sid])
+    changed = {guest.sid: replace(guest, overcommits=tight[guest.sid]) for guest in starting if guest.sid in tight}
+    for guest in starting:
+        if guest.sid in short and guest.fate != "cannot-start":
+            changed[guest.sid] = replace(guest, fate="no-memory", certain=True, why=short[guest.sid])
     return changed
 
 

@@ -54,14 +54,13 @@ def obstacles(
         elif storage is None:
             continue
         elif storage.replicable and not (drive.medium or storage.shared):
-            there = replicas()
-            if there is not None and not there:
-                yield MoveObstacle(
-                    f"{drive.key} is on the local storage {storage.name}, and has no replica", _REPLICATE
-                )
+            with_replica = replicas()
+            if with_replica is not None and not with_replica:
+                why = f"{drive.key} is on the local storage {storage.name}, and has no replica"
+                yield MoveObstacle(why, _REPLICATE)
             elif not drive.replicated:
                 yield MoveObstacle(f"{drive.key} is left out of its replication (replicate=0)", _REPLICATE)
-            elif there is not None and node not in there:
+            elif with_replica is not None and node not in with_replica:
                 yield MoveObstacle(f"{drive.key} has no replica on {node}", _REPLICATE)
         elif not (storage.shared or drive.made_anew):
             lies = "holds an image" if drive.medium else "is"

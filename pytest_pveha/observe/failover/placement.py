@@ -110,7 +110,11 @@ class _Course:
 
 
 def places(ha: HaState, lost: Collection[str]) -> dict[str, RecoveryTarget]:
-    """Return the place of each service of the lost nodes, in HA's order."""
+    """Return where HA may recover each service of the lost nodes, in HA's order.
+
+    We don't know in which order HA fences several nodes, and maybe not whether its version counts guests without HA.
+    So we follow each possibility, and join the results.
+    """
     sids = ha.recovered_from(lost)
     if not sids:
         return {}
@@ -231,9 +235,9 @@ class _Recovery:
         ha = self._ha
         taken = {node for rival in ha.rivals.get(sid, ()) for node in self._nodes_of(rival, placed)}
         allowed = self._first_choice.get(sid, frozenset(self._online)) - taken
-        partners = Counter(
-            node for partner in ha.partners.get(sid, ()) for node in self._nodes_of(partner, placed) if node in allowed
-        )
+        partners = Counter[str]()
+        for partner in ha.partners.get(sid, ()):
+            partners.update(node for node in self._nodes_of(partner, placed) if node in allowed)
         if partners:
             return frozenset([min(partners, key=lambda node: (-partners[node], node))])
         home = ha.services[sid].returns_to

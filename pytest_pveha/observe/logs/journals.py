@@ -68,7 +68,7 @@ class Journals:
         return early + _dated(after, end.ahead, marker.at - ahead, self._now())
 
     def _unmarked(self, node: Node) -> list[JournalLine]:
-        """Return the same for a test that breaks nothing, which only reads."""
+        """Return the node's lines since the test began, by their times. A test that only reads writes no marker."""
         clock = self._observer.site.clock
         offset = node.clock_offset()
         since = self.since + offset.offset - offset.error

@@ -489,7 +489,8 @@ def without_standby_paths(node: Node, lines: Sequence[JournalLine]) -> list[Jour
     standby = set[str]()
     if any(disks):
         with suppress(SiteError):  # then they count
-            standby = {path.device for lun in multipath.read(node).luns for path in lun.paths if path.standby}
+            for lun in multipath.read(node).luns:
+                standby.update(path.device for path in lun.paths if path.standby)
     return [line for line, disk in zip(lines, disks, strict=True) if disk not in standby]
 
 
@@ -536,15 +537,15 @@ def _unexplained(
     for line in lines:
         if not headline.matches(line):
             continue
-        covering = [each for each in declared if each.covers(headline, node, line, named)]
-        in_time = [each for each in covering if each.is_in_time(line)]
+        covering = [expected for expected in declared if expected.covers(headline, node, line, named)]
+        in_time = [expected for expected in covering if expected.is_in_time(line)]
         text = _NUMBER.split(line.text, maxsplit=1)[0]
-        seen.update((each, text) for each in in_time)
-        if any(seen[each, text] <= each.most for each in in_time):
+        seen.update((expected, text) for expected in in_time)
+        if any(seen[expected, text] <= expected.most for expected in in_time):
             continue
         why = "more often than the fault explains" if in_time else ""
         if covering and not in_time:
-            late = all(each.until < line.at for each in covering)
+            late = all(expected.until < line.at for expected in covering)
             why = "still after the recovery" if late else "at a time when no fault explains it"
         found.append((line, why))
     return found

@@ -32,12 +32,17 @@ def how_it_ended(node: Node, boot_id: str, clock: Clock) -> tuple[str, str]:
 
 
 def ending(lines: Sequence[JournalLine]) -> tuple[str, str]:
-    """Return the same for a boot's last lines. An update may also stop the LRM and journald without a shutdown."""
+    """Return whether a boot's last lines show a clean shutdown, a reset or neither, and which line shows it.
+
+    An update may also stop the LRM and journald without a shutdown.
+    """
     if not lines:
         return UNKNOWN, "its journal has no line of that boot"
-    if bitten := [line for line in lines if line.unit == "watchdog-mux" and any(map(line.text.__contains__, _BITTEN))]:
-        return RESET, f"watchdog-mux: {bitten[0].text}"
-    if [line.text for line in lines if line.unit == "systemd-journald"][-1:] == [_JOURNAL_ENDED]:
+    for line in lines:
+        if line.unit == "watchdog-mux" and any(words in line.text for words in _BITTEN):
+            return RESET, f"watchdog-mux: {line.text}"
+    of_journald = [line.text for line in lines if line.unit == "systemd-journald"]
+    if of_journald and of_journald[-1] == _JOURNAL_ENDED:
         return CLEAN, "it closed its journal"
     asked = next((at for at, line in enumerate(lines) if line.text.startswith(_ASKED)), None)
     if asked is None:

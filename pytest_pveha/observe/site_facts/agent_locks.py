@@ -65,6 +65,9 @@ def _locked_for(observer: Observer, manager: Manager, node: str) -> float:
     if (lock := read_agent_lock(site.nodes[judge], node)) is None:
         return 0.0
     now, joined = site.clock.now(), observer.change(f"membership/{judge}")
-    member_for = now.utc / SECOND - observer.opened if joined is None else (now.mono - joined[1]) / SECOND
+    member_for = now.utc / SECOND - observer.opened
+    if joined is not None:
+        _, first_seen = joined
+        member_for = (now.mono - first_seen) / SECOND
     # the CRM wrote the lock, so its own clock tells the age
     return ha_timers.LOCK - min(manager.timestamp - lock.renewed, min(member_for, lock.pmxcfs_age) - SYNCED)

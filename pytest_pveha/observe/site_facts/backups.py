@@ -66,15 +66,20 @@ def newest_backups(site: Site, sids: Iterable[str]) -> Listed:
         # every node has a folder for backups, which few sites use and few tokens may read
         if own is None or storage.shared or any(job.storage == name for job in site.cluster.backup_jobs()):
             seen.storages += found.storages
-        seen.foreign |= found.foreign
-        for backup in found.newest.values():
-            if backup.sid not in settled and backup.taken >= seen.newest.get(backup.sid, backup).taken:
-                seen.newest[backup.sid] = backup
-                seen.unsure.pop(backup.sid, None)
-        seen.unsure |= {sid: why for sid, why in found.unsure.items() if seen.newest.get(sid) is found.newest.get(sid)}
+        _take_newer(seen, found, settled)
     if any(sid not in seen.newest for sid in wanted):
         seen.unread += _out_of_sight(site)
     return seen
+
+
+def _take_newer(seen: Listed, found: Listed, settled: set[str]) -> None:
+    """Add another storage's newer backups to ``seen``, with the doubts about them. ``settled`` guests keep theirs."""
+    seen.foreign |= found.foreign
+    for backup in found.newest.values():
+        if backup.sid not in settled and backup.taken >= seen.newest.get(backup.sid, backup).taken:
+            seen.newest[backup.sid] = backup
+            seen.unsure.pop(backup.sid, None)
+    seen.unsure |= {sid: why for sid, why in found.unsure.items() if seen.newest.get(sid) is found.newest.get(sid)}
 
 
 def _out_of_sight(site: Site) -> list[str]:

@@ -102,7 +102,7 @@ class ClusterState:
 
     @cached_property
     def state(self) -> FailoverState:
-        """What the model needs."""
+        """The facts from which the failover model predicts."""
         return FailoverState(
             self.ha, self.guests, self.memory, self.hardware, lambda: self.storages, self._synced, self._reserve,
             self._lacks, cache(self.site.versions),
@@ -133,7 +133,7 @@ class ClusterState:
 
     @cached_property
     def memory(self) -> dict[str, tuple[int, int]]:
-        """The same as ``Site.memory``, from this reading."""
+        """Each node's total and used bytes, without the cache that it can free."""
         reported = {name: (load.memory, load.used) for name, load in self.loads.items()}
         site = self.site
         return without_cache(reported, self.guests.values(), site.nodes.named(self.online), site.cluster, site.clock)
@@ -167,7 +167,11 @@ class ClusterState:
             sid: row.node for sid, row in self.guests.items() if row.status == "running" and sid not in manager.services
         }
         # rules came with pve-ha-manager 5.0, the counting of other guests with 5.1.2, and disarming with 5.1.3
-        counts_others = rules.rules is not None and (not others or self.site.cluster.can_disarm() or None)
+        counts_others: bool | None = None
+        if rules.rules is None:
+            counts_others = False
+        elif not others or self.site.cluster.can_disarm():
+            counts_others = True
         # only a container's configuration has its CPU limit, which the static scheduler counts
         counted = [*others, *manager.services] if mode == STATIC else []
         limits = self.read_hardware(sid for sid in counted if GuestId.of(sid).is_container)
@@ -297,7 +301,9 @@ class ClusterState:
         if manager.disarmed:
             return []
         guarded = {name for name, lrm in manager.lrms.items() if lrm.guarded}
-        return sorted((guarded | ({manager.master} if manager.services else set())).intersection(nodes))
+        if manager.services:
+            guarded.add(manager.master)
+        return sorted(guarded.intersection(nodes))
 
 
 def _load(node: NodeLoad | None) -> Load:

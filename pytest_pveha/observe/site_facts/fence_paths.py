@@ -259,14 +259,18 @@ def _unprovable(observer: Observer, paths: _Survey, within: float) -> Unprovable
         return Unprovable()
     programs = ", ".join(sorted(set(agents.values())))
     peers = ", ".join(sorted({asked.peer for asked in lacking}))
-    absent = f"{programs} is not installed on {peers}; there, type: apt-get install {FENCE_PACKAGE}" if lacking else ""
+    not_installed = (
+        f"{programs} is not installed on {peers}; there, type: apt-get install {FENCE_PACKAGE}" if lacking else ""
+    )
     bmcs = [(asked, paths.known[asked.target]) for asked in tried if asked.target not in agents]
-    may = all(_may(known, asked).verdict == "yes" for asked, known in bmcs)
-    own = all(_own(nodes[asked.target], known, asked).verdict == "yes" for asked, known in bmcs)
+    bmcs_may_switch = all(_may(known, asked).verdict == "yes" for asked, known in bmcs)
+    bmcs_are_right = all(_own(nodes[asked.target], known, asked).verdict == "yes" for asked, known in bmcs)
     return Unprovable(
-        rights=(absent or f"{programs} can't tell whether its user may switch power") if may else "",
-        time=absent if all(reply.least <= within for reply in replies) else "",
-        identity=f"{programs} can't tell whose power it switches; only a power cut shows that" if own else "",
+        rights=(not_installed or f"{programs} can't tell whether its user may switch power") if bmcs_may_switch else "",
+        time=not_installed if all(reply.least <= within for reply in replies) else "",
+        identity=f"{programs} can't tell whose power it switches; only a power cut shows that"
+        if bmcs_are_right
+        else "",
     )
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
+from itertools import chain
 
 from pytest_pveha.handles.cluster import next_id
 from pytest_pveha.handles.site import Site
@@ -20,7 +21,9 @@ def vacant(site: Site, numbers: Collection[int], owns_volume: Callable[[int], bo
     used = {GuestId.of(sid).vmid for sid in sids} | {job.vmid for job in site.replication.jobs().values()}
     policy = next_id.policy(site.cluster)
     spent = next_id.used_before(next(iter(site.nodes))) if policy.unique else []
-    ordered = (number for inside in (True, False) for number in numbers if (number in policy.numbers) == inside)
+    inside = (number for number in numbers if number in policy.numbers)
+    outside = (number for number in numbers if number not in policy.numbers)
+    ordered = chain(inside, outside)
     fresh = (number for number in ordered if number not in used and not any(number in span for span in spent))
     return (number for number in fresh if site.copies.free(number) and not owns_volume(number))
 

@@ -72,12 +72,15 @@ class Needs:
         return drive.volume.rpartition("/")[2] not in {volume.rpartition("/")[2] for volume in listed}
 
     def _lacking(self, hardware: Hardware, home: str, node: str) -> Iterator[str]:
+        """Yield each thing that a guest of ``home`` needs and wouldn't find on ``node``, such as a bridge."""
         cluster, once = self._site.cluster, self.once
-        # its home too, after a change
-        if hardware.processors > 1 and hardware.processors > once(cluster.processor, node)[0]:
-            yield f"{hardware.processors} processors"
+        if hardware.processors > 1:  # after a change, even its home may have too few
+            processors, _ = once(cluster.processor, node)
+            if hardware.processors > processors:
+                yield f"{hardware.processors} processors"
         if hardware.features:  # without those that its present node lacks, too: the guest started there
-            here, there = (once(cluster.processor, name)[1] for name in (home, node))
+            _, here = once(cluster.processor, home)
+            _, there = once(cluster.processor, node)
             if absent := hardware.features & here - there:
                 yield f"a processor of type {hardware.processor} ({', '.join(sorted(absent))})"
         if hardware.machine and hardware.machine in once(cluster.machines, home) - once(cluster.machines, node):
@@ -102,7 +105,7 @@ class Needs:
                 yield f"{needed.path} ({needed.setting})"
 
     def _used(self, hardware: Hardware, home: str) -> list[HostPath]:
-        return [one for one in hardware.paths if not one.optional or self._at(home, guest_paths.exists, one.path)]
+        return [used for used in hardware.paths if not used.optional or self._at(home, guest_paths.exists, used.path)]
 
     def _at(self, node: str, ask: Callable[..., T], *args: str) -> T:
         return self.once(ask, self._site.nodes[node], *args)

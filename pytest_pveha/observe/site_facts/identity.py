@@ -12,6 +12,7 @@ import re
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 from uuid import UUID
 
 from pytest_pveha.clock import READ
@@ -95,18 +96,27 @@ def _shown_by_the_cut(node: Node, device: PowerOnly) -> Answer:
     return yes(f"{device.program} can't tell whose power it switches; a cut must show that it is {node.name}'s")
 
 
+class _Comparison(NamedTuple):
+    """An identifier, such as the MAC address, as the BMC and the node's board report it."""
+
+    kind: str
+    of_bmc: str
+    of_board: str
+    same: bool
+
+    def in_words(self, node: str) -> str:
+        note = _otherwise_written(self.of_bmc, self.of_board) if self.same else ""
+        return f"{self.kind}: the BMC says {self.of_bmc}, {node} has {self.of_board}{note}"
+
+
 def _matches(node: Node, bmc: Mapping[str, str], seen: Mapping[str, str]) -> tuple[dict[str, str], Answer | None]:
     """Return what matches between a BMC and a node, in words by kind, and a refusal if anything contradicts it."""
-    pairs = _compared(bmc, node.bmc_identity, seen)
-    texts = {
-        what: f"{what}: the BMC says {theirs}, {node.name} has {ours}{_otherwise_written(theirs, ours) if same else ''}"
-        for what, theirs, ours, same in pairs
-    }
-    matches = {what: texts[what] for what, _, _, same in pairs if same}
-    contradictions = [what for what, _, _, same in pairs if not same]
-    hard = [what for what in contradictions if what not in _SUPPORT]
+    compared = _compared(bmc, node.bmc_identity, seen)
+    matches = {pair.kind: pair.in_words(node.name) for pair in compared if pair.same}
+    contradictions = [pair for pair in compared if not pair.same]
+    hard = [pair for pair in contradictions if pair.kind not in _SUPPORT]
     if hard or (contradictions and not matches):
-        reasons = "; ".join(texts[what] for what in hard or contradictions)
+        reasons = "; ".join(pair.in_words(node.name) for pair in hard or contradictions)
         return matches, no(f"the BMC reached is not {node.name}'s own: {reasons}")
     return matches, None
 
@@ -118,10 +128,8 @@ def _incomparable(node: Node) -> Answer:
     )
 
 
-def _compared(
-    bmc: Mapping[str, str], declared: BmcIdentity, seen: Mapping[str, str]
-) -> list[tuple[str, str, str, bool]]:
-    """Return what can be compared between a BMC and a board: the kind, both values, and whether they are the same."""
+def _compared(bmc: Mapping[str, str], declared: BmcIdentity, seen: Mapping[str, str]) -> list[_Comparison]:
+    """Compare each identifier that both the BMC and the board have. ``declared`` values override ``seen`` ones."""
     pairs = []
     for what, theirs, ours in (
         ("MAC address", bmc.get("mac"), declared.mac or seen.get("mac")),
@@ -134,7 +142,7 @@ def _compared(
         same = _plain(theirs) == _plain(ours) if what in ("MAC address", _SERIAL) else _same_uuid(theirs, ours)
         if not same and what == _UUID and "uuid" not in bmc:
             continue  # IPMI's GUID of the system may be the board's UUID, and may be another number
-        pairs.append((what, theirs, ours, same))
+        pairs.append(_Comparison(what, theirs, ours, same))
     return pairs
 
 

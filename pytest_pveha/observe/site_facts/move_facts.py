@@ -70,7 +70,7 @@ class MoveFacts:
         return self._once(self._site.cluster.preconditions, sid, self._home(sid))
 
     def machine(self, sid: str) -> str:
-        """If QEMU doesn't tell, assume the type with which the VM would start now."""
+        """Return the VM's machine type. If QEMU doesn't report it, assume the one with which it would start now."""
         home = self._home(sid)
         told = self._once(self._site.cluster.running_machine, sid, home)
         return told or self.hardware(sid).machine or machine_types.newest(self.machines(home))

@@ -54,9 +54,9 @@ def of_nodes(site: Site) -> list[NeededService]:
 
 
 def served_by(site: Site, homes: Mapping[str, str]) -> dict[str, str]:
-    """Return those of these guests, given with their nodes, that must not all be off, each with its role.
+    """Return the guests that the nodes would miss if all of ``homes`` were off, each with its role.
 
-    A service with a further server can do without them, and so can the nodes' clocks.
+    ``homes`` has each guest's node. A service with a further server can do without them, and so can the nodes' clocks.
     """
     if not homes:
         return {}
@@ -98,4 +98,7 @@ def _owner(site: Site, address: str, owners: Mapping[str, str]) -> str:
     if address in owners:
         return owners[address]
     heard = site.nodes.each(lambda node: services.neighbours(node, address))
-    return next((owners[mac] for macs in heard.values() for mac in sorted(macs) if mac in owners), "")
+    for macs in heard.values():
+        if known := owners.keys() & macs:
+            return owners[min(known)]
+    return ""

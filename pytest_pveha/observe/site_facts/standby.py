@@ -223,12 +223,13 @@ class Takeover:
             raise
 
     def _saved(self, sid: str) -> Saved:
+        """Return the guest's newest usable backups with their contents, or the obstacle that leaves it none."""
         storage = self.source(sid)
         backups, node = self.site.storages.backups(storage.name), self.readers(storage)[0]
         listed = [backup for backup in backups.of(sid, node) if self.age(backup) > -AHEAD]
         sound = tuple(backup for backup in listed if backup.verification != "failed")
         for place, backup in enumerate(sound[:SEARCHED]):
-            damaged = tuple(one for one in listed if one.verification == "failed" and one.taken > backup.taken)
+            damaged = tuple(newer for newer in listed if newer.verification == "failed" and newer.taken > backup.taken)
             found = Saved(sound[place:], damaged, Contents({}))
             if backup.key and not backups.key_on(self.site.nodes[node]):
                 return replace(found, obstacle=NO_KEY(sid, "the storage has no key", storage=storage.name))

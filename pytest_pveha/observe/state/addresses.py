@@ -21,14 +21,12 @@ def successor(old: str, before: Cards, now: Cards) -> str:
     if any(str(address.ip) == old for addresses in now.values() for address in addresses):
         return ""
     had = {address.ip for addresses in before.values() for address in addresses}
-    new = {
-        str(address.ip)
-        for card, addresses in before.items()
-        for lost in addresses
-        for address in now.get(card, ())
-        if str(lost.ip) == old and address.network == lost.network
-        if address.ip not in had and not address.ip.is_link_local
-    }
+    new = set()
+    for card, addresses in before.items():
+        old_networks = [address.network for address in addresses if str(address.ip) == old]
+        for address in now.get(card, ()):
+            if address.network in old_networks and address.ip not in had and not address.ip.is_link_local:
+                new.add(str(address.ip))
     return new.pop() if len(new) == 1 else ""
 
 
@@ -62,9 +60,10 @@ class Addresses:
         now = site.cluster.cards(sid, node)
         asked = {host: address_of(guest.moved.get(host, host)) for host in _hosts(guest)}
         found = {old: new for old in asked.values() if (new := successor(old, self._cards[sid], now))}
-        # at another guest's address that one would answer
-        taken = {address_of(one.moved.get(host, host)) for one in site.guests for host in _hosts(one) if found}
-        if not found or taken.intersection(found.values()):
+        if not found:
+            return {}
+        taken = {address_of(other.moved.get(host, host)) for other in site.guests for host in _hosts(other)}
+        if taken.intersection(found.values()):  # another guest would answer there
             return {}
         if not all(map(is_mac, site.cluster.guest_addresses(sid, node))):
             del self._cards[sid]

@@ -104,8 +104,9 @@ def without_trace(found: Snapshot, now: Snapshot, requested: Collection[str] = (
     if found.settings and now.settings:
         changes = [change for change in changes if change.what != ChangeKind.HA_STATE]
         changes += settings.by_others(found.settings, now.settings, requested)
-    names = {ChangeKind.HA_STATE: RESOURCE, ChangeKind.CONFIGURED: ""}
-    return [settings.in_words(replace(one, subject=names.get(one.what, "guest ") + one.subject)) for one in changes]
+    prefixes = {ChangeKind.HA_STATE: RESOURCE, ChangeKind.CONFIGURED: ""}
+    named = [replace(change, subject=prefixes.get(change.what, "guest ") + change.subject) for change in changes]
+    return [settings.in_words(change) for change in named]
 
 
 def surroundings(found: Snapshot, now: Snapshot) -> list[str]:

@@ -199,13 +199,10 @@ def _cause(observer: Observer, change: Change, tasks: Sequence[PveTask]) -> Chan
     if known is not None and (known.task is None or staying(known.task)):
         return known
     site, sid, node = observer.site, change.subject, Placement.of(change.after).node
-    if (
-        (cause := staying())
-        or change.what != ChangeKind.STOPPED
-        or sid in site.guests.sids
-        or node not in site.nodes.names
-    ):
+    if cause := staying():
         return cause
+    if change.what != ChangeKind.STOPPED or sid in site.guests.sids or node not in site.nodes.names:
+        return None
     asking = [task for task in tasks if task.type != BACKUP]  # a backup leaves no guest stopped
     return staying(*read_power_offs(site, site.nodes[node], [sid], since, asking, observer.tolerate))
 

@@ -105,7 +105,11 @@ def in_words(change: Change) -> str:
         return f"{part}: {item} is no longer {'enabled' if after is None else 'running'}"
     if not is_of_file(change) or part == _RATIOS:
         return f"{part}: {item}: {before or 'none'} → {after or 'none'}"
-    how = "is new" if before is None else "is gone" if after is None else "differs"
+    how = "differs"
+    if before is None:
+        how = "is new"
+    elif after is None:
+        how = "is gone"
     values = difference(before, after)
     return f"{part}: {item or 'the file'} {how}" + (f" ({values})" if values else "")
 
@@ -161,25 +165,30 @@ def changes(found: Configured, now: Configured) -> list[Change]:
     New guests and HA resources are left to ``snapshot.by_others``.
     """
     parts = found.keys() & now.keys()
-    gone = []
+    differing = []
     if _FILES in parts:
         no_files = (NODE, POOL, RESOURCES, _RATIOS, *GUESTS)
         parts |= {part for part in found.keys() ^ now.keys() if not part.startswith(no_files)}
-        gone = [
-            Change(ChangeKind.CONFIGURED, part, "", "there", None)
-            for part in sorted(found.keys() - now.keys())
-            if part.startswith(GUESTS)
-        ]
+        for part in sorted(found.keys() - now.keys()):
+            if part.startswith(GUESTS):
+                differing.append(Change(ChangeKind.CONFIGURED, part, "", "there", None))
     if any(part.startswith(POOL) for part in now):
         parts |= {part for part in found if part.startswith(POOL)}
-    return gone + [
-        Change(ChangeKind.CONFIGURED, part, item, before.get(item), after.get(item))
-        for part in sorted(parts)
-        for before, after in [(found.get(part, {}), now.get(part, {}))]
-        for item in sorted({*before, *after})
-        if before.get(item) != after.get(item) and (item in before or (part != RESOURCES and item not in NODE_FILES))
-        if not (part == RESOURCES and same_resource(before.get(item), after.get(item)))
-    ]
+    for part in sorted(parts):
+        differing += _changed_items(part, found.get(part, {}), now.get(part, {}))
+    return differing
+
+
+def _changed_items(part: str, before: Mapping[str, str], after: Mapping[str, str]) -> list[Change]:
+    """Return the items of one part that differ, except new HA resources and a node's new files."""
+    changed = []
+    for item in sorted({*before, *after}):
+        old, new = before.get(item), after.get(item)
+        if item not in before and (part == RESOURCES or item in NODE_FILES):
+            continue
+        if old != new and not (part == RESOURCES and same_resource(old, new)):
+            changed.append(Change(ChangeKind.CONFIGURED, part, item, old, new))
+    return changed
 
 
 def for_next_test(found: Configured, now: Configured) -> dict[str, dict[str, str]]:
@@ -201,8 +210,11 @@ def for_next_test(found: Configured, now: Configured) -> dict[str, dict[str, str
 def unread(found: Configured, now: Configured) -> list[str]:
     """Return what was read before and can't be read now."""
     lost = [part for part in found if part.startswith((NODE, RESOURCES)) and part not in now]
-    pools = any(part.startswith(POOL) for part in found) and not any(part.startswith(POOL) for part in now)
-    return [*lost, *(["the cluster's files"] if _FILES in found and _FILES not in now else []), *["pools"] * pools]
+    if _FILES in found and _FILES not in now:
+        lost.append("the cluster's files")
+    if any(part.startswith(POOL) for part in found) and not any(part.startswith(POOL) for part in now):
+        lost.append("pools")
+    return lost
 
 
 def by_whom(observer: Observer, since: float, differing: Iterable[Change]) -> tuple[dict[Change, str], list[str]]:
@@ -252,7 +264,7 @@ def compare(
     differing = changes(found, now)
     makers, unread = by_whom(observer, since, differing)
     rest = [change for change in differing if change not in makers]
-    on_others = {one.item for one in rest if one.subject.startswith(NODE) and _name(one) not in hit}
+    on_others = {change.item for change in rest if change.subject.startswith(NODE) and _name(change) not in hit}
     findings = {
         change: _finding(change, _code(change, hit, on_others), unread)
         for change in rest
@@ -271,7 +283,7 @@ def compare(
 
 
 def _code(change: Change, hit: Collection[str], on_others: Collection[str]) -> Code:
-    """Return what a change that nobody is known to have made means.
+    """Return the code of the finding for a change whose author is unknown.
 
     Args:
         on_others: the items that also changed on nodes that no fault hit, as they do in a rollout.

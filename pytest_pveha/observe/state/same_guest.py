@@ -207,10 +207,11 @@ def compare(observer: Observer, guest: Guest, node: str, before: Marks) -> list[
         if (shown := _shown(observer, page)) is None:
             silent.append(f"{page} doesn't respond")
             continue
-        if how := _differs(before.pages[page.url], shown[0]):
+        texts, certificate = shown
+        if how := _differs(before.pages[page.url], texts):
             wrong.append(OTHER_PAGE(sid, f"{page} {how}", node=node, page=str(page)))
-        if (was := before.certificates.get(page.url)) and shown[1] not in (was, was.removesuffix(EXPIRED)):
-            wrong.append(OTHER_CERTIFICATE(sid, f"{was} → {shown[1] or 'none'}", node=node, page=str(page)))
+        if (was := before.certificates.get(page.url)) and certificate not in (was, was.removesuffix(EXPIRED)):
+            wrong.append(OTHER_CERTIFICATE(sid, f"{was} → {certificate or 'none'}", node=node, page=str(page)))
     if before.name is not None:
         name, ahead = _inside(observer, guest, node)
         if name is None:
@@ -234,7 +235,8 @@ def _differs(stable: frozenset[str], shown: frozenset[str]) -> str:
 
 def _errors(texts: frozenset[str]) -> set[str]:
     """Return the words in a page's texts, outside its tags, with which error pages and default pages are written."""
-    return {word.lower() for text in texts if not text.startswith("<") for word in _ERROR.findall(text)}
+    outside_tags = [text for text in texts if not text.startswith("<")]
+    return {word.lower() for text in outside_tags for word in _ERROR.findall(text)}
 
 
 def unobserved(guest: Guest, before: Marks) -> str:

@@ -151,16 +151,18 @@ def with_present_rules(observer: Observer, found: Mapping[str, str]) -> dict[str
 
 def placed_otherwise(found: Mapping[str, str], meant: Mapping[str, str], now: Mapping[str, str]) -> set[str]:
     """Return the HA services whose rule or group people have changed, or that are now in another group."""
-    keys = {key for key in {*found, *meant} if not same_setting(key, found.get(key), meant.get(key))}
-    texts = [table.get(key, "") for key in keys if key.startswith(RULE) for table in (found, meant)]
-    ruled = {sid for text in texts for sid in _value(text, "resources").split(",") if sid}
-    return ruled | {
-        key.removeprefix(RESOURCE)
-        for key, text in now.items()
-        if key.startswith(RESOURCE)
-        for group in [_value(text, "group")]
-        if group != _value(found.get(key, ""), "group") or f"{GROUP}{group}" in keys
-    }
+    changed = {key for key in {*found, *meant} if not same_setting(key, found.get(key), meant.get(key))}
+    sids: set[str] = set()
+    for key in changed:
+        if key.startswith(RULE):
+            for rule in (found.get(key, ""), meant.get(key, "")):
+                sids.update(filter(None, _value(rule, "resources").split(",")))
+    for key, resource in now.items():
+        if key.startswith(RESOURCE):
+            group = _value(resource, "group")
+            if group != _value(found.get(key, ""), "group") or f"{GROUP}{group}" in changed:
+                sids.add(key.removeprefix(RESOURCE))
+    return sids
 
 
 def _value(text: str, name: str) -> str:
@@ -186,11 +188,16 @@ def in_words(change: Change) -> str:
 
 def _of_osds(text: str) -> dict[str, str]:
     """Return each OSD's state in ``_osds``'s text, with its reweight unless that is 1."""
-    rows = (row.split() for row in text.split(BETWEEN))
-    states = ((words[0], words[1], words[2]) for words in rows if len(words) == 3)
-    return {
-        name: up + {"1": "", "0": " and out"}.get(weight, f" with reweight {weight}") for name, up, weight in states
-    }
+    states = {}
+    for row in text.split(BETWEEN):
+        match row.split():
+            case [name, state, "1"]:
+                states[name] = state
+            case [name, state, "0"]:
+                states[name] = f"{state} and out"
+            case [name, state, weight]:
+                states[name] = f"{state} with reweight {weight}"
+    return states
 
 
 def _differing(found: Mapping[str, str], now: Mapping[str, str]) -> set[str]:

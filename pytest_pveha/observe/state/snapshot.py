@@ -103,10 +103,12 @@ def outline(observer: Observer) -> Snapshot:
     manager = view.manager or NOBODY
     guests = site.cluster.guests()
     managed = bool(manager.nodes) and not manager.idle  # an idle CRM's word is old, or it has never spoken
-    nodes = {
-        name: (manager.nodes.get(name, "unknown") if managed else "online") if online else "offline"
-        for name, online in sorted(view.membership.online.items())
-    }
+    nodes = {}
+    for name, online in sorted(view.membership.online.items()):
+        if not online:
+            nodes[name] = "offline"
+        else:
+            nodes[name] = manager.nodes.get(name, "unknown") if managed else "online"
     stale = [name for name in manager.lrms if nodes.get(name) == "online" and not manager.fresh(name)]
     return Snapshot(
         cluster=view.membership.cluster,
@@ -233,7 +235,8 @@ def differences(found: Snapshot, now: Snapshot, requested: Collection[str] = ())
     for node, was in sorted(found.guarded.items()):
         if was and node in busy and now.nodes.get(node) == "online" and not now.guarded.get(node):
             row = now.clocks.get(node) or f"the LRM of {node}: active → not active, or without its watchdog-mux"
-            rows += [row] if row not in rows else []
+            if row not in rows:
+                rows.append(row)
     rows += [
         f"the LRM of {node}: active → maintenance, though it was called back; type there: systemctl restart pve-ha-lrm"
         for node in now.stuck

@@ -93,5 +93,6 @@ def left_running(observer: Observer, found: Snapshot, now: Snapshot) -> list[str
     for sid, (state, node) in without_ha(found).items():
         if state == "stopped" and now.guests.get(sid) == str(Placement("running", node)):
             with suppress(SiteError):
-                sids += [sid] * (shutdowns_after_boot(observer, found, sid, node) is not None)
+                if shutdowns_after_boot(observer, found, sid, node) is not None:
+                    sids.append(sid)
     return sids

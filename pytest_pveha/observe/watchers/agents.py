@@ -96,7 +96,7 @@ class AgentProbe(_ByItsNode):
         """Whether a freeze explained its last silence."""
 
     def ask_after_freeze(self) -> tuple[str, str]:
-        """Return what ``ask`` does, but first let a freeze end. This is for those who ask only once."""
+        """Ask the agent, and repeat that until a freeze has ended. This is for callers that ask only once."""
         answer = self.ask()
         with awaiting_answers():  # a pass would repeat the first answer
             while self.is_busy:
@@ -145,7 +145,7 @@ class ProcessProbe(_ByItsNode):
 
 def by_process_without_agent(site: Site) -> Site:
     """Return the site with a probe of the process for each VM that has only an agent probe, and no agent configured."""
-    alone = [one.sid for one in (*site.guests, *site.without_ha) if one.agent and not one.on_network]
+    alone = [guest.sid for guest in (*site.guests, *site.without_ha) if guest.agent and not guest.on_network]
     lacking = set[str]()
     if vms := {sid for sid in alone if GuestId.of(sid).is_vm}:
         with suppress(SiteError):  # the readiness checks say why
@@ -154,7 +154,7 @@ def by_process_without_agent(site: Site) -> Site:
                     lacking.add(sid)
 
     def probed(guests: Iterable[Guest]) -> Guests:
-        return Guests(replace(one, agent=False, process=True) if one.sid in lacking else one for one in guests)
+        return Guests(replace(guest, agent=False, process=True) if guest.sid in lacking else guest for guest in guests)
 
     return replace(site, guests=probed(site.guests), without_ha=tuple(probed(site.without_ha))) if lacking else site
 

@@ -65,16 +65,17 @@ class ClusterTasks:
             for node, sids in ended:
                 offs += read_power_offs(site, node, sids, self._since, tasks, self._observer.tolerate)
             shift = now.mono - now.utc
-            rows = [
-                TaskRecord(task.type, task.id, task.node, task.begin - earlier + shift, task.end + SLACK + shift)
-                for some, earlier in ((tasks, SLACK), (offs, SHUTS_DOWN))
-                for task in some
-            ]
+
+            def record(task: PveTask, earlier: int) -> TaskRecord:
+                return TaskRecord(task.type, task.id, task.node, task.begin - earlier + shift, task.end + SLACK + shift)
+
+            rows = [record(task, SLACK) for task in tasks] + [record(task, SHUTS_DOWN) for task in offs]
             took = sorted(
                 (told.type, told.id, told.took) for told, task in seen if told.took is not None and not task.refused
             )
-            pairs = zip(rows, tasks, strict=False) if self.in_update else ()
-            aborted = [row for row, task in pairs if task.failed and task.type in MIGRATIONS]
+            aborted = []
+            if self.in_update:
+                aborted = [record(task, SLACK) for task in tasks if task.failed and task.type in MIGRATIONS]
             TasksLine(rows, took, self._failed(), aborted).write_to(self._observer.write)
 
     def _failed(self) -> list[str]:

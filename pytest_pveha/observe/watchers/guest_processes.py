@@ -5,6 +5,8 @@ A task of its own asks the nodes, so that no wait of the test takes longer.
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import SiteError, Unreachable
 from pytest_pveha.handles.guests.guest import Nodes
@@ -34,6 +36,12 @@ PROCESSES_TIMEOUT = 5.0
 """Seconds for each answer."""
 
 
+class _SeenBoot(NamedTuple):
+    asked: int
+    """When the node was last asked (mono ns)."""
+    id: str
+
+
 class GuestProcesses:
     """Asks from its creation to ``stop``."""
 
@@ -42,8 +50,7 @@ class GuestProcesses:
         self._clock = observer.site.clock
         self._nodes = nodes
         self._streaks = Streaks(observer.write, EVERY, probe="processes:{}", subject="node:{}:processes")
-        self._boots: dict[str, tuple[int, str]] = {}
-        """Node → when it was last asked (mono ns), and its boot id."""
+        self._boots: dict[str, _SeenBoot] = {}
         self._last: dict[str, tuple[int, dict[str, int]]] = {}
         """Node → when it was last asked, and by when each guest's process there had begun (mono ns)."""
         self._over = False
@@ -129,16 +136,16 @@ class GuestProcesses:
                 continue
             if sid in before:
                 self._write(sid, node, "running", "gone", since, min(answered, max(since, high)))
-                if self._boots[node][1] == processes.boot_id and (GuestId.of(sid).is_vm or sid in first):
+                if self._boots[node].id == processes.boot_id and (GuestId.of(sid).is_vm or sid in first):
                     self.ended.setdefault(node, set()).add(sid)
             if sid in now:
                 low = max(since, low)
                 self._write(sid, node, "gone", "running", low, max(low, high))
-        if (last := self._boots.get(node)) is not None and last[1] != processes.boot_id:
+        if (last := self._boots.get(node)) is not None and last.id != processes.boot_id:
             self._changed = self._booted[node] = answered
-            boot = Seen(f"boots/{node}", last[1], processes.boot_id, last[0], answered, "process table")
+            boot = Seen(f"boots/{node}", last.id, processes.boot_id, last.asked, answered, "process table")
             boot.write_to(self._observer.write)
-        self._boots[node] = asked, processes.boot_id
+        self._boots[node] = _SeenBoot(asked, processes.boot_id)
         self._last[node] = asked, {sid: high for sid, (_, high) in now.items()}
 
     def _write(self, sid: str, node: str, old: str | None, new: str, low: int, high: int) -> None:

@@ -291,12 +291,8 @@ class Sampler:
 
     def _listen(self, due: int, until: int) -> None:
         """Take the answers that come until then, or a bit later if the questions were sent late."""
-        waiting = {
-            question.sock.fileno(): question
-            for queue in self._questions.values()
-            for question in queue
-            if question.sock is not None
-        }
+        questions = [question for queue in self._questions.values() for question in queue]
+        waiting = {question.sock.fileno(): question for question in questions if question.sock is not None}
         if not waiting:
             return
         until = max(until, self._clock.now().mono + (until - due) // LEAST)

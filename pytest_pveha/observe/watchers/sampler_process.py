@@ -15,7 +15,7 @@ import sys
 import threading
 from collections.abc import Mapping
 from dataclasses import asdict
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from pytest_pveha.clock import SECOND, Clock, LiveClock
 from pytest_pveha.logbook.journal import Write
@@ -28,6 +28,13 @@ FIRST = -10
 
 GOODBYE = 10.0
 """Real seconds the child has to write its last answers."""
+
+
+class _Streak(NamedTuple):
+    """A probe's last answer, and since which question (mono ns) it has given that."""
+
+    answer: str
+    since: int
 
 
 class Sampling(Protocol):
@@ -61,7 +68,7 @@ class SamplerProcess:
         self._reader: threading.Thread | None = None
         self._names: dict[str, set[str]] = {}
         """Subject → the names of its probes."""
-        self._answers: dict[str, tuple[str, int]] = {}
+        self._answers: dict[str, _Streak] = {}
         self._lock = threading.Lock()
         self._sending = threading.Lock()
         self._stopping = False
@@ -102,16 +109,16 @@ class SamplerProcess:
 
     def good_since(self, subject: str) -> int | None:
         """Since which question (mono ns) all probes of the subject answered well; None while one does not."""
-        answers = self._last(subject)
-        if not answers or any(answer is None or answer[0] != "good" for answer in answers):
+        streaks = self._last(subject)
+        if not streaks or any(streak is None or streak.answer != "good" for streak in streaks):
             return None
-        return max(answer[1] for answer in answers if answer is not None)
+        return max(streak.since for streak in streaks if streak is not None)
 
     def silent(self, subject: str) -> bool:
         """Whether a probe of the subject did not answer last. A probe that could not be asked says nothing."""
-        return any(answer is not None and answer[0] == "bad" for answer in self._last(subject))
+        return any(streak is not None and streak.answer == "bad" for streak in self._last(subject))
 
-    def _last(self, subject: str) -> list[tuple[str, int] | None]:
+    def _last(self, subject: str) -> list[_Streak | None]:
         """Return the last answer of each probe of the subject, and since when; none if the child has ended."""
         with self._lock:
             return [self._answers.get(name) for name in self._names.get(subject, ()) if self.alive]
@@ -165,7 +172,7 @@ class SamplerProcess:
                 self._write(message["kind"], message["data"])
             else:
                 with self._lock:
-                    self._answers[message["probe"]] = (message["answer"], message["first"])
+                    self._answers[message["probe"]] = _Streak(message["answer"], message["first"])
         if not self._stopping:
             Note("the sampler's process ended before its time; what it watched is not covered").write_to(self._write)
 

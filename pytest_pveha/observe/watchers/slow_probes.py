@@ -130,8 +130,13 @@ class SlowProbes:
             answer, saw = probe.ask()
             streaks.add(probe.name, answer, asked, clock.now().mono, saw)
             self._saw[probe.name] = saw
-            (self._silent.add if answer == "bad" else self._silent.discard)(probe.name)
-            before = self._good[probe.name]
-            self._good[probe.name] = None if answer != "good" else asked if before is None else before
+            if answer == "bad":
+                self._silent.add(probe.name)
+            else:
+                self._silent.discard(probe.name)
+            if answer != "good":
+                self._good[probe.name] = None
+            elif self._good[probe.name] is None:
+                self._good[probe.name] = asked
             due = max(due + round(probe.every * SECOND), clock.now().mono)
             clock.sleep_until(due)

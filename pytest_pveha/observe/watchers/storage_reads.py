@@ -58,13 +58,16 @@ def timed(observer: Observer, storage: Served, nodes: Iterable[Node]) -> Iterato
 
 
 def _files(node: Node, storage: Served) -> tuple[list[str], list[str]]:
-    """Return what guests use, and one disk for each path that is in use now. A standby path may refuse reads."""
+    """Return the devices that guests use, and one disk for each path in use. A standby path may refuse reads."""
     if node.name in storage.images:
         return [storage.images[node.name]], []
     known = {lun.wwid for lun in storage.luns[node.name]}
     luns = [lun for lun in multipath.read(node).luns if lun.wwid in known and lun.working]
     if not luns:
         raise SiteError(f"{node.name} has no working path to {storage.name}")
-    used = [path for lun in luns if lun.device for path in lun.working if path.in_use]
+    used = []
+    for lun in luns:
+        if lun.device:
+            used += [path for path in lun.working if path.in_use]
     paths = {(path.source, path.port or path.device): f"/dev/{path.device}" for path in used}
     return [f"/dev/{lun.device or lun.paths[0].device}" for lun in luns[:LUNS]], list(paths.values())

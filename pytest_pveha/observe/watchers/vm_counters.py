@@ -107,13 +107,14 @@ class VmCounters:
                             self._note(sid, name, counts, asked)
 
     def _note(self, sid: str, node: str, counts: Counts, asked: int) -> None:
+        """Compare a VM's counters with its last ones, and record failed requests, a reboot inside the VM, or a halt."""
         now, qemu = self._clock.now().mono, self._qemus.get((sid, node))
         if qemu is not None and qemu.read_at > asked:  # the other thread has a newer answer
             return
-        if qemu is None or counts.age < qemu.age + (asked - qemu.read_at) / SECOND - SLACK:
-            older = counts.age >= (asked - self._since) / SECOND - SLACK and qemu is None
-            qemu = self._qemus[sid, node] = _Qemu(counts.failed if older else 0, asked)
-            qemu.halted = counts.state if older and counts.state in HALTED else ""
+        if qemu is None or counts.age < qemu.age + (asked - qemu.read_at) / SECOND - SLACK:  # another process
+            predates_watch = qemu is None and counts.age >= (asked - self._since) / SECOND - SLACK
+            qemu = self._qemus[sid, node] = _Qemu(counts.failed if predates_watch else 0, asked)
+            qemu.halted = counts.state if predates_watch and counts.state in HALTED else ""
         if counts.failed is not None and qemu.failed_before is not None:
             self._counted.add(sid)
             if (failed := counts.failed - qemu.failed_before) > 0:
