@@ -51,6 +51,25 @@ def use_defaults(config: pytest.Config) -> None:
         config.args, config.args_source = paths, config.ArgsSource.TESTPATHS
 
 
+def _load(config: pytest.Config, path: Path) -> tuple[InventoryFile, UpdateRequest | None]:
+    """Return the checked inventory, and the update that the options ask for. Warn if an earlier run has crashed."""
+    try:
+        inventory = load(config.invocation_params.dir / path.expanduser())
+        extensions.load()
+        check_levels(inventory)
+        check_expected(inventory)
+        update = UpdateRequest.of(config, inventory)
+    except PvehaError as error:
+        raise pytest.UsageError(str(error)) from None
+    if inventory.simulated and config.getoption("--pveha-real-only"):
+        raise pytest.UsageError(f"{inventory.path}: the site is simulated, and --pveha-real-only refuses such sites")
+    if not config.option.collectonly or only_plans(config):
+        refuse_unsafe_plugins(config)
+        if update is None and (notice := crash_notice(inventory)):  # `pveha update` has said it
+            sys.stderr.write(f"{clean(notice)}\n")
+    return inventory, update
+
+
 def _with_guests(config: pytest.Config, inventory: InventoryFile) -> InventoryFile:
     """Return the inventory with the cluster's guests; with those of the last run if no node may be contacted."""
     option = config.option
@@ -77,22 +96,7 @@ def activate(config: pytest.Config, path: Path | None) -> None:
     unfound = ""
     inventory = staged = update = None
     if path is not None:
-        try:
-            inventory = load(config.invocation_params.dir / path.expanduser())
-            extensions.load()
-            check_levels(inventory)
-            check_expected(inventory)
-            update = UpdateRequest.of(config, inventory)
-        except PvehaError as error:
-            raise pytest.UsageError(str(error)) from None
-        if inventory.simulated and config.getoption("--pveha-real-only"):
-            raise pytest.UsageError(
-                f"{inventory.path}: the site is simulated, and --pveha-real-only refuses such sites"
-            )
-        if not config.option.collectonly or only_plans(config):
-            refuse_unsafe_plugins(config)
-            if update is None and (notice := crash_notice(inventory)):  # `pveha update` has said it
-                sys.stderr.write(f"{clean(notice)}\n")
+        inventory, update = _load(config, path)
         if only_plans(config):
             reading = ExitStack()
             config.add_cleanup(reading.close)

@@ -219,6 +219,7 @@ def register_unsealed(progress: Progress, run: Run, files: ResultFiles, argument
 
 
 def _how_to_finish_update(run: Run, verdict: Verdict) -> list[str]:
+    """Return the advice after an update: how to repair a node, to continue, or to bring production back."""
     rows = [row for row in verdict.updated_nodes if row.node not in run.declared.never_touch]
     codes = {finding.code for test in verdict.tests for finding in test.findings}
     lines = []

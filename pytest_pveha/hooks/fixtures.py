@@ -265,22 +265,22 @@ def _choose(
     if "procedure" in request.fixturenames and (replication := run.declared.model.replication):
         needed = manager.having(replication.guests)  # the runbook is about the loss of their room
     with run.deciding.open():
-        to = leaders(role, names, master, needed or {}, rooms, fit, turns)
-    unmoved = None
-    if to:
-        unmoved = _make_master(site.nodes.only(*(site.nodes[name] for name in to)), request)
+        new_masters = leaders(role, names, master, needed or {}, rooms, fit, turns)
+    why_not_moved = None
+    if new_masters:
+        why_not_moved = _make_master(site.nodes.only(*(site.nodes[name] for name in new_masters)), request)
         master = site.cluster.leading().master
     taken = test.footprint
     hits = run.cast.hits(test.of_all_roles, taken.families, turns, waits_for_watchdog=taken.waits_for_watchdog)
     with run.deciding.open():
         cast = cast_side(role, names, master, busy, rooms, hits, fit)
         exact = test.pin.node or role not in LED
-        if unmoved and (exact or (ha_guests in test.needs and cast and known.lacks(ha_guests, cast[0]))):
-            raise skip_for(MASTER_NOT_MOVED(master, unmoved, role=role, why=unmoved))
+        if why_not_moved and (exact or (ha_guests in test.needs and cast and known.lacks(ha_guests, cast[0]))):
+            raise skip_for(MASTER_NOT_MOVED(master, why_not_moved, role=role, why=why_not_moved))
         if cast is None:
             raise SiteError(f"no node of the inventory plays {role}; the CRM master is {master or '(none)'}")
         run.cast.note(test.of_all_roles, taken.families, cast, tries_watchdog=taken.tries_watchdog)
-        return cast, {one.id: known.skips(one, cast[0]) for one in judging if is_single(role)}
+        return cast, {judge.id: known.skips(judge, cast[0]) for judge in judging if is_single(role)}
 
 
 def _as_before(request: pytest.FixtureRequest, name: str, compute: Callable[[], Value]) -> Value:

@@ -64,13 +64,23 @@ class HtmlPage:
 
     @pytest.hookimpl(optionalhook=True, tryfirst=True)
     def pytest_html_results_table_row(self, report: pytest.TestReport, cells: list[str]) -> None:
-        known = {name: escape(str(value)) for name, value in getattr(report, "user_properties", ())}
-        measured = "<br>".join(known[name] for name in (junit.MEASURED, junit.NOTE) if name in known)
-        cells[2:2] = [f"<td>{known.get(junit.RESULT, '')}</td>", f"<td>{measured}</td>"]
-        run, start = self._config.stash.get(OPEN_RUN, None), '<td class="col-duration">'
-        if run is not None and report.when == "call" and (took := seconds_of(report.nodeid, run.journal.lines)):
-            ours = f"{start}{took // 3600:02}:{took // 60 % 60:02}:{took % 60:02}</td>"  # the page sorts by this format
-            cells[:] = [ours if str(cell).startswith(start) else cell for cell in cells]
+        """Fill our two columns, and replace pytest's duration with that by the site's clock."""
+        properties = {name: escape(str(value)) for name, value in getattr(report, "user_properties", ())}
+        measured = "<br>".join(properties[name] for name in (junit.MEASURED, junit.NOTE) if name in properties)
+        cells[2:2] = [f"<td>{properties.get(junit.RESULT, '')}</td>", f"<td>{measured}</td>"]
+        run = self._config.stash.get(OPEN_RUN, None)
+        if run is None or report.when != "call":
+            return
+        if seconds := seconds_of(report.nodeid, run.journal.lines):
+            _set_duration(cells, seconds)
+
+
+def _set_duration(cells: list[str], seconds: int) -> None:
+    tag = '<td class="col-duration">'
+    duration = f"{seconds // 3600:02}:{seconds // 60 % 60:02}:{seconds % 60:02}"  # the page sorts by this format
+    for column, cell in enumerate(cells):
+        if str(cell).startswith(tag):
+            cells[column] = f"{tag}{duration}</td>"
 
 
 def seconds_of(test: str, lines: Sequence[Line]) -> int:

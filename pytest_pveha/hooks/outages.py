@@ -98,24 +98,27 @@ def longest_outage(lines: Sequence[Line], sid: str) -> int | None:
     for line, last in {row.probe: (line, row) for line, row in streaks}.values():
         moment = line.mono
         test.runs.append(replace(last, answer="good", first=moment, first_end=moment, last=moment, last_end=moment))
-    return max(((one.low + one.high) // 2 for one in probed_outages(test, sid) if one.high is not None), default=None)
+    lengths = [(outage.low + outage.high) // 2 for outage in probed_outages(test, sid) if outage.high is not None]
+    return max(lengths, default=None)
 
 
 def _label(run: Run, sid: str) -> str:
-    return next((f"{one.name} ({sid})" for one in run.declared.model.guests if one.id == sid and one.name), sid)
+    return next((f"{guest.name} ({sid})" for guest in run.declared.model.guests if guest.id == sid and guest.name), sid)
 
 
 def rows(outages: Sequence[LiveOutage], room: int) -> list[tuple[str, str]]:
     """Return at most ``room`` lines with their colours. Guests that are down and nearest to their RTO come first."""
-    ordered = sorted(outages, key=lambda one: (one.is_over, -one.share, one.guest))
+    ordered = sorted(outages, key=lambda outage: (outage.is_over, -outage.share, outage.guest))
     shown = ordered if len(ordered) <= room else ordered[: max(0, room - 1)]
-    width = max((len(one.guest) for one in shown), default=0)
+    width = max((len(outage.guest) for outage in shown), default=0)
     lines = []
-    for one in shown:
-        late = one.share > 1
-        limit = "no HA" if one.rto is None else f"RTO {length(one.rto)}{', EXCEEDED' * late}"
-        text = f"  {one.guest:<{width}}  {f'{one.state} {length(one.seconds)}':<22}  {limit}"
-        lines.append((text, "red" if late else "green" if one.is_over else "yellow"))
+    for outage in shown:
+        limit = "no HA" if outage.rto is None else f"RTO {length(outage.rto)}"
+        colour = "green" if outage.is_over else "yellow"
+        if outage.share > 1:
+            limit, colour = f"{limit}, EXCEEDED", "red"
+        text = f"  {outage.guest:<{width}}  {f'{outage.state} {length(outage.seconds)}':<22}  {limit}"
+        lines.append((text, colour))
     if (rest := ordered[len(shown) :]) and room > 0:
-        lines.append((f"  and {len(rest)} more guests, of which {sum(one.is_over for one in rest)} are back", ""))
+        lines.append((f"  and {len(rest)} more guests, of which {sum(outage.is_over for outage in rest)} are back", ""))
     return lines

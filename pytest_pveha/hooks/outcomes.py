@@ -101,17 +101,16 @@ class Outcomes:
         this, following = suite_test(item), suite_test(nextitem)
         if self._asked or this is None or following is None or following.declared is None:
             return
-        if (following.event is not None and following.event == this.event) or not is_first_loss(
-            run, {this.id, this.event}
-        ):
+        same_event_follows = following.event is not None and following.event == this.event
+        if same_event_follows or not is_first_loss(run, {this.id, this.event}):
             return
         self._asked = True
         rest = item.session.items[item.session.items.index(nextitem) :]
         left = sum(test is not None and test.declared is not None for test in map(suite_test, rest))
         verdicts = [
-            f"{_word(run, one)}: {one.test.title}"
-            for one in self._judged
-            if one.test is this or (one.test.event is not None and one.test.event == this.event)
+            f"{_word(run, result)}: {result.test.title}"
+            for result in self._judged
+            if result.test is this or (result.test.event is not None and result.test.event == this.event)
         ]
         if (why := refused(run, self._prompt, verdicts, left)) is not None:
             item.session.shouldfail = why
@@ -191,7 +190,7 @@ class Outcomes:
                 self._progress.leave_out(name)
         if left := len(destructive) - estimate.tests:
             rest = f"; new estimate: {estimate}" if estimate.tests else ""
-            self._progress.prose(f"{left} test{'s' * (left > 1)} will be refused or skipped{rest}")
+            self._progress.prose(f"{left} test{'s' if left > 1 else ''} will be refused or skipped{rest}")
 
     def _unfit_nodes(self, run: Run, tests: Sequence[SuiteTest]) -> list[Finding]:
         """Return what the record must know about the nodes whose loss can't be tested. A shut gate hides that."""
@@ -290,12 +289,21 @@ class Outcomes:
             reasons = [why for why in known.stops(later, self._judged) if why.fields.get("test") == test.id]
             if reasons and self._runs(later) and later.id not in self._cancelled:
                 stopped[later.id] = reasons
-        whole = {name: why for name, reasons in stopped.items() for why in reasons if not why.subject}
+        self._cancel(stopped)
+
+    def _cancel(self, stopped: Mapping[str, list[Finding]]) -> None:
+        """Print why these tests are stopped. A reason without a subject cancels the whole test, the others a guest."""
+        whole: dict[str, Finding] = {}
+        guests: dict[str, str] = {}
+        for name, reasons in stopped.items():
+            if general := [why for why in reasons if not why.subject]:
+                whole[name] = general[-1]
+            else:
+                guests |= {why.subject: why.text for why in reasons}
         self._cancelled.update(whole)
         if whole:
             count, why = len(whole), next(iter(whole.values()))
             self._progress.prose(f"  {count} later test{'s are' if count > 1 else ' is'} cancelled: {why.text}", "red")
-        guests = {why.subject: why.text for name, reasons in stopped.items() if name not in whole for why in reasons}
         for text in dict.fromkeys(guests.values()):
             names = some([guest for guest in guests if guests[guest] == text]).replace(";", ",")
             self._progress.prose(f"  later tests that take down {names} are cancelled: {text}", "red")

@@ -112,26 +112,30 @@ class PinnedTests:
                         hitting = (test for test in tests if hits_production(test, inventory))
                         gone |= {test: why_spared(test, inventory) for test in hitting}
                         tests = by_node(tests, inventory.production) if reorder else tests
-                        pins, staying = self._pins(site, known), [test for test in tests if test not in gone]
+                        staying = [test for test in tests if test not in gone]
+                        pins = self._pins(site, known)
                         pins.give(staying)
                         if one_run:
                             pins = self._affordable(pins, staying, site)
                         gone |= pins.left_out
-                        self.staging = replace(
-                            self.staging,
-                            emptied=tuple(pins.emptied),
-                            later_turns=tuple(pins.later_turns),
-                            without_turn=self._without_turn(pins),
-                            reuses_trials=acceptance.is_chosen(self._config),
-                        )
+                        self._stage(pins)
             except PvehaError as error:
                 self._trouble = error
         tests = [test for test in tests if test not in gone]
         restored = {test.footprint.guest for test in tests if "restore" in test.footprint.families}
         moved = {test.footprint.guest for test in tests if GuestMoved.kind in test.footprint.kinds}
-        ours = inventory.own_ids.intersection
-        self.staging = replace(self.staging, to_back_up=ours(restored), to_move=ours(moved))
+        self.staging = replace(self.staging, to_back_up=inventory.own_ids & restored, to_move=inventory.own_ids & moved)
         return tests, gone
+
+    def _stage(self, pins: Pins) -> None:
+        """Note in ``staging`` which nodes this run empties, and which must wait."""
+        self.staging = replace(
+            self.staging,
+            emptied=tuple(pins.emptied),
+            later_turns=tuple(pins.later_turns),
+            without_turn=self._without_turn(pins),
+            reuses_trials=acceptance.is_chosen(self._config),
+        )
 
     def _without_turn(self, pins: Pins) -> tuple[Finding, ...]:
         """Return why nodes can't be emptied. A run that leaves out what isn't due still records that for each node."""

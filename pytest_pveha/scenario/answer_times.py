@@ -51,8 +51,13 @@ class AnswerTimes:
         Probes with few answers before, or none now, are left out.
         """
         with self._lock:
-            pairs = [(before, self._took[key]) for key, before in self._before.items() if key[0] == sid]
-            return [answer_ratio(*map(median_of, pair)) for pair in pairs if pair[0].total() >= FEW and pair[1]]
+            ratios = []
+            for (subject, probe), before in self._before.items():
+                if subject == sid:
+                    now = self._took[subject, probe]
+                    if before.total() >= FEW and now:
+                        ratios.append(answer_ratio(median_of(before), median_of(now)))
+            return ratios
 
     def afresh(self, since: int) -> None:
         """Count only stretches of answers that begin from then on (mono ns)."""

@@ -82,18 +82,18 @@ class Baseline:
         for guest in self._guests:
             if guest.sid in restarted and (missing := same_guest.unobserved(guest, self._marks[guest.sid])):
                 note_unobserved(self._observer, f"identity of {guest.sid} after its restart", missing)
+
         # agents that the inventory doesn't name are only asked after a restart: there may be a thousand
         watched = {guest.sid for guest in self._guests if guest.pages or guest.agent or guest.canary}
         running = {sid: node for sid, node in running.items() if sid in watched or sid in restarted}
         found = self._compare(running, matters=lambda finding: True)
         kept_running = [finding for finding in found if finding.subject not in restarted]
         if changed := {finding.subject for finding in kept_running if _was_seen(finding)}:
-            self._marks |= same_guest.read_marks(self._observer, [one for one in self._guests if one.sid in changed])
-        findings = [
-            *earlier,
-            *(finding for finding in found if finding.subject in restarted),
-            *(one.at("warning").noting("it kept running, so its owners may have done that") for one in kept_running),
-        ]
+            to_read_again = [guest for guest in self._guests if guest.sid in changed]
+            self._marks |= same_guest.read_marks(self._observer, to_read_again)
+        findings = [*earlier, *(finding for finding in found if finding.subject in restarted)]
+        for finding in kept_running:
+            findings.append(finding.at("warning").noting("it kept running, so its owners may have done that"))
         return unless(findings, yes(f"{guests_are(len(running))} the same"))
 
     def _compare(self, places: Mapping[str, str], matters: Callable[[Finding], bool]) -> list[Finding]:

@@ -51,7 +51,7 @@ def osds_on(observer: Observer, node: Node) -> tuple[OsdDaemon, ...]:
     """The OSDs that stand on that node, up and in."""
     deadline = observer.site.clock.deadline
     known = read_osd_map(observer).osds
-    places = ask_any_node(observer, lambda one: shell.places(one, deadline(ASK)))
+    places = ask_any_node(observer, lambda asked: shell.places(asked, deadline(ASK)))
     return tuple(
         OsdDaemon(osd, node.name, known[osd].up_from)
         for osd, place in sorted(places.items())
@@ -73,7 +73,7 @@ class Outlook:
 
     @property
     def out_within(self) -> str:
-        """By then what is down is out."""
+        """The time within which Ceph marks a down OSD out."""
         return f"{(self.down_out or ceph.DOWN_OUT) + SLACK:.0f} s"
 
     @property
@@ -111,7 +111,7 @@ class Outlook:
 
     @property
     def mended_within(self) -> str:
-        """By then it is as far as can be waited for."""
+        """How long a test waits for the rebuild: to its end, or for a part of it if it would take too long."""
         return f"{(WATCHED if self._too_long else PATIENCE) + SLACK:.0f} s"
 
     def given_up(self, osd: OsdDaemon) -> Condition:
@@ -142,18 +142,21 @@ class Outlook:
     "Check with “ceph status” what holds the recovery up: flags, full OSDs or a slow network",
 )
 def progress(seconds: float) -> Condition:
-    """So long something has been rebuilt, and less is lacking than before."""
-    seen: list[tuple[int, int]] = []
+    """Ceph is clean, or it has rebuilt for that many seconds and lacks fewer copies than before."""
+    begin: int | None = None
+    most = 0
 
     def ask(observer: Observer) -> Answer:
+        nonlocal begin, most
         observer.look()
         status = ceph_map.status(observer)
         now = observer.site.clock.now().mono
         if status.clean:
             return ceph.rebuilt(observer, status)
         lacking = status.degraded + status.misplaced
-        seen.append((now, lacking))
-        begin, most = seen[0][0], max(count for _, count in seen)  # the count grows while groups still peer
+        if begin is None:
+            begin = now
+        most = max(most, lacking)  # the count grows while groups still peer
         if now - begin < seconds * SECOND or lacking >= most:
             return no(f"{lacking} copies lacking, {most} at most")
         rate = (most - lacking) / ((now - begin) / SECOND)
@@ -165,7 +168,7 @@ def progress(seconds: float) -> Condition:
 
 
 def outlook(observer: Observer, *nodes: Node, osds: tuple[OsdDaemon, ...] = (), noout: bool = False) -> Outlook:
-    """What is foretold of the loss of all OSDs and mons of these nodes, and of these OSDs besides.
+    """Predict the loss of all OSDs and mons of these nodes, and of ``osds`` besides.
 
     Raises:
         SiteError: Ceph does not tell its maps.

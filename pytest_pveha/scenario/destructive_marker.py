@@ -63,7 +63,7 @@ class Declared:
         return cls(str(words.get("blast", "")), expected, kinds, may, **flags, in_a_row=in_a_row)
 
     def on_site(self, inventory: Inventory) -> Declared:
-        """Return the same with this site's stand-ins for a power cut, and without what it lacks or has switched off."""
+        """Return a copy with the site's stand-ins for a power cut, and without faults that it lacks or has disabled."""
         no_load = inventory.ceph is not None and not inventory.ceph.load.enabled
         may = tuple(kind for kind in self.may if not (no_load and kind == CephLoad.kind))
         breaks = self.breaks
@@ -73,7 +73,7 @@ class Declared:
         return replace(self, breaks=injected(breaks, inventory), may=injected(may, inventory))
 
     def with_another_master(self) -> Declared:
-        """Return the same for a test before which another node may be made CRM master; see ``Scenario.hand_over``."""
+        """Return a copy that may also stop a service, as ``Scenario.hand_over`` does to move the CRM master."""
         return replace(self, may=tuple(dict.fromkeys([*self.may, ServiceStopped.kind])))
 
     @property

@@ -190,7 +190,7 @@ def footprint_of(
     of_nodes = [fault for fault in harmful if fault.hits != "sid" and fault.effect is not Effect.NONE]
     resets = not any(need in needs for need in _NO_RESET)
     kills_multiplexer = DaemonKilled in faults and params.get("daemon") == MUX
-    outlived = any(fault.may_reset and fault is not KernelCrash for fault in faults)
+    watchdog_may_reset = any(fault.may_reset and fault is not KernelCrash for fault in faults)
     lost = any(map(loses_a_node, faults))
     moves_services = any(
         fault.family == "maintenance" or fault in (ServiceRestarted, ServiceStopped) for fault in faults
@@ -211,9 +211,14 @@ def footprint_of(
         hits_a_node=not faults or bool(of_nodes) or StorageCut in faults,
         spares_guests=bool(faults) and not harmful,
         may_unseat=not faults or lost or moves_services,
-        waits_for_watchdog=outlived and resets and not kills_multiplexer,
+        waits_for_watchdog=watchdog_may_reset and resets and not kills_multiplexer,
         stalls=sum(fault.stalls_ceph for fault in faults),
     )
+    return _with_premises(taken, faults, kills_multiplexer=kills_multiplexer)
+
+
+def _with_premises(taken: Footprint, faults: Sequence[type[Fault]], *, kills_multiplexer: bool) -> Footprint:
+    """Return the footprint with its risk, with what its faults try, and with what they rely on."""
     tries, relies_on = Premise.NOTHING, _relied_on(taken, faults)
     for fault in faults:
         tries |= _tried_by(fault)

@@ -42,7 +42,8 @@ class MeasuredMoves:
         self._before = before
         self._watch = Watch(observer, run, before, objectives, addresses)
         listed = [*observer.site.guests, *observer.site.without_ha]
-        self._probed = [one for one in listed if one.sid in evacuation.guests and (one.probes or one.asked_slowly)]
+        leaving = [guest for guest in listed if guest.sid in evacuation.guests]
+        self._probed = [guest for guest in leaving if guest.probes or guest.asked_slowly]
 
     @contextmanager
     def watched(self) -> Iterator[None]:
@@ -55,7 +56,9 @@ class MeasuredMoves:
             with watch.fast():
                 observer.look()
                 watch.take_baseline()
-                silent = [one for one in self._probed if one.sid in moved and observer.guest_answers.silent(one)]
+                silent = [
+                    guest for guest in self._probed if guest.sid in moved and observer.guest_answers.silent(guest)
+                ]
                 self._probed = [guest for guest in self._probed if guest not in silent]
                 yield
                 observer.site.clock.sleep(ha_timers.ROUND)  # the nodes' processes are read once more
@@ -63,9 +66,10 @@ class MeasuredMoves:
             AuditLine(self.name, "yes", counted(len(self._evacuation.guests), "guest"), ()).write_to(observer.write)
             claims = Claims(observer)
             claims.claim(violations([self]), none=True)
-            for guest in (guest for guest in self._probed if guest.sid in moved.keys() - observer.left_to_others):
-                limit = self._objectives.rto.of(guest) if guest.sid in self._evacuation.stops else LIVE
-                claims.claim(downtime([guest]), at_most=Default(limit))
+            for guest in self._probed:
+                if guest.sid in moved and guest.sid not in observer.left_to_others:
+                    limit = self._objectives.rto.of(guest) if guest.sid in self._evacuation.stops else LIVE
+                    claims.claim(downtime([guest]), at_most=Default(limit))
         finally:
             with observer.site.clock.shielded(), ExitStack() as ending:
                 ending.callback(watch.ledger.clear)

@@ -182,8 +182,12 @@ def possible(role: str, nodes: Sequence[str], fit: Fits, *, hands_over: bool) ->
     if len(suitable) < max(place, 1):
         left = [name for name in nodes if not fit(name).suits]
         return [name for name in left if fit(name) is not Fit.BARRED] or left
-    # the master may be one of the best
-    worst = suitable[0] if role in LED and hands_over else suitable[min(place or len(suitable), len(suitable) - 1)]
+    if role in LED and hands_over:
+        worst = suitable[0]
+    elif 0 < place < len(suitable):
+        worst = suitable[place]  # one more than the role's place, because the master may be one of the best
+    else:
+        worst = suitable[-1]
     return [name for name in nodes if fit(name) <= worst]
 
 
@@ -210,10 +214,13 @@ def cast_side(
         mine = next((room for room, members in rooms.items() if master in members), None)
         wanted = mine if role == "room-with-master" else next((room for room in rooms if room != mine), None)
         return None if wanted is None or master not in nodes else tuple(rooms[wanted])
-    first, _, more = role.removeprefix("others-").rpartition("+")
-    if role.startswith("others-") or first:
-        side = [*[master] * bool(first), *islice(_best_first(_others(nodes, master, busy, hits), fit), int(more))]
-        return tuple(side) if len(side) == side_size(role) and (not first or master in nodes) else None
+    with_master, _, more = role.removeprefix("others-").rpartition("+")
+    if role.startswith("others-") or with_master:
+        side = [master] if with_master else []
+        side += islice(_best_first(_others(nodes, master, busy, hits), fit), int(more))
+        if len(side) != side_size(role) or (with_master and master not in nodes):
+            return None
+        return tuple(side)
     node = cast(role, nodes, master, busy, hits, fit)
     return None if node is None else (node,)
 
@@ -243,11 +250,19 @@ def leaders(
     others = tuple(name for name in nodes if name != master)
     if role == "crm-master" and fit(master) is not Fit.GOOD:
         best = min(map(fit, nodes))
-        return tuple(name for name in others if fit(name) is best) if best.suits and best < fit(master) else ()
-    if role == "other-1" and others and (best := fit(next(_best_first(others, fit)))) is not Fit.GOOD:
-        return others if fit(master).suits and fit(master) < best else ()
-    if role == "other-1" and turns and fit(master) is Fit.GOOD:
-        not_after_master = (name for name in others if turns[name] <= turns[master])
-        if not any(fit(name) is Fit.GOOD for name in not_after_master):
-            return others
+        if best.suits and best < fit(master):
+            return tuple(name for name in others if fit(name) is best)
+    if role == "other-1" and others and _is_best_victim(master, others, fit, turns):
+        return others
     return ()
+
+
+def _is_best_victim(master: str, others: Sequence[str], fit: Fits, turns: Turns) -> bool:
+    """Return whether the master suits the test better than all others, or suits as well and has its turn first."""
+    best = fit(next(_best_first(others, fit)))
+    if best is not Fit.GOOD:
+        return fit(master).suits and fit(master) < best
+    if not turns or fit(master) is not Fit.GOOD:
+        return False
+    not_after_master = (name for name in others if turns[name] <= turns[master])
+    return not any(fit(name) is Fit.GOOD for name in not_after_master)

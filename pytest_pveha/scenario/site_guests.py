@@ -54,7 +54,7 @@ class SiteGuests(Guests):
         return Guests(guest for guest in self if guest.sid in services and services[guest.sid].node == node.name)
 
     def residents_of(self, node: Node) -> Guests:
-        """Return the same; skip the test if there are none. It doesn't apply to an idle node beside busy ones."""
+        """Return the inventory's HA guests on the node; skip the test if there are none."""
         if guests := self.placed_on(node):
             return guests
         manager = self._site.cluster.manager()
@@ -85,12 +85,18 @@ class SiteGuests(Guests):
         return self._other_nodes(guest, MoveFacts(self._site), live=False)[0]
 
     def _other_nodes(self, guest: Guest, facts: MoveFacts, *, live: bool) -> list[Node]:
-        """Return all such nodes, the best first. With ``live``, a VM must be able to migrate there live."""
+        """Return the nodes to which the guest can move and where HA leaves it, those in another room first.
+
+        With ``live``, a VM must be able to migrate there live. Skips the test if there is no such node.
+        """
         home = self.home_of(guest)
         rules = self._site.cluster.ha_rules()
         if why := rules.untold().get(guest.sid):
             pytest.skip(f"not proven: {why}")
-        along = {sid for together, sids in company(rules) if together and guest.sid in sids for sid in sids}
+        along: set[str] = set()
+        for together, sids in company(rules):
+            if together and guest.sid in sids:
+                along |= sids
         if partners := sorted(along - {guest.sid}):
             pytest.skip(f"not applicable: HA would also move {', '.join(partners)}, which it keeps with {guest.sid}")
         allowed = rules.candidates().get(guest.sid, frozenset(self._site.nodes.names)) - {home.name}

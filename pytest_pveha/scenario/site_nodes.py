@@ -47,19 +47,19 @@ class SiteNodes(Nodes):
 
     def neighbours(self) -> tuple[Node, Node]:
         """Return the CRM master, or the first node, and the node to which corosync's token goes next from there."""
-        one, after, *_ = self._token_order()
-        return one, after
+        first, second, *_ = self._token_order()
+        return first, second
 
     def last_neighbours(self) -> tuple[Node, Node]:
         """Return the two nodes with the highest ids. Of three or more nodes, neither has the lowest."""
         ids = self._site.cluster.node_ids()
-        *_, one, after = sorted(self, key=lambda node: ids.get(node.name, 0))
-        return one, after
+        *_, first, second = sorted(self, key=lambda node: ids.get(node.name, 0))
+        return first, second
 
     def no_neighbours(self) -> tuple[Node, Node]:
         """Return two of at least four nodes between which corosync's token never goes directly; the first as above."""
-        one, _, next_but_one, *_ = self._token_order()
-        return one, next_but_one
+        first, _, next_but_one, *_ = self._token_order()
+        return first, next_but_one
 
     def _token_order(self) -> list[Node]:
         """Return the nodes in the order of the token, which is that of their ids; the CRM master first."""

@@ -15,7 +15,7 @@ class SiteRing(Ring):
 
     @classmethod
     def like(cls, ring: Ring) -> SiteRing:
-        """Return the same times."""
+        """Return a ``SiteRing`` with the timeouts of ``ring``."""
         return cls(ring.token, ring.device, ring.agreement)
 
     @property

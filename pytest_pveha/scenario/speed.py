@@ -54,20 +54,24 @@ def as_fast(scene: Scene, watch: Watch, objective: float) -> Answer:
     }
     while slower and not until.expired():
         observer.tell("guests are as fast as before", in_words(slower.values()))
-        timings = watch.slowdowns({sid: places[sid] for sid in slower}, CLOSELY)
-        for sid, what, times in sorted(timings, key=lambda row: row[2].low):  # the worst counts
-            slower.pop(sid, None)
-            if times.low > objective:
-                saw = f"{what} {times} as long ({times.about}; allowed: {objective:g})"
-                slower[sid] = SLOWER(sid, saw, node=places[sid])
+        _time_again(watch, slower, places, objective)
+    if slower and (work := work_under_way(observer)):
+        for sid, finding in slower.items():
+            slower[sid] = _unsure(sid, places[sid], f"{finding.details}; that may be because of {work}")
     findings = list(slower.values())
-    if findings and (work := work_under_way(observer)):
-        findings = [
-            _unsure(sid, places[sid], f"{one.details}; that may be because of {work}") for sid, one in slower.items()
-        ]
     if isinstance(objective, Default):
         findings = [finding.at("warning") for finding in findings]
     return unless(findings, yes(f"no guest is slower after its move or start ({len(timed)} timed)"))
+
+
+def _time_again(watch: Watch, slower: dict[str, Finding], places: dict[str, str], objective: float) -> None:
+    """Time the guests in ``slower`` closely. Remove each that may meet the objective, and renew the others' finding."""
+    timings = watch.slowdowns({sid: places[sid] for sid in slower}, CLOSELY)
+    for sid, what, times in sorted(timings, key=lambda timing: timing.ratio.low):  # a guest's worst comes last
+        slower.pop(sid, None)
+        if times.low > objective:
+            saw = f"{what} {times} as long ({times.about}; allowed: {objective:g})"
+            slower[sid] = SLOWER(sid, saw, node=places[sid])
 
 
 def _unsure(sid: str, node: str, why: str) -> Finding:

@@ -111,19 +111,19 @@ _NO_DISK = _unproven("needs-guest-on-storage", "List an HA guest with a disk on 
 
 @need("ha-guests", "node", "residents", "stranded", "roomers", "darkened", unproven=_NO_HA_GUEST)
 def ha_guests(asked: TargetSurvey, node: str) -> object:
-    """HA guests of the inventory run on it."""
+    """HA guests of the inventory run on the node."""
     return asked.guests.residents_of(asked.nodes[node])
 
 
 @need("guests-to-migrate", "node", unproven=_NO_HA_GUEST)
 def guests_to_migrate(asked: TargetSurvey, node: str) -> object:
-    """The same, for a test that holds them to ``objectives.migrate_before_reboot``."""
+    """HA guests of the inventory run on the node, and the test holds them to ``objectives.migrate_before_reboot``."""
     return ha_guests.ask(asked, node)
 
 
 @need("no-ha-guests", "node", "idle")
 def no_ha_guests(asked: TargetSurvey, node: str) -> object:
-    """It is idle: HA runs no guest on it."""
+    """HA runs no guest on the node."""
     return site_nodes.idle(asked.site, asked.nodes.only(asked.nodes[node]))
 
 
@@ -135,7 +135,7 @@ def ha_guests_elsewhere(asked: TargetSurvey, node: str) -> object:
 
 @need("replicas", "node", "replicas", unproven=_NO_REPLICA)
 def replicas(asked: TargetSurvey, node: str) -> object:
-    """One of its HA guests has an enabled replication job."""
+    """An HA guest on the node has an enabled replication job."""
     if not (guests := asked.guests.placed_on(asked.nodes[node])):
         pytest.skip(f"not proven: no replicated HA guest runs on {node}")
     return asked.guests.replicas_of(guests)
@@ -143,13 +143,13 @@ def replicas(asked: TargetSurvey, node: str) -> object:
 
 @need("osds", "node", "osds")
 def osds(asked: TargetSurvey, node: str) -> object:
-    """It has OSDs that are up and in."""
+    """The node has OSDs that are up and in."""
     return SiteCeph(asked.observer).osds_of(asked.nodes[node])
 
 
 @need("bond", "node", "bond_members", unproven=_NO_BOND)
 def bond(asked: TargetSurvey, node: str) -> object:
-    """It has a network bond."""
+    """The node has a network bond."""
     return asked.nodes.bond_members(asked.nodes[node])
 
 
@@ -165,25 +165,25 @@ def power_control(asked: TargetSurvey, node: str) -> None:
 
 @need("other-node", "guest", "elsewhere", unproven=_NO_OTHER_NODE)
 def other_node(asked: TargetSurvey, sid: str) -> object:
-    """HA's rules let it stay on another node."""
+    """HA's rules let the guest stay on another node."""
     return asked.guests.other_node_for(asked.guest(sid))
 
 
 @need("other-nodes", "guest", unproven=_NO_OTHER_NODE)
 def other_nodes(asked: TargetSurvey, sid: str) -> object:
-    """The same, for a test that migrates it to several nodes in turn, and never relocates it."""
+    """The guest can migrate to other nodes, a VM live. The test visits several in turn, and never relocates it."""
     return asked.guests.migration_targets(asked.guest(sid))
 
 
 @need("vm", "guest", "protected_vm")
 def vm(asked: TargetSurvey, sid: str) -> object:
-    """It is a VM, for a live restore."""
+    """The guest is a VM, as a live restore needs."""
     return asked.guests.restorable_live(asked.guest(sid))
 
 
 @need("backup", "guest", "protected", "whole_tier")
 def backup(asked: TargetSurvey, sid: str) -> None:
-    """It must be backed up, and has a backup."""
+    """The guest must be backed up, and has a backup."""
     site, guest = asked.site, asked.guest(sid)
     site_guests.protected(guest, site)
     if site.backups is not None and (row := site.cluster.guests().get(sid)) is not None:
@@ -193,7 +193,7 @@ def backup(asked: TargetSurvey, sid: str) -> None:
 
 @need("agent", "guest")
 def agent(asked: TargetSurvey, sid: str) -> None:
-    """It is a container, or a VM whose guest agent responds: nothing else reaches a restored copy."""
+    """The guest is a container, or a VM whose agent responds: nothing else reaches a restored copy."""
     if (row := asked.site.cluster.guests().get(sid)) and lacks_agent(asked.site, sid, row.node):
         pytest.skip(f"not applicable: {sid} runs no QEMU guest agent, so nobody could tell whether its copy boots")
 
@@ -203,19 +203,19 @@ def agent(asked: TargetSurvey, sid: str) -> None:
 
 @need("disks", "storage", "lying", unproven=_NO_DISK)
 def disks(asked: TargetSurvey, name: str) -> object:
-    """HA guests of the inventory have disks on it."""
+    """HA guests of the inventory have disks on the storage."""
     return asked.guests.with_disk_on(asked.storage(name))
 
 
 @need("disks-of-one-node", "storage", unproven=_NO_DISK)
 def disks_of_one_node(asked: TargetSurvey, name: str) -> object:
-    """The same, for a fault on the node that has most of them."""
+    """HA guests of the inventory have disks on the storage, and the fault hits the node that has most of them."""
     return disks.ask(asked, name)
 
 
 @need("portals", "storage")
 def portals(asked: TargetSurvey, name: str) -> object:
-    """It is a SAN with several portals."""
+    """The storage is a SAN with several portals."""
     return asked.nodes.links_to(asked.storage(name))
 
 
@@ -243,5 +243,5 @@ def harmless_cut(asked: TargetSurvey, _: str) -> object:
 
 @need("harmless-loss-of-quorum", "cluster", "blip_of_quorum")
 def harmless_loss_of_quorum(asked: TargetSurvey, _: str) -> object:
-    """The same for the loss of quorum."""
+    """A loss of quorum can be kept so short that it resets no node."""
     return asked.ring().harmless_loss_of_quorum()

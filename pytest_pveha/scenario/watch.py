@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
+from typing import NamedTuple
 
 from pytest_pveha.clock import SECOND
 from pytest_pveha.errors import CantTell, NotMet, UsageError
@@ -62,6 +63,14 @@ MEMBER_BOOTS = 600.0
 
 CANARIES_WRITE = 8 * SECOND
 """Nanoseconds for which canaries write before a fault: enough for 30 writes, even if only four succeed in a second."""
+
+
+class Slowdown(NamedTuple):
+    sid: str
+    what: str
+    """The words for the timed operation."""
+    ratio: Measured
+    """The new time divided by the old one."""
 
 
 class Watch:
@@ -275,10 +284,8 @@ class Watch:
         guests_with_ports = [guest for guest in guests if guest.probes]
         self._sampler.watch(_guest_targets(guests_with_ports, slow=True))
 
-    def slowdowns(self, places: Mapping[str, str], seconds: float) -> Iterator[tuple[str, str, Measured]]:
+    def slowdowns(self, places: Mapping[str, str], seconds: float) -> Iterator[Slowdown]:
         """Time the guests' responses and writes for ``seconds``, and compare with the times before the first fault.
-
-        Yields the guest's id, the words for the timed operation, and the ratio of the new time to the old time.
 
         Args:
             places: guest id → the guest's present node.
@@ -292,10 +299,10 @@ class Watch:
             clock.sleep(SAMPLER_DELAY)
         for sid in places:
             for ratio in self._response_times.slowdowns(sid):
-                yield sid, "its responses take", ratio
+                yield Slowdown(sid, "its responses take", ratio)
         for sid, (before, now) in writes.items():
             if before.total() >= FEW and now:
-                yield sid, "its writes take", write_ratio(mean_of(before), mean_of(now))
+                yield Slowdown(sid, "its writes take", write_ratio(mean_of(before), mean_of(now)))
 
     def failed_requests(self) -> list[Finding]:
         """Return a finding for each VM whose disk requests have failed since the first fault."""

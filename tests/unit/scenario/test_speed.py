@@ -8,6 +8,7 @@ from pytest_pveha.judge.measured import Measured
 from pytest_pveha.observe.audits import Scene
 from pytest_pveha.scenario import speed
 from pytest_pveha.scenario.objectives import Default
+from pytest_pveha.scenario.watch import Slowdown
 from tests.support.fake_site import ManualClock, fake, fake_observer, guest
 
 
@@ -22,7 +23,9 @@ def audit(monkeypatch):
         def slowdowns(places, seconds):
             times = left.pop(0)
             clock.sleep(1 if left else 86400)
-            return [] if times is None else [("vm:101", "its writes take", Measured(times, times, times, "times"))]
+            if times is None:
+                return []
+            return [Slowdown("vm:101", "its writes take", Measured(times, times, times, "times"))]
 
         observer = fake_observer(clock=clock, guests=[guest(canary=True)])
         scene = fake(Scene, observer=observer, restarted={"vm:101": "n1", "vm:900": "n1"})
