@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 from dataclasses import replace
 
 from pytest_pveha.errors import AuthRefused, SiteError
@@ -42,9 +42,10 @@ def as_last_seen(inventory: InventoryFile, history: History) -> InventoryFile:
 
 def unmatched(inventory: InventoryFile) -> Iterator[str]:
     """Yield lines about the selectors and the entries of ``guests`` that no guest matches."""
-    found = inventory.found
-    if found is not None and (unused := [one for one in selectors(inventory.written) if not selected([one], found)]):
-        yield f"no guest matches {', '.join(unused)} at present"
+    if inventory.found is not None:
+        unused = [selector for selector in selectors(inventory.written) if not selected([selector], inventory.found)]
+        if unused:
+            yield f"no guest matches {', '.join(unused)} at present"
     in_force = {entry.id for entry in inventory.listed}
     for entry in inventory.written.guests:
         if entry.id not in in_force:
@@ -56,16 +57,12 @@ def find_guests(written: Inventory, site: Site) -> Found:
     _require_pools(written, site)
     rows, wanted = site.cluster.guests(), site.cluster.wanted()
     replicated = _replicated(written, site)
-    found = {
-        sid: FoundGuest(
-            _state(wanted.get(sid), row), row.name, row.node, row.tags, row.pool, GuestId.of(sid).vmid in replicated
-        )
-        for sid, row in rows.items()
-        if not row.template and not is_test_guest(written, row)
-    }
-    probed = {guest.id for guest in listed(written, found) if guest.probes}
-    watched = wanted.keys() | {guest.id for guest in written.guests}
-    asked = [sid for sid in found if written.find_guests and sid in watched - probed and found[sid].in_use]
+    found = {}
+    for sid, row in rows.items():
+        if not row.template and not is_test_guest(written, row):
+            is_replicated = GuestId.of(sid).vmid in replicated
+            found[sid] = FoundGuest(_state(wanted.get(sid), row), row.name, row.node, row.tags, row.pool, is_replicated)
+    asked = _without_probes(written, found, wanted.keys())
     for sid, responds in in_parallel(asked, lambda sid: _has_agent(site, rows[sid])).items():
         found[sid] = replace(found[sid], agent=responds)
     # HA also names the guests that our token may not see, and the checks then say what it lacks
@@ -74,6 +71,15 @@ def find_guests(written: Inventory, site: Site) -> Found:
         if entry.id not in found and _may(site, "VM.Audit", f"/vms/{GuestId.of(entry.id).number}"):
             found[entry.id] = FoundGuest(RETIRED, entry.name or "")
     return dict(sorted(found.items()))
+
+
+def _without_probes(written: Inventory, found: Found, ha_resources: Set[str]) -> list[str]:
+    """Return the watched guests that only an agent could show to respond; none without ``find_guests``."""
+    if not written.find_guests:
+        return []
+    probed = {guest.id for guest in listed(written, found) if guest.probes}
+    watched = ha_resources | {guest.id for guest in written.guests}
+    return [sid for sid, guest in found.items() if sid in watched and sid not in probed and guest.in_use]
 
 
 def keeps_running(wanted: str | None) -> bool:
@@ -115,7 +121,7 @@ def _has_agent(site: Site, row: GuestRow) -> bool:
 
 def _require_pools(written: Inventory, site: Site) -> None:
     """Without Pool.Audit, the API silently omits a guest's pool (pve-manager 9.2, API2/Cluster.pm, resources)."""
-    paths = [f"/pool/{one.removeprefix('pool:')}" for one in selectors(written) if one.startswith("pool:")]
+    paths = [f"/pool/{word.removeprefix('pool:')}" for word in selectors(written) if word.startswith("pool:")]
     if hidden := [(path, "Pool.Audit") for path in paths if not _may(site, "Pool.Audit", path)]:
         raise AuthRefused(f"the inventory selects guests by pools that our API token can't see: {grant(hidden)}")
 

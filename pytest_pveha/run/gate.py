@@ -28,9 +28,9 @@ class Gate:
     """The findings of the readiness checks before the first fault, at the site's levels."""
 
     shut: tuple[Finding, ...] = ()
-    """Those that refuse every fault."""
+    """The findings that refuse every fault."""
     narrow: tuple[Finding, ...] = ()
-    """Those about one guest or node. They refuse the faults that take it down or move it."""
+    """The findings about one guest or node. They refuse the faults that take it down or move it."""
     warnings: tuple[Finding, ...] = ()
 
     @classmethod
@@ -42,11 +42,13 @@ class Gate:
         warnings: list[Finding] = []
         for finding in inventory.levels.of(finding for result in answered for finding in result.findings):
             guest = GuestId.of(finding.subject)
-            single = finding.subject in inventory.model.nodes or guest.is_vm or guest.is_container
+            is_about_one = finding.subject in inventory.model.nodes or guest.is_vm or guest.is_container
             if not finding.counts:
                 warnings.append(finding)
+            elif is_about_one and finding.code not in _OF_EVERY_TEST:
+                narrow.append(finding)
             else:
-                (narrow if single and finding.code not in _OF_EVERY_TEST else shut).append(finding)
+                shut.append(finding)
         return cls(tuple(shut), tuple(narrow), tuple(warnings))
 
 
@@ -58,7 +60,7 @@ def site_terms(inventory: InventoryFile, gate: Gate | None = None) -> Terms:
         qdevice=device.algorithm if device else None,
         unfit=gate.narrow,
         stay_down=frozenset(consent.stay_down if consent else ()),
-        safe={one.subject: frozenset(one.fields["safe"]) for one in gate.warnings if one.code == SECOND_FAILURE.name},
+        safe={why.subject: frozenset(why.fields["safe"]) for why in gate.warnings if why.code == SECOND_FAILURE.name},
     )
 
 

@@ -47,14 +47,17 @@ def without_changes(today: Snapshot, left: TakenOver) -> Snapshot:
         if isinstance(change, Maintained):
             nodes[change.node], settings[IN_MAINTENANCE] = "online", NOTHING
         elif isinstance(change, Moved):
-            for places in (places for places in (guests, services) if change.sid in places):
-                places[change.sid] = str(Placement.of(places[change.sid])._replace(node=change.home))
+            for places in (guests, services):
+                if change.sid in places:
+                    places[change.sid] = str(Placement.of(places[change.sid])._replace(node=change.home))
         elif isinstance(change, Held):
             for held in (change, *change.heirs):
                 settings[_name_in_snapshot(held)] = UNKNOWN
                 configuration.get(RESOURCES, {}).pop(held.sid, None)
-            if change.key == "state" and wanted.get(change.sid) == change.during and change.sid in left.found.services:
-                wanted[change.sid], services[change.sid] = change.before or "started", left.found.services[change.sid]
+            state_is_still_ours = change.key == "state" and wanted.get(change.sid) == change.during
+            if state_is_still_ours and change.sid in left.found.services:
+                wanted[change.sid] = change.before or "started"
+                services[change.sid] = left.found.services[change.sid]
     return replace(
         today,
         nodes=nodes,

@@ -14,7 +14,7 @@ from pytest_pveha.staging.trials.frames import NetworkTrial
 
 
 def unchecked_tests(lines: Sequence[Line], planned: Sequence[Mapping[str, Any]]) -> list[str]:
-    """Return their ids.
+    """Return the ids of the tests that have finished, but whose following check never happened.
 
     Args:
         lines: those that the run has written itself.

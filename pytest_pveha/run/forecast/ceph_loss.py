@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from pytest_pveha.errors import ProtocolError, SiteError
 from pytest_pveha.handles.ceph.api import PoolSize, has_none
@@ -22,7 +23,7 @@ class HostLoss:
     """Ceph without one host."""
 
     osds: int
-    """How many it loses."""
+    """How many OSDs go with the host."""
     mons_left: int
     mons: int
     blocked: frozenset[str]
@@ -67,29 +68,35 @@ def host_losses(state: ClusterState) -> dict[str, HostLoss]:
         osds = daemons.osds.get(host, ())
         effect = _by_sizes(pools, up, host) if maps is None else _by_maps(maps, osds)
         left = len(set(status.quorum).difference(daemons.mons.get(host, ())))
-        losses[host] = HostLoss(len(osds), left, status.mons, *effect, tuple(routes.cut_by([host])))
+        cuts = tuple(routes.cut_by([host]))
+        losses[host] = HostLoss(len(osds), left, status.mons, effect.blocked, effect.lost, effect.rebuilds, cuts)
     return losses
 
 
-_Effect = tuple[frozenset[str], frozenset[str], bool | None]
+class _Effect(NamedTuple):
+    """What the loss of a host's OSDs does to the pools; see ``HostLoss``."""
+
+    blocked: frozenset[str]
+    lost: frozenset[str]
+    rebuilds: bool | None
 
 
 def _by_maps(maps: CephMap, osds: tuple[int, ...]) -> _Effect:
     prediction = without(maps, osds, noout="noout" in maps.osd_map.flags)
     pools = {pg.id: pool.name for pg in maps.pgs if (pool := maps.osd_map.pools.get(pg.pool))}
-    return (
-        frozenset(pools[pg] for pg in prediction.inactive),
-        frozenset(pools[pg] for pg in prediction.unreadable),
-        None if prediction.unsure else prediction.clean_again,
+    return _Effect(
+        blocked=frozenset(pools[pg] for pg in prediction.inactive),
+        lost=frozenset(pools[pg] for pg in prediction.unreadable),
+        rebuilds=None if prediction.unsure else prediction.clean_again,
     )
 
 
 def _by_sizes(pools: Mapping[str, PoolSize], hosts: set[str], host: str) -> _Effect:
     if host not in hosts:
-        return frozenset(), frozenset(), True
-    left = {name: min(pool.size, len(hosts)) - 1 for name, pool in pools.items()}
-    return (
-        frozenset(name for name, pool in pools.items() if left[name] < pool.min_size),
-        frozenset(name for name in pools if not left[name]),
-        all(len(hosts) > pool.size for pool in pools.values()),
+        return _Effect(blocked=frozenset(), lost=frozenset(), rebuilds=True)
+    copies_left = {name: min(pool.size, len(hosts)) - 1 for name, pool in pools.items()}
+    return _Effect(
+        blocked=frozenset(name for name, pool in pools.items() if copies_left[name] < pool.min_size),
+        lost=frozenset(name for name in pools if not copies_left[name]),
+        rebuilds=all(len(hosts) > pool.size for pool in pools.values()),
     )

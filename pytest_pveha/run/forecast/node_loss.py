@@ -43,12 +43,17 @@ class TimedOutcome:
 
     @property
     def misses_rto(self) -> bool | None:
-        """Whether it is certain to miss its RTO, or to meet it; None if that is open, or it has none."""
+        """Whether the guest is certain to miss its RTO, or to meet it; None if that is open, or it has none."""
         if self.rto is None or self.fate in ("may-stay-down", "no-memory"):
             return None
-        if self.starts is None or (self.responds or self.starts)[0] > self.rto:
+        if self.starts is None:
             return True
-        return False if self.responds is not None and self.responds[1] <= self.rto else None
+        earliest, latest = self.responds or self.starts
+        if earliest > self.rto:
+            return True
+        if self.responds is not None and latest <= self.rto:
+            return False
+        return None
 
 
 def keeps_quorum(state: ClusterState, lost: Collection[str]) -> bool:
@@ -64,11 +69,14 @@ def outcomes(
     Args:
         lives_on: the most seconds for which the nodes stay members after the fault.
     """
-    halts = "HA is disarmed" if state.manager.disarmed else "" if keeps_quorum(state, lost) else "quorum is lost"
+    halts = ""
+    if state.manager.disarmed:
+        halts = "HA is disarmed"
+    elif not keeps_quorum(state, lost):
+        halts = "quorum is lost"
+    failover = state.failover(model.LostParts(frozenset(lost), halts=halts))
     restarts = _Restarts(state, lost, measured, lives_on)
-    found = {
-        sid: restarts.next(one) for sid, one in state.failover(model.LostParts(frozenset(lost), halts=halts)).items()
-    }
+    found = {sid: restarts.next(guest) for sid, guest in failover.items()}
     return [found[sid] for sid in state.running if sid in found]
 
 
@@ -82,12 +90,13 @@ class _Restarts:
         self._lives_on = lives_on
         self._ahead: dict[str, list[float]] = {}
 
-    def next(self, one: model.GuestOutcome) -> TimedOutcome:
-        fate: Fate = one.fate if one.certain else "may-stay-down"
-        outcome = TimedOutcome(one.sid, self._state.names[one.sid], fate, one.why, one.nodes, one.why_unsure)
+    def next(self, guest: model.GuestOutcome) -> TimedOutcome:
+        """Return the guest's outcome with its times, and queue its start behind those of the earlier guests."""
+        fate: Fate = guest.fate if guest.certain else "may-stay-down"
+        outcome = TimedOutcome(guest.sid, self._state.names[guest.sid], fate, guest.why, guest.nodes, guest.why_unsure)
         if fate not in ("restarts", "may-stay-down"):
             return outcome
-        return self._timed(replace(outcome, overfills=" or ".join(one.nodes) if one.overcommits else ""))
+        return self._timed(replace(outcome, overfills=" or ".join(guest.nodes) if guest.overcommits else ""))
 
     def _timed(self, outcome: TimedOutcome) -> TimedOutcome:
         state, manager, nodes = self._state, self._state.manager, outcome.nodes

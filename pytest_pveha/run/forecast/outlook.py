@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from pytest_pveha.handles.guests.guest_devices import boot_settings
 from pytest_pveha.logbook.kinds import GuestOutlook, OutlookLine, RecoveryTimes
 from pytest_pveha.observe.site_facts.cluster_state import ClusterState
-from pytest_pveha.run.forecast.node_loss import outcomes
+from pytest_pveha.run.forecast.node_loss import TimedOutcome, outcomes
 from pytest_pveha.run.forecast.timing import MeasuredTimes
 from pytest_pveha.terms.guest_id import GuestId
 
@@ -25,7 +25,7 @@ def outlook(
     disks = set(test_guests.items())
     for node in state.online:
         lost = outcomes(state, [node], MeasuredTimes())
-        first = min((guest.starts[1] for guest in lost if guest.starts), default=0.0)
+        waits = _waits(lost)
         for guest in lost:
             hardware = state.hardware(guest.sid)
             identity = hardware.system.identity if hardware else ""
@@ -33,16 +33,19 @@ def outlook(
             if guest.fate == "not-ha":
                 guests[guest.sid] = GuestOutlook(guest.name, identity=identity, settings=settings)
                 continue
-            storages = {drive.storage for drive in hardware.drives if not drive.medium} if hardware else set()
-            disks.update((guest.sid, storage) for storage in storages)
-            uses = [*(hardware.used_networks if hardware else ()), *(f"storage {name}" for name in storages if name)]
+            uses: list[str] = []
+            if hardware:
+                storages = {drive.storage for drive in hardware.drives if not drive.medium}
+                disks.update((guest.sid, storage) for storage in storages)
+                uses += hardware.used_networks
+                uses += [f"storage {name}" for name in storages if name]
             guests[guest.sid] = GuestOutlook(
                 guest.name,
                 ha=True,
                 restarts=guest.starts is not None,
                 why=guest.why,
                 nodes=guest.nodes,
-                waits=guest.starts[1] - first if guest.starts else 0.0,
+                waits=waits.get(guest.sid, 0.0),
                 has_nic=hardware is None or bool(hardware.networks),
                 serves=guest.sid in serving,
                 rto=rtos.get(guest.sid),
@@ -52,6 +55,16 @@ def outlook(
                 hosts=_hosts(state, guest.sid, node),
             )
     return OutlookLine(guests, sorted(disks), earlier)
+
+
+def _waits(lost: Iterable[TimedOutcome]) -> dict[str, float]:
+    """Return, for each guest that restarts, how many seconds later it does so than the first one."""
+    latest_starts = {}
+    for guest in lost:
+        if guest.starts:
+            _, latest_starts[guest.sid] = guest.starts
+    first = min(latest_starts.values(), default=0.0)
+    return {sid: start - first for sid, start in latest_starts.items()}
 
 
 def _hosts(state: ClusterState, sid: str, home: str) -> list[str]:

@@ -7,7 +7,7 @@ from typing import Final
 
 from pytest_pveha.results.history import History, HistoryEntry
 from pytest_pveha.results.history.samples import FENCING, GUEST_START, START_BY_HA, Sample
-from pytest_pveha.run.forecast.timing import MeasuredTimes
+from pytest_pveha.run.forecast.timing import MeasuredTimes, Span
 
 RECENT: Final = 5
 """How many of the newest measurements of a boot or start count."""
@@ -53,10 +53,9 @@ def measured(history: History) -> MeasuredTimes:
                 boots.setdefault(sample.subject, []).append(sample)
             elif sample.of == START_BY_HA:
                 starts.append(sample.high)
-    return MeasuredTimes(
-        {
-            sid: (min(sample.low for sample in samples[-RECENT:]), max(sample.high for sample in samples[-RECENT:]))
-            for sid, samples in boots.items()
-        },
-        max(starts[-RECENT:], default=0.0),
-    )
+    spans = {sid: _span(samples[-RECENT:]) for sid, samples in boots.items()}
+    return MeasuredTimes(spans, max(starts[-RECENT:], default=0.0))
+
+
+def _span(samples: list[Sample]) -> Span:
+    return min(sample.low for sample in samples), max(sample.high for sample in samples)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
+from functools import partial
 from typing import Any, Literal
 
 from pytest_pveha.handles.cluster import corosync
@@ -53,12 +54,14 @@ class WhatIf:
     @property
     def missed_objectives(self) -> list[str]:
         """A sentence for each node whose loss makes guests miss their RTO."""
-        one, several = ("If {node} failed now, {guests} would miss " + end for end in ("its RTO.", "their RTO."))
-        return [
-            about(late, one, several, node=row.name)
-            for row in self.rows
-            if row.kind == "node" and (late := [guest.name for guest in row.guests if guest.misses_rto])
-        ]
+        one = "If {node} failed now, {guests} would miss its RTO."
+        several = "If {node} failed now, {guests} would miss their RTO."
+        missed = []
+        for row in self.rows:
+            late = [guest.name for guest in row.guests if guest.misses_rto]
+            if row.kind == "node" and late:
+                missed.append(about(late, one, several, node=row.name))
+        return missed
 
     def to_json(self) -> dict[str, Any]:
         data = asdict(self) | {"missed_objectives": self.missed_objectives}
@@ -102,12 +105,13 @@ def _node(
         return FailureRow("node", node, title, (f"{node} is offline already.",))
     guests = [node_loss.with_data_loss(state, guest) for guest in node_loss.outcomes(state, [node], measured)]
     said, stopped = [], []
-    if not (quorate := node_loss.keeps_quorum(state, [node])):
+    quorate = node_loss.keeps_quorum(state, [node])
+    if not quorate:
         others = [name for name in state.online if name != node]
         votes = state.votes
         said.append(f"The cluster loses quorum: it needs {votes.needed} votes and keeps {votes.left([node])}.")
         said += _resets(state, others)
-        stopped = _stopped(state, _on(state, state.resetting(others)), "its node resets itself")
+        stopped = _stopped_by_resets(state, others)
     elif ceph is not None and (hung := _on_ceph(state, ceph)):
         guests = [guest for guest in guests if guest.sid not in hung or guest.fate == "not-ha"]
         stopped = _stopped(state, hung.difference(guest.sid for guest in guests), "Ceph stops")
@@ -119,8 +123,11 @@ def _node(
     return FailureRow("node", node, title, tuple(said or ["No guest runs there."]), single, tuple(guests))
 
 
-def _on(state: ClusterState, nodes: Collection[str]) -> set[str]:
-    return {sid for sid, node in state.running.items() if node in nodes}
+def _stopped_by_resets(state: ClusterState, without_quorum: Sequence[str]) -> list[TimedOutcome]:
+    """Return the guests of those of these nodes that reset themselves."""
+    resetting = state.resetting(without_quorum)
+    sids = {sid for sid, node in state.running.items() if node in resetting}
+    return _stopped(state, sids, "its node resets itself")
 
 
 def _stopped(state: ClusterState, sids: Collection[str], why: str) -> list[TimedOutcome]:
@@ -147,27 +154,28 @@ def _links(state: ClusterState, links: Mapping[int, Mapping[str, str]]) -> Itera
     offline = len(state.membership.online) - len(state.online)
     down = {link for link, peers in (reached or {}).items() if list(peers.values()).count(False) > offline}
     for link in links:
-        title, others = f"link {link} fails", [str(other) for other in links if other != link]
-        if working := [other for other in others if int(other) not in down]:
-            said = f"Corosync continues on link {listed(working, conjunction='or')}, and no guest is affected."
-            yield FailureRow("link", str(link), title, (said,))
-            continue
-        cause = f"link {listed(others)} doesn't reach all nodes" if others else "there is no second link"
-        if others:
-            effect = ["Nodes that are cut off reset themselves if they run HA guests."]
-        elif state.votes.device and max(state.votes.nodes.values()) + state.votes.device >= state.votes.needed:
-            effect = [
-                "One node stays quorate if it reaches the quorum device over another network.",
-                "The others reset themselves if they run HA guests.",
-            ]
-        else:
-            hit = _stopped(state, _on(state, state.resetting(state.online)), "its node resets itself")
-            effect = list(_resets(state, state.online))
-            yield FailureRow(
-                "link", str(link), title, (f"The cluster loses quorum: {cause}.", *effect), True, tuple(hit)
-            )
-            continue
-        yield FailureRow("link", str(link), title, (f"The cluster splits: {cause}.", *effect), single_point=True)
+        yield _link(state, link, [other for other in links if other != link], down)
+
+
+def _link(state: ClusterState, link: int, others: Sequence[int], down: Collection[int]) -> FailureRow:
+    """Return the row of that link. ``down`` are the links that don't reach all nodes today."""
+    row = partial(FailureRow, "link", str(link), f"link {link} fails")
+    if working := [str(other) for other in others if other not in down]:
+        return row((f"Corosync continues on link {listed(working, conjunction='or')}, and no guest is affected.",))
+    if others:
+        split = f"The cluster splits: link {listed([str(other) for other in others])} doesn't reach all nodes."
+        return row((split, "Nodes that are cut off reset themselves if they run HA guests."), single_point=True)
+    votes = state.votes
+    if votes.device and max(votes.nodes.values()) + votes.device >= votes.needed:
+        said = (
+            "The cluster splits: there is no second link.",
+            "One node stays quorate if it reaches the quorum device over another network.",
+            "The others reset themselves if they run HA guests.",
+        )
+        return row(said, single_point=True)
+    hit = tuple(_stopped_by_resets(state, state.online))
+    lost = "The cluster loses quorum: there is no second link."
+    return row((lost, *_resets(state, state.online)), single_point=True, guests=hit)
 
 
 def _storage(state: ClusterState, storage: Defined, ceph: Mapping[str, HostLoss]) -> FailureRow:
@@ -194,8 +202,8 @@ def _storage(state: ClusterState, storage: Defined, ceph: Mapping[str, HostLoss]
         why = "The inventory declares its server redundant."
     else:
         single = True
-        why = f"It depends on {f'the server {server.server}' if server.server else 'one storage system'}; "
-        why += "Proxmox VE can't see whether that is redundant."
+        system = f"the server {server.server}" if server.server else "one storage system"
+        why = f"It depends on {system}; Proxmox VE can't see whether that is redundant."
     return FailureRow("storage", name, title, (said, why), single, tuple(users))
 
 
@@ -241,7 +249,7 @@ def _quorum_device(state: ClusterState) -> Iterator[FailureRow]:
         return
     left, title = votes.left(device=False), "the quorum device fails"
     if left < votes.needed:
-        hit = _stopped(state, _on(state, state.resetting(state.online)), "its node resets itself")
+        hit = _stopped_by_resets(state, state.online)
         lost = f"The cluster loses quorum: it needs {votes.needed} votes and keeps {left}."
         yield FailureRow("quorum-device", device.host, title, (lost, *_resets(state, state.online)), True, tuple(hit))
         return

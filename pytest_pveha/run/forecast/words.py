@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from itertools import chain
 from typing import Final
 
 from pytest_pveha.run.forecast.node_loss import TimedOutcome
@@ -54,41 +55,46 @@ def _names(outcomes: Iterable[TimedOutcome]) -> list[str]:
 def _restarts(outcomes: Sequence[TimedOutcome]) -> Iterator[str]:
     restarting = [outcome for outcome in outcomes if outcome.fate == "restarts"]
     groups = _groups(restarting, lambda outcome: (outcome.nodes, outcome.responds is None))
-    spread = len(groups) > MOST_SENTENCES
-    for group in _groups(restarting, lambda outcome: outcome.responds is None) if spread else groups:
-        nodes = sorted({node for outcome in group for node in outcome.nodes})
-        where = listed(nodes, conjunction="or") if len(nodes) <= MOST_NAMES else f"any of {len(nodes)} nodes"
-        where = f"{len(nodes)} nodes" if spread and len(nodes) > 1 else where
-        times = [time for outcome in group if (time := outcome.responds or outcome.starts)]
-        when = span(min(low for low, _ in times), max(high for _, high in times))
-        if group[0].responds is None:
-            one = "{guests} restarts on {where} in {when}, plus its boot."
-            several = "{guests} restart on {where} in {when}, plus their boot."
-        else:
-            one = "{guests} restarts on {where} and responds after {when}."
-            several = "{guests} restart on {where} and respond after {when}."
-        yield about(_names(group), one, several, where=where, when=when)
+    summed_up = len(groups) > MOST_SENTENCES
+    if summed_up:
+        groups = _groups(restarting, lambda outcome: outcome.responds is None)
+    for group in groups:
+        yield _restart_of(group, summed_up=summed_up)
     for why in dict.fromkeys(outcome.why_unsure for outcome in restarting if len(outcome.nodes) > 1):
         yield f"HA's choice of node can't be known: {why}."
     if overfilling := [outcome for outcome in restarting if outcome.overfills]:
-        yield about(
-            _names(overfilling),
-            "HA puts {guests} on {where}, and overcommits the memory there.",
-            "HA puts {guests} on {where}, and overcommits the memory there.",
-            where=listed(sorted({outcome.overfills for outcome in overfilling})),
-        )
+        where = listed(sorted({outcome.overfills for outcome in overfilling}))
+        yield f"HA puts {listed(_names(overfilling))} on {where}, and overcommits the memory there."
+
+
+def _restart_of(group: Sequence[TimedOutcome], *, summed_up: bool) -> str:
+    """Return the sentence that says where and when these guests restart."""
+    nodes: set[str] = set()
+    for outcome in group:
+        nodes.update(outcome.nodes)
+    if summed_up and len(nodes) > 1:
+        where = f"{len(nodes)} nodes"
+    elif len(nodes) > MOST_NAMES:
+        where = f"any of {len(nodes)} nodes"
+    else:
+        where = listed(sorted(nodes), conjunction="or")
+    times = [time for outcome in group if (time := outcome.responds or outcome.starts)]
+    when = span(min(earliest for earliest, _ in times), max(latest for _, latest in times))
+    if group[0].responds is None:
+        one = "{guests} restarts on {where} in {when}, plus its boot."
+        several = "{guests} restart on {where} in {when}, plus their boot."
+    else:
+        one = "{guests} restarts on {where} and responds after {when}."
+        several = "{guests} restart on {where} and respond after {when}."
+    return about(_names(group), one, several, where=where, when=when)
 
 
 def _data_loss(outcomes: Sequence[TimedOutcome]) -> Iterator[str]:
-    def late(outcome: TimedOutcome) -> bool:
-        return outcome.replicated_every is None or (outcome.loses or 0) > 2 * outcome.replicated_every + 60
-
     losing = [outcome for outcome in outcomes if outcome.loses is not None]
-    for group in _groups(losing, lambda outcome: None if late(outcome) else outcome.replicated_every):
+    for group in _groups(losing, _kept_interval):
         most = max(outcome.loses or 0 for outcome in group)
-        why = (
-            "replication is behind" if late(group[0]) else f"replication every {length(group[0].replicated_every or 0)}"
-        )
+        interval = _kept_interval(group[0])
+        why = "replication is behind" if interval is None else f"replication every {length(interval)}"
         yield about(
             _names(group),
             "{guests} loses up to {most} of data ({why}).",
@@ -98,13 +104,21 @@ def _data_loss(outcomes: Sequence[TimedOutcome]) -> Iterator[str]:
         )
 
 
+def _kept_interval(outcome: TimedOutcome) -> float | None:
+    """Return the seconds between the guest's replications; None if they are behind their schedule."""
+    interval = outcome.replicated_every
+    if interval is None or (outcome.loses or 0) > 2 * interval + 60:
+        return None
+    return interval
+
+
 def _down(outcomes: Sequence[TimedOutcome]) -> Iterator[str]:
     for fate, (one, several) in _DOWN.items():
         groups = _groups((outcome for outcome in outcomes if outcome.fate == fate), lambda outcome: outcome.why)
         shown = groups if len(groups) <= MOST_SENTENCES else groups[: MOST_SENTENCES - 1]
         for group in shown:
             yield about(_names(group), one, several, why=group[0].why)
-        if rest := [outcome for group in groups[len(shown) :] for outcome in group]:
+        if rest := list(chain(*groups[len(shown) :])):
             yield f"The same goes for {listed(_names(rest))}, for similar reasons."
 
 
@@ -120,4 +134,7 @@ def _objectives(outcomes: Sequence[TimedOutcome]) -> Iterator[str]:
 
 def _may_be_late(outcome: TimedOutcome) -> bool:
     times = outcome.responds or outcome.starts
-    return outcome.rto is not None and times is not None and times[1] > outcome.rto
+    if outcome.rto is None or times is None:
+        return False
+    _, latest = times
+    return latest > outcome.rto

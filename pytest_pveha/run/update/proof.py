@@ -29,7 +29,7 @@ def name_of(result: Trial) -> str:
 
 def passed(results: Iterable[Trial], node: str) -> list[str]:
     """Return what has passed on the node."""
-    return sorted({name_of(one) for one in results if (one.node, one.outcome) == (node, Trial.PASSED)})
+    return sorted({name_of(result) for result in results if (result.node, result.outcome) == (node, Trial.PASSED)})
 
 
 def untried(baseline: Sequence[Trial], now: Sequence[Trial], node: str) -> list[str]:
@@ -37,18 +37,18 @@ def untried(baseline: Sequence[Trial], now: Sequence[Trial], node: str) -> list[
 
     What passed on the old software and has failed now isn't untried: it is why the node isn't proven.
     """
-    doubts = (one for one in (*baseline, *now) if one.node in ("", node) and one.outcome != Trial.PASSED)
-    failed = {name_of(one) for one in now if (one.node, one.outcome) == (node, Trial.FAILED)}
+    doubts = (result for result in (*baseline, *now) if result.node in ("", node) and result.outcome != Trial.PASSED)
+    failed = {name_of(result) for result in now if (result.node, result.outcome) == (node, Trial.FAILED)}
     broken = failed.intersection(passed(baseline, node))
     return sorted({*map(name_of, doubts)} - {*passed(now, node)} - broken)
 
 
 def merged(baseline: Sequence[Trial], today: Sequence[Trial], waiting: Collection[str]) -> list[Trial]:
     """Return the baseline with today's results on nodes that still have the old software. No pass is given up."""
-    results = {_key(one): one for one in today if one.node in (*waiting, "")}
-    for one in baseline:
-        if one.outcome == Trial.PASSED or _key(one) not in results:
-            results[_key(one)] = one
+    results = {_key(result): result for result in today if result.node in (*waiting, "")}
+    for result in baseline:
+        if result.outcome == Trial.PASSED or _key(result) not in results:
+            results[_key(result)] = result
     return list(results.values())
 
 
@@ -61,7 +61,7 @@ def require_evidence(
         busy: the nodes that run production guests.
     """
     for trial in planned:
-        results = [one for one in baseline if one.what == trial.name]
+        results = [result for result in baseline if result.what == trial.name]
         if gap := next(_gaps(trial, results, [node for node in nodes if node in busy]), None):
             raise refusal(NOTHING_TO_SHOW, f"nothing was moved, because {gap}")
     if blank := [node for node in nodes if node in busy and not passed(baseline, node)]:
@@ -71,10 +71,12 @@ def require_evidence(
 def _gaps(trial: PlannedTrial, results: Sequence[Trial], nodes: Iterable[str]) -> Iterator[str]:
     """Yield where the whole trial has shown nothing."""
     is_declined = trial.consent != GUEST_TRIALS and not trial.seconds()  # the inventory keeps it off all bridges
-    if results and not is_declined and not any(one.outcome == Trial.PASSED for one in results):
+    if results and not is_declined and not any(result.outcome == Trial.PASSED for result in results):
         yield f"the {trial.name} trial has passed on no node: {results[0].detail}"
-    for node in nodes if trial.name != _BACKUP else ():
-        here = [one for one in results if one.node == node]
+    if trial.name == _BACKUP:
+        return
+    for node in nodes:
+        here = [result for result in results if result.node == node]
         if here and not passed(here, node):
             yield f"the {trial.name} trial has shown nothing on {node}: {here[0].detail}"
 
@@ -88,16 +90,16 @@ def unshown(node: str, baseline: Sequence[Trial], required: Iterable[Trial], now
     lost = sorted({*passed(required, node)} - {*passed(now, node)}) or list(_whole_trials_lost(node, baseline, now))
     if not lost:
         return ""
-    doubt = next((one.detail for one in now if one.outcome != Trial.PASSED), "it wasn't tried")
+    doubt = next((result.detail for result in now if result.outcome != Trial.PASSED), "it wasn't tried")
     return f"test guests no longer show {some(lost)} on {node}: {doubt}"
 
 
 def _whole_trials_lost(node: str, baseline: Sequence[Trial], now: Sequence[Trial]) -> Iterator[str]:
     """Yield the trials that once passed, and of which nothing passes now, whatever hardware the guests have today."""
-    passes = [one for one in baseline if one.outcome == Trial.PASSED]
-    for trial in sorted({one.what for one in passes if one.node == node or one.what == _BACKUP}):
-        results = [one for one in now if one.what == trial]
-        if results and not any(one.outcome == Trial.PASSED for one in results):
+    passes = [result for result in baseline if result.outcome == Trial.PASSED]
+    for trial in sorted({result.what for result in passes if result.node == node or result.what == _BACKUP}):
+        results = [result for result in now if result.what == trial]
+        if results and not any(result.outcome == Trial.PASSED for result in results):
             yield name_of(results[0])
 
 

@@ -48,7 +48,7 @@ class UpdateRecord:
 
     @property
     def lines(self) -> list[LineData]:
-        """All of it as a journal has it. The nodes come last, because they make the run count as an update."""
+        """The record as a journal has it. The nodes come last, because they make the run count as an update."""
         return [self.baseline, *self.before.values(), *self.nodes.values()]
 
     def state(self, node: str) -> str:
@@ -108,7 +108,10 @@ def can_be_taken_over(folder: Path) -> bool:
 
 
 def _emptied_node(lines: list[Line]) -> str:
-    """Return that node. It may be unproven, harmful, or older than the nodes that its guests have gone to."""
+    """Return the node that the update keeps guests away from; empty if there is none.
+
+    It may be unproven, harmful, or older than the nodes that its guests have gone to.
+    """
     changes = open_changes(lines)
     homes = [line_of(Unproven(move.home)) for move in left_in(lines) if isinstance(move, Moved)]
     return "" if open_faults(lines) else awaited_node([*changes, *homes])
@@ -125,12 +128,12 @@ def _left(folder: Path, lines: list[Line]) -> TakenOver | None:
     """Return what keeps production off a node. To accept an unproven node's changes leaves them in force."""
     accepted = {line.seq for line, change in of_kind(lines, ChangeLine) if change.state == ChangeLine.ACCEPTED}
     in_force = left_in(line for line in lines if line.seq not in accepted)
-    node = next((one.node for one in in_force if isinstance(one, Unproven)), "")
+    node = next((change.node for change in in_force if isinstance(change, Unproven)), "")
     if not node:
         node, in_force = _emptied_node(lines), left_in(lines)
     if not node or (found := site_as_found(lines)) is None:
         return None
-    changes = tuple(one for one in in_force if isinstance(one, Moved | Held | Unproven | Maintained))
+    changes = tuple(change for change in in_force if isinstance(change, Moved | Held | Unproven | Maintained))
     return TakenOver(node, changes, found, run_id(folder, lines), folder.resolve())
 
 

@@ -49,11 +49,11 @@ class Turns:
     """What this run does with each node."""
 
     nodes: tuple[str, ...] = ()
-    """Those that it updates, in their order."""
+    """The nodes that the run updates, in their order."""
     current: tuple[str, ...] = ()
-    """Those that ``--if-due`` skips."""
+    """The nodes that ``--if-due`` skips."""
     later: tuple[str, ...] = ()
-    """Those that stay for ``--continue``."""
+    """The nodes that stay for ``--continue``."""
 
 
 def is_update(test: SuiteTest) -> bool:
@@ -73,25 +73,33 @@ def decide(
     known: DecisionFacts, present: Mapping[str, NodeSoftware], request: UpdateRequest, *, new_consent: bool
 ) -> Turns:
     """Return which nodes this run updates, the least important first. Raises UnsafeTarget if that can't work."""
-    inventory, earlier = known.inventory, request.earlier
+    inventory = known.inventory
     allowed = [node for node in inventory.model.nodes if node not in inventory.never_touch]
-    unfinished = [node for node in allowed if earlier.state(node) not in FINISHED]
+    unfinished = [node for node in allowed if request.earlier.state(node) not in FINISHED]
     granted_nodes = [node for node in allowed if new_consent or grants(inventory, target=node)]
+    asked = _asked_nodes(request, unfinished, granted_nodes)
+    due, current = [], []
+    for node in asked:
+        if request.if_due and not _needs_turn(node, present, request):
+            current.append(node)
+        else:
+            due.append(node)
+    due.sort(key=lambda node: _turn(node, known, present, request))
+    _require_targets(due, known, present)
+    return Turns(tuple(due), tuple(current), later=tuple(node for node in unfinished if node not in asked))
+
+
+def _asked_nodes(request: UpdateRequest, unfinished: Sequence[str], granted_nodes: Sequence[str]) -> list[str]:
+    """Return the nodes that the command names, or else the unfinished ones that are granted. Raises UnsafeTarget."""
     if refused := [node for node in request.nodes if node not in granted_nodes]:
         raise UnsafeTarget(f"the inventory or its consent allows no change on {', '.join(refused)}")
     asked = list(dict.fromkeys(request.nodes)) or [node for node in unfinished if node in granted_nodes]
     if not asked:
         raise UnsafeTarget("the inventory or its consent allows no change on the nodes that aren't updated yet")
-    if earlier.left is not None and earlier.left.node not in asked:
-        raise UnsafeTarget(
-            f"{earlier.left.node} must come first, because its guests are away; name it too, or release it"
-        )
-    current = [node for node in asked if request.if_due and not _needs_turn(node, present, request)]
-    nodes = sorted(
-        (node for node in asked if node not in current), key=lambda node: _turn(node, known, present, request)
-    )
-    _require_targets(nodes, known, present)
-    return Turns(tuple(nodes), tuple(current), tuple(node for node in unfinished if node not in asked))
+    emptied = request.earlier.left
+    if emptied is not None and emptied.node not in asked:
+        raise UnsafeTarget(f"{emptied.node} must come first, because its guests are away; name it too, or release it")
+    return asked
 
 
 def _needs_turn(node: str, present: Mapping[str, NodeSoftware], request: UpdateRequest) -> bool:
@@ -141,7 +149,9 @@ def with_nodes(
     fences = {FIRST: 1, EVERY: len(losses)}.get(request.fence, 0)
     losses = losses[len(request.earlier.in_state(DONE)) : fences]  # the acceptance record keeps one result for a role
     given: dict[SuiteTest, str] = {}
-    for node in (node for node in nodes if node in updates):
+    for node in nodes:
+        if node not in updates:
+            continue
         given[updates[node]] = node
         if losses and not losses[0].barred_from(node):
             given[losses.pop(0)] = node
@@ -184,9 +194,10 @@ def announcement(
         yield f"It leaves {', '.join(turns.later)} for --continue."
     if rebalances:
         yield "HA's automatic rebalancing stays off until all nodes have the same versions, also after this run."
-    waits = f"It waits {length(wait)} after the first node. " if (wait := wait_after_first(turns, request)) else ""
+    wait = wait_after_first(turns, request)
+    waits = f"It waits {length(wait)} after the first node. " if wait else ""
     yield f"{waits}Your command's time comes on top of the estimate."
-    versions = [one.software[routes.MANAGER] for one in present.values() if one.software]
+    versions = [node.software[routes.MANAGER] for node in present.values() if node.software]
     if any(version_numbers(version)[0] < 9 for version in versions):
         yield _ON_BOTH_RELEASES
     elif not all(map(keeps_identity, versions)):
