@@ -134,10 +134,7 @@ class CrashedRuns:
         if missing := lacking(lines):
             self._tell(f"{folder} isn't sealed yet: {missing}. Then heal again")
             return
-        key = run.signing_key
-        if key is not None and not key.exists() and inventory.model.evidence.signing_key is not None:
-            key = None  # Jenkins deletes its copy of a key when the step ends
-        files = ResultFiles(inventory, folder.parents[1], key, "")
+        files = ResultFiles(inventory, folder.parents[1], _signing_key(run, inventory), "")
         if not self._unsigned and (trouble := files.why_unsigned()):
             self._tell(f"{folder} isn't sealed yet, so its tests don't count: {trouble}")
             self._tell("Make the key usable, and heal again. `pveha heal --accept` seals the run without a signature")
@@ -169,6 +166,14 @@ class CrashedRuns:
             self._tell(f"next: {step['text']}")
             for command in step["commands"]:
                 self._tell(f"  {_from_anywhere(command, run.working_directory)}")
+
+
+def _signing_key(run: UnsealedRun, inventory: InventoryFile) -> Path | None:
+    """Return the key that the run was given; None if the inventory's key is to sign."""
+    key = run.signing_key
+    if key is not None and not key.exists() and inventory.model.evidence.signing_key is not None:
+        return None  # Jenkins deletes its copy of a key when the step ends
+    return key
 
 
 def _is_closed(lines: Sequence[Line]) -> bool:

@@ -68,7 +68,7 @@ def wait_for_backups(
         def ended(observer: Observer, begins: float = begins) -> Answer:
             if (why := stop_asked()) is not None:
                 raise StopAsked(why)
-            if clock.now().utc / SECOND < begins + APPEARS * bool(begins):
+            if begins and clock.now().utc / SECOND < begins + APPEARS:
                 return no(f"it begins at {moment(begins)}")
             running = _running(observer)
             return no(f"it runs on {running}") if running else yes("no backup runs")

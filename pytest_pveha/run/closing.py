@@ -139,7 +139,7 @@ def left_line(
 def compared_line(
     left: Snapshot, comparison: at_the_end.WhatDiffers, leftovers: Sequence[str], checks: FinalChecks
 ) -> SnapshotLine:
-    """Return that line without what only the run's own process has watched."""
+    """Return the journal's line about the site as it is left, without what only the run's process has watched."""
     surroundings = []
     for change in comparison.by_others:
         surroundings.append(f"by somebody else: {change}")

@@ -100,7 +100,8 @@ class ClusterHold:
         clock = self._site.clock
         age = (clock.now().mono - self._written) / SECOND
         only_look = self._in_force() and age < RUNS_FOR / 2
-        if age < RENEW or clock.now().mono - self._asked < (RENEW if only_look and self._ours else AGAIN) * SECOND:
+        pause = RENEW if only_look and self._ours else AGAIN
+        if age < RENEW or clock.now().mono - self._asked < pause * SECOND:
             return None
         self._asked, self._ours = clock.now().mono, False
         try:

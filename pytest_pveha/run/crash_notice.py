@@ -16,7 +16,7 @@ from pytest_pveha.terms.sealed import is_sealed
 
 
 def crash_notice(inventory: InventoryFile) -> str | None:
-    """Return that the site needs ``pveha heal``, or that a supervisor is at work; None unless a run has crashed."""
+    """Return a notice that the site needs ``pveha heal``, or that a supervisor works; None if no run has crashed."""
     if unhealed := unhealed_notice(inventory):
         return unhealed
     unsealed = [run.folder for run in UnsealedRuns(inventory.key).abandoned() if not is_sealed(run.folder)]
@@ -35,7 +35,7 @@ def crash_notice(inventory: InventoryFile) -> str | None:
 
 
 def unhealed_notice(inventory: InventoryFile) -> str | None:
-    """Return that a crashed run may have left a fault, unless somebody is healing it; None if no run has."""
+    """Return a notice that a crashed run may have left a fault, unless somebody is healing it; else None."""
     unhealed = _unhealed(inventory)
     if not unhealed or Lease(inventory.key).holder() is not None:
         return None

@@ -170,10 +170,12 @@ class Guard:
 
     def production(self) -> ProductionLine:
         """Return the journal's line about the test guests. With ``spare``, it forecasts what the run won't measure."""
-        inventory, guests = self._inventory, dict[str, ForecastGuest]()
-        for node in inventory.model.nodes if never_crashes(inventory.production) else ():
-            with self._observer.tolerating(f"no forecast for {node}", SiteError):
-                guests |= self._forecaster.line("", [node], lives_on=0.0, gone=(), alone=True).guests
+        inventory = self._inventory
+        guests: dict[str, ForecastGuest] = {}
+        if never_crashes(inventory.production):
+            for node in inventory.model.nodes:
+                with self._observer.tolerating(f"no forecast for {node}", SiteError):
+                    guests |= self._forecaster.line("", [node], lives_on=0.0, gone=(), alone=True).guests
         return ProductionLine(inventory.production, sorted(inventory.own_ids), guests)
 
     def announce(self, fault: Fault) -> None:

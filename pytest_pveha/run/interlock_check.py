@@ -49,9 +49,11 @@ def interlock_check(inventory: InventoryFile) -> Check:
 
     def ask(observer: Observer) -> Answer:
         dry_run = DryRun(observer, terms)
-        found = (finding for reach in node_losses(inventory).values() for finding in dry_run.objections(reach))
+        objections: list[Finding] = []
+        for reach in node_losses(inventory).values():
+            objections += dry_run.objections(reach)
         # the check ``capacity`` warns of a guest without a failover
-        return answer_of([one for one in dict.fromkeys(found) if one.code != NO_NODE.name], consented=consented)
+        return answer_of([why for why in dict.fromkeys(objections) if why.code != NO_NODE.name], consented=consented)
 
     return Check(INTERLOCK, TITLE, "Run “pveha plan” to see which tests would be refused", ask)
 
@@ -65,11 +67,10 @@ def answer_of(objections: Sequence[Finding], *, consented: bool) -> Answer:
     Raises:
         PreflightRefused: an objection is about the site itself, or about something that couldn't be read.
     """
-    if lasting := [
-        finding for finding in objections if cause_of(finding) in (ObjectionKind.SITE, ObjectionKind.UNKNOWN)
-    ]:
+    lasting = [finding for finding in objections if cause_of(finding) in (ObjectionKind.SITE, ObjectionKind.UNKNOWN)]
+    if lasting:
         raise carrying(PreflightRefused(f"the safety check would refuse: {in_words(lasting, len(lasting))}"), *lasting)
     if consented and (ours := [finding for finding in objections if cause_of(finding) is ObjectionKind.RUN]):
-        return wrong(*(WILL_REFUSE(one.subject, one.details, why=one.headline).advising(one.remedy) for one in ours))
+        return wrong(*(WILL_REFUSE(why.subject, why.details, why=why.headline).advising(why.remedy) for why in ours))
     later = f"; a fault would have to wait, or be refused: {in_words(objections)}" if objections else ""
     return yes(f"nothing on the cluster stands against the loss of a node{later}")

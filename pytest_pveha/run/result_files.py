@@ -190,7 +190,7 @@ class ResultFiles:
         this = entry(run.folder.name, lines, verdict.to_json())
         if not this.samples:
             return None
-        earlier = [one for one in run.asked.history.entries if one.watched == this.watched]
+        earlier = [other for other in run.asked.history.entries if other.watched == this.watched]
         comparison = compared(run.folder, this, self._baseline, earlier)
         return comparison.to_json() | {"trend": trend(run.folder.parent, earlier, this)}
 

@@ -44,7 +44,7 @@ class StopRequests:
         return self.typed() or self._window_ends()
 
     def typed(self) -> str | None:
-        """Return the same for a run that needs no consent."""
+        """Return why the run is to end, if somebody has asked for that here or on a node; else None."""
         here = self._lease.stop_asked()
         return self._asked_on_a_node() if here is None else _typed(here)
 

@@ -99,7 +99,13 @@ class Watching:
             command.start()
         else:
             self._say("watching; begin the update now, and press Ctrl-C when it is over")
-        while command.runs if command is not None else end is None or not end.expired():
+
+        def goes_on() -> bool:
+            if command is not None:
+                return command.runs
+            return end is None or not end.expired()
+
+        while goes_on():
             if (why := run.stop_asked()) is not None:
                 if command is None and not run.unrecorded:
                     break

@@ -65,16 +65,22 @@ def started(
         ahead: those of the guests that its new node may start first.
         workers: how many an LRM starts at a time.
     """
-    round_ = ha_timers.STARTED[1] - (0.0 if idle else ha_timers.IDLE)
-    tasks = task + (sum(ahead) / workers if len(ahead) >= workers else 0.0)
-    return fence[0] + ha_timers.STARTED[0], _up(fence[1] + max(round_ + tasks, measured.start))
+    earliest_fence, latest_fence = fence
+    shortest_round, longest_round = ha_timers.STARTED
+    if not idle:
+        longest_round -= ha_timers.IDLE
+    queued = sum(ahead) / workers if len(ahead) >= workers else 0.0
+    tasks = task + queued
+    return earliest_fence + shortest_round, _up(latest_fence + max(longest_round + tasks, measured.start))
 
 
 def responding(start: Span, boot: Span | None) -> Span | None:
     """Return when the guest responds; None if its boot was never measured."""
     if boot is None:
         return None
-    return _down(start[0] + boot[0] * (1 - SPREAD)), _up(start[1] + boot[1] * (1 + SPREAD) + SLACK)
+    earliest_start, latest_start = start
+    shortest_boot, longest_boot = boot
+    return _down(earliest_start + shortest_boot * (1 - SPREAD)), _up(latest_start + longest_boot * (1 + SPREAD) + SLACK)
 
 
 def _down(seconds: float) -> float:

@@ -12,7 +12,7 @@ from pytest_pveha.terms.lists import listed
 
 MOST_NAMES: Final = 5
 MOST_SENTENCES: Final = 4
-"""Of one kind. More are summed up."""
+"""How many sentences of one kind are printed. More are summed up."""
 
 _DOWN: Final = {
     "may-stay-down": ("{guests} may stay down ({why}).", "{guests} may stay down ({why})."),

@@ -17,8 +17,10 @@ from pytest_pveha.terms.finding import some
 
 def check_expected(inventory: InventoryFile) -> None:
     """Raise InventoryError if ``alerts.expect`` names a kind of fault that doesn't exist."""
+    if not inventory.model.alerts:
+        return
     kinds = sorted(fault.kind for fault in FAULTS.values())
-    for kind in inventory.model.alerts.expect if inventory.model.alerts else ():
+    for kind in inventory.model.alerts.expect:
         if kind not in kinds and not kind.startswith(TYPE_PREFIX):  # only pytest loads a site's shell faults
             what = f"is no kind of fault;{meant(kind, kinds)} expected one of: {', '.join(kinds)}"
             raise inventory.refuse(("alerts", "expect", kind), what)
@@ -32,8 +34,12 @@ def ask_alerts(site: Site) -> Iterator[PreflightAnswer]:
 
     def read() -> Answer:
         alerts, names = monitoring.source.read(), NameFinder(monitoring.names)
-        ours = [f"{one.name} ({', '.join(named)})" for one in alerts if (named := names.subjects_in(one.text))]
+        ours = []
+        for alert in alerts:
+            if subjects := names.subjects_in(alert.text):
+                ours.append(f"{alert.name} ({', '.join(subjects)})")
         about = f"; these name parts of this site, and won't count for a fault: {some(ours)}" if ours else ""
-        return yes(f"{monitoring.source} lists {len(alerts)} open alert{'s' * (len(alerts) != 1)}{about}")
+        noun = "alert" if len(alerts) == 1 else "alerts"
+        return yes(f"{monitoring.source} lists {len(alerts)} open {noun}{about}")
 
     yield answer_to("Alerts can be read", read, blocks=False)

@@ -42,6 +42,7 @@ def with_failovers(
     scene: PlanScene, gate: Gate, inventory: InventoryFile, observer: Observer
 ) -> tuple[PlanScene, Gate]:
     """Add the guests that stay down with their node, and the warnings about them and about overcommitted memory."""
-    warnings = [one for one in inventory.levels.of(ask(capacity.ask, observer).findings) if not one.counts]
-    waiting = frozenset(one.subject for one in warnings if one.code == NO_FAILOVER.name)
+    findings = inventory.levels.of(ask(capacity.ask, observer).findings)
+    warnings = [finding for finding in findings if not finding.counts]
+    waiting = frozenset(warning.subject for warning in warnings if warning.code == NO_FAILOVER.name)
     return replace(scene, stay_down=waiting), replace(gate, warnings=(*gate.warnings, *warnings))

@@ -89,8 +89,9 @@ class Pace:
     memory: Mapping[str, int] = field(default_factory=dict)
     """Running VM → its bytes."""
     link: float = inf
+    """Bytes per second that all migrations share."""
     limit: float = inf
-    """As for ``migration_time``."""
+    """Bytes per second of each migration."""
     workers: int = MAX_WORKERS
     one_at_a_time: bool = field(default=False, kw_only=True)
     """Whether guests leave a node one by one, because migrations share corosync's only NIC."""

@@ -69,13 +69,15 @@ def _served(faults: Faults, name: str) -> tuple[Served, SiteNodes]:
 
 
 def _storage(faults: Faults, name: str, variant: tuple[bool, str]) -> Broken:
-    (storage, nodes), (of_one_node, pinned) = _served(faults, name), variant
+    storage, nodes = _served(faults, name)
+    of_one_node, pinned = variant
     node = nodes[pinned] if pinned else nodes.busiest_on(storage)
     return faults.storage_cut(storage, node=node if of_one_node else None)
 
 
 def _paths(faults: Faults, name: str, of_one_node: bool) -> AbstractContextManager[object]:
-    (storage, nodes), each = _served(faults, name), ExitStack()
+    storage, nodes = _served(faults, name)
+    each = ExitStack()
     node = nodes.busiest_on(storage) if of_one_node else None
     for link in nodes.links_to(storage, node):
         each.enter_context(faults.storage_path_loss(storage, link, node))
@@ -145,7 +147,8 @@ change until their turn."""
 
 def _injected_on(node: Node, test: SuiteTest) -> list[str]:
     """Return the test's kinds of fault, without those that stand in for one of them on other nodes."""
-    kinds, unused = test.footprint.kinds, set[str]()
+    kinds = test.footprint.kinds
+    unused: set[str] = set()
     if (own := POWER_CUT[means_of(node)]) in kinds:
         unused = set(POWER_CUT.values()) - {own}
     if FeedCut.kind in kinds:  # its prerequisites include those of its stand-in
@@ -193,8 +196,9 @@ class Preflights:
         if target not in nodes:
             return own
         unusable = [target] if any(why.code == POWER_CONTROL_UNUSABLE.name for why in own) else []
-        declared = [by_kind()[kind].prerequisites for kind in _injected_on(nodes[target], test)]
-        lacking = [why for needs in declared for why in self._equipment.lacks(needs, nodes[target], unusable)]
+        lacking = []
+        for kind in _injected_on(nodes[target], test):
+            lacking += self._equipment.lacks(by_kind()[kind].prerequisites, nodes[target], unusable)
         return tuple(dict.fromkeys([*own, *(why for why in lacking if why.level == "unsafe")]))
 
     def hardware_in_backup(self, test: SuiteTest) -> Mapping[str, str]:
@@ -204,15 +208,20 @@ class Preflights:
         return self._hardware_in_backups.get(guest, {})
 
     def _of_its_fault(self, test: SuiteTest, target: str) -> tuple[Finding, ...]:
+        """Return what the dry run of the test's fault has against that target. Each such question is asked once."""
         maker = next((maker for kind, maker in MAKERS.items() if kind in test.footprint.kinds), None)
-        if maker is None or not self._is(maker.of, target, test) or (variant := maker.variant(test)) is None:
+        if maker is None or not self._is_of_kind(target, maker.of, test):
             return ()
-        key = maker.make, "" if maker.of == "cluster" else target, variant
-        if key not in self._found:
-            self._found[key] = tuple(self._ask(*key))
-        return self._found[key]
+        variant = maker.variant(test)
+        if variant is None:
+            return ()
+        subject = "" if maker.of == "cluster" else target
+        question = (maker.make, subject, variant)
+        if question not in self._found:
+            self._found[question] = tuple(self._ask(*question))
+        return self._found[question]
 
-    def _is(self, kind: Kind, target: str, test: SuiteTest) -> bool:
+    def _is_of_kind(self, target: str, kind: Kind, test: SuiteTest) -> bool:
         site = self._observer.site
         if kind == "guest":
             return target in (site.guests if site.standby is None else site.standby.guests)

@@ -20,21 +20,25 @@ def with_trials(staging: Staging, inventory: InventoryFile, *, new_consent: bool
     with visited(inventory) as site:
         needed = plan_trials(inventory, site, staging.tried_before)
     granted = tuple(trial for trial in needed if new_consent or grants(inventory, fault=trial.consent))
-    return replace(staging, trials=granted, ungranted_trials=tuple(one for one in needed if one not in granted))
+    return replace(staging, trials=granted, ungranted_trials=tuple(trial for trial in needed if trial not in granted))
 
 
 def risks_of(site: Site, staging: Staging) -> list[str]:
     """Return what the approver must know about the trials, and about moves that no trial can try. Raises SiteError."""
     moved = sorted({sid for evacuation in staging.emptied for sid in evacuation.moves})
-    facts, routed = MoveFacts(site), dict[str, list[str]]()
-    for sid in (sid for sid in moved if sid in facts.state.running):
-        for bridge in routed_bridges(facts, sid):
-            routed.setdefault(bridge, []).append(sid)
+    facts = MoveFacts(site)
+    routed: dict[str, list[str]] = {}
+    for sid in moved:
+        if sid in facts.state.running:
+            for bridge in routed_bridges(facts, sid):
+                routed.setdefault(bridge, []).append(sid)
     sentences = [
         f"{', '.join(sids)} may be unreachable on another node: the nodes seem to route or NAT for {bridge}."
         for bridge, sids in routed.items()
     ]
-    return [*sentences, *(risk for trial in staging.trials for risk in trial.risks)]
+    for trial in staging.trials:
+        sentences += trial.risks
+    return sentences
 
 
 def ungranted_rows(staging: Staging) -> list[dict[str, Any]]:

@@ -55,8 +55,10 @@ def losses(observer: Observer, before: NodeBefore, failing: Collection[str] | No
     lost += _lost_storages(observer, before)
     lost += _lost_configuration(observer, before)
     if failing is not None:
-        news = (one for one in _readiness_findings(observer, levels) if _name(one) not in failing)
-        lost += [one.text for one in news if one.counts and _concerns(one, node)]
+        for finding in _readiness_findings(observer, levels):
+            is_new = _name(finding) not in failing
+            if is_new and finding.counts and _concerns(finding, node):
+                lost.append(finding.text)
     return lost
 
 
@@ -79,15 +81,19 @@ def _lost_configuration(observer: Observer, before: NodeBefore) -> list[str]:
     if (now := configuration.read(observer, [before.node]).get(part)) is None:
         raise SiteError(f"{before.node} doesn't tell its configuration")
     changes = configuration.changes({part: before.configuration or {}}, {part: now})
-    return [configuration.in_words(one) for one in changes if configuration.is_loss(one) and not is_retirement(one)]
+    lost = [change for change in changes if configuration.is_loss(change) and not is_retirement(change)]
+    return [configuration.in_words(change) for change in lost]
 
 
 def _readiness_findings(observer: Observer, levels: Levels) -> Iterator[Finding]:
     """Yield what the checks find that a reboot can affect. An update is meant to make the versions differ."""
     site = observer.site
-    checks = [check for part, there in PARTS.items() if there(site) for check in REGISTERED[part].values()]
+    checks = []
+    for part, is_present in PARTS.items():
+        if is_present(site):
+            checks += [check for check in REGISTERED[part].values() if check.again]
     with one_pass(site.clock):
-        answers = {one: ask(one.ask_again or one.ask, observer) for one in checks if one.again}
+        answers = {check: ask(check.ask_again or check.ask, observer) for check in checks}
     for check, answer in answers.items():
         if check.name != "versions" and answer.verdict != "not_there":
             yield from levels.of(answer.found(check.code, check.title))

@@ -16,6 +16,7 @@ from pytest_pveha.run.update import node_facts, proof
 from pytest_pveha.run.update.record import UpdateRecord, has_left_rebalancing_off
 from pytest_pveha.staging.moves import rebalancing
 from pytest_pveha.staging.trials.baseline import still_required
+from pytest_pveha.terms.finding import Finding
 from pytest_pveha.terms.placement import Placement
 from pytest_pveha.terms.refusals import RUN_ENDED, refusal
 from pytest_pveha.terms.updates import CURRENT, DONE, HARMFUL, MAIN_PARTS, PROVEN, UNPROVEN, WAITING
@@ -74,8 +75,10 @@ class Rollout:
         return any(row.state not in (WAITING, CURRENT) for row in self.record.nodes.values())
 
     def _failing_checks(self) -> list[str]:
-        gates = [gate for _, gate in of_kind(self.run.journal.lines, GateLine)]
-        findings = [one for gate in gates for check in (*gate.checks, *gate.others) for one in check.findings]
+        findings: list[Finding] = []
+        for _, gate in of_kind(self.run.journal.lines, GateLine):
+            for check in (*gate.checks, *gate.others):
+                findings += check.findings
         return node_facts.names_of(self.run.declared.levels.of(findings))
 
     # --- one node ------------------------------------------------------------------------------------------------
