@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import date, timedelta
 from functools import cached_property, partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from pytest_pveha import __version__
 from pytest_pveha.acceptance import standby
@@ -82,13 +82,15 @@ def evaluate(
     if site.inventory.model.standby is None:
         nodes = _Nodes(site, foreseen, testable)
         guests = list(_guests(site, nodes))
-        found = [*_classic_tests(site, nodes, guests), *nodes.requirements.values(), *guests]
+        requirements = [*_classic_tests(site, nodes, guests), *nodes.requirements.values(), *guests]
     else:
-        found = list(standby.guests(site))
-    found = _with_objections(site, [_as_foreseen(requirement, foreseen) for requirement in found])
-    found = _with_guest_names(site, [*found, *_other_tests(site)])
-    found = _with_exceptions(found, accepted)
-    return Status(site, tuple(found), _verdict(site, found), _last_day(site, found))
+        requirements = list(standby.guests(site))
+    requirements = [_as_foreseen(requirement, foreseen) for requirement in requirements]
+    requirements = _with_objections(site, requirements)
+    requirements += _other_tests(site)
+    requirements = _with_guest_names(site, requirements)
+    requirements = _with_exceptions(requirements, accepted)
+    return Status(site, tuple(requirements), _verdict(site, requirements), _last_day(site, requirements))
 
 
 def _as_foreseen(requirement: Requirement, foreseen: Mapping[str, Finding]) -> Requirement:
@@ -98,6 +100,7 @@ def _as_foreseen(requirement: Requirement, foreseen: Mapping[str, Finding]) -> R
 
 
 def _worst_first(site: Evidence, results: Sequence[Result], measures: Sequence[str]) -> tuple[Proof, ...]:
+    """Return the results as proofs: in the order of the measures, the greatest figure first, the unmeasured last."""
     proofs = [Proof.of(site, result, result.longest(measures)) for result in results]
 
     def rank(proof: Proof) -> tuple[int, float]:
@@ -128,10 +131,12 @@ _MEASURE_GUESTS: Final = "Add `test_guests` to the inventory, so that the test h
 
 def _classic_tests(site: Evidence, nodes: _Nodes, guests: Sequence[Requirement]) -> Iterator[Requirement]:
     for result in site.classics:
-        if _applies(site, result):
-            test = _classic(site, result, nodes)
-            timing = _new_timing(result, guests) if test.state is State.FAILED else None
-            yield replace(test, way=timing) if timing else test
+        if not _applies(site, result):
+            continue
+        test = _classic(site, result, nodes)
+        if test.state is State.FAILED and (timing := _new_timing(result, guests)):
+            test = replace(test, way=timing)
+        yield test
 
 
 def _new_timing(result: ClassicResult, guests: Sequence[Requirement]) -> ProvingRun | None:
@@ -168,6 +173,12 @@ def _classic(site: Evidence, result: ClassicResult, nodes: _Nodes) -> Requiremen
         return test.missing(note, repetition(site, result.sources[0]))
     if result.outcome is Outcome.ACCEPTED:
         return _passed_classic(site, test, result, nodes)
+    return _untested_classic(site, test, result, nodes)
+
+
+def _untested_classic(site: Evidence, test: Requirement, result: ClassicResult, nodes: _Nodes) -> Requirement:
+    """Return a classic test without a fresh result: unprovable if something rules it out, and else missing."""
+    classic = result.taken.classic
     if limited := _limited_by_design(site, test, nodes):
         return limited
     if obstacle := _obstacle_of_classic(site, classic):
@@ -177,16 +188,14 @@ def _classic(site: Evidence, result: ClassicResult, nodes: _Nodes) -> Requiremen
     if classic.id == "restore" and site.inventory.model.ha_guests and not _restorable(site):
         return test.unprovable("No HA guest can be restored.", "Back up a container, or a VM with a guest agent.")
     was_asked = any(map(classic.is_shown_by, site.tests.selected))
-    return test.missing(note if was_asked else "", _run_of_classic(site, classic))
+    why = as_sentence(result.note) if was_asked else ""
+    return test.missing(why, _run_of_classic(site, classic))
 
 
 def _passed_classic(site: Evidence, test: Requirement, result: ClassicResult, nodes: _Nodes) -> Requirement:
+    """Return the state of a classic test that has passed. A pass alone doesn't prove it."""
     classic, caveat = result.taken.classic, result.taken.note
-    newest = {}
-    for source in sorted(result.sources, key=lambda source: source.run.folder):
-        if classic.is_in_preset(source.id):
-            newest[without_target(source.id)] = source.run
-    since = _oldest(newest.values())
+    since = _oldest_needed_run(result)
     again = _run_of_classic(site, classic)
     if classic.id == "restore" and (error := site.why_backups_are_unseen(since)):
         why = f"The backups can no longer be listed: {words.sentence(words.short(error, 240))}"
@@ -202,6 +211,21 @@ def _passed_classic(site: Evidence, test: Requirement, result: ClassicResult, no
         if any(proof.figure for proof in test.proofs):
             return test.proven(since)
         return test.unprovable("Its main figure wasn't measured.", _MEASURE_GUESTS, retry=again)
+    return _passed_in_part(site, test, result, nodes)
+
+
+def _oldest_needed_run(result: ClassicResult) -> SourceRun:
+    """Return the run with which a classic test expires. Each of its tests needs only its newest result."""
+    newest = {}
+    for source in sorted(result.sources, key=lambda source: source.run.folder):
+        if result.taken.classic.is_in_preset(source.id):
+            newest[without_target(source.id)] = source.run
+    return _oldest(newest.values())
+
+
+def _passed_in_part(site: Evidence, test: Requirement, result: ClassicResult, nodes: _Nodes) -> Requirement:
+    """Return a classic test that left something out: missing if another run may add that, and else unprovable."""
+    classic, caveat = result.taken.classic, result.taken.note
     if limited := _limited_by_design(site, test, nodes):
         return limited
     if caveats.NO_POWER_CUT in caveat:
@@ -210,6 +234,7 @@ def _passed_classic(site: Evidence, test: Requirement, result: ClassicResult, no
                 return test.missing(caveat, way)
     if caveats.NO_CONTENT in caveat and (forbidden := _forbidden_programs(result)):
         return test.ruled_out(forbidden, retry=ProvingRun(restore=forbidden.subject))
+    since, again = _oldest_needed_run(result), _run_of_classic(site, classic)
     may_differ = since.entry.inventory != site.inventory.sha256 or since.version != __version__
     if _lacks_a_test(site, classic) or (caveats.NO_CONTENT in caveat and may_differ):
         return test.missing(caveat, again)
@@ -232,9 +257,10 @@ def _limited_by_design(site: Evidence, test: Requirement, nodes: _Nodes) -> Requ
         return unswitched
     policy = site.settings.get(Setting(Topic.SHUTDOWN_POLICY), "migrate") or "conditional"
     if test.id == "reboot" and policy != "migrate":
-        advice = [finding.remedy for finding in site.findings(shutdown_policy.name)] or [shutdown_policy.advice]
+        findings = site.findings(shutdown_policy.name)
+        advice = findings[0].remedy if findings else shutdown_policy.advice
         why = f"HA stops guests for a reboot instead of migrating them (shutdown policy: {policy})."
-        return test.unprovable(why, as_sentence(advice[0]))
+        return test.unprovable(why, as_sentence(advice))
     if test.id == "osd-failure" and site.findings("ceph-one-osd"):
         return test.unprovable("Ceph has no place to rebuild a lost OSD.", _REMEDIES[caveats.NO_REBUILD])
     return None
@@ -259,7 +285,8 @@ def _restorable(site: Evidence) -> list[str]:
     """Return the guests whose restore could prove the classic test."""
     unfit = {finding.subject for finding in site.findings(NO_BACKUP.name)} | site.inventory.never_touch
     unfit |= {sid for sid, guest in (site.present.guests or {}).items() if not guest.has_agent}
-    backup, sids = site.inventory.model.backup, []
+    backup = site.inventory.model.backup
+    sids = []
     for guest in site.inventory.model.ha_guests:
         needs_no_backup = backup is not None and bool(backup.tiers) and guest.tier not in backup.tiers
         is_excused = needs_no_backup or restore_test(guest.id) in site.tests.left_out
@@ -275,7 +302,7 @@ def _obstacle_of_classic(site: Evidence, classic: Classic) -> Finding | None:
 
 
 def _run_of_classic(site: Evidence, classic: Classic) -> ProvingRun:
-    """A restore alone takes no node down."""
+    """Return the run that would prove a classic test. For the restore, that run takes no node down."""
     if classic.id == "restore" and (sids := _restorable(site)):
         return ProvingRun(restore=sids[0])
     return QUICK
@@ -335,24 +362,29 @@ class _Nodes:
             return node.missing("The inventory doesn't list it.", remedy=_UPDATE_INVENTORY)
         if name not in site.members:
             return node.missing("The inventory lists it, but the cluster has no such node.", remedy=_UPDATE_INVENTORY)
-        last = site.last_test(name)
-        if last and last.loss_of(name).is_failure:
-            for result in site.fresh:
-                if result.run is last and name in result.targets and result.outcome.is_failure:
-                    return node.failed("A test that took it down was rejected.", repetition(site, result))
-        doubt = _doubt_about(site, name, last) if last else ""
-        if last and not doubt:
-            losses = [result for result in site.passes if is_loss(result, name) and result.longest(["recovery_time"])]
-            losses = losses or [result for result in last.results if is_loss(result, name)]
-            return replace(node.proven(last), proofs=_worst_first(site, losses, ["recovery_time"]))
-        if name in site.inventory.never_touch:
+        last_run = site.last_test(name)
+        if last_run is None:
+            return self._unproven(node, "")
+        if rejection := _rejected_loss(site, name, last_run):
+            return node.failed("A test that took it down was rejected.", repetition(site, rejection))
+        if last_run.loss_of(name) is not Outcome.ACCEPTED:
+            return self._unproven(node, "Its last test wasn't accepted.")
+        if stale := site.why_loss_is_stale(name, last_run):
+            return self._unproven(node, f"Its last test no longer counts. {stale}")
+        return replace(node.proven(last_run), proofs=_proofs_of_loss(site, name, last_run))
+
+    def _unproven(self, node: Requirement, why: str) -> Requirement:
+        """Return the node as unprovable if something lasting rules its test out, and else as missing."""
+        name = node.id
+        if name in self.site.inventory.never_touch:
             return node.unprovable("The consent protects it from all tests.", "Remove it from `consent.never_touch`.")
         obstacle = self._obstacle(name)
-        if obstacle and rules_out_a_node(obstacle) and name not in self.foreseen:
+        if obstacle is None:
+            return node.missing(why, ProvingRun(node=name) if self.site.tries_in_vain(name) else QUICK)
+        if rules_out_a_node(obstacle) and name not in self.foreseen:
             return node.ruled_out(obstacle, retry=_retry_after(obstacle, name))
-        if obstacle:
-            doubt = words.joined(as_sentence(obstacle.text), as_sentence(obstacle.remedy))
-        return node.missing(doubt, ProvingRun(node=name) if obstacle or site.tries_in_vain(name) else QUICK)
+        why = words.joined(as_sentence(obstacle.text), as_sentence(obstacle.remedy))
+        return node.missing(why, ProvingRun(node=name))
 
 
 def _retry_after(obstacle: Finding, node: str = "") -> ProvingRun:
@@ -360,12 +392,23 @@ def _retry_after(obstacle: Finding, node: str = "") -> ProvingRun:
     return ProvingRun(node=node, shutdowns=is_costly, awaits_evacuation=is_not_emptied)
 
 
-def _doubt_about(site: Evidence, node: str, run: SourceRun) -> str:
-    """Return why that run's test of the node doesn't count; empty if it does."""
-    if run.loss_of(node) is not Outcome.ACCEPTED:
-        return "Its last test wasn't accepted."
-    stale = site.why_loss_is_stale(node, run)
-    return f"Its last test no longer counts. {stale}" if stale else ""
+def _rejected_loss(site: Evidence, node: str, run: SourceRun) -> Result | None:
+    """Return the test in which that run failed at the node's loss, if its rejection still counts."""
+    if not run.loss_of(node).is_failure:
+        return None
+    for result in site.fresh:
+        if result.run is run and node in result.targets and result.outcome.is_failure:
+            return result
+    return None
+
+
+def _proofs_of_loss(site: Evidence, node: str, last_run: SourceRun) -> tuple[Proof, ...]:
+    """Return the node's passed losses that have a recovery time, or else those of its last run."""
+    measures = ["recovery_time"]
+    losses = [result for result in site.passes if is_loss(result, node) and result.longest(measures)]
+    if not losses:
+        losses = [result for result in last_run.results if is_loss(result, node)]
+    return _worst_first(site, losses, measures)
 
 
 # --- an HA guest is proven if a measured failover plus its measured boot is within its RTO
@@ -402,21 +445,22 @@ def _obstacle_of_restore(site: Evidence, sid: str) -> Finding | None:
 def _guests(site: Evidence, nodes: _Nodes) -> Iterator[Requirement]:
     if not site.inventory.model.cluster.proxmox:
         return
-    guests, left = _as_last_seen(site), _taken_out_of_ha(site)
+    guests, without_ha = _as_last_seen(site), _taken_out_of_ha(site)
     if site.present.guests is not None:  # the readiness checks object to a promised guest that HA lacks
         guests = {sid: guest for sid, guest in guests.items() if sid in site.rtos} | dict(site.present.guests)
-    for sid in sorted({*guests, *left}, key=lambda sid: GuestId.of(sid).vmid):
-        if sid not in left:
+    for sid in sorted({*guests, *without_ha}, key=lambda sid: GuestId.of(sid).vmid):
+        if sid not in without_ha:
             yield _Guest(site, nodes, sid, guests[sid]).requirement()
         else:
             why = "An RTO was promised for it, but HA no longer keeps it running."
             remedy = f"Put it under HA again. {_NO_PROMISE}"
-            yield Requirement(Kind.GUEST, sid, left[sid] or sid).missing(why, remedy=remedy)
+            yield Requirement(Kind.GUEST, sid, without_ha[sid] or sid).missing(why, remedy=remedy)
 
 
 def _taken_out_of_ha(site: Evidence) -> dict[str, str]:
     """Return the names of the guests that got their RTO from ``find_guests``, and run without HA now."""
-    inventory, names = site.inventory, {}
+    inventory = site.inventory
+    names = {}
     for sid, guest in (inventory.found or {}).items():
         if guest.state != WITHOUT_HA or inventory.model.guest(sid) is not None:
             continue
@@ -433,30 +477,40 @@ def _as_last_seen(site: Evidence) -> dict[str, HaGuest]:
     for sid, answer in site.answers.items():
         if answer.forecast.ha:
             names[sid] = answer.forecast.name
-    # a run asks a guest's agent only if the inventory leaves the probes to it
-    probed = {guest.id for guest in inventory.listed if guest.probes}
-    asked = (inventory.found or {}) if inventory.written.find_guests else {}
+    without_agent = _seen_without_agent(site)
     guests = {}
     for sid, name in names.items():
-        has_agent = sid in probed or sid not in asked or asked[sid].agent
-        guests[sid] = HaGuest(name, site.runs[-1].node_of(sid) if site.runs else "", has_agent)
+        node = site.runs[-1].node_of(sid) if site.runs else ""
+        guests[sid] = HaGuest(name, node, has_agent=sid not in without_agent)
     return guests
+
+
+def _seen_without_agent(site: Evidence) -> set[str]:
+    """Return the guests that were found without an agent. A run asks only if the inventory leaves the probes to it."""
+    inventory = site.inventory
+    if not inventory.written.find_guests or not inventory.found:
+        return set()
+    probed = {guest.id for guest in inventory.listed if guest.probes}
+    return {sid for sid, guest in inventory.found.items() if not guest.agent} - probed
 
 
 @dataclass(frozen=True)
 class _Guest:
+    """Decides the state of one HA guest. The first rule that applies wins."""
+
     site: Evidence
     nodes: _Nodes
     sid: str
     present: HaGuest
 
     def requirement(self) -> Requirement:
-        found = self._by_forecast()
-        if found.state is State.MISSING and self._failover_in is None and self.nodes.are_all_ruled_out:
-            return found.unprovable("No node can be tested, so no failover is measured.", "Prove a node first.")
-        return found
+        guest = self._by_present_state()
+        if guest.state is State.MISSING and self._failover_in is None and self.nodes.are_all_ruled_out:
+            return guest.unprovable("No node can be tested, so no failover is measured.", "Prove a node first.")
+        return guest
 
-    def _by_forecast(self) -> Requirement:
+    def _by_present_state(self) -> Requirement:
+        """Apply the rules that need no forecast, and then go on to the forecast."""
         guest, outlook, answer = self._guest, self.present.outlook, self._answer
         if outlook is not None and outlook.why:
             return self._stays_down(outlook.why, is_certain=not outlook.restarts)
@@ -466,7 +520,11 @@ class _Guest:
             return guest.unprovable("The inventory gives it no RTO.", "List it under `guests`, or use `find_guests`.")
         if answer is None or not answer.forecast.ha:
             return self._needs_a_run("No run has seen it under HA.")
-        forecast = answer.forecast
+        return self._by_forecast(answer)
+
+    def _by_forecast(self, answer: GuestAnswer) -> Requirement:
+        """Check that the forecast still counts and brings the guest back in time, and then go on to its basis."""
+        guest, forecast = self._guest, answer.forecast
         if forecast.in_time in (InTime.NO, InTime.MAYBE) and self._meets_present_rto(forecast):
             return self._needs_a_run("Its last answer was for a shorter RTO.")
         if forecast.outcome is Outcome.REJECTED:
@@ -475,7 +533,7 @@ class _Guest:
             return self._needs_a_run(f"Its last answer no longer counts. {stale}")
         if doubt := forecast.doubt or self._earlier_doubt():
             return guest.missing(f"A test failed: {words.sentence(doubt)}", self._repetition_of(doubt))
-        if forecast.why and outlook is not None:
+        if forecast.why and self.present.outlook is not None:
             return self._needs_a_run("What could have kept it down in the last run is gone.")
         if forecast.why or forecast.latest is None:
             return self._stays_down(forecast.why, is_certain=forecast.latest is None)
@@ -490,7 +548,7 @@ class _Guest:
         return self._by_measurements(answer)
 
     def _late_in_a_test(self) -> Requirement | None:
-        """Return it as failed if it has missed its RTO in a test whose rejection still counts."""
+        """Return the guest as failed if it has missed its RTO in a test whose rejection still counts."""
         for result in self.site.fresh:
             if not result.outcome.is_failure or self.site.is_another_guest(self.sid, result.run):
                 continue
@@ -515,6 +573,7 @@ class _Guest:
         return QUICK
 
     def _by_measurements(self, answer: GuestAnswer) -> Requirement:
+        """Check that the forecast rests on a timed boot, a measured failover, and recovery nodes that were tried."""
         forecast = answer.forecast
         if self._changed_since_boot:
             return self._untimed(f"Its boot was timed before a change of its {listed(self._changed_since_boot)}.")
@@ -533,6 +592,10 @@ class _Guest:
             if not answer.run.tested_nodes:
                 return self._guest.missing(why, QUICK)
             return self._after_a_turn(why, "That takes test guests, and a consent that grants their trials.")
+        return self._proven(answer, failover)
+
+    def _proven(self, answer: GuestAnswer, failover: SourceRun) -> Requirement:
+        forecast = answer.forecast
         runs = dict.fromkeys([answer.run, answer.since, self._timed_in or answer.run, failover])
         proven = self._guest.proven(_oldest(runs), ONLY_AGENT if forecast.in_time is InTime.ONLY_AGENT else "")
         settings = (*map(str, OF_A_FORECAST), *forecast.uses, *(f"its {name}" for name in forecast.settings))
@@ -561,6 +624,10 @@ class _Guest:
             return bool(self._changed_since_boot)
         if self._answer is None or not self._answer.forecast.settings:
             return False
+        return self._was_restored
+
+    @property
+    def _was_restored(self) -> bool:
         return any(result.id == restore_test(self.sid) and result.is_accepted for result in self.site.fresh)
 
     @property
@@ -569,16 +636,18 @@ class _Guest:
 
     @cached_property
     def _answer(self) -> GuestAnswer | None:
-        """Its newest answer, even from before it came under HA. None also if another guest has its number now."""
+        """The newest answer, even from before the guest came under HA. None if another guest has its number now."""
         answer = self.site.answers.get(self.sid)
         return None if answer is None or self.site.is_another_guest(self.sid, answer.run) else answer
 
     @cached_property
     def _timed_in(self) -> SourceRun | None:
+        """The newest run that timed the guest's boot."""
         return next((run for run in reversed(self.site.runs) if self.sid in run.entry.times.boots), None)
 
     @property
     def _failover_in(self) -> SourceRun | None:
+        """The newest fresh run that measured a failover with the present settings."""
         for run in reversed(self.site.fresh_runs):
             if run.entry.times.failovers and not self.site.why_reconfigured(run, map(Setting, OF_A_FAILOVER)):
                 return run
@@ -603,8 +672,9 @@ class _Guest:
     def _stays_down(self, cause: str, *, is_certain: bool) -> Requirement:
         if not is_certain:
             return self._guest.unprovable(f"It may stay down: {words.sentence(cause)}", "Remove that cause.")
-        why, listed = f"It would stay down: {words.sentence(cause)}", self.site.inventory.model.guest(self.sid)
-        if listed is not None and not listed.ha:
+        why = f"It would stay down: {words.sentence(cause)}"
+        entry = self.site.inventory.model.guest(self.sid)
+        if entry is not None and not entry.ha:
             return self._guest.excepted(f"The inventory promises no failover for it. {why}")
         return self._guest.failed(why, remedy=f"Remove that cause. {_NO_PROMISE}")
 
@@ -622,19 +692,21 @@ class _Guest:
         return self._guest.failed(why, self._timing or QUICK, remedy)
 
     def _needs_a_run(self, why: str) -> Requirement:
+        """Return the guest as missing. Any run will do, unless its boot must be timed too."""
         is_timed = self._answer is not None and self._answer.forecast.boot is not None and not self._changed_since_boot
         if is_timed and not (self._timed_in and self.site.why_old(self._timed_in)):
             return self._guest.missing(why, QUICK)
         return self._untimed(why)
 
     def _after_a_turn(self, why: str, remedy: str) -> Requirement:
-        """Any node's turn may prove the guest, but not once all have had theirs."""
+        """Return the guest as missing while a node is left to test, and as unprovable after that."""
         if any(node.way is not None for node in self.nodes.requirements.values()):
             return self._guest.missing(why, QUICK)
         retry = self.nodes.first_retry if self.nodes.are_all_ruled_out else QUICK
         return self._guest.unprovable(why, remedy, retry=retry)
 
     def _untimed(self, why: str) -> Requirement:
+        """Return the guest with the run that would time its boot, or as unprovable if none can."""
         guest, home = self._guest, self.present.node or "its node"
         if self._can_be_restored and self._may_need_a_backup:
             return guest.missing(why, self._timing, _BACK_UP)
@@ -644,8 +716,7 @@ class _Guest:
             why = f"Only a restore can time its boot without stopping it. {ruled_out.why}"
             other_way = _OR_RESTART if self.present.has_agent or self._is_probed else _OR_PROBE
             return replace(ruled_out, why=why, remedy=words.joined(ruled_out.remedy, other_way))
-        was_restored = any(result.id == restore_test(self.sid) and result.is_accepted for result in self.site.fresh)
-        if self._without_restore is None and not was_restored:  # a container's copy times its boot too
+        if self._without_restore is None and not self._was_restored:  # a container's copy times its boot too
             return guest.missing(why, ProvingRun(restore=self.sid))
         if self._has_had_its_turn:
             why = "It was restarted, but we couldn't see when it was ready."
@@ -722,29 +793,43 @@ class _Guest:
 # --- nothing else may speak against the site
 
 
+class _Key(NamedTuple):
+    """Identifies a requirement."""
+
+    kind: Kind
+    id: str
+
+
+_WHOLE_SITE: Final = _Key(Kind.OTHER, READY)
+_RESTORE_TEST: Final = _Key(Kind.TEST, "restore")
+
+
 def _with_objections(site: Evidence, requirements: Sequence[Requirement]) -> list[Requirement]:
     """Hold each objection against its guest, against the restore, or else against the whole site."""
-    by_id = {(requirement.kind, requirement.id): requirement for requirement in requirements}
-    held: dict[tuple[Kind, str], list[Objection]] = {}
+    by_key = {_Key(requirement.kind, requirement.id): requirement for requirement in requirements}
+    held: dict[_Key, list[Objection]] = {}
     for objection in site.objections:
-        subject = objection.finding.subject
-        if objection.restore and (Kind.TEST, "restore") in by_id:
-            key = Kind.TEST, "restore"
-        elif (Kind.GUEST, subject) in by_id:
-            key = Kind.GUEST, subject
-        elif _is_guest(subject) and objection.finding.level == "unsafe":
-            continue  # nothing is promised for that guest
-        else:
-            key = Kind.OTHER, READY
-        held.setdefault(key, []).append(objection)
-    of_site = held.get((Kind.OTHER, READY), [])
-    if any(objection.blocks and not _is_guest(objection.finding.subject) for objection in of_site):
-        for key, guest in by_id.items():
+        if key := _held_against(objection, by_key):
+            held.setdefault(key, []).append(objection)
+    if any(objection.blocks and not _is_guest(objection.finding.subject) for objection in held.get(_WHOLE_SITE, ())):
+        for key, guest in by_key.items():
             if guest.kind is Kind.GUEST and guest.state is State.PROVEN:
-                by_id[key] = guest.missing("Its proof counts again once the cluster is ready.")
+                by_key[key] = guest.missing("Its proof counts again once the cluster is ready.")
     for key, objections in held.items():
-        by_id[key] = _objected(site, by_id.get(key, Requirement(*key, "Readiness of the cluster")), objections)
-    return list(by_id.values())
+        requirement = by_key.get(key, Requirement(key.kind, key.id, "Readiness of the cluster"))
+        by_key[key] = _objected(site, requirement, objections)
+    return list(by_key.values())
+
+
+def _held_against(objection: Objection, requirements: Collection[_Key]) -> _Key | None:
+    subject = objection.finding.subject
+    if objection.restore and _RESTORE_TEST in requirements:
+        return _RESTORE_TEST
+    if _Key(Kind.GUEST, subject) in requirements:
+        return _Key(Kind.GUEST, subject)
+    if _is_guest(subject) and objection.finding.level == "unsafe":
+        return None  # nothing is promised for that guest
+    return _WHOLE_SITE
 
 
 def _is_guest(subject: str) -> bool:
@@ -752,10 +837,12 @@ def _is_guest(subject: str) -> bool:
 
 
 def _objected(site: Evidence, requirement: Requirement, objections: Sequence[Objection]) -> Requirement:
+    """Return the requirement as failed if an objection is a failure, and else as missing."""
     failures = [objection for objection in objections if objection.is_failure]
     if not failures and requirement.state in (State.FAILED, State.EXCEPTED):
         return requirement
-    findings = list({objection.finding.code: objection.finding for objection in failures or objections}.values())[:3]
+    by_code = {objection.finding.code: objection.finding for objection in failures or objections}
+    findings = list(by_code.values())[:3]
     why = words.joined(*(as_sentence(words.short(finding.text, 240)) for finding in findings))
     remedy = words.joined(*dict.fromkeys(as_sentence(finding.remedy) for finding in findings))
     if failures:
@@ -774,12 +861,7 @@ def _other_tests(site: Evidence) -> Iterator[Requirement]:
             continue
         if result.id == verdicts.GATE and site.objections:
             continue
-        name = words.capital(words.scenario(result.id))
-        if "::" not in result.id and target_of(result.id):  # a step, such as evacuation[pve1]
-            name = words.capital(with_target(result.id))
-        elif result.targets:
-            name = f"{name} ({', '.join(sorted(result.targets))})"
-        test = Requirement(Kind.OTHER, without_file(result.id), name)
+        test = Requirement(Kind.OTHER, without_file(result.id), _name_of(result))
         why = words.joined(as_sentence(result.reason), site.tests.counted[result])
         if result.outcome is Outcome.NOT_PROVEN:  # only a lack of redundancy makes that a result
             yield test.unprovable(why, as_sentence(left_out.UNPROVABLE.remedy))
@@ -787,6 +869,13 @@ def _other_tests(site: Evidence) -> Iterator[Requirement]:
             yield test.failed(why, repetition(site, result))
         else:
             yield test.missing(why, repetition(site, result))
+
+
+def _name_of(result: Result) -> str:
+    if "::" not in result.id and target_of(result.id):  # a step, such as evacuation[pve1]
+        return words.capital(with_target(result.id))
+    name = words.capital(words.scenario(result.id))
+    return f"{name} ({', '.join(sorted(result.targets))})" if result.targets else name
 
 
 def repetition(site: Evidence, result: Result) -> ProvingRun:
@@ -800,17 +889,28 @@ def repetition(site: Evidence, result: Result) -> ProvingRun:
         return QUICK
     if result.id == restore_test(role) and role in run.production:
         return ProvingRun(restore=role)
-    hit = sorted(result.targets & model.nodes.keys())
-    node = hit[0] if len(hit) == 1 and role in ("other-1", *hit) else ""
-    harder = ""
-    if result.harmed and result.targets and not run.spared and model.production == "spare":
-        harder = run.mode or "all"
-    if role in ("", "other-1") and (run.is_preset or any(classic.is_in_preset(result.id) for classic in CLASSICS)):
-        return ProvingRun(node=node, production=harder)
-    needs_scope = run.scope in ("all", "one-per-room") and not node and role not in run.production
-    return ProvingRun(
-        node=node, test=without_file(result.id), scope=run.scope if needs_scope else "", production=harder
-    )
+    same_fault = ProvingRun(node=_node_to_repeat(site, result), production=_production_to_repeat(site, result))
+    is_in_preset = run.is_preset or any(classic.is_in_preset(result.id) for classic in CLASSICS)
+    if is_in_preset and role in ("", "other-1"):
+        return same_fault
+    needs_scope = run.scope in ("all", "one-per-room") and not same_fault.node and role not in run.production
+    return replace(same_fault, test=without_file(result.id), scope=run.scope if needs_scope else "")
+
+
+def _node_to_repeat(site: Evidence, result: Result) -> str:
+    """Return the one node that the test hit, if ``--node`` can choose it again; empty otherwise."""
+    hit = sorted(result.targets & site.inventory.model.nodes.keys())
+    if len(hit) == 1 and target_of(result.id) in ("other-1", hit[0]):
+        return hit[0]
+    return ""
+
+
+def _production_to_repeat(site: Evidence, result: Result) -> str:
+    """Return the ``--production`` that hits the harmed guests again, if the inventory spares them; empty otherwise."""
+    has_harmed_production = result.harmed and result.targets and not result.run.spared
+    if has_harmed_production and site.inventory.model.production == "spare":
+        return result.run.mode or "all"
+    return ""
 
 
 # --- 7 and 8: the signer accepts only what no run can prove, and never everything
@@ -818,16 +918,21 @@ def repetition(site: Evidence, result: Result) -> ProvingRun:
 
 def _with_exceptions(requirements: Sequence[Requirement], accepted: Collection[str]) -> list[Requirement]:
     chosen = [by_name(name, requirements) for name in accepted]
-    found = []
+    decided = []
     for requirement in requirements:
         is_accepted = requirement in chosen and requirement.state is State.UNPROVABLE
-        found.append(replace(requirement, state=State.EXCEPTED) if is_accepted else requirement)
-    if not any(requirement.state is State.PROVEN or requirement.is_due for requirement in found):
-        why = "Nothing can be proven on this cluster, and an acceptance needs at least one proof."
-        nodes_first = sorted(found, key=lambda requirement: requirement.kind is not Kind.NODE)
-        remedy = next((requirement.remedy for requirement in nodes_first if requirement.remedy), "")
-        found.append(Requirement(Kind.OTHER, ANYTHING, "At least one proof").missing(why, remedy=remedy))
-    return found
+        decided.append(replace(requirement, state=State.EXCEPTED) if is_accepted else requirement)
+    if not any(requirement.state is State.PROVEN or requirement.is_due for requirement in decided):
+        decided.append(_at_least_one_proof(decided))
+    return decided
+
+
+def _at_least_one_proof(unprovable: Sequence[Requirement]) -> Requirement:
+    """Return the requirement that keeps an acceptance without any proof from being complete."""
+    why = "Nothing can be proven on this cluster, and an acceptance needs at least one proof."
+    nodes_first = sorted(unprovable, key=lambda requirement: requirement.kind is not Kind.NODE)
+    remedy = next((requirement.remedy for requirement in nodes_first if requirement.remedy), "")
+    return Requirement(Kind.OTHER, ANYTHING, "At least one proof").missing(why, remedy=remedy)
 
 
 def by_name(name: str, requirements: Sequence[Requirement]) -> Requirement:
@@ -844,27 +949,39 @@ def by_name(name: str, requirements: Sequence[Requirement]) -> Requirement:
 
 
 def _verdict(site: Evidence, requirements: Sequence[Requirement]) -> str:
-    states = {requirement.state for requirement in requirements}
+    """Return the verdict as acceptance.json stores it."""
     worst = verdicts.worst(result.outcome.value for result in site.fresh)
-    if State.FAILED in states:
+    if any(requirement.state is State.FAILED for requirement in requirements):
         return verdicts.worst([worst, "rejected"])
-    is_partial, is_complete = False, all(requirement.is_settled for requirement in requirements)
-    if worst != Outcome.ACCEPTED or not _is_accepted_so_far(site, requirements):
-        if not is_complete:
-            return verdicts.worst([worst, "not proven"])
-        is_partial = True
-    never_ran = set(site.tests.never)
+    is_complete = all(requirement.is_settled for requirement in requirements)
+    has_passed = worst == Outcome.ACCEPTED and _is_accepted_so_far(site, requirements)
+    if not has_passed and not is_complete:
+        return verdicts.worst([worst, "not proven"])
+    has_gaps = not has_passed or bool(site.stale or _never_ran(site))
+    qualifiers = _qualifiers(site, has_gaps=has_gaps, is_complete=is_complete)
+    return f"accepted ({', '.join(qualifiers)})" if qualifiers else "accepted"
+
+
+def _never_ran(site: Evidence) -> set[str]:
+    """Return the tests without a result, except those whose absence makes no run partial."""
+    tests = set(site.tests.never)
     for run in site.runs:
-        never_ran -= {test.id for test in run.not_asked}
-    is_partial = is_partial or bool(site.stale or never_ran)
-    qualifiers = {
-        "partial": is_partial and not is_complete,
-        "covering": not is_partial and any(result.run.scope == "covering" for result in site.fresh if result.targets),
-        "simulated": site.inventory.simulated,
-        "without Proxmox": not all(result.run.had_proxmox for result in site.fresh),
-    }
-    named = [word for word, applies in qualifiers.items() if applies]
-    return f"accepted ({', '.join(named)})" if named else "accepted"
+        tests -= {test.id for test in run.not_asked}
+    return tests
+
+
+def _qualifiers(site: Evidence, *, has_gaps: bool, is_complete: bool) -> list[str]:
+    """Return the words that limit an accepted verdict."""
+    qualifiers = []
+    if has_gaps and not is_complete:
+        qualifiers.append("partial")
+    if not has_gaps and any(result.targets and result.run.scope == "covering" for result in site.fresh):
+        qualifiers.append("covering")
+    if site.inventory.simulated:
+        qualifiers.append("simulated")
+    if not all(result.run.had_proxmox for result in site.fresh):
+        qualifiers.append("without Proxmox")
+    return qualifiers
 
 
 def _is_accepted_so_far(site: Evidence, requirements: Sequence[Requirement]) -> bool:
@@ -878,6 +995,7 @@ def _is_accepted_so_far(site: Evidence, requirements: Sequence[Requirement]) -> 
 
 
 def _last_day(site: Evidence, requirements: Sequence[Requirement]) -> date | None:
+    """Return the last whole day before the first proof or waiver expires."""
     days = [waiver.expires for waiver in in_force(site.inventory, site.now)]
     for requirement in requirements:
         if requirement.since is not None:
