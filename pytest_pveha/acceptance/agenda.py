@@ -46,7 +46,8 @@ def _ways(status: Status, kind: Kind) -> Iterator[ProvingRun]:
     """Yield the runs that would prove or renew the requirements of that kind."""
     expiring = status.expiring
     for needed in status.of(kind):
-        if way := needed.retry if needed in expiring else needed.way:
+        way = needed.retry if needed in expiring else needed.way
+        if way is not None:
             yield way
 
 
@@ -62,7 +63,10 @@ class _Turn(NamedTuple):
 
 
 def _node_turns(status: Status) -> dict[str, int]:
-    """A node whose test wasn't accepted keeps its turn. One that couldn't be emptied has had it."""
+    """Return for each node how many others come before it.
+
+    A node whose test wasn't accepted keeps its turn. One that couldn't be emptied has had it.
+    """
     site, turns = status.evidence, {}
     needed = {way.node for way in (*_ways(status, Kind.TEST), *_ways(status, Kind.GUEST))}
     runs = [*site.runs, *(gap.killed for gap in site.gaps if gap.killed)]
@@ -95,7 +99,7 @@ def due_tests(status: Status) -> frozenset[str]:
 
 
 def _last_turns(site: Evidence) -> dict[str, str]:
-    """A guest doesn't inherit the turn of an earlier one with its number."""
+    """Return test → the folder of its last turn. A guest doesn't inherit the turn of an earlier one with its number."""
     identities: dict[str, str] = {}
     for run in site.runs:
         identities |= run.entry.identities
@@ -110,7 +114,7 @@ def _last_turns(site: Evidence) -> dict[str, str]:
 
 
 def _tried_watchdogs(site: Evidence) -> frozenset[str]:
-    """A proof lapses if a later test of a watchdog hits the node, and isn't accepted."""
+    """Return the nodes that their watchdog has reset in a passed test, unless a later such test wasn't accepted."""
     resets = [result for result in site.passes if result.faults & _RESETS]
     functions = {WATCHDOG, *(function_of(result.id) for result in resets)}
     tried: set[str] = set()

@@ -36,8 +36,14 @@ def differences(then: SiteState, now: SiteState) -> list[str]:
         return found
     for name in sorted({*then.settings, *now.settings}):
         old, new = then.settings.get(name), now.settings.get(name)
-        if name.startswith((RESOURCE, RULE, GROUP)) and not same_setting(name, old, new):
-            found.append(f"{name} {'is new' if old is None else 'is gone' if new is None else 'differs'}")
+        if not name.startswith((RESOURCE, RULE, GROUP)) or same_setting(name, old, new):
+            continue
+        if old is None:
+            found.append(f"{name} is new")
+        elif new is None:
+            found.append(f"{name} is gone")
+        else:
+            found.append(f"{name} differs")
     return found
 
 
@@ -50,7 +56,7 @@ class Versions:
 
     @classmethod
     def of(cls, opened: Mapping[str, Any]) -> Versions:
-        """Return those in a journal's first line."""
+        """Return the versions in a journal's first line."""
         return cls(mapping(opened.get("pve")), mapping(opened.get("software")))
 
     def updated_by(self, newer: Versions, nodes: Collection[str]) -> Versions:

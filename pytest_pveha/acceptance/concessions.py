@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from pytest_pveha.acceptance.rows import Lowered, Relaxed, stamp
 from pytest_pveha.acceptance.sources import Result, SourceRun
@@ -38,7 +38,9 @@ class ObjectiveChange:
     def relaxes(self) -> bool:
         if self.old is None or self.new is None:
             return self.new is None
-        return (self.new < self.old) == (self.key in _FLOORS)
+        if self.key in _FLOORS:
+            return self.new < self.old
+        return self.new >= self.old
 
 
 def relaxed(runs: Sequence[SourceRun], inventory: InventoryFile) -> list[Relaxed]:
@@ -55,16 +57,23 @@ def relaxed(runs: Sequence[SourceRun], inventory: InventoryFile) -> list[Relaxed
 
 def tightened(result: Result, objectives: Mapping[str, Any]) -> list[str]:
     """Return the objectives that the result met, and wouldn't meet with these present values."""
-    before, missed = _objectives(result.run), []
-    for change in (*_changes(before, objectives), *_of_test_guests(result, before, objectives)):
-        if change.old is None or change.new is None or change.relaxes:
-            continue
-        if change.scenario and not without_target(result.id).endswith(f"::test_{change.scenario}"):
-            continue
-        met = [claim for claim in result.claims if claim.outcome is Outcome.ACCEPTED and claim.objective == change.old]
-        if any(claim.may_miss(change.new) for claim in met if change.guests is None or claim.subject in change.guests):
-            missed.append(change.name)
-    return missed
+    before = _objectives(result.run)
+    changes = (*_changes(before, objectives), *_of_test_guests(result, before, objectives))
+    return [change.name for change in changes if _may_miss(result, change)]
+
+
+def _may_miss(result: Result, change: ObjectiveChange) -> bool:
+    """Return whether one of the result's claims met the old value, and may miss a stricter new one."""
+    if change.old is None or change.new is None or change.relaxes:
+        return False
+    if change.scenario and not without_target(result.id).endswith(f"::test_{change.scenario}"):
+        return False
+    for claim in result.claims:
+        has_met = claim.outcome is Outcome.ACCEPTED and claim.objective == change.old
+        applies = change.guests is None or claim.subject in change.guests
+        if has_met and applies and claim.may_miss(change.new):
+            return True
+    return False
 
 
 def other_drills(result: Result, objectives: Mapping[str, Any]) -> list[str]:
@@ -81,9 +90,10 @@ def _of_test_guests(result: Result, before: Mapping[str, Any], after: Mapping[st
         return []
     changes = []
     for replicated in (False, True):  # the journal doesn't say which they were, but their claims have the old value
-        was, is_ = (tier_of_test_guest(state["tiers"], replicated=replicated) for state in (before, after))
-        for key, old, new in _differing(_limits(before, was, scenario), _limits(after, is_, scenario)):
-            changes.append(ObjectiveChange(f"the {key} of tier {is_}", key, old, new, guests))
+        old_tier = tier_of_test_guest(before["tiers"], replicated=replicated)
+        new_tier = tier_of_test_guest(after["tiers"], replicated=replicated)
+        for key, old, new in _differing(_limits(before, old_tier, scenario), _limits(after, new_tier, scenario)):
+            changes.append(ObjectiveChange(f"the {key} of tier {new_tier}", key, old, new, guests))
     return list(dict.fromkeys(changes))
 
 
@@ -120,53 +130,83 @@ def _changes(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterator[Ob
     """Yield what differs. Version 0.1.0 recorded only the tiers and ``settle``, and the rest isn't compared then."""
     if before == after:
         return
-    both = before.keys() & after.keys()
-    old, new, guests = mapping(before.get("tiers")), mapping(after.get("tiers")), mapping(after.get("guests"))
-    scenarios = sorted({*before["scenarios"], *after["scenarios"]}) if "scenarios" in both else []
-    for tier in sorted(old.keys() & new.keys()):
-        members = frozenset(guest for guest in guests if guests[guest] == tier)
-        for key, was, now in _differing(old[tier], new[tier]):
-            yield ObjectiveChange(f"objectives.tiers.{tier}.{key}", key, was, now, members)
-        for name in scenarios:
-            first, second = (state["scenarios"].get(name, {}).get(tier, {}) for state in (before, after))
-            for key, was, now in _differing(old[tier] | first, new[tier] | second):
-                if key in first | second:
-                    yield ObjectiveChange(f"objectives.scenarios.{name}.{tier}.{key}", key, was, now, members, name)
-    for guest, tier in before["guests"].items() if "guests" in both else ():
-        if "in_use" in after and guest not in after["in_use"]:  # it was retired or switched off
-            continue
-        if guest not in guests:
-            yield ObjectiveChange(f"rto of {guest}, which is no longer tested", "rto", old[tier]["rto"], None)
-        elif guests[guest] != tier:
-            for key, was, now in _differing(old[tier], new[guests[guest]]):
-                name = f"{key} of {guest}, moved from tier {tier} to {guests[guest]}"
-                yield ObjectiveChange(name, key, was, now, frozenset({guest}))
+    for tier in sorted(mapping(before.get("tiers")).keys() & mapping(after.get("tiers")).keys()):
+        yield from _changes_of_tier(tier, before, after)
+    if "guests" in before and "guests" in after:
+        yield from _changes_of_guests(before, after)
     for key, was, now in _differing(before, after):
         if not isinstance(was, Mapping):
             yield ObjectiveChange(f"objectives.{key}", key, was, now)
-    if "others" in both:
-        for key, was, now in _differing(before["others"], dict.fromkeys(before["others"]) | after["others"]):
+    if "others" in before and "others" in after:
+        without_limits = dict.fromkeys(before["others"])
+        for key, was, now in _differing(before["others"], without_limits | after["others"]):
             yield ObjectiveChange(key, key, was, now)
 
 
+def _changes_of_tier(tier: str, before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterator[ObjectiveChange]:
+    """Yield how the tier's limits differ, and then its limits in single scenarios."""
+    old, new = before["tiers"][tier], after["tiers"][tier]
+    members = frozenset(guest for guest, its_tier in mapping(after.get("guests")).items() if its_tier == tier)
+    for key, was, now in _differing(old, new):
+        yield ObjectiveChange(f"objectives.tiers.{tier}.{key}", key, was, now, members)
+    if "scenarios" not in before or "scenarios" not in after:
+        return
+    for name in sorted({*before["scenarios"], *after["scenarios"]}):
+        old_own = before["scenarios"].get(name, {}).get(tier, {})
+        new_own = after["scenarios"].get(name, {}).get(tier, {})
+        for key, was, now in _differing(old | old_own, new | new_own):
+            if key in old_own or key in new_own:
+                yield ObjectiveChange(f"objectives.scenarios.{name}.{tier}.{key}", key, was, now, members, name)
+
+
+def _changes_of_guests(before: Mapping[str, Any], after: Mapping[str, Any]) -> Iterator[ObjectiveChange]:
+    """Yield the limits that differ because a guest is in another tier, or in none."""
+    old, new, tier_of = mapping(before.get("tiers")), mapping(after.get("tiers")), mapping(after["guests"])
+    for guest, old_tier in before["guests"].items():
+        if "in_use" in after and guest not in after["in_use"]:  # it was retired or switched off
+            continue
+        if guest not in tier_of:
+            yield ObjectiveChange(f"rto of {guest}, which is no longer tested", "rto", old[old_tier]["rto"], None)
+        elif tier_of[guest] != old_tier:
+            for key, was, now in _differing(old[old_tier], new[tier_of[guest]]):
+                name = f"{key} of {guest}, moved from tier {old_tier} to {tier_of[guest]}"
+                yield ObjectiveChange(name, key, was, now, frozenset({guest}))
+
+
 def _differing(old: Mapping[str, Any], new: Mapping[str, Any]) -> list[tuple[str, Any, Any]]:
+    """Return key, old and new value of each item that both have, and that differs."""
     return [(key, old[key], new[key]) for key in sorted(old.keys() & new.keys()) if old[key] != new[key]]
+
+
+class _ClaimKey(NamedTuple):
+    """Identifies the same claim in different runs."""
+
+    test: str
+    measure: str
+    subject: str
+    is_minimum: bool
 
 
 def _relaxed_claims(runs: Sequence[SourceRun]) -> Iterator[Relaxed]:
     """Yield the limits that grew where the old one was missed: also those in a test's code, or in released runs."""
-    last: dict[tuple[str, str, str, bool], Claim] = {}
+    last: dict[_ClaimKey, Claim] = {}
     for run in runs:
-        claims = {}
-        for result in sorted(run.results, key=lambda result: not result.is_accepted):
-            for claim in result.claims:
-                if claim.objective is not None and claim.low is not None:
-                    claims[without_target(result.id), claim.measure, claim.subject, claim.is_minimum] = claim
+        claims = _claims_with_limits(run)
         for key, claim in claims.items():
             if key in last and _is_relaxed(last[key], claim):
-                name = f"{words.measure(claim.measure)} of {claim.subject} in the test “{words.scenario(key[0])}”"
+                name = f"{words.measure(claim.measure)} of {claim.subject} in the test “{words.scenario(key.test)}”"
                 yield Relaxed(name, last[key].objective, claim.objective, claim.unit, **stamp(run))
         last |= claims
+
+
+def _claims_with_limits(run: SourceRun) -> dict[_ClaimKey, Claim]:
+    """Return the run's measured claims that have an objective. Of equal ones, that of an unaccepted test wins."""
+    claims = {}
+    for result in sorted(run.results, key=lambda result: not result.is_accepted):
+        for claim in result.claims:
+            if claim.objective is not None and claim.low is not None:
+                claims[_ClaimKey(without_target(result.id), claim.measure, claim.subject, claim.is_minimum)] = claim
+    return claims
 
 
 def _is_relaxed(old: Claim, new: Claim) -> bool:

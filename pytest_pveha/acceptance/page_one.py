@@ -24,7 +24,7 @@ def page_one(record: Record) -> summary.Summary:
     """Return the summary of a record whose texts are printable."""
     names = GuestNames({**come_back.names(record.forecasts), **record.guests}, record.test_guest_ids)
     progress, is_accepted = record.completeness, record.outcome is Outcome.ACCEPTED
-    found = [] if is_accepted else causes(map(_as_test, record.results), names)
+    reasons = [] if is_accepted else causes(map(_as_test, record.results), names)
     needed = [row for row in record.classic if row.verdict is not Outcome.NOT_APPLICABLE]
     absent = [row for row in record.classic if row not in needed and row.id not in record.undescribed]
     answers = [results.ResultRow(question.name, question.word, note=question.note) for question in record.questions]
@@ -32,25 +32,30 @@ def page_one(record: Record) -> summary.Summary:
         subject=f"Acceptance of {'a standby' if record.standby else 'high availability'}: {record.site}",
         simulated=record.simulated,
         verdict=_verdict(record),
-        sentence=_sentence(record, found),
+        sentence=_sentence(record, reasons),
         scope=tuple(_scope(record, len(needed), names)),
         results=tuple(_classic(record, row) for row in needed),
         left_out=words.joined(*record.undescribed.values(), summary.left_out(absent)),
         timeline=summary.timeline(record.classic, names, record.answer),
-        causes=tuple(found),
+        causes=tuple(reasons),
         steps=(_sign(record),) if progress.is_complete else progress.steps,
         notes=tuple(words.named(note, names.guests, with_ids=False) for note in _notes(record, names)),
-        facts={
-            "Cluster": record.cluster,
-            "Tested": " to ".join(dict.fromkeys(day(run.at or "") for run in (record.runs[0], record.runs[-1]))),
-            "Change ticket": listed(record.tickets) if record.tickets else "none",
-            "Signature": f"signed by {record.signer}" if record.key else "NOT SIGNED: only checksums",
-        },
+        facts=_facts(record),
         is_interim=is_accepted and not progress.is_complete,
         answer=record.answer,
         acceptance=summary.still_open(progress),
         questions=tuple(answers),
     )
+
+
+def _facts(record: Record) -> dict[str, str]:
+    first, last = day(record.runs[0].at or ""), day(record.runs[-1].at or "")
+    return {
+        "Cluster": record.cluster,
+        "Tested": first if first == last else f"{first} to {last}",
+        "Change ticket": listed(record.tickets) if record.tickets else "none",
+        "Signature": f"signed by {record.signer}" if record.key else "NOT SIGNED: only checksums",
+    }
 
 
 def _as_test(row: ResultRow) -> JudgedTest:
@@ -63,8 +68,10 @@ def word(row: ResultRow) -> str:
 
 def limit(value: float | None, unit: str) -> str:
     """Return the old or new value of a relaxed objective."""
-    if value is None or isinstance(value, bool):
-        return "no limit" if value is None else str(value).lower()
+    if value is None:
+        return "no limit"
+    if isinstance(value, bool):
+        return str(value).lower()
     if unit == "s":
         return f"{value * 1000:g} ms" if 0 < value < 1 else durations.limit(value)
     return f"{value:g} {unit}".removesuffix(" count")
@@ -129,15 +136,16 @@ def _verdict(record: Record) -> str:
     return f"accepted ({', '.join(qualifiers)})"
 
 
-def _sentence(record: Record, found: Sequence[VerdictReason]) -> str:
+def _sentence(record: Record, reasons: Sequence[VerdictReason]) -> str:
+    """Return the sentence that explains the verdict."""
     progress = record.completeness
-    if found and found[0].verdict == record.outcome:
-        return summary.what_failed(found[0], [_as_test(row) for row in record.results])
-    if any((open_.kind, open_.id) == (Kind.OTHER, READY) for open_ in progress.open):
-        return (
-            "The cluster is not ready for a failure." if record.outcome.is_failure else "The cluster may not be ready."
-        )
-    if failed := [open_.name for open_ in progress.open if open_.state is State.FAILED]:
+    if reasons and reasons[0].verdict == record.outcome:
+        return summary.what_failed(reasons[0], [_as_test(row) for row in record.results])
+    if any(needed.kind is Kind.OTHER and needed.id == READY for needed in progress.open):
+        if record.outcome.is_failure:
+            return "The cluster is not ready for a failure."
+        return "The cluster may not be ready."
+    if failed := [needed.name for needed in progress.open if needed.state is State.FAILED]:
         return f"As the cluster is now, {listed(failed)} would not come back as promised."
     if record.standby:
         return words.joined(standby.headline(record), summary.how_complete(progress))
@@ -172,7 +180,8 @@ def _notes(record: Record, names: GuestNames) -> Iterator[str]:
         yield f"The last test of {listed(stale)} no longer counts."
     if record.unseen_nodes:
         yield f"No run has seen {listed(record.unseen_nodes)}."
-    yield from _history(record)
+    yield from _named_history(record)
+    yield from _counted_history(record)
     exceptions = (record.earlier_rejections, record.relaxed, record.lowered, record.waivers, record.unusable)
     if not any(exceptions) and record.completeness.is_complete:
         where = "In the runs at hand, no" if record.unchecked else "No"
@@ -181,7 +190,8 @@ def _notes(record: Record, names: GuestNames) -> Iterator[str]:
     yield from summary.warning_notes(headlines, len(headlines))
 
 
-def _history(record: Record) -> Iterator[str]:
+def _named_history(record: Record) -> Iterator[str]:
+    """Yield a line for each kind of earlier event whose first items page one names."""
     outages = [row for row in record.incidents if row.is_unplanned]
     named = {
         "Earlier rejections": [results.name(row.id) for row in record.earlier_rejections],
@@ -196,6 +206,10 @@ def _history(record: Record) -> Iterator[str]:
     for title, items in named.items():
         if items:
             yield f"{title}: {listed(list(dict.fromkeys(items)), 2)}."
+
+
+def _counted_history(record: Record) -> Iterator[str]:
+    """Yield a line for each kind of earlier event that page one only counts."""
     extended = [run for run in record.runs if run.lines_after_seal]
     counted = {
         "Failures that the inventory lowers to warnings": len(record.lowered),

@@ -36,11 +36,16 @@ def questions(site: Evidence) -> list[Question]:
 
 
 def _answer(site: Evidence, question: Question, test: str) -> Question:
-    for check in site.present.checks if site.present.is_live else ():
-        if check.id == question.id and check.findings:
-            return _against(question, site.inventory.levels.of(check.findings)[0])
-        if check.id == question.id:
-            return replace(question, word=results.PROVEN, note=words.sentence(f"Seen today: {check.saw}"))
+    """Return the question with the answer of today's check, or else with that of its test."""
+    check = next((check for check in site.present.checks if check.id == question.id), None)
+    if check is None or not site.present.is_live:
+        return _answer_of_test(site, question, test)
+    if check.findings:
+        return _against(question, site.inventory.levels.of(check.findings)[0])
+    return replace(question, word=results.PROVEN, note=words.sentence(f"Seen today: {check.saw}"))
+
+
+def _answer_of_test(site: Evidence, question: Question, test: str) -> Question:
     for name, excused in site.tests.left_out.items():
         if is_named(test, name):
             return replace(question, word=results.word(excused.outcome), note=as_sentence(excused.explanation))

@@ -43,13 +43,7 @@ def combine(reports: Path, status: Status, signing_key: Path | None = None) -> R
     inventory, model, runs, tests = site.inventory, site.inventory.model, site.runs, site.tests
     commands = NextCommands(inventory, reports, signing_key)
     if not runs:
-        unusable = "".join(f"\n  {gap.name}: {gap.why}" for gap in site.gaps)
-        preset = ("--preset", "acceptance")
-        raise EvidenceError(
-            f"{reports / inventory.name} has no sealed and intact run of this cluster.{unusable}\n"
-            "Name the folder of the runs with --reports. Or get the consent that the first command prints, and make "
-            f"the first run:\n  {commands.plan(*preset, '--consent')}\n  {commands.run(*preset)}"
-        )
+        raise _no_runs(site, commands)
     incidents, unread = read_incidents(reports, DeclaredSite.by(inventory), runs)
     used, master = _used_runs(site), status.master_loss
     return Record(
@@ -111,6 +105,16 @@ def combine(reports: Path, status: Status, signing_key: Path | None = None) -> R
     )
 
 
+def _no_runs(site: Evidence, commands: NextCommands) -> EvidenceError:
+    unusable = "".join(f"\n  {gap.name}: {gap.why}" for gap in site.gaps)
+    preset = ("--preset", "acceptance")
+    return EvidenceError(
+        f"{commands.reports / site.inventory.name} has no sealed and intact run of this cluster.{unusable}\n"
+        "Name the folder of the runs with --reports. Or get the consent that the first command prints, and make "
+        f"the first run:\n  {commands.plan(*preset, '--consent')}\n  {commands.run(*preset)}"
+    )
+
+
 def _used_runs(site: Evidence) -> list[SourceRun]:
     used = {result.run for result in (*site.tests.counted, *site.passes)}
     return [run for run in site.runs if run in used]
@@ -164,10 +168,10 @@ def _classic(status: Status, result: ClassicResult) -> rows.ClassicRow:
     taken, note = result.taken, result.note
     source = result.sources[0] if result.sources else None
     shown = Outcome.STALE if result.outcome is Outcome.STALE else Outcome.of(taken.shown)
-    for test in status.of(Kind.TEST):
-        if test.id != taken.classic.id or result.outcome is not Outcome.ACCEPTED or shown is Outcome.WARNING:
-            continue
-        if test.proofs and (worst := test.proofs[0]).result and worst.figure:
+    test = next((test for test in status.of(Kind.TEST) if test.id == taken.classic.id), None)
+    if test is not None and result.outcome is Outcome.ACCEPTED and shown is not Outcome.WARNING:
+        worst = test.proofs[0] if test.proofs else None
+        if worst and worst.result and worst.figure:
             source = worst.result
             taken = replace(taken, tests=(source.stored, *taken.tests), claim=worst.figure.stored)
             if taken.worst is not taken.claim:  # a related test took longer
@@ -232,6 +236,7 @@ def _never_proven(site: Evidence) -> list[rows.UnprovenFault]:
 
 
 def _of_verdicts(key: str, runs: list[SourceRun]) -> list[Json]:
+    """Return the rows that the runs' verdicts have under that key, each with its run."""
     found: list[Json] = []
     for run in runs:
         found += [{**row, **stamp(run)} for row in run.verdict.get(key, ())]

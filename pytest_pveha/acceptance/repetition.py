@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from pytest_pveha.acceptance.model import QUICK, READY, Requirement, Status
 from pytest_pveha.acceptance.requirements import evaluate, restore_test
@@ -20,6 +20,8 @@ from pytest_pveha.terms.completeness import Kind, State
 from pytest_pveha.terms.pytest_ids import target_of, without_target
 from pytest_pveha.terms.refusals import TOO_LATE
 from pytest_pveha.terms.verdicts import is_test
+
+_ANY_RESTORE: Final = without_target(restore_test(""))
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,17 +54,18 @@ def due_run(status: Status, tests: Collection[str], nodes: Collection[str], refu
     if not status.evidence.runs:
         return DueRun(["The cluster has no run yet."])
     job = _Job.of(status, tests, nodes, refused)
-    found = _reasons(job)
-    reasons = [reason for reason in found if not reason.is_given_up]
-    if all(reason.node for reason in reasons):
-        return replace(_due_run(job, found), nodes=sorted({reason.node for reason in reasons}.intersection(nodes)))
-    return _due_run(job, found)
+    reasons = _reasons(job)
+    due = _due_run(job, reasons)
+    due_nodes = {reason.node for reason in reasons if not reason.is_given_up}
+    if all(due_nodes):  # nothing but nodes is due
+        return replace(due, nodes=sorted(due_nodes.intersection(nodes)))
+    return due
 
 
 def due_steps(
     status: Status, tests: Sequence[str], losses: Sequence[str], nodes: Collection[str], refused: Collection[str] = ()
 ) -> DueRun:
-    """Return the same for a whole acceptance, with only those of its tests and nodes that are due.
+    """Return the reasons to run a whole acceptance, with only those of its tests and nodes that are due.
 
     Args:
         losses: those of the tests that judge a power loss. Each has its roles in the order of the run.
@@ -70,39 +73,47 @@ def due_steps(
     if not status.evidence.runs:
         return due_run(status, tests, nodes)
     job = _Job.of(status, tests, nodes, refused)
-    found = _reasons(job)
+    reasons = _reasons(job)
     has_failed = any(result.outcome.is_failure for result in status.evidence.fresh)
-    if has_failed and any(reason.is_given_up and not reason.restore for reason in found):
+    if has_failed and _is_stuck(reasons):
         # the failed test won't run, so it couldn't cancel the riskier ones
-        found = [reason for reason in found if reason.is_given_up or reason.restore]
-    reasons = [reason for reason in found if not reason.is_given_up]
-    if not found and losses and (unknown := _out_of_reach(status, nodes)):
+        reasons = [reason for reason in reasons if reason.is_given_up or reason.restore]
+    due = _due_run(job, reasons)
+    if not reasons and losses and (unknown := _out_of_reach(status, nodes)):
         # the run refuses their tests, and so tells the record why
         texts = [f"The record needs a test of {node}, and doesn't know yet what prevents that." for node in unknown]
-        return replace(_due_run(job, found), reasons=texts, nodes=unknown)
-    due_tests = {reason.test for reason in reasons}
-    due_nodes = {reason.node for reason in reasons}.intersection(nodes)
-    only = {reason.restore for reason in reasons if reason.restore}
+        return replace(due, reasons=texts, nodes=unknown)
+    pursued = [reason for reason in reasons if not reason.is_given_up]
+    due_tests, due_nodes = _due_tests_and_nodes(job, pursued, losses)
+    return replace(due, only=sorted(job.selected[name] for name in due_tests), nodes=sorted(due_nodes))
 
-    for result in status.evidence.fresh:
-        if not result.is_accepted and result.id in job.selected and without_target(result.id) in due_tests:
-            only.add(result.id)
+
+def _due_tests_and_nodes(job: _Job, reasons: Sequence[_Reason], losses: Sequence[str]) -> tuple[set[str], set[str]]:
+    """Return the ids of the tests that answer these reasons, and the nodes that the run must lose."""
+    without_targets = {reason.test for reason in reasons}
+    tests = {reason.restore for reason in reasons if reason.restore}
+    nodes = {reason.node for reason in reasons}.intersection(job.reached)
+    # what didn't pass is repeated with the same target, and a power loss on the same node
+    for result in job.record.evidence.fresh:
+        if not result.is_accepted and result.id in job.selected and without_target(result.id) in without_targets:
+            tests.add(result.id)
             if job.selected[result.id] in losses:
-                due_nodes |= result.targets.intersection(nodes)
+                nodes |= result.targets.intersection(job.reached)
     for name, test in job.selected.items():
-        one_suffices = test in losses or without_target(name) == without_target(restore_test(""))
-        if without_target(name) in due_tests and not (
-            one_suffices and without_target(name) in map(without_target, only)
-        ):
-            only.add(name)
-    if not due_nodes and any(not (reason.test or reason.restore) for reason in reasons):  # any node's turn will do
-        only.update(map(same_id, losses[:1]))
-    return replace(_due_run(job, found), only=sorted(job.selected[name] for name in only), nodes=sorted(due_nodes))
+        one_target_suffices = test in losses or without_target(name) == _ANY_RESTORE
+        is_covered = one_target_suffices and without_target(name) in map(without_target, tests)
+        if without_target(name) in without_targets and not is_covered:
+            tests.add(name)
+    needs_a_loss = any(not reason.test and not reason.restore for reason in reasons)
+    if needs_a_loss and losses and not nodes:  # any node's turn will do
+        tests.add(same_id(losses[0]))
+    return tests, nodes
 
 
 def _out_of_reach(status: Status, nodes: Collection[str]) -> list[str]:
     """Return the granted nodes that the record waits for, although they aren't among these and no run has said why."""
-    site, needed = status.evidence, set()
+    site = status.evidence
+    needed = set()
     for due in status.due:
         if due.way is not None:
             needed.add(due.id if due.kind is Kind.NODE else due.way.node)
@@ -112,24 +123,31 @@ def _out_of_reach(status: Status, nodes: Collection[str]) -> list[str]:
 
 
 def _reasons(job: _Job) -> list[_Reason]:
+    """Return all reasons to run, also those that the job has given up."""
     found = [*job.tests(), *job.steps(), *job.nodes()]
     # a run for a new guest would repeat all that the job has given up, unless it only restores
-    is_stuck = any(reason.is_given_up and not reason.restore for reason in found)
+    is_stuck = _is_stuck(found)
     found += [reason for reason in job.guests() if reason.restore or not is_stuck]
     if found and len(job.killed) >= TRIES:
-        found = [_Reason(f"The last {len(job.killed)} runs were killed before their end.", is_given_up=True)]
+        return [_Reason(f"The last {len(job.killed)} runs were killed before their end.", is_given_up=True)]
     return found
 
 
-def _due_run(job: _Job, found: Sequence[_Reason]) -> DueRun:
+def _is_stuck(reasons: Sequence[_Reason]) -> bool:
+    """Return whether the job has given up anything but a restore."""
+    return any(reason.is_given_up and not reason.restore for reason in reasons)
+
+
+def _due_run(job: _Job, reasons: Sequence[_Reason]) -> DueRun:
     status = job.record
-    reasons = [reason for reason in found if not reason.is_given_up]
-    restores = {reason.restore for reason in reasons}
+    pursued = [reason for reason in reasons if not reason.is_given_up]
+    restores = {reason.restore for reason in pursued}
+    only_restores = all(restores)
     waiting = [due for due in status.due if due.remedy or due.state is State.FAILED]
     return DueRun(
-        reasons=list(dict.fromkeys(reason.text for reason in reasons)),
-        only=[] if "" in restores else sorted(job.selected[name] for name in restores),
-        given_up=list(dict.fromkeys(reason.text for reason in found if reason.is_given_up)),
+        reasons=list(dict.fromkeys(reason.text for reason in pursued)),
+        only=sorted(job.selected[name] for name in restores) if only_restores else [],
+        given_up=list(dict.fromkeys(reason.text for reason in reasons if reason.is_given_up)),
         is_finished=not status.due,
         waiting=[f"{due.name}: {due.explanation}" for due in sorted(waiting, key=lambda due: due.id != READY)],
     )
@@ -150,7 +168,7 @@ class _Reason(NamedTuple):
 class _Job:
     record: Status
     status: Status
-    """The same, except that the nodes are open again that this run can empty."""
+    """The record's status, except that the nodes that this run can empty count as testable."""
     site: Evidence
     selected: dict[str, str]
     """The selected tests: their ids in the record, and in this session."""
@@ -159,7 +177,7 @@ class _Job:
 
     @classmethod
     def of(cls, status: Status, tests: Collection[str], nodes: Collection[str], refused: Collection[str]) -> _Job:
-        """A refused test is a reason only until the record knows why."""
+        """Return the job for these tests. A refused test is a reason only until the record knows why."""
         site, selected = status.evidence, {}
         for test in tests:
             classic = _classic_of(status, same_id(test))
@@ -184,7 +202,7 @@ class _Job:
 
     @cached_property
     def killed(self) -> list[SourceRun]:
-        """The same of the runs that were killed since one came to its end. Their last fault isn't known."""
+        """The runs that were killed since one came to its end, and that another would only repeat."""
         ended = max((run.folder for run in self.site.runs if run.has_disturbed), default="")
         runs = [gap.killed for gap in self.site.gaps if gap.killed is not None and gap.name > ended]
         return [run for run in runs if (run.has_disturbed or run.is_preset) and self.site.would_repeat(run)]
@@ -192,30 +210,28 @@ class _Job:
     # --- the selected tests
 
     def tests(self) -> Iterator[_Reason]:
+        """Yield a reason for each selected test that must run."""
         for name, attempts in self._attempts.items():
-            if why := self._why_repeat(name):
-                in_vain = [
-                    run for run in attempts[-TRIES:] if run in self.site.tries and not self._has_proven(run, name)
-                ]
-                restore = self._only_restore(name)
-                if len(in_vain) == TRIES:
-                    text = f"The last {TRIES} runs didn't prove “{scenario(name)}”."
-                    yield _Reason(text, is_given_up=True, restore=restore)
-                else:
-                    yield _Reason(why, restore=restore, test=name)
+            why = self._why_repeat(name)
+            if not why:
+                continue
+            in_vain = [run for run in attempts[-TRIES:] if run in self.site.tries and not self._has_proven(run, name)]
+            restore = self._only_restore(name)
+            if len(in_vain) == TRIES:
+                text = f"The last {TRIES} runs didn't prove “{scenario(name)}”."
+                yield _Reason(text, is_given_up=True, restore=restore)
+            else:
+                yield _Reason(why, restore=restore, test=name)
 
     def _only_restore(self, name: str) -> str:
         """Return the id of the one restore that is due for that test; empty if it is another test, or any will do."""
-        if name != without_target(restore_test("")):
+        if name != _ANY_RESTORE:
             return ""
         classic = _classic_of(self.status, name)
-        if (
-            classic is not None
-            and classic.remedy
-            and classic.way
-            and restore_test(classic.way.restore) in self.selected
-        ):
-            return restore_test(classic.way.restore)
+        if classic is not None and classic.remedy and classic.way:
+            wanted = restore_test(classic.way.restore)
+            if wanted in self.selected:
+                return wanted
         selected = [test for test in self.selected if without_target(test) == name]
         return selected[0] if len(selected) == 1 else ""
 
@@ -228,27 +244,28 @@ class _Job:
     def _why_repeat(self, name: str) -> str:
         """Return why a test must run; empty if it needn't. Its targets take turns, so the newest one counts."""
         counted = [result for result in self.site.tests.counted if without_target(result.id) == name]
-        classic = _classic_of(self.status, name)
         if not counted:
             return "" if self._is_ruled_out(name) else "Some of the selected tests have no result yet."
         run = max((result.run for result in counted), key=lambda run: run.folder)
-        for result in self.site.fresh:
-            is_open = result.run is run and result.outcome not in (Outcome.ACCEPTED, Outcome.NOT_PROVEN)
-            if (
-                is_open
-                and (without_target(result.id) == name or not is_test(result.id))
-                and not self.status.is_complete
-            ):
-                return f"Run {run.id} was {result.outcome}."
-        if classic is None:
-            return self._why_renew([result for result in counted if result.run is run])
-        if classic.state in (State.UNPROVABLE, State.EXCEPTED) and classic.since is None:
+        if not self.status.is_complete and (unpassed := self._unpassed(run, name)):
+            return f"Run {run.id} was {unpassed.outcome}."
+        classic = _classic_of(self.status, name)
+        if classic is not None and classic.state in (State.UNPROVABLE, State.EXCEPTED) and classic.since is None:
             return ""
         if why := self._why_renew([result for result in counted if result.run is run]):
             return why
-        if classic.way is not None and self._may_prove(classic, run):
+        if classic is not None and classic.way is not None and self._may_prove(classic, run):
             return joined(f"{classic.label} is not proven yet.", classic.why)
         return ""
+
+    def _unpassed(self, run: SourceRun, name: str) -> Result | None:
+        """Return the run's first failed or unclear result that counts, of that test or of one of the run's steps."""
+        for result in self.site.fresh:
+            if result.run is not run or result.outcome in (Outcome.ACCEPTED, Outcome.NOT_PROVEN):
+                continue
+            if without_target(result.id) == name or not is_test(result.id):
+                return result
+        return None
 
     def _may_prove(self, classic: Requirement, passed_in: SourceRun) -> bool:
         """Return whether this run may add what an open classic test lacked when it last passed."""
@@ -275,17 +292,13 @@ class _Job:
 
     def steps(self) -> Iterator[_Reason]:
         """Yield what failed on one node, and waits for its next turn. It is given up after one turn of each node."""
-        last_round = [run for run in self.site.runs if run.entry.targets][-len(self.site.inventory.model.nodes) :]
+        with_faults = [run for run in self.site.runs if run.entry.targets]
+        last_round = with_faults[-len(self.site.inventory.model.nodes) :]
         for step in self.site.fresh:
             if step.is_step and not step.is_accepted and step.run in last_round:
-                failures = 0
-                for run in self.site.tries:
-                    failures += any(other.id == step.id and not other.is_accepted for other in run.results)
-                yield _Reason(
-                    f"{step.id} was {step.outcome} in run {step.run.id}.",
-                    is_given_up=failures >= TRIES,
-                    node=target_of(step.id),
-                )
+                failures = [run for run in self.site.tries if _has_not_passed(run, step.id)]
+                text = f"{step.id} was {step.outcome} in run {step.run.id}."
+                yield _Reason(text, is_given_up=len(failures) >= TRIES, node=target_of(step.id))
 
     # --- nodes and guests
 
@@ -306,7 +319,8 @@ class _Job:
             if way is None or way.test or way.only_reads:  # a failed test has a reason of its own
                 continue
             if self.site.inventory.model.standby is not None:
-                if sum(not self.selected.keys().isdisjoint(run.selected) for run in self.site.tries) < TRIES:
+                drills = [run for run in self.site.tries if run.selected.intersection(self.selected)]
+                if len(drills) < TRIES:
                     yield _Reason(_text(guest))
             elif way.restore:
                 yield from self._restore(guest)
@@ -321,6 +335,10 @@ class _Job:
                 yield _Reason(text, is_given_up=True, restore=test)
         elif test in self.selected:
             yield _Reason(_text(guest), restore=test)
+
+
+def _has_not_passed(run: SourceRun, step: str) -> bool:
+    return any(result.id == step and not result.is_accepted for result in run.results)
 
 
 def _classic_of(status: Status, test: str) -> Requirement | None:

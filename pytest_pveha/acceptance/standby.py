@@ -32,7 +32,9 @@ DRILL: Final = f"suites/backup/test_standby.py::test_{SCENARIO}[{ALL_TIERS}]"
 def guests(site: Evidence) -> Iterator[Requirement]:
     """Yield each guest that the standby must take over."""
     standby = site.inventory.model.standby
-    for sid, guest in standby.guests.items() if standby else ():
+    if standby is None:
+        return
+    for sid, guest in standby.guests.items():
         yield _guest(site, sid, guest.name or sid, guest.tier)
 
 
@@ -118,8 +120,10 @@ def takeovers(site: Evidence) -> Takeovers:
 
 def rows(record: Record) -> Iterator[list[str]]:
     """Yield the cells for ``COLUMNS``; nothing if the record isn't a standby's."""
+    if record.standby is None:
+        return
     states = {guest.id: guest.state for guest in record.completeness.of(Kind.GUEST)}
-    for row in record.standby.guests if record.standby else ():
+    for row in record.standby.guests:
         when = f"{row.day} {row.run}" if row.run else ""
         guest = f"{row.guest}\ntier {row.tier}"
         yield [guest, results.word(states[row.guest]), _figure(row.rpo), _figure(row.rto), _checked(row), when]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from itertools import filterfalse
 from typing import Final
 
 from pytest_pveha.acceptance.sources import Result
@@ -52,37 +53,47 @@ class GuestInDrill:
 
 def guest_in_drill(drill: Result, sid: str, tier: str) -> GuestInDrill:
     """Return the guest's part of the drill's result."""
-    turns, findings = drill.takeovers, drill.findings
-    order = [turn.guest for turn in turns]
-    own = [finding for finding in findings if finding.subject == sid]
-    others = [finding for finding in findings if finding.counts and finding.subject not in order]
-    mishap = next((finding for finding in others if finding.code not in _OF_SEVERAL), None)
+    order = [turn.guest for turn in drill.takeovers]
+    own = [finding for finding in drill.findings if finding.subject == sid]
+    general = [finding for finding in drill.findings if finding.counts and finding.subject not in order]
+    mishap = next((finding for finding in general if finding.code not in _OF_SEVERAL), None)
     if sid not in order:
         return GuestInDrill(failure=_failure(own), mishap=mishap)
 
-    place = order.index(sid)
-    turn = turns[place]
-    is_crowded = any(finding.code == "standby-guest-crowded" for finding in own)
-    is_calculated = any(earlier.alone and earlier.began is not None for earlier in turns[: place + 1])
-    for finding in others:
-        lacks_memory = is_crowded and finding.code == NO_MEMORY
-        lacks_space = is_calculated and finding.code == NO_SPACE
-        if finding.subject in (tier, "") and (lacks_memory or lacks_space):
-            own.append(finding)
-    harmless = _HARMLESS.union(_SETTLED_BY_COMMAND if turn.command_passed else ())
-    doubts = [finding for finding in own if finding.counts]
-    doubts += [finding for finding in own if finding.code not in harmless]
+    place = order.index(sid) + 1
+    turn = drill.takeovers[place - 1]
+    shortages = _shortages(own, drill.takeovers[:place])
+    own += [finding for finding in general if finding.subject in (tier, "") and finding.code in shortages]
+    doubts = _doubts(own, turn)
     claims = {claim.measure: claim for claim in drill.claims if claim.subject == sid}
     return GuestInDrill(
-        turn,
-        place + 1,
-        claims.get("takeover_time"),
-        claims.get("worst_loss"),
-        _failure(own),
-        next(filter(_lasts, doubts), None),
-        mishap or next((finding for finding in doubts if not _lasts(finding)), None),
-        tuple(finding for finding in own if finding not in doubts),
+        turn=turn,
+        place=place,
+        rto=claims.get("takeover_time"),
+        rpo=claims.get("worst_loss"),
+        failure=_failure(own),
+        limit=next(filter(_lasts, doubts), None),
+        mishap=mishap or next(filterfalse(_lasts, doubts), None),
+        remarks=tuple(finding for finding in own if finding not in doubts),
     )
+
+
+def _shortages(own: Sequence[Finding], turns_so_far: Sequence[TakeoverTurn]) -> list[str]:
+    """Return the codes of the standby's shortages that would affect the guest whose turn is the last of these."""
+    codes = []
+    if any(finding.code == "standby-guest-crowded" for finding in own):
+        codes.append(NO_MEMORY)
+    # once a guest was restored alone, the space for it and for all later ones is only calculated
+    if any(turn.alone and turn.began is not None for turn in turns_so_far):
+        codes.append(NO_SPACE)
+    return codes
+
+
+def _doubts(own: Sequence[Finding], turn: TakeoverTurn) -> list[Finding]:
+    """Return the findings that keep a guest from being proven. Those that count come first."""
+    harmless = _HARMLESS.union(_SETTLED_BY_COMMAND) if turn.command_passed else _HARMLESS
+    doubts = [finding for finding in own if finding.counts]
+    return doubts + [finding for finding in own if finding.code not in harmless]
 
 
 def present_limit(findings: Iterable[Finding], sid: str) -> Finding | None:
@@ -103,13 +114,14 @@ def why_time_is_stale(sid: str, drilled: Sequence[TakeoverTurn], planned: Sequen
     """
     if planned and all(turn.guest != sid for turn in planned):
         return "No drill could restore it now."
-    timed, longer = _turns_until(drilled, sid), 0.0
-    tried = {turn.node for turn in drilled if turn.began is not None}
+    timed = _turns_until(drilled, sid)
+    tried_nodes = {turn.node for turn in drilled if turn.began is not None}
+    longer = 0.0
     for now in _turns_until(planned, sid).values():
         then = timed.get(now.guest)
         if then is None:
             return f"The runbook now restores {now.guest} before it."
-        if now.node != then.node and now.node not in tried:
+        if now.node != then.node and now.node not in tried_nodes:
             return f"The runbook now restores {now.guest} on {now.node}, where the drill restored nothing."
         if now.guest == sid and now.crowded:
             return f"Node {now.node} now has too little memory for it beside the guests before it."
@@ -118,11 +130,17 @@ def why_time_is_stale(sid: str, drilled: Sequence[TakeoverTurn], planned: Sequen
             return f"The runbook no longer restores {min(overtaken)} before {now.guest}, whose command may need it."
         if now.guest != sid:
             longer += max(0.0, now.delay - then.delay)
-        if 0 < then.size < now.size and then.began is not None and then.started is not None:
-            longer += (then.started - then.began) / SECOND * (now.size / then.size - 1)
+        longer += _longer_restore(then, now)
     if longer > margin:
         return "Backups or start delays have grown so much that it may miss its RTO."
     return ""
+
+
+def _longer_restore(then: TakeoverTurn, now: TakeoverTurn) -> float:
+    """Return the seconds that a restore needs more because its backup has grown."""
+    if then.began is None or then.started is None or not 0 < then.size < now.size:
+        return 0.0
+    return (then.started - then.began) / SECOND * (now.size / then.size - 1)
 
 
 def _turns_until(turns: Sequence[TakeoverTurn], sid: str) -> dict[str, TakeoverTurn]:
@@ -136,6 +154,7 @@ def _turns_until(turns: Sequence[TakeoverTurn], sid: str) -> dict[str, TakeoverT
 
 
 def _lasts(doubt: Finding) -> bool:
+    """Return whether another drill would have the same finding."""
     return not doubt.counts or doubt.fields.get("cause", doubt.code) in _LASTING
 
 
