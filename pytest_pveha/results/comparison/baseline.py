@@ -42,7 +42,13 @@ def choose(
     if wanted is None:
         wanted = pinned(site) or LAST_ACCEPTED
     if wanted == LAST_ACCEPTED:
-        return next((one for one in reversed(alike) if one.is_accepted and (one.proofs or not destructive)), None)
+        accepted = [entry for entry in alike if entry.is_accepted and (entry.proofs or not destructive)]
+        return accepted[-1] if accepted else None
+    return _named(site, entries, wanted)
+
+
+def _named(site: Path, entries: Sequence[HistoryEntry], wanted: str) -> HistoryEntry:
+    """Return the run with that id or folder. Raises UsageError if there is none."""
     name = Path(wanted).name
     for entry in entries:
         if name in (entry.folder, entry.past.run):

@@ -55,35 +55,43 @@ def updates(old: Mapping[str, str], new: Mapping[str, str]) -> list[str]:
 
     What only one of two runs recorded isn't compared, unless both asked about that package.
     """
-    both = all(any(part.startswith(PACKAGE) for part in software) for software in (old, new))
-    parts = {*old, *new} if both else old.keys() & new.keys()
+    parts = {*old, *new} if _has_packages(old) and _has_packages(new) else old.keys() & new.keys()
     added = {PACKAGE + name for name in ADDED_PACKAGES}
     if added.isdisjoint(old) or added.isdisjoint(new):
         parts -= added
-    return [
-        f"{part.removeprefix(PACKAGE)}: {old.get(part, 'none')} → {new.get(part, 'none')}"
-        for part in sorted(parts, key=lambda part: (part != PROXMOX, part.startswith(PACKAGE), part))
-        # the version of Proxmox VE is that of its package pve-manager
-        if old.get(part) != new.get(part) and part != f"{PACKAGE}pve-manager"
-    ]
+    parts.discard(f"{PACKAGE}pve-manager")  # the version of Proxmox VE is that of this package
+    rows = []
+    for part in sorted(parts, key=lambda part: (part != PROXMOX, part.startswith(PACKAGE), part)):
+        if old.get(part) != new.get(part):
+            rows.append(f"{part.removeprefix(PACKAGE)}: {old.get(part, 'none')} → {new.get(part, 'none')}")
+    return rows
+
+
+def _has_packages(software: Mapping[str, str]) -> bool:
+    return any(part.startswith(PACKAGE) for part in software)
 
 
 def _configuration(before: Mapping[str, Any], now: Mapping[str, Any]) -> list[str]:
-    old, new = (mapping(mapping(run.get("site")).get("configuration")) for run in (before, now))
+    old = mapping(mapping(before.get("site")).get("configuration"))
+    new = mapping(mapping(now.get("site")).get("configuration"))
     if not old or not new:
         return []
     rows = []
     for part in sorted({*old, *new}):
-        if part not in old or part not in new:
-            rows.append(f"configuration: {part} is {'new' if part not in old else 'gone'}")
-            continue
-        was, is_ = mapping(old[part]), mapping(new[part])
-        items = [item for item in {*was, *is_} if digests_differ(was.get(item), is_.get(item))]
-        if part == RESOURCES:
-            items = [item for item in items if not same_resource(str(was.get(item)), str(is_.get(item)))]
-        if items:
-            rows.append(f"configuration: {part}: {', '.join(sorted(item or 'the file' for item in items))}")
+        if part not in old:
+            rows.append(f"configuration: {part} is new")
+        elif part not in new:
+            rows.append(f"configuration: {part} is gone")
+        elif items := _changed_items(part, mapping(old[part]), mapping(new[part])):
+            rows.append(f"configuration: {part}: {', '.join(items)}")
     return _short(rows, "configuration")
+
+
+def _changed_items(part: str, old: Mapping[str, Any], new: Mapping[str, Any]) -> list[str]:
+    items = [item for item in {*old, *new} if digests_differ(old.get(item), new.get(item))]
+    if part == RESOURCES:
+        items = [item for item in items if not same_resource(str(old.get(item)), str(new.get(item)))]
+    return sorted(item or "the file" for item in items)
 
 
 def digests_differ(was: object, now: object) -> bool:
@@ -96,7 +104,9 @@ def digests_differ(was: object, now: object) -> bool:
 def _errors(before: Mapping[str, Any], now: Mapping[str, Any]) -> list[str]:
     if not before.get("software"):
         return []
-    old = {error for node in mapping(before["software"]).values() for error in strings(mapping(node).get("errors"))}
+    old: set[str] = set()
+    for node in mapping(before["software"]).values():
+        old.update(strings(mapping(node).get("errors")))
     nodes: dict[str, list[str]] = {}
     for name, node in sorted(mapping(now.get("software")).items()):
         for error in strings(mapping(node).get("errors")):

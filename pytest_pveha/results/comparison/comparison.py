@@ -64,4 +64,6 @@ def between(
 
 def _samples(run: HistoryEntry) -> list[Sample]:
     """Return the run's samples, with one name for all test guests. They are alike, and their nodes take turns."""
-    return [replace(one, subject="test guest") if one.subject in run.test_guests else one for one in run.samples]
+    return [
+        replace(sample, subject="test guest") if sample.subject in run.test_guests else sample for sample in run.samples
+    ]

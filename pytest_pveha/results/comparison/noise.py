@@ -9,7 +9,7 @@ import math
 import statistics
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, NamedTuple
 
 from pytest_pveha.results.history.samples import (
     CEPH_RECOVERY,
@@ -108,8 +108,13 @@ def compare(earlier: Iterable[Sample], now: Iterable[Sample]) -> list[Compared]:
         now: the samples of the run.
     """
     before, after = _by_name(earlier), _by_name(now)
-    rows = [_one(of, before.get(of, []), after.get(of, [])) for of in {*before, *after}]
-    return sorted(rows, key=lambda row: (WORST_FIRST.index(row.state), row.of not in SITE, " " not in row.of, row.of))
+    rows = [_compared(of, before.get(of, []), after.get(of, [])) for of in {*before, *after}]
+    return sorted(rows, key=_rank)
+
+
+def _rank(row: Compared) -> tuple[int, bool, bool, str]:
+    is_measure = " " not in row.of  # the names of measures are identifiers
+    return WORST_FIRST.index(row.state), row.of not in SITE, is_measure, row.of
 
 
 def _by_name(samples: Iterable[Sample]) -> dict[str, list[Sample]]:
@@ -119,37 +124,61 @@ def _by_name(samples: Iterable[Sample]) -> dict[str, list[Sample]]:
     return by_name
 
 
-def _one(of: str, earlier: Sequence[Sample], now: Sequence[Sample]) -> Compared:
-    unit = (now or earlier)[0].unit
-    known: dict[tuple[str, str], list[Sample]] = {}
-    for sample in earlier:
-        known.setdefault(_key(sample), []).append(sample)
-    faults = {sample.fault for sample in earlier}
-    alike = [sample for sample in now if _key(sample) in known and sample.fault in faults]
+class _Pair(NamedTuple):
+    """A sample of the run, and the earlier samples that it can be compared with."""
+
+    sample: Sample
+    earlier: Sequence[Sample]
+
+
+def _compared(of: str, earlier: Sequence[Sample], now: Sequence[Sample]) -> Compared:
+    """Compare the samples of one phase or measure."""
     if not now:
-        return Compared(of, "missing", unit, _middle(earlier), None)
-    if not alike:
-        return Compared(of, "new", unit, None, _middle(now))
-    votes: dict[str, list[int]] = {}
-    for sample in alike:
-        change = _direction(sample, known[_key(sample)])
-        votes.setdefault(sample.event, []).append(-change if sample.more_is_better else change)
-    worse = sum(2 * row.count(1) > len(row) for row in votes.values())
-    better = sum(2 * row.count(-1) > len(row) for row in votes.values())
+        return Compared(of, "missing", earlier[0].unit, _median(earlier), None)
+    unit = now[0].unit
+    pairs = _pairs(earlier, now)
+    if not pairs:
+        return Compared(of, "new", unit, None, _median(now))
+    worse, better = _changed_events(pairs)
     state: State = "same"
     if worse:
-        drastic = of in SITE and any(_is_drastic(sample, known[_key(sample)]) for sample in alike)
-        state = "worse" if worse >= EVENTS or drastic else "watch"
+        is_drastic = of in SITE and any(_is_drastic(pair.sample, pair.earlier) for pair in pairs)
+        state = "worse" if worse >= EVENTS or is_drastic else "watch"
     elif better >= EVENTS:
         state = "better"
-
-    def medians(samples: Sequence[Sample]) -> tuple[float, float]:
-        return statistics.median(_middle(known[_key(sample)]) for sample in samples), _middle(samples)
-
-    before, after = medians(alike)
+    before, after = _medians(pairs)
     if worse and before == after:  # most values are as they were, often 0, and would hide the few that changed
-        before, after = medians([sample for sample in alike if _direction(sample, known[_key(sample)])])
+        before, after = _medians([pair for pair in pairs if _direction(pair.sample, pair.earlier)])
     return Compared(of, state, unit, before, after, worse or better)
+
+
+def _pairs(earlier: Sequence[Sample], now: Sequence[Sample]) -> list[_Pair]:
+    """Return the run's samples whose subject and fault an earlier run has had too."""
+    by_key: dict[tuple[str, str], list[Sample]] = {}
+    for sample in earlier:
+        by_key.setdefault(_key(sample), []).append(sample)
+    faults = {sample.fault for sample in earlier}
+    return [_Pair(sample, by_key[_key(sample)]) for sample in now if _key(sample) in by_key and sample.fault in faults]
+
+
+def _changed_events(pairs: Sequence[_Pair]) -> tuple[int, int]:
+    """Return in how many events most samples are clearly worse, and in how many most are clearly better."""
+    votes_by_event: dict[str, list[int]] = {}
+    for sample, earlier in pairs:
+        change = _direction(sample, earlier)
+        votes_by_event.setdefault(sample.event, []).append(-change if sample.more_is_better else change)
+    worse = better = 0
+    for votes in votes_by_event.values():
+        if votes.count(1) > len(votes) / 2:
+            worse += 1
+        elif votes.count(-1) > len(votes) / 2:
+            better += 1
+    return worse, better
+
+
+def _medians(pairs: Sequence[_Pair]) -> tuple[float, float]:
+    """Return the median before, and the median now."""
+    return statistics.median(_median(pair.earlier) for pair in pairs), _median([pair.sample for pair in pairs])
 
 
 def _key(sample: Sample) -> tuple[str, str]:
@@ -162,7 +191,7 @@ def _key(sample: Sample) -> tuple[str, str]:
     return sample.subject, "" if sample.of in SITE else sample.fault
 
 
-def _middle(samples: Sequence[Sample]) -> float:
+def _median(samples: Sequence[Sample]) -> float:
     return statistics.median(sample.value for sample in samples)
 
 
@@ -170,12 +199,12 @@ def _is_drastic(sample: Sample, earlier: Sequence[Sample]) -> bool:
     """Return whether the duration is so much longer that chance doesn't explain it."""
     if sample.unit != "s" or sample.more_is_better or _direction(sample, earlier) < 1:
         return False
-    return sample.low >= max(DRASTIC * _middle(earlier), max(row.high for row in earlier) + ROUNDS)
+    return sample.low >= max(DRASTIC * _median(earlier), max(row.high for row in earlier) + ROUNDS)
 
 
 def _direction(sample: Sample, earlier: Sequence[Sample]) -> int:
     """Return 1 if the value is clearly higher than all earlier ones, -1 if it is clearly lower, else 0."""
-    middle = _middle(earlier)
+    middle = _median(earlier)
     spread = _SPREAD.get(sample.of, ROUNDS if sample.unit == "s" else 0.0)
     timers = TIMERS.get((sample.of, sample.subject), ())
     least = min(*timers, *(row.low for row in earlier), math.inf) - spread

@@ -101,7 +101,7 @@ class HistoryEntry:
         return replace(
             self,
             proofs=tuple(proof for proof in self.proofs if proof.cell.subject not in sids),
-            samples=tuple(one for one in self.samples if one.of != GUEST_START or one.subject not in sids),
+            samples=tuple(sample for sample in self.samples if sample.of != GUEST_START or sample.subject not in sids),
             times=replace(self.times, boots=boots),
         )
 
@@ -136,7 +136,7 @@ class HistoryEntry:
             "identities": dict(self.identities),
             "not_emptied": list(self.not_emptied),
             "unfit_nodes": [why.to_json() for why in self.unfit_nodes],
-            "failed": {test: [one.to_json() for one in findings] for test, findings in self.failed.items()},
+            "failed": {test: list(map(Finding.to_json, findings)) for test, findings in self.failed.items()},
             "appended": self.appended,
         }
 
@@ -233,7 +233,8 @@ def _failed(tests: Iterable[Mapping[str, Any]]) -> dict[str, tuple[Finding, ...]
     failed = {}
     for test in tests:
         findings = map(Finding.from_json, dicts(test.get("findings")))
-        if failures := tuple(one for one in findings if one.counts and one.verdict in ("rejected", "invalid")):
+        counting = [finding for finding in findings if finding.counts]
+        if failures := tuple(finding for finding in counting if finding.verdict in ("rejected", "invalid")):
             failed[plain(text(test.get("id")))] = failures
     return failed
 
@@ -244,18 +245,22 @@ def _identities(facts: RunFacts) -> dict[str, str]:
 
 
 def _targets(test: TestFacts) -> list[str]:
-    injected = [fault for fault in test.faults if "fault.inject" in fault.kinds and not fault.trial]
-    return sorted({subject for fault in injected for subject in fault.of})
+    targets: set[str] = set()
+    for fault in test.faults:
+        if "fault.inject" in fault.kinds and not fault.trial:
+            targets.update(fault.of)
+    return sorted(targets)
 
 
 def _forecasts(facts: RunFacts, tests: Iterable[Mapping[str, Any]]) -> tuple[bool, ...]:
     """Return whether each checked forecast held. One that several tests share counts once."""
-    results = {
-        (test.event or test.id, text(forecast.get("fault"))): forecast.get("result")
-        for row in tests
-        if (test := facts.tests.get(text(row.get("id")))) is not None
-        for forecast in dicts(row.get("forecasts"))
-    }
+    results = {}
+    for row in tests:
+        test = facts.tests.get(text(row.get("id")))
+        if test is None:
+            continue
+        for forecast in dicts(row.get("forecasts")):
+            results[test.event or test.id, text(forecast.get("fault"))] = forecast.get("result")
     return tuple(result == "held" for result in results.values() if result in ("held", "missed"))
 
 
@@ -277,6 +282,7 @@ def _past(facts: RunFacts, verdict: Mapping[str, Any], tests: Iterable[_Judged])
 
 
 def _is_whole(facts: RunFacts, verdict: Mapping[str, Any], tests: Iterable[_Judged]) -> bool:
+    """Return whether the run left no test out, injected a fault, passed its gate and tests, and came to its end."""
     if facts.close is None or facts.close.exit_reason != "finished":
         return False
     if facts.opened.partial or facts.opened.not_selected:

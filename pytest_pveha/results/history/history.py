@@ -164,6 +164,6 @@ def _another(entry: HistoryEntry, site: str, cluster: str, *, simulated: bool) -
     if (entry.site, entry.cluster) != (site, cluster):
         return "a run of another site, or of a cluster with another name"
     if entry.simulated is not simulated:
-        kinds = ("simulated", "real") if simulated else ("real", "simulated")
-        return f"the run was on a {kinds[1]} site, and this one is {kinds[0]}"
+        this, other = ("simulated", "real") if simulated else ("real", "simulated")
+        return f"the run was on a {other} site, and this one is {this}"
     return ""

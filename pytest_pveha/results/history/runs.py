@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -36,38 +36,47 @@ class Runs:
 def read_runs(site: Path, tell: Tell = lambda done, of: None) -> Runs:
     """Return the runs in ``reports/SITE``. Folders that the store doesn't know as they are now are read, and stored."""
     store = HistoryStore(site)
-    known = store.load()
+    stored = store.load()
     entries: dict[str, HistoryEntry] = {}
-    uncounted: list[tuple[str, str]] = []
     unknown: list[Path] = []
     for folder in _folders(site):
-        stored = known.get(folder.name)
-        if stored is not None and stored[0] == _stamp(folder):
-            entries[folder.name] = stored[1]
+        stamp_then, entry = stored.get(folder.name, ("", None))
+        if entry is not None and stamp_then == _stamp(folder):
+            entries[folder.name] = entry
         else:
             unknown.append(folder)
-    new: dict[str, tuple[str, HistoryEntry]] = {}
-    for number, folder in enumerate(unknown):
-        tell(number, len(unknown))
+    new_entries, uncounted = _read_and_store(unknown, store, tell)
+    entries |= new_entries
+    oldest_first = [entries[name] for name in sorted(entries)]
+    return Runs(
+        entries=tuple(entry for entry in oldest_first if entry.sealed),
+        uncounted=tuple(uncounted.items()),
+        killed=tuple(entry for entry in oldest_first if not entry.sealed),
+    )
+
+
+def _read_and_store(
+    folders: Sequence[Path], store: HistoryStore, tell: Tell
+) -> tuple[dict[str, HistoryEntry], dict[str, str]]:
+    """Return by folder name the entries that could be read, and why the others couldn't."""
+    entries, errors = {}, {}
+    unsaved: dict[str, tuple[str, HistoryEntry]] = {}
+    for number, folder in enumerate(folders):
+        tell(number, len(folders))
         before = _stamp(folder)
         try:
             entries[folder.name] = read_killed(folder) or read_folder(folder)
         except EvidenceError as error:
-            uncounted.append((folder.name, str(error).removeprefix(f"{folder}/")))
+            errors[folder.name] = str(error).removeprefix(f"{folder}/")
             continue
-        if before and _stamp(folder) == before:
-            new[folder.name] = before, entries[folder.name]
-        if len(new) >= _AT_ONCE:
-            store.save(new)
-            new.clear()
-    if new:
-        store.save(new)
-    every = [entries[name] for name in sorted(entries)]
-    return Runs(
-        tuple(entry for entry in every if entry.sealed),
-        tuple(uncounted),
-        tuple(entry for entry in every if not entry.sealed),
-    )
+        if before and _stamp(folder) == before:  # it didn't change while it was read
+            unsaved[folder.name] = before, entries[folder.name]
+        if len(unsaved) >= _AT_ONCE:
+            store.save(unsaved)
+            unsaved.clear()
+    if unsaved:
+        store.save(unsaved)
+    return entries, errors
 
 
 def remember(folder: Path) -> None:

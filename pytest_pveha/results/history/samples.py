@@ -8,7 +8,7 @@ from __future__ import annotations
 import statistics
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from pytest_pveha.errors import Inconclusive
 from pytest_pveha.judge.deaths import death_of
@@ -135,54 +135,79 @@ def _measures(facts: RunFacts, tests: Sequence[Mapping[str, Any]]) -> Iterator[S
             )
 
 
-Found = tuple[str, str, float, float]
-"""A phase, its subject, and the bounds of its duration in seconds."""
+class _Duration(NamedTuple):
+    """How long a phase took, with bounds in seconds."""
+
+    phase: str
+    subject: str
+    low: float
+    high: float
 
 
-def _phases(test: TestFacts, begin: int) -> Iterator[Found]:
-    victims = [name for fault in test.faults for name in fault.of]
+class _Moment(NamedTuple):
+    """The bounds of a moment, in ns."""
+
+    earliest: int
+    latest: int
+
+
+def _phases(test: TestFacts, begin: int) -> Iterator[_Duration]:
+    victims: set[str] = set()
+    for fault in test.faults:
+        victims.update(fault.of)
     yield from _by_ha(test)
+    yield from _guest_starts(test, begin, victims)
+    for node in sorted(victims):
+        if (boot := _boot(test, node, begin)) is not None:
+            yield _Duration(NODE_BOOT, node, *boot)
+    yield from _ceph_recoveries(test)
+
+
+def _guest_starts(test: TestFacts, begin: int, victims: set[str]) -> Iterator[_Duration]:
+    """Yield how long each guest took from the start of its process on another node until it had recovered."""
     for sid in sorted(test.scene.guests):
         start = first_start(test, sid, begin, *victims)
-        if start is None or start[0] is None:
+        if start is None or start.low is None:
             continue
         try:
             recovered = recovery(test, sid)
         except Inconclusive:
             continue
-        if recovered.high is not None and recovered.high > start[1]:
-            yield GUEST_START, sid, *_between((start[0], start[1]), (recovered.low, recovered.high))
-    for node in sorted({*victims}):
-        if (boot := _boot(test, node, begin)) is not None:
-            yield NODE_BOOT, node, *boot
+        if recovered.high is not None and recovered.high > start.high:
+            seconds = _between(_Moment(start.low, start.high), _Moment(recovered.low, recovered.high))
+            yield _Duration(GUEST_START, sid, *seconds)
+
+
+def _ceph_recoveries(test: TestFacts) -> Iterator[_Duration]:
+    """Yield how long Ceph took from the last heal until it was clean."""
     healed = max((fault.heal_at or 0 for fault in test.faults), default=0)
-    for row in test.expects:
-        low, high = row.low, row.high
-        if row.condition == _CLEAN and row.outcome == "met" and low and high and 0 < healed < low:
-            yield CEPH_RECOVERY, "cluster", *_between((healed, healed), (low, high))
+    for expected in test.expects:
+        low, high = expected.low, expected.high
+        if expected.condition == _CLEAN and expected.outcome == "met" and low and high and 0 < healed < low:
+            yield _Duration(CEPH_RECOVERY, "cluster", *_between(_Moment(healed, healed), _Moment(low, high)))
 
 
-def _between(start: tuple[int, int], end: tuple[int, int]) -> tuple[float, float]:
-    """Return the bounds, in seconds, of the time between two moments, each with bounds in ns."""
-    return (end[0] - start[1]) / SECOND, (end[1] - start[0]) / SECOND
+def _between(start: _Moment, end: _Moment) -> tuple[float, float]:
+    """Return the least and the most seconds between two moments."""
+    return (end.earliest - start.latest) / SECOND, (end.latest - start.earliest) / SECOND
 
 
 def _lost(test: TestFacts) -> str:
-    """Return whether the cluster lost its CRM master, which makes a recovery a minute longer."""
+    """Return ``MASTER`` if the cluster lost its CRM master, which makes a recovery a minute longer; else ``OTHER``."""
     changed = any(seen.old not in (None, "", seen.new) for seen in test.told("master"))
     return MASTER if changed else OTHER
 
 
-def _by_ha(test: TestFacts) -> Iterator[Found]:
+def _by_ha(test: TestFacts) -> Iterator[_Duration]:
     """Yield how long HA took to fence, and then to start the last guest elsewhere."""
     by_name = {phase.name: phase for phase in phases(test)}
     fenced, running = by_name.get("acknowledged"), by_name.get("running")
     if fenced is None:
         return
     subject = _lost(test)
-    yield FENCING, subject, fenced.low, fenced.high
+    yield _Duration(FENCING, subject, fenced.low, fenced.high)
     if running is not None:
-        yield START_BY_HA, subject, running.low - fenced.high, running.high - fenced.low
+        yield _Duration(START_BY_HA, subject, running.low - fenced.high, running.high - fenced.low)
 
 
 def _boot(test: TestFacts, node: str, begin: int) -> tuple[float, float] | None:
@@ -198,17 +223,18 @@ def _boot(test: TestFacts, node: str, begin: int) -> tuple[float, float] | None:
             return None
         # only the heal switches the node on, and a late BMC still says "off" after that
         switched = max((at for at in heals if off.high <= at <= on.high), default=on.low)
-        return _between((switched, on.high), (back.low, back.high))
+        return _between(_Moment(switched, on.high), _Moment(back.low, back.high))
     if any(back.low - _REJOINS * SECOND < at <= back.high for at in heals):
         return None
     try:
         death = death_of(test, node)
     except Inconclusive:
         return None
-    return _between((death.low, death.high), (back.low, back.high))
+    return _between(_Moment(death.low, death.high), _Moment(back.low, back.high))
 
 
 def _change(seen: Iterable[Seen], new: str, since: int) -> Seen | None:
+    """Return the first observed change to that value since that moment."""
     return next((row for row in seen if row.new == new and row.old not in (None, new) and row.high >= since), None)
 
 

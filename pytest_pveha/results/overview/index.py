@@ -106,10 +106,12 @@ def when_due(standing: SiteStatus, now: datetime) -> str:
 
 def changes(standing: SiteStatus) -> list[str]:
     """Return each headline figure of the last test, with that of the last one before it that measured it."""
-    *earlier, last = standing.tested or (None,)
+    if not standing.tested:
+        return []
+    *earlier, last = standing.tested
     lines = []
-    for name, seconds in last.recovery.items() if last is not None else ():
-        before = next((run.recovery[name] for run in reversed(earlier) if run and name in run.recovery), None)
+    for name, seconds in last.recovery.items():
+        before = next((run.recovery[name] for run in reversed(earlier) if name in run.recovery), None)
         was = "" if before is None else f", before {durations.length(before)}"
         lines.append(f"{words.clean(name)}: {durations.length(seconds)}{was}")
     return lines

@@ -39,8 +39,9 @@ def write_metrics(path: Path, standings: Iterable[SiteStatus], now: datetime) ->
         last = status.tested[-1] if status.tested else None
         for name in (*WORST_FIRST, "warning"):
             verdict.labels(*site, name).set(last is not None and word(last.verdict) == name)
-        for figure, seconds in last.recovery.items() if last else ():
-            recovery.labels(*site, clean(figure)).set(seconds)
+        if last is not None:
+            for figure, seconds in last.recovery.items():
+                recovery.labels(*site, clean(figure)).set(seconds)
         if status.proof is not None:
             proof.labels(*site).set(datetime.fromisoformat(status.proof).timestamp())
         if status.latest is not None:

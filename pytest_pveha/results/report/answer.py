@@ -222,9 +222,10 @@ def _too_slow(site: KnownSite, failed: Sequence[AcceptanceCriterion]) -> Answer 
         forecast, rto = forecasts.get(guest.id), site.rtos.get(guest.id)
         if forecast is None or forecast.boot is None or forecast.expected is None:
             return None
-        if rto is None or forecast.expected[0] <= rto:
+        earliest, _ = forecast.expected
+        if rto is None or earliest <= rto:
             return None
-        seconds[guest.id] = math.floor(forecast.expected[0])
+        seconds[guest.id] = math.floor(earliest)
     slowest = max(failed, key=lambda guest: seconds[guest.id])
     at_least, rto = seconds[slowest.id], site.rtos[slowest.id]
     others = [guest.name for guest in failed if guest is not slowest]

@@ -97,6 +97,7 @@ def _decisive(test: JudgedTest) -> list[Finding]:
 
 
 def _cause(group: Sequence[_Found], names: GuestNames) -> VerdictReason:
+    """Return one cause for a group of similar findings: the worst of them, and whom else it concerns."""
     first = group[0].finding
     findings: list[Finding] = []
     for test, _ in group:

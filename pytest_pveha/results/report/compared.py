@@ -42,19 +42,21 @@ def since(comparison: StoredComparison | None, verdict: str) -> RunComparison | 
     named = abridged([row_in_words(row) for row in rows if row.state == state], _ROWS, clauses=True)
     compared = [words.measure(row.of) for row in rows if row.state not in ("new", "missing")]
     figures = f"{len(compared)} of {len(rows)} figures ({abridged(compared, _ROWS, clauses=True)})"
-    sentence = {
-        "worse": f"Worse than {than}: {named}",
-        "watch": f"No worse than {than} in {figures}, except in one event: {named}",
-        "better": f"Better than {than}: {named}",
-        "same": f"No worse than {than} in {figures}",
-    }[state]
     accepted = words.word(verdict) == "accepted"
     if not compared:
         sentence = f"Not comparable with {than}, which measured other things"
-    elif not accepted and state == "watch":
+    elif state == "worse":
+        sentence = f"Worse than {than}: {named}"
+    elif state == "watch" and accepted:
+        sentence = f"No worse than {than} in {figures}, except in one event: {named}"
+    elif state == "watch":
         sentence = f"Compared with {than}, one event was worse: {named}"
-    elif not accepted and state in ("better", "same"):
+    elif not accepted:
         state, sentence = "same", f"The comparison with {than} covers {figures}, and doesn't explain the verdict"
+    elif state == "better":
+        sentence = f"Better than {than}: {named}"
+    else:
+        sentence = f"No worse than {than} in {figures}"
     if state == "same" and accepted:
         return RunComparison(state, sentence, "")
     return RunComparison(state, sentence, _changes(comparison.changes))

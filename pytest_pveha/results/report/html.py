@@ -158,24 +158,27 @@ class _Page:
         detailed = self._detailed(ran)
         anchors = {test.id: f"test-{number}" for number, test in enumerate(detailed, start=1)}
         asked = statements(self._verdict)
-        found, opened = [], []
-        for finding in findings(self._run):
-            places = [anchors[test] for test in finding.tests if test in anchors]
-            found.append({"finding": finding, "anchors": places})
-            if places and finding.badge != WARNING:
-                opened.append(places[0])
         return {
+            **self._about_findings(anchors),
             "steps": [_listed(test, anchors) for test in ran if not is_test(test.id)],
             "scenarios": scenarios.table(rows, self._timelines, anchors, self._names) if ran else None,
             "checks": [_listed(test, anchors) for test in ran if _is_passed_check(test)],
-            "findings": found,
             "tests": [details(anchors[test.id], test, self._timelines.get(test.id), self._names) for test in detailed],
-            "opened": opened[:_MOST_OPEN],
             "without_details": len(ran) - len(detailed),
             "untested": self._untested(tests, ran),
             "statements": [self._statement(row, anchors) for row in asked if row.tested or row.word != results.OPEN],
             "further": further(asked),
         }
+
+    def _about_findings(self, anchors: dict[str, str]) -> dict[str, Any]:
+        """Return the findings with links to their tests, and the tests whose details are open at first."""
+        linked, opened = [], []
+        for finding in findings(self._run):
+            places = [anchors[test] for test in finding.tests if test in anchors]
+            linked.append({"finding": finding, "anchors": places})
+            if places and finding.badge != WARNING:
+                opened.append(places[0])
+        return {"findings": linked, "opened": opened[:_MOST_OPEN]}
 
     def _ran(self, test: JudgedTest) -> bool:
         """Return whether the test belongs into the table of scenarios: it was begun, or it has a verdict of its own."""

@@ -145,23 +145,27 @@ def _slowest(name: str, measure: str, tests: Sequence[JudgedTest], names: Mappin
 def _lost_or_twice(tests: Sequence[JudgedTest], names: Mapping[str, str]) -> KeyFigure:
     """Return how many guests never answered again after a fault, or ran on two nodes at the same time."""
     name = "Guests lost or running twice"
-    recovered, placed = _judged_claims(tests, *_RECOVERY), _judged_claims(tests, *_TWICE)
-    lost = {claim.subject for claim in recovered if claim.verdict == "rejected" and claim.high is None}
-    twice = {claim.subject for claim in placed if claim.verdict == "rejected"}
+    recoveries, placements = _judged_claims(tests, *_RECOVERY), _judged_claims(tests, *_TWICE)
+    lost = {claim.subject for claim in recoveries if claim.verdict == "rejected" and claim.high is None}
+    twice = {claim.subject for claim in placements if claim.verdict == "rejected"}
     if lost or twice:
-        about = []
-        for guests, kind in ((lost, "lost"), (twice, "running twice")):
-            if guests:
-                about.append(f"{', '.join(names.get(sid, sid) for sid in sorted(guests))} {kind}")
-        return KeyFigure(name, "rejected", str(len(lost | twice)), about=words.short("; ".join(about)))
-    if not recovered or not placed:
+        return KeyFigure(name, "rejected", str(len(lost | twice)), about=_which_guests(lost, twice, names))
+    if not recoveries or not placements:
         return KeyFigure(name, NOT_TESTED, "not measured", about="no test of this run measured both")
-    unknown = any(claim.low is None or claim.high is None for claim in (*recovered, *placed))
+    unknown = any(claim.low is None or claim.high is None for claim in (*recoveries, *placements))
     if unknown or any(map(_ended_early, tests)):
         return KeyFigure(name, "inconclusive", "none seen", about="not every test could tell")
-    watched = len({claim.subject for claim in recovered})
+    watched = len({claim.subject for claim in recoveries})
     during = "the update" if any(test.id == UPDATE for test in tests) else "a fault"
     return KeyFigure(name, "accepted", "none", about=f"{watched} watched during {during}")
+
+
+def _which_guests(lost: set[str], twice: set[str], names: Mapping[str, str]) -> str:
+    parts = []
+    for guests, state in ((lost, "lost"), (twice, "running twice")):
+        if guests:
+            parts.append(f"{', '.join(names.get(sid, sid) for sid in sorted(guests))} {state}")
+    return words.short("; ".join(parts))
 
 
 def _ended_early(test: JudgedTest) -> bool:

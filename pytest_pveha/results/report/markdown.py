@@ -26,13 +26,28 @@ def _lines(summary: Summary, more: Sequence[str]) -> Iterator[str]:
         yield from ("", "**The cluster was simulated. This proves nothing about a real cluster.**")
     if summary.change:
         yield from _change(summary.change)
-    remedies = [words.joined(*pair) for pair in summary.remedies()]
-    yield from _list(NEXT, remedies if remedies or summary.steps else [NOTHING_NEXT])
-    if not remedies and summary.steps:
-        yield from ("", f"## {NEXT}")
-    for step in summary.steps:
-        yield from ("", _text(step.text), *(f"\n    {command}" for command in step.commands))
+    yield from _next_steps(summary)
     yield from _list(COVERS, [words.joined(f"{fact.label}: {fact.value}.", fact.note) for fact in summary.scope])
+    yield from _measurements(summary)
+    yield from _list("Also worth knowing", [*summary.notes, *more])
+    yield from _list("About this run", [f"{name}: {value}" for name, value in summary.facts.items()])
+    yield from ("", "The evidence is in the run's folder: report.html has the details, MANIFEST the checksums.")
+
+
+def _next_steps(summary: Summary) -> Iterator[str]:
+    if remedies := [words.joined(cause, remedy) for cause, remedy in summary.remedies()]:
+        yield from _list(NEXT, remedies)
+    elif summary.steps:
+        yield from ("", f"## {NEXT}")
+    else:
+        yield from _list(NEXT, [NOTHING_NEXT])
+    for step in summary.steps:
+        yield from ("", _text(step.text))
+        for command in step.commands:
+            yield f"\n    {command}"
+
+
+def _measurements(summary: Summary) -> Iterator[str]:
     if summary.results:
         yield from ("", "## What was measured", "", "| | result | measured | note |", "| --- | --- | --- | --- |")
     for row in summary.results:
@@ -41,9 +56,6 @@ def _lines(summary: Summary, more: Sequence[str]) -> Iterator[str]:
         yield from ("", summary.left_out)
     if timeline := summary.timeline:
         yield from _list(timeline.title, [f"{stage.name}: {stage.time}" for stage in timeline.stages])
-    yield from _list("Also worth knowing", [*summary.notes, *more])
-    yield from _list("About this run", [f"{name}: {value}" for name, value in summary.facts.items()])
-    yield from ("", "The evidence is in the run's folder: report.html has the details, MANIFEST the checksums.")
 
 
 def _change(change: BeforeAndAfter) -> Iterator[str]:

@@ -108,13 +108,17 @@ class Picture:
 
 
 def draw(lanes: Sequence[Lane], marks: Sequence[Mark]) -> Picture:
+    """Lay out a row of bars for each lane, below the labels of the marks and the RTOs."""
     axis = _Axis(_reach(lanes, marks))
     rtos = sorted({lane.rto for lane in lanes if lane.rto and lane.rto <= axis.reach})
     flags = _flags([*marks, *(Mark(rto, f"you allow {limit(rto)}") for rto in rtos)], axis)
     top = max(flag.y for _, flag in flags) + 2 * _GAP
     bottom = top + _ROW * len(lanes)
-    rules = [Rule(axis.x(mark.at), flag.y - FONT_SIZE + 2, bottom - _GAP, "moment") for mark, flag in flags]
-    labels = [*(flag for _, flag in flags), *axis.labels(bottom + FONT_SIZE)]
+    rules, labels = [], []
+    for mark, flag in flags:
+        rules.append(Rule(axis.x(mark.at), flag.y - FONT_SIZE + 2, bottom - _GAP, "moment"))
+        labels.append(flag)
+    labels += axis.labels(bottom + FONT_SIZE)
     boxes, limits = [], []
     for number, lane in enumerate(lanes):
         y = top + _ROW * number

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from itertools import groupby
+from itertools import chain, groupby
 from typing import Protocol
 
 from pytest_pveha.results.report.one_screen import COLUMNS, Cut, fitted
@@ -133,7 +133,10 @@ class PlanPage:
         lines = page(Cut.NOTHING) if details else fitted(page, columns, following)
         if width is None:
             return lines
-        return [row for line in lines for row in wrapped(line, width)]
+        rows: list[str] = []
+        for line in lines:
+            rows += wrapped(line, width)
+        return rows
 
     @property
     def _seconds(self) -> Mapping[str, float]:
@@ -144,7 +147,11 @@ class PlanPage:
     @property
     def _barred(self) -> dict[str, str]:
         """Test id → why it is known not to run."""
-        return {name: word for word, found in _outcomes(self.decisions).items() for name in found if word in _NOT_RUN}
+        barred: dict[str, str] = {}
+        for word, tests in _outcomes(self.decisions).items():
+            if word in _NOT_RUN:
+                barred |= dict.fromkeys(tests, word)
+        return barred
 
     @property
     def _running(self) -> list[PlanEntry]:
@@ -157,16 +164,19 @@ class PlanPage:
             yield ""
         yield from _site(self.document, cut, with_window=not self.proposes)
         yield from self.document.update
-        yield from self._faults(cut)
+        yield from self._faults_in_detail() if cut is Cut.NOTHING else self._faults(cut)
         yield from self._figures(cut)
         if self.short_window:
             yield self.short_window
-        yield from (short(notice, width) for notice in self.notices) if cut >= Cut.ADVICE else self.notices
+        for notice in self.notices:
+            yield short(notice, width) if cut >= Cut.ADVICE else notice
         if cut < Cut.REMARKS:
             yield from self.remarks
         if cut is Cut.NOTHING or self.approval is not None:
             yield f"plan {self.digest}"
-        yield from self._obstacles(cut, width)
+        for warning in self._warnings(cut):
+            yield short(warning, width) if cut >= Cut.LISTS else warning
+        yield from self._obstacles(cut)
         yield from self._gaps(cut)
         yield from self.offers
         if self.proposes:
@@ -188,24 +198,28 @@ class PlanPage:
             yield "Nothing that we can foresee keeps the record from being complete."
 
     def _faults(self, cut: Cut) -> Iterator[str]:
+        running, test_guests = self._running, self.document.test_guests
+        if running and cut < Cut.TIMETABLE:
+            yield from _timetable(running, self._seconds, {})
+        elif running:
+            yield _faults_in_short(running, cut)
+        if test_guests and cut < Cut.REMARKS:
+            yield f"The run creates {counted(len(test_guests), 'test guest')}, and removes what it has created."
+
+    def _faults_in_detail(self) -> Iterator[str]:
         document, seconds = self.document, self._seconds
-        if cut is not Cut.NOTHING:
-            if self._running and cut < Cut.TIMETABLE:
-                yield from _timetable(self._running, seconds, {})
-            elif self._running:
-                yield _faults_in_short(self._running, cut)
-            if (guests := document.test_guests) and cut < Cut.REMARKS:
-                yield f"The run creates {counted(len(guests), 'test guest')}, and removes what it has created."
+        if not document.destructive_tests:
             return
-        if not self.document.destructive_tests:
-            return
-        yield from _timetable(self.document.destructive_tests, seconds, self._barred)
+        yield from _timetable(document.destructive_tests, seconds, self._barred)
         yield ""
         if document.test_guests:
-            yield from [*staging_lines(document), ""]
-        for number, test in enumerate(self.document.destructive_tests, 1):
+            yield from staging_lines(document)
+            yield ""
+        for number, test in enumerate(document.destructive_tests, 1):
             refused = None if self.refusals is None or self.proposes else self.refusals.get(test.id, ())
-            yield from _test(document, number, test, seconds.get(test.event_id, test.expected_seconds), refused)
+            yield from _heading_of_test(number, test, seconds.get(test.event_id, test.expected_seconds))
+            for line in (*_harm_of_test(document, test), *_consent_for_test(test, refused)):
+                yield f"     {line}"
             yield ""
 
     def _figures(self, cut: Cut) -> Iterator[str]:
@@ -225,24 +239,29 @@ class PlanPage:
         if cut < Cut.REPEATS:
             yield from not_granted(document.not_granted)
 
-    def _obstacles(self, cut: Cut, width: int) -> Iterator[str]:
-        """Yield the warnings, and then what is known to go wrong."""
-        warnings: list[str] = []
+    def _warnings(self, cut: Cut) -> Iterator[str]:
         for code in dict.fromkeys(warning.code for warning in self.warnings):
             alike = [warning for warning in self.warnings if warning.code == code]
-            warnings += _findings("warning", alike, cut, remedies=cut < Cut.REMARKS)
-        warnings += [f"warning: {reason}" for reason in self.trouble if _word_for(reason) == "warning"]
-        yield from (short(line, width) for line in warnings) if cut >= Cut.LISTS else warnings
+            yield from _findings("warning", alike, cut, remedies=cut < Cut.REMARKS)
+        yield from self._trouble("warning")
+
+    def _trouble(self, word: str) -> list[str]:
+        return [f"{word}: {reason}" for reason in self.trouble if _word_for(reason) == word]
+
+    def _obstacles(self, cut: Cut) -> Iterator[str]:
+        """Yield what is known to go wrong."""
         yield from _known(self.decisions, cut)
         for word in ("would not be proven", "will reject the run", _REFUSED):
-            yield from _first_of([f"{word}: {one}" for one in self.trouble if _word_for(one) == word], cut)
+            yield from _first_of(self._trouble(word), cut)
         if self.proposes:
             return
-        if cut is not Cut.NOTHING:  # otherwise each test has its own
-            reasons = Counter(reason for of_test in (self.refusals or {}).values() for reason in of_test)
+        if self.refusals and cut is not Cut.NOTHING:  # in detail, each test has its own
+            reasons = Counter(chain(*self.refusals.values()))
             yield from _first_of([f"REFUSED for {_count(count)}: {why}" for why, count in reasons.most_common()], cut)
-        if self.approval is not None:
-            yield f"second signature: {f'REFUSED: {self.approval}' if self.approval else 'valid'}"
+        if self.approval:
+            yield f"second signature: REFUSED: {self.approval}"
+        elif self.approval is not None:
+            yield "second signature: valid"
 
 
 def _site(document: RunPlan, cut: Cut, *, with_window: bool) -> Iterator[str]:
@@ -302,7 +321,9 @@ def _events(tests: Sequence[PlanEntry]) -> list[PlanEntry]:
 
 def _places(tests: Sequence[PlanEntry]) -> str:
     places = list(dict.fromkeys(map(_where, tests)))
-    return ", ".join(places[:NAMED]) + ", …" * (len(places) > NAMED)
+    if len(places) > NAMED:
+        places = [*places[:NAMED], "…"]
+    return ", ".join(places)
 
 
 def _where(test: PlanEntry) -> str:
@@ -330,10 +351,12 @@ def _left_out_in_short(document: RunPlan, cut: Cut) -> Iterator[str]:
     counts = [f"{len(tests)} {word}" for word, tests in left_out.items() if tests]
     if counts and not document.update:
         yield f"other tests: {', '.join(counts)}"
+    if cut >= Cut.REMARKS:
+        return
     unprovable: dict[str, list[str]] = {}
     for row in document.unprovable:
         unprovable.setdefault(row.reason, []).append(row.id)
-    for reason, tests in unprovable.items() if cut < Cut.REMARKS else ():
+    for reason, tests in unprovable.items():
         yield f"{_UNPROVEN}: {reason}"
         if cut < Cut.REPEATS:
             yield f"  tests: {_names(tests)}"
@@ -372,18 +395,26 @@ def _outcomes(decisions: Decisions) -> dict[str, dict[str, Sequence[Finding]]]:
 
 def _known(decisions: Decisions, cut: Cut) -> Iterator[str]:
     """Yield each kind of reason against a test once: its findings, their remedies, and the tests."""
-    for word, found in _outcomes(decisions).items():
+    for word, findings_by_test in _outcomes(decisions).items():
         if word in (_APART, _UNPROVEN) and cut >= Cut.REMARKS:  # the conclusion counts them
             continue
-        pairs = [(name, finding) for name, findings in found.items() for finding in findings]
-        for code in dict.fromkeys(finding.code for _, finding in pairs):
-            alike = list(dict.fromkeys(finding for _, finding in pairs if finding.code == code))
-            tests = list(dict.fromkeys(name for name, finding in pairs if finding.code == code))
+        findings = list(dict.fromkeys(chain(*findings_by_test.values())))
+        for code in dict.fromkeys(finding.code for finding in findings):
+            alike = [finding for finding in findings if finding.code == code]
             yield from _findings(word, alike, cut, remedies=cut < Cut.ADVICE)
             if cut < Cut.REPEATS:
-                yield f"  tests: {f'all {len(tests)}' if len(tests) == len(decisions) > 1 else _names(tests)}"
+                yield f"  tests: {_tests_with(code, findings_by_test, len(decisions))}"
     if any(decision.doubts for decision in decisions.values()) and cut < Cut.REMARKS:
         yield "“may be” depends on the node that the run picks for the test, or on work that has to end first"
+
+
+def _tests_with(code: str, findings_by_test: Mapping[str, Sequence[Finding]], total: int) -> str:
+    """Return the names of the tests that have a finding with that code, or that all have one."""
+    tests = []
+    for name, findings in findings_by_test.items():
+        if any(finding.code == code for finding in findings):
+            tests.append(name)
+    return f"all {total}" if len(tests) == total > 1 else _names(tests)
 
 
 def _findings(word: str, alike: Sequence[Finding], cut: Cut, *, remedies: bool) -> Iterator[str]:
@@ -436,51 +467,61 @@ def _left_out(document: RunPlan) -> Iterator[str]:
         yield f"{_not_selected(document)}: {', '.join(row.id for row in left_out)}"
 
 
-def _test(
-    document: RunPlan, number: int, test: PlanEntry, seconds: float, refused: Sequence[str] | None
-) -> Iterator[str]:
-    targets = test.target_names
-    falls = not test.only_restores
-    on = f"one of {', '.join(targets)}" if falls and len(targets) > 1 else ", ".join(targets)
+def _heading_of_test(number: int, test: PlanEntry, seconds: float) -> Iterator[str]:
+    targets = ", ".join(test.target_names)
+    if len(test.target_names) > 1 and not test.only_restores:
+        targets = f"one of {targets}"
     role = f" ({test.role})" if test.role else ""
-    what = ", ".join(test.breaks) or UNSAID
-    long = f"about {length(seconds)}" if seconds else "duration unknown"
-    yield f"{number:>3}  {what}, on {on}{role}: {long}"
+    faults = ", ".join(test.breaks) or UNSAID
+    duration = f"about {length(seconds)}" if seconds else "duration unknown"
+    yield f"{number:>3}  {faults}, on {targets}{role}: {duration}"
     yield f"     {test.title}"
     yield f"     {test.id}"
+
+
+def _harm_of_test(document: RunPlan, test: PlanEntry) -> Iterator[str]:
     for kind, fault in (test.shell_faults or {}).items():
-        yield f"     {kind} runs {fault.inject!r} as root, and undoes it with {fault.undo!r}"
-    if test.spares_guests or (test.spares_guests is None and not falls):
-        yield "     no guest goes down"
+        yield f"{kind} runs {fault.inject!r} as root, and undoes it with {fault.undo!r}"
+    if test.spares_guests or (test.spares_guests is None and test.only_restores):
+        yield "no guest goes down"
     else:
         for target in test.targets:
-            where = f"if it is {target.name}, " if len(targets) > 1 else ""
+            where = f"if it is {target.name}, " if len(test.target_names) > 1 else ""
             guests = ", ".join(map(_guest, document.guests_down(test, target)))
-            yield f"     {where}may go down: {guests or 'no guest'}"
+            yield f"{where}may go down: {guests or 'no guest'}"
     if test.second_node:
-        yield "     so may the guests of any second node"
+        yield "so may the guests of any second node"
     if (test.in_a_row or 1) > 1:
-        yield f"     it injects up to {test.in_a_row} faults in a row, which may hit any node"
+        yield f"it injects up to {test.in_a_row} faults in a row, which may hit any node"
     if test.site_reset:
-        yield "     may reset more than its victim (site_reset)"
+        yield "may reset more than its victim (site_reset)"
     if test.may:
-        yield f"     where that is consented to, also: {', '.join(test.may)}"
+        yield f"where that is consented to, also: {', '.join(test.may)}"
     if test.combined:
-        yield "     a second fault comes while the first is not over (combined)"
-    wanted = ", ".join(test.families) or "whatever it breaks"
-    for reason in refused or ():
-        yield f"     consent for {wanted}: REFUSED: {reason}"
+        yield "a second fault comes while the first is not over (combined)"
+
+
+def _consent_for_test(test: PlanEntry, refused: Sequence[str] | None) -> list[str]:
+    """Return what the consent says about the test. ``refused`` is None if it wasn't asked."""
+    label = f"consent for {', '.join(test.families) or 'whatever it breaks'}"
+    if refused is None:
+        return [f"{label}: needed"]
     if not refused:
-        yield f"     consent for {wanted}: {'needed' if refused is None else 'granted'}"
+        return [f"{label}: granted"]
+    return [f"{label}: REFUSED: {reason}" for reason in refused]
 
 
 def _guest(guest: HitGuest) -> str:
     name = f"{guest.id} {guest.name}".strip()
     if guest.ha and guest.listed and guest.permitted:
         return name
-    outside = [word for word, is_in in (("not in HA", guest.ha), ("not in the inventory", guest.listed)) if not is_in]
-    leave = "permitted" if guest.permitted else "NOT PERMITTED"
-    return f"{name} ({', '.join([*outside, leave])})"
+    remarks = []
+    if not guest.ha:
+        remarks.append("not in HA")
+    if not guest.listed:
+        remarks.append("not in the inventory")
+    remarks.append("permitted" if guest.permitted else "NOT PERMITTED")
+    return f"{name} ({', '.join(remarks)})"
 
 
 # --- the end
@@ -500,6 +541,7 @@ def _conclusion(
     running: int,
     trouble: Sequence[RunObstacle],
 ) -> str:
+    """Return the plan's last line: whether the run would be granted now."""
     count = len(document.destructive_tests)
     if not count:
         return "NOTHING would be broken"
@@ -510,19 +552,30 @@ def _conclusion(
         return "REFUSED now: the consent grants it, and the second signature is missing; nothing was touched"
     if any(reason.blocks for reason in trouble) or (barred and len(barred) == len(decisions)):
         return "REFUSED now: the consent grants it, and the cluster is not ready for it; nothing was touched"
-    counts = {
-        "would be refused": len(barred),
-        "may be refused": sum(bool(decision.doubts) for decision in decisions.values()),
-        "will be rejected": sum(bool(decision.predicted) for decision in decisions.values()),
-    }
-    if known := ", ".join(f"{number} {words}" for words, number in counts.items() if number):
+    if known := _foreseen(decisions):
         return f"NOT ALL CLEAR: of {_count(count)}, {known}; the others are granted; nothing was touched"
     if any(reason.rejects for reason in trouble):
         return "NOT ALL CLEAR: the tests are granted, but a readiness check will reject the run; nothing was touched"
-    why = ", because the cluster is simulated" if document.simulated and not document.window else ""
+    return _granted(document, decisions, running)
+
+
+def _foreseen(decisions: Decisions) -> str:
+    """Return how many tests would be refused or rejected, in words; empty if none."""
+    counts = {
+        "would be refused": sum(bool(decision.refused) for decision in decisions.values()),
+        "may be refused": sum(bool(decision.doubts) for decision in decisions.values()),
+        "will be rejected": sum(bool(decision.predicted) for decision in decisions.values()),
+    }
+    return ", ".join(f"{number} {words}" for words, number in counts.items() if number)
+
+
+def _granted(document: RunPlan, decisions: Decisions, running: int) -> str:
     skipping = len(_outcomes(decisions).get(_UNPROVEN, ()))
-    more = skipping + len(document.unprovable)
-    rest = f"; {more} more will not be proven" if more else ""
-    apart = count - running - skipping
-    rest += f"; {apart} more {'does' if apart == 1 else 'do'} not apply" if apart else ""
-    return f"GRANTED now: {running if rest else f'all {running}'}{why}{rest}; nothing was touched"
+    others = ""
+    if unproven := skipping + len(document.unprovable):
+        others += f"; {unproven} more will not be proven"
+    if not_applicable := len(document.destructive_tests) - running - skipping:
+        others += f"; {not_applicable} more {'does' if not_applicable == 1 else 'do'} not apply"
+    granted = str(running) if others else f"all {running}"
+    why = ", because the cluster is simulated" if document.simulated and not document.window else ""
+    return f"GRANTED now: {granted}{why}{others}; nothing was touched"

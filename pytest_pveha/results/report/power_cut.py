@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
@@ -58,30 +59,40 @@ def timeline(row: ClassicTest, names: GuestNames, answer: Answer | None) -> Loss
     stages = [Stage(name, _when(phases[phase])) for phase, name in _STAGES.items() if phase in phases]
     stages += _response(shown[0] if shown else None)
 
-    marks = [Mark(0.0, "node isolated" if row.isolated else "power cut")]
-    for phase, label in _MARKS.items():
-        if phase in phases:
-            marks.append(Mark(phases[phase].start, f"{label}: {_when(phases[phase])}"))
     lanes = [_lane_of_guest(claim, names, is_accepted=row.verdict is Outcome.ACCEPTED) for claim in shown]
     if _FENCED in phases:
         waiting = Bar(0.0, phases[_FENCED].start, "step", ("HA waits until the node is surely off", "HA waits"))
         lanes.insert(0, Lane("Cluster", (waiting,)))
-    if answer is not None and answer.within is not None:
-        within = durations.length(answer.within)
-        promised = Bar(0.0, answer.within, "calculated", (f"calculated: back within {within}", within))
-        lanes.append(Lane("Slowest proven guest", (promised,), answer.rto))
-    if answer is not None and answer.at_least is not None:
-        at_least = durations.length(answer.at_least)
-        late = Bar(0.0, answer.at_least, "calculated", (f"calculated: down for at least {at_least}", at_least))
-        lanes.append(Lane(answer.late_guest, (late,), answer.rto))
+    if answer is not None:
+        lanes += _calculated_lanes(answer)
 
     more = len(slowest_first) - len(shown)
     return LossTimeline(
         title="Measured after a node was isolated" if row.isolated else "Measured after a node lost power",
         stages=tuple(stages),
-        picture=picture.draw(lanes, marks),
+        picture=picture.draw(lanes, _marks(phases, is_isolated=row.isolated)),
         note=f"These are the worst {len(shown)} of the node's {len(slowest_first)} guests." if more else "",
     )
+
+
+def _marks(phases: Mapping[str, Phase], *, is_isolated: bool) -> list[Mark]:
+    marks = [Mark(0.0, "node isolated" if is_isolated else "power cut")]
+    for phase, label in _MARKS.items():
+        if phase in phases:
+            marks.append(Mark(phases[phase].start, f"{label}: {_when(phases[phase])}"))
+    return marks
+
+
+def _calculated_lanes(answer: Answer) -> Iterator[Lane]:
+    """Yield the forecasts for the slowest proven guest, and for a guest that would be late."""
+    if answer.within is not None:
+        within = durations.length(answer.within)
+        promised = Bar(0.0, answer.within, "calculated", (f"calculated: back within {within}", within))
+        yield Lane("Slowest proven guest", (promised,), answer.rto)
+    if answer.at_least is not None:
+        at_least = durations.length(answer.at_least)
+        late = Bar(0.0, answer.at_least, "calculated", (f"calculated: down for at least {at_least}", at_least))
+        yield Lane(answer.late_guest, (late,), answer.rto)
 
 
 def _when(phase: Phase) -> str:

@@ -122,32 +122,38 @@ def table(
         names: the names that people use for guests, by id.
     """
     broken = {test.id: _broken(timelines.get(test.id)) for test in tests}
-    nodes = sorted({node for each in broken.values() for node in _nodes(each)}, key=_natural)[:OPTIONS]
+    hit_nodes: set[str] = set()
+    for faults in broken.values():
+        hit_nodes.update(_nodes(faults))
+    nodes = sorted(hit_nodes, key=_natural)[:OPTIONS]
     guests, more = _guests(tests)
     classes = {name: f"n{number}" for number, name in enumerate(nodes, start=1)}
     classes |= {name: f"g{number}" for number, name in enumerate(guests, start=1)}
     scenarios = []
     for group in by_function(tests).values():
         runs = tuple(_run(test, broken[test.id], anchors, names, classes) for test in group[:MOST_RUNS])
-        scenarios.append(
-            ScenarioRows(
-                runs[0].title,
-                _some(dict.fromkeys(run.what for run in runs)),
-                _some(sorted({run.where for run in runs}, key=_natural)),
-                worst(run.verdict for run in runs),
-                runs[0].margin,
-                results.counted(of_test(test).text for test in group),
-                runs,
-                len(group) - len(runs),
-            )
-        )
-    verdicts = {shown.css: shown for shown in (of_test(test) for test in tests)}
+        scenarios.append(_scenario(group, runs))
+    verdicts = {shown.css: shown for shown in map(of_test, tests)}
     return ScenarioTable(
         tuple(scenarios),
         tuple(Option(f"v-{css}", shown.text) for css, shown in verdicts.items()),
         tuple(Option(classes[node], node) for node in nodes),
         tuple(Option(classes[guest], names.get(guest, guest)) for guest in guests),
         more,
+    )
+
+
+def _scenario(tests: Sequence[JudgedTest], runs: tuple[TestRow, ...]) -> ScenarioRows:
+    """Return the rows of one test function. ``runs`` are those of its worst tests, the worst first."""
+    return ScenarioRows(
+        runs[0].title,
+        _some(dict.fromkeys(run.what for run in runs)),
+        _some(sorted({run.where for run in runs}, key=_natural)),
+        worst(run.verdict for run in runs),
+        runs[0].margin,
+        results.counted(of_test(test).text for test in tests),
+        runs,
+        len(tests) - len(runs),
     )
 
 

@@ -71,12 +71,16 @@ def facts(
     guests = [need for need in needs if need.kind is Kind.GUEST]
     without_ha = [guest.name for guest in forecasts if not guest.ha]
     if guests or without_ha:
-        proven = [guest for guest in guests if guest.state is State.PROVEN]
-        others = f"HA doesn't restart {listed(without_ha)}." if without_ha else ""
-        value = f"{len(proven)} of {len(guests)}" if guests else "no guest is under HA"
-        tests_ha = nodes or forecasts  # a standby's drill measures each guest, and forecasts nothing
-        forecast = _FORECAST if proven and tests_ha else ""
-        yield Fact("Guests proven to return", value, words.joined(forecast, _not_proven(guests), others))
+        # a standby's drill measures each guest, and forecasts nothing
+        yield _about_guests(guests, without_ha, is_forecast=bool(nodes or forecasts))
+
+
+def _about_guests(guests: Sequence[AcceptanceCriterion], without_ha: Sequence[str], *, is_forecast: bool) -> Fact:
+    proven = [guest for guest in guests if guest.state is State.PROVEN]
+    value = f"{len(proven)} of {len(guests)}" if guests else "no guest is under HA"
+    forecast = _FORECAST if proven and is_forecast else ""
+    others = f"HA doesn't restart {listed(without_ha)}." if without_ha else ""
+    return Fact("Guests proven to return", value, words.joined(forecast, _not_proven(guests), others))
 
 
 def requirements(run: StoredRun) -> Sequence[AcceptanceCriterion]:
@@ -131,15 +135,19 @@ def _was_only_shut_down(sid: str, stops: Sequence[GuestStops]) -> bool:
     return any(row.ours.restarts for row in own) and not any(row.ours.crashes or row.silences for row in own)
 
 
-def _about_production(harm: Harm) -> Iterator[str]:
-    if crashed := sorted({row.guest for row in harm.stops if row.ours.crashes}):
-        yield f"{listed(crashed)} crashed."
-    # only an outage that surely happened is named
+def _longest_outage(harm: Harm) -> Iterator[str]:
+    """Yield the sentences about the longest outage that surely happened."""
     if certain := [outage for outage in downtime.ours(harm.outages) if outage.low]:
         longest = max(certain, key=downtime.middle)
         yield f"The longest outage was that of {longest.guest}: {downtime.length([longest])}."
         if _was_only_shut_down(longest.guest, harm.stops):
             yield "That was a clean shutdown, and no failover."
+
+
+def _about_production(harm: Harm) -> Iterator[str]:
+    if crashed := sorted({row.guest for row in harm.stops if row.ours.crashes}):
+        yield f"{listed(crashed)} crashed."
+    yield from _longest_outage(harm)
     if by_others := sorted({row.guest for row in harm.stops if row.by_others}):
         yield f"Somebody else stopped {listed(by_others)}, which isn't counted here."
     if silenced := [row.guest for row in harm.stops if row.silences]:

@@ -143,40 +143,43 @@ def summarise(run: StoredRun) -> Summary:
     verdict = run.verdict
     guests = {**come_back.names(run.forecasts), **run.environment.guests}
     names = GuestNames(guests, verdict.production.test_guests)
-    tests, rows = [], run.classics
-    if verdict.is_watched:
-        rows = []
-    else:
-        tests = [results.word_of_test(test) for test in verdict.counted_tests if is_test(test.id)]
+    rows = [] if verdict.is_watched else run.classics
+    tests = _words_of_tests(verdict)
     ran = [row for row in rows if row.verdict not in (Outcome.NOT_TESTED, Outcome.NOT_APPLICABLE)]
-    found = _causes(verdict, names)
+    reasons = _causes(verdict, names)
     kind = "Watched update" if verdict.is_watched else "High availability test"
     covered = scope.facts(tests, len(ran), scope.requirements(run), run.forecasts)
-    told, progress = _answer(run, names), run.completeness
+    owners_answer, progress = _answer(run, names), run.completeness
     lacks_proofs = progress is not None and not progress.is_complete
     return Summary(
         subject=f"{kind} of {verdict.site or 'an unknown site'}",
         simulated=verdict.simulated,
         verdict=verdict.verdict,
-        sentence=_accepted(run, rows, tests) if verdict.is_accepted else _not_accepted(verdict, found),
+        sentence=_accepted(run, rows, tests) if verdict.is_accepted else _not_accepted(verdict, reasons),
         scope=(*covered, *scope.production(scope.Harm.of(verdict), guests)),
         results=tuple(_watched(run) if verdict.is_watched else [results.of_classic(row, progress) for row in ran]),
         left_out=left_out(rows) if ran else "",
-        timeline=timeline(rows, names, told),
-        causes=tuple(found),
+        timeline=timeline(rows, names, owners_answer),
+        causes=tuple(reasons),
         steps=_steps(run, signable=verdict.is_accepted and bool(ran)),
         notes=tuple(_notes(run, names)),
         facts=_facts(verdict, run.environment),
         is_interim=verdict.is_accepted and lacks_proofs and bool(run.environment.record),
-        answer=told,
+        answer=owners_answer,
         acceptance=words.joined(how_complete(progress), still_open(progress)) if progress else "",
         record=run.environment.record,
         change=before_and_after(run),
     )
 
 
+def _words_of_tests(verdict: StoredVerdict) -> list[str]:
+    if verdict.is_watched:
+        return []
+    return [results.word_of_test(test) for test in verdict.counted_tests if is_test(test.id)]
+
+
 def _answer(run: StoredRun, names: GuestNames) -> Answer | None:
-    """An update answers another question, and a dirty site must be repaired first."""
+    """Return what the run means for the site's owner. An update has no such answer, and neither has a dirty site."""
     verdict = run.verdict
     if verdict.is_watched or verdict.is_steered or verdict.verdict == "dirty":
         return None
@@ -199,7 +202,7 @@ def _answer(run: StoredRun, names: GuestNames) -> Answer | None:
 
 
 def how_complete(progress: Completeness) -> str:
-    """Return the sentence about that; nothing after a failure, which ``still_open`` names."""
+    """Return the sentence about how complete the acceptance is; empty after a failure, which ``still_open`` names."""
     if any(need.state is State.FAILED for need in progress.requirements):
         return ""
     if not progress.is_complete:
@@ -247,6 +250,7 @@ def what_failed(main: VerdictReason, entries: Sequence[JudgedTest], which: str =
 
 
 def _which(first: str, verdict: str, entries: Sequence[JudgedTest]) -> str:
+    """Return the words for the tests with that verdict: the first by name, and the others by number."""
     tests = [test.verdict for test in entries if is_test(test.id)]
     if not is_test(first):
         return f"the step “{results.name(first)}”"
@@ -260,9 +264,12 @@ def _which(first: str, verdict: str, entries: Sequence[JudgedTest]) -> str:
 
 def left_out(rows: Sequence[ClassicTest]) -> str:
     """Return the sentences that name the classic tests without a result."""
-    told = {Outcome.NOT_APPLICABLE: "Not applicable to this cluster", Outcome.NOT_TESTED: "Not part of this run"}
-    named = {text: [row.name for row in rows if row.verdict == word] for word, text in told.items()}
-    return " ".join(f"{text}: {'; '.join(names)}." for text, names in named.items() if names)
+    labels = {Outcome.NOT_APPLICABLE: "Not applicable to this cluster", Outcome.NOT_TESTED: "Not part of this run"}
+    sentences = []
+    for outcome, label in labels.items():
+        if names := [row.name for row in rows if row.verdict == outcome]:
+            sentences.append(f"{label}: {'; '.join(names)}.")
+    return " ".join(sentences)
 
 
 def timeline(rows: Sequence[ClassicTest], names: GuestNames, told: Answer | None) -> power_cut.LossTimeline | None:
@@ -284,6 +291,7 @@ def _passed(which: str, proven: int, of: int, nodes: Sequence[str], *, test_gues
 
 
 def _accepted(run: StoredRun, rows: Sequence[ClassicTest], tests: Sequence[str]) -> str:
+    """Return the sentence that explains an accepted run. ``tests`` has the word of each test."""
     verdict = run.verdict
     if verdict.update:
         return words.sentence(watched_update.accepted(verdict.update))
@@ -314,6 +322,7 @@ def _measured_test_guests(verdict: StoredVerdict) -> bool:
 
 
 def _not_accepted(verdict: StoredVerdict, found: Sequence[VerdictReason]) -> str:
+    """Return the sentence that explains any other verdict."""
     tests = [test for test in verdict.counted_tests if is_test(test.id)]
     is_update = verdict.is_watched or verdict.is_steered
     measured_nothing = not any(test.claims for test in tests)
@@ -369,7 +378,7 @@ def _what_is_left(differences: Sequence[str], known: Sequence[VerdictReason], na
 
 
 def _repeats(cause: VerdictReason, others: Sequence[VerdictReason]) -> bool:
-    """Return whether it only says that the run ended for one of the other causes."""
+    """Return whether the cause only says that the run ended for one of the others."""
     return any(other.sentence.rstrip(".…").lower() in cause.sentence.lower() for other in others)
 
 
