@@ -70,6 +70,7 @@ def write(inventory: Path, block: str) -> None:
 
 
 def _with_block(text: str, block: str) -> str:
+    """Return the inventory's text with ``block`` as its consent. Comments, line ends and a byte order mark stay."""
     line_end = "\r\n" if "\r\n" in text else "\n"
     lines = re.findall(r"[^\n]*\n", text if text.endswith("\n") else text + line_end)
     first, end = _lines_of_consent(lines)

@@ -36,6 +36,7 @@ class HtmlPage:
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_html_results_summary(self, prefix: list[str]) -> None:
+        """Put the run's answer and a link to our report at the top of pytest-html's page."""
         if self._inventory.simulated:
             text = f"The site {self._inventory.name} is simulated. This run proves nothing about a real cluster."
             prefix.append(f"<p><strong>{escape(text)}</strong></p>")

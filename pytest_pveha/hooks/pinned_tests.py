@@ -158,6 +158,7 @@ class PinnedTests:
         return pins.within(consent.max_downtime, tests, downtimes)
 
     def _arrange_update(self, tests: Sequence[SuiteTest], history: History, update: UpdateRequest) -> list[SuiteTest]:
+        """Decide which nodes the update takes, pin its tests to them, and return the tests that stay."""
         if self._trouble is not None:
             return list(tests)
         try:

@@ -111,6 +111,7 @@ class UpdateSession(Steering):
 
     @pytest.hookimpl(wrapper=True, trylast=True)  # inside the wrapper that lets a signal end only a wait
     def pytest_runtest_protocol(self, item: pytest.Item) -> Generator[None, object, object]:
+        """Announce the update before its first test. After each test, go on with the update or stop the session."""
         test = self._present = suite_test(item)
         if test is None or OPEN_RUN not in self._config.stash:
             return (yield)

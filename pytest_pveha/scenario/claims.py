@@ -68,6 +68,7 @@ class Claims:
             self._write(part, part_op, value, in_test=_is_written_in_test(measure, limit))
 
     def _write(self, measure: Measure, op: str, objective: Objective | float, *, in_test: bool) -> None:
+        """Write a claim for each guest of the measure, with its tier's objective; a single one if it has no guest."""
         defined = origin(measure.measure)
         for guest in measure.guests or (None,):
             value: Objective | float | None = objective

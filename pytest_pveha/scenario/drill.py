@@ -176,6 +176,7 @@ class Drill:
     # --- the closed network
 
     def _take_together(self, turns: Sequence[_Turn]) -> None:
+        """Bring up these guests' copies in one closed network, and check each again while all of them run."""
         node = self._run.site.nodes[turns[0].step.node]
         guests = {turn.step.sid: turn.step.settings for turn in turns}
         with closed_network(Faults(self._run), node, guests) as self._network, ExitStack() as copies:
@@ -258,6 +259,7 @@ class Drill:
                     return
 
     def _try(self, turn: _Turn, copies: ExitStack) -> None:
+        """Restore and start one guest, and note its times. The copy then lives as long as ``copies`` does."""
         began = self._now()
         choice = chosen(self._observer, turn.guest, turn.step.node)
         if self._network is not None and _has_outgrown(choice, turn.step, self._network):
@@ -285,6 +287,7 @@ class Drill:
         return bool(tasks) and not tasks[0].running
 
     def _bring_up(self, turn: _Turn, copy: RestoredCopy) -> None:
+        """Wait for the restore, start the copy, and check it as far as it can respond. Note the steps in the turn."""
         run = self._run
         run.expect(self._inspecting(restored(copy)))
         run.expect(unlocked(copy))

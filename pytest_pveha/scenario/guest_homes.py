@@ -78,6 +78,7 @@ class Homes:
         text: str,
         remark: Callable[[Guest, str], str] = lambda guest, saw: "",
     ) -> Condition:
+        """Each guest is started on one of its ``places``, and guests that a rule keeps together share a node."""
         kept, untold = self.together, self.rules.untold()
 
         def ask(observer: Observer) -> Answer:

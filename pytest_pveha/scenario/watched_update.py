@@ -172,6 +172,7 @@ class Update:
         self._audit("ready", _AS_READY, NOT_AS_READY, cant_tell("a signal ended the watch before these checks"))
 
     def _at_rest(self, observer: Observer) -> Answer:
+        """Say whether the cluster has been whole, with no work under way, for ``QUIET`` seconds."""
         now = observer.site.clock.now().mono
         since, self._quiet_since = self._quiet_since, None
         whole = self._whole(observer)

@@ -60,6 +60,7 @@ class Situation:
 
 
 def situation(outage: OutageFacts) -> Situation:
+    """Describe an outage: a headline, the state of each node and guest, and paragraphs of advice."""
     nodes = {name: _node_state(outage, name) for name in sorted(outage.view.online)}
     guests, quorate = tuple(_guests(outage)), outage.view.quorate
     wait = _wait(outage, {guest.node for guest in guests if guest.state == "waiting"})
@@ -72,13 +73,11 @@ def situation(outage: OutageFacts) -> Situation:
         _caution(nodes, guests, quorate=quorate),
         outage.unread,
     )
-    headline = ", ".join(
-        about(
-            [name for name in nodes if nodes[name] == state], "{nodes} is {state}", "{nodes} are {state}", state=state
-        )
-        for state in sorted({*nodes.values()} - {"online"})
-    )
-    headline = headline if quorate else f"no quorum on {listed(outage.members)}"
+    clauses = []
+    for state in sorted({*nodes.values()} - {"online"}):
+        names = [name for name in nodes if nodes[name] == state]
+        clauses.append(about(names, "{nodes} is {state}", "{nodes} are {state}", state=state))
+    headline = ", ".join(clauses) if quorate else f"no quorum on {listed(outage.members)}"
     return Situation(headline, tuple(filter(None, map(" ".join, paragraphs))), quorate, nodes, guests, wait)
 
 
@@ -176,11 +175,13 @@ def _node(outage: OutageFacts, node: str, state: str) -> Iterator[str]:
 
 
 def _of_guests(guests: Sequence[GuestNow]) -> Iterator[str]:
+    """Yield a sentence for the guests of each node and state. It names them all, because each needs attention."""
     for state, (singular, plural) in _SAID.items():
         for node in sorted({guest.node for guest in guests if guest.state == state}):
             names = [guest.name for guest in guests if (guest.state, guest.node) == (state, node)]
-            every = listed([", ".join(names[:-1]), names[-1]])  # somebody has to look after each of them
-            yield (plural if names[1:] else singular).format(guests=every, node=node)
+            every = listed([", ".join(names[:-1]), names[-1]])
+            sentence = plural if len(names) > 1 else singular
+            yield sentence.format(guests=every, node=node)
     if running := [guest.name for guest in guests if guest.state == "running"]:
         yield about(running, "{guests} is running.", "{guests} are running.")
 

@@ -124,17 +124,20 @@ def introduction(way: WayOut) -> str:
 
 
 def _checks(result: Assessment, width: int) -> list[str]:
+    """Return the lines about the checks: the problems, worst first, then those without an answer, and the coverage."""
     lines: list[str] = []
     for word, level in (("FAIL", "fail"), ("UNSAFE", "unsafe"), ("WARNING", "warning")):
         for problem in result.problems(level):
             lines += _problem(word, problem, width)
     untold = list(result.checked.untold.items())
-    shown = SHOWN if untold[SHOWN + 1 :] else SHOWN + 1
+    shown = SHOWN if len(untold) > SHOWN + 1 else SHOWN + 1  # a single further reason needs no summary
     for why, names in untold[:shown]:
         lines += _wrapped("UNKNOWN  ", f"{abridged(dict.fromkeys(names), SHOWN)}: {short(why, 300)}", width)
     if rest := [name for _, names in untold[shown:] for name in names]:
         lines += _wrapped("UNKNOWN  ", f"{abridged(dict.fromkeys(rest), SHOWN)}: --html and --json say why", width)
-    return [*lines, *([""] if lines else []), *_wrapped("", coverage(result), width)]
+    if lines:
+        lines.append("")
+    return [*lines, *_wrapped("", coverage(result), width)]
 
 
 def _untold(result: Assessment) -> int:

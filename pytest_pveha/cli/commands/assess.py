@@ -159,6 +159,7 @@ def as_root_at(
 
 
 def _login(options: argparse.Namespace, clock: Clock) -> tuple[str, RootAccess]:
+    """Return the name of the target's SSH login, and the access to it through the user's own ssh."""
     from pytest_pveha.handles.wire.piped_shell import own_ssh
 
     login = _LOGIN.fullmatch(options.target)
@@ -170,9 +171,10 @@ def _login(options: argparse.Namespace, clock: Clock) -> tuple[str, RootAccess]:
     if jump := getattr(options, "ssh_jump", None):  # other commands have only --ssh-config
         words += ["-J", jump.removesuffix(":22")]  # an alias may have another port
     for flag, path in (("-i", options.ssh_key), ("-F", options.ssh_config)):
-        if path is not None and not path.is_file():
-            raise UsageError(f"{path}: there is no such file")
-        words += [] if path is None else [flag, str(path)]
+        if path is not None:
+            if not path.is_file():
+                raise UsageError(f"{path}: there is no such file")
+            words += [flag, str(path)]
     way = own_ssh(login["user"] or "", login["v6"] or login["host"], words, clock, asks=_may_ask())
     return way.who, way
 

@@ -87,6 +87,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _checked_kind(options: argparse.Namespace) -> str:
+    """Return the kind of the sources, such as ``a file``. UsageError if the sources and options don't fit together."""
     kinds = [_kind(source) for source in options.sources] or ["this node"]
     for source, kind in zip(options.sources, kinds, strict=False):
         if len(kinds) > 1 and kind != "a file":

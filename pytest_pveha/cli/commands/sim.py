@@ -77,6 +77,7 @@ def _defects() -> int:
 
 
 def _hooks() -> int:
+    """Print each call that a planted defect can use, with its meaning."""
     from pytest_pveha.sim.defects import Site
     from pytest_pveha.sim.points import ANSWERS, EVENTS
 
@@ -105,6 +106,7 @@ def _calls(method: str, points: Mapping[str, Point], *first: str) -> dict[str, s
 
 
 def _site(path: Path, speed: float | None) -> int:
+    """Start the inventory's simulated site, and keep it running until the user ends it."""
     from pytest_pveha.handles.sim_client.process import attach, start
     from pytest_pveha.inventory import load
     from pytest_pveha.logbook.lease import Lease

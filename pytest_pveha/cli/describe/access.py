@@ -179,13 +179,18 @@ def _host_key(access: Access, host: str, port: int, clock: Clock) -> str:
 
 
 def _shell(access: Access, node: str, address: str, draft: Draft, clock: Clock) -> None:
+    """Put a node's address and SSH settings into the draft, with its host key if we can fetch that."""
     host, port = access.forwards.to(address, access.ssh_port) or (address, access.ssh_port)
     draft.put("nodes", node, "address", value=host)
     ssh: dict[str, Any] = {"user": access.ssh_user}
-    ssh |= {"sudo": True} if access.ssh_sudo else {}
-    ssh |= {"port": port} if port != SSH_PORT else {}
-    ssh |= {"key_file": access.ssh_key} if access.ssh_key else {}
-    ssh |= {"jump": access.ssh_jump, "known_hosts": access.known_hosts} if access.ssh_jump else {}
+    if access.ssh_sudo:
+        ssh["sudo"] = True
+    if port != SSH_PORT:
+        ssh["port"] = port
+    if access.ssh_key:
+        ssh["key_file"] = access.ssh_key
+    if access.ssh_jump:
+        ssh |= {"jump": access.ssh_jump, "known_hosts": access.known_hosts}
     draft.put("nodes", node, "ssh", value=ssh)
     try:
         if access.forwards.to(address, access.ssh_port) is None:

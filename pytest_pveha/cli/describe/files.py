@@ -140,6 +140,7 @@ def _with_comments(old: list[str], new: list[str]) -> Iterator[str]:
 
 
 def _change(document: Any, change: InventoryChange, writer: YamlText, yaml: YAML) -> None:
+    """Apply a change to the inventory's YAML document. Its guests are a list, but a change names them by id."""
     *blocks, key = change.where
     if change.where[0] == "guests" and len(change.where) > 1:
         guests = document["guests"]

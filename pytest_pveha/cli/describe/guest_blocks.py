@@ -226,6 +226,7 @@ def _open_ports(places: Iterable[Place], clock: Clock, seconds: float) -> frozen
 
 
 def _knock_at_once(places: list[Place], clock: Clock, seconds: float) -> set[Place]:
+    """Connect to all these places at the same time, and return those that accept within ``seconds``."""
     tried = {place: knock(clock, *place) for place in places}
     sockets = {place: attempt[0] for place, attempt in tried.items() if attempt is not None}
     try:

@@ -85,6 +85,7 @@ def _proxies(access: Access, api: PveApi, clock: Clock, addresses: dict[str, str
 
 
 def _proxy(access: Access, api: PveApi, clock: Clock, node: str, address: str) -> _Proxy:
+    """Return where the node's certificate is valid, its fingerprint, and the cluster's CA unless it is a custom one."""
     path = api_path("nodes", node, "certificates", "info")
     rows = some_rows(api.get(path, deadline=clock.deadline(SITE_TIMEOUT)).value, f"GET {path}")
     files = {row.word("filename", ""): row for row in rows}

@@ -84,6 +84,7 @@ def _ceph_conf(source: Source, draft: Draft) -> str:
 
 
 def _corosync(source: Source, draft: Draft) -> None:
+    """Put the network of each corosync link into the draft. If no node shows its prefix, guess /24."""
     rings = source.cluster.ring_addresses(source.deadline())
     try:
         subnets = source.any_node(lambda node: _subnets(node, source))

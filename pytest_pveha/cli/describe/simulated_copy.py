@@ -161,11 +161,14 @@ def _rules(source: Source) -> dict[str, Any]:
         affinity = "node" if rule.get("type") == "node-affinity" else rule.get("affinity", "")
         if not guests or affinity not in ("node", "positive", "negative"):
             continue
-        rules[_slug(name)] = {"affinity": affinity, "guests": guests}
+        copy: dict[str, Any] = {"affinity": affinity, "guests": guests}
         if affinity == "node":
-            strict = {"strict": True} if rule.get("strict") == "1" else {}
-            avoid = {"avoid": True} if avoids(rule) else {}
-            rules[_slug(name)] |= {"nodes": _priorities(rule.get("nodes", "")), **strict, **avoid}
+            copy["nodes"] = _priorities(rule.get("nodes", ""))
+            if rule.get("strict") == "1":
+                copy["strict"] = True
+            if avoids(rule):
+                copy["avoid"] = True
+        rules[_slug(name)] = copy
     return rules
 
 

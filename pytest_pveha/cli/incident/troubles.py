@@ -67,7 +67,7 @@ class LoggedTrouble:
 def troubles(
     members: Members, losses: Sequence[NodeLoss], guests: Sequence[Restart], shown: Iterable[LogEvent], since: float
 ) -> list[LoggedTrouble]:
-    """Return them, oldest first. ``shown`` has the lines that the outages quote."""
+    """Return the troubles that no outage explains, oldest first. ``shown`` has the lines that the outages quote."""
     explained = {
         *_consequences(members, losses, guests),
         *_like(members, shown),
@@ -94,6 +94,7 @@ def troubles(
 
 
 def _is_grave(members: Members, lines: Sequence[LogEvent]) -> bool:
+    """Return whether these lines, which are of one kind, may mean that guests were down."""
     kind = lines[0].kind
     if kind == "not-started":
         return not all(_runs_anyway(members, line) for line in lines)
@@ -147,6 +148,7 @@ def _named_later(members: Members) -> Iterator[LogEvent]:
 
 
 def _consequences(members: Members, losses: Sequence[NodeLoss], guests: Sequence[Restart]) -> Iterator[LogEvent]:
+    """Yield the bad lines that these losses and restarts explain, so that they aren't listed as trouble too."""
     for loss in losses:
         begin = loss.began.low - NOTICED if loss.began.low > -inf else loss.began.high - RECOVERED
         end = loss.back + NOTICED if loss.back < inf else loss.began.high + RECOVERED
@@ -169,6 +171,7 @@ def _like(members: Members, shown: Iterable[LogEvent]) -> Iterator[LogEvent]:
 
 
 def _of_boots(journals: NodeLogs) -> Iterator[LogEvent]:
+    """Yield the bad lines that belong to a boot's start, or that report the end of a boot that we know."""
     for boots in journals.boots.values():
         for boot in boots:
             if boot.has_start:

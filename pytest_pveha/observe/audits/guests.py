@@ -47,6 +47,7 @@ OTHER_STATE: Final = define(
 
 @invariant("runs_once", "Each guest runs exactly once", NOWHERE, rank=3)
 def _once(scene: Scene) -> Answer:
+    """Say whether no guest runs twice, and whether each of the inventory runs or is stopped as HA wants it."""
     wanted = _wanted(scene)
     where: dict[str, list[str]] = {}
     waiting: set[str] = set()

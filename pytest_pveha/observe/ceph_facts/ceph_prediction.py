@@ -266,6 +266,7 @@ def _candidates(take: Take, places: Mapping[int, CrushPlace], usable: Iterable[i
 
 
 def _fit(steps: Sequence[CrushStep], below: Sequence[tuple[int, CrushPlace]], wanted: int) -> int:
+    """Return how many copies these CRUSH steps can place on the OSDs ``below``, if the pool wants that many."""
     if not steps:
         return 1 if below else 0
     step, *later = steps
@@ -275,7 +276,8 @@ def _fit(steps: Sequence[CrushStep], below: Sequence[tuple[int, CrushPlace]], wa
         name = str(osd) if step.type == "osd" else place.where.get(step.type, "")
         if name:
             groups.setdefault(name, []).append((osd, place))
-    return sum(sorted((_fit(later, group, wanted) for group in groups.values()), reverse=True)[: max(0, count)])
+    best_first = sorted((_fit(later, group, wanted) for group in groups.values()), reverse=True)
+    return sum(best_first[: max(0, count)])
 
 
 def _not_marked_out(ceph: CephMap, lost: frozenset[int]) -> frozenset[int]:

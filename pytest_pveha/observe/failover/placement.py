@@ -215,11 +215,14 @@ class _Recovery:
         return found
 
     def _loads(self, *, counts_others: bool) -> dict[str, Load]:
+        """Return each online node's load as the scheduler counts it. ``counts_others`` adds the guests without HA."""
         if self._mode == DYNAMIC:
             return dict(self._online)
         ha, loads = self._ha, {name: Load(load.size) for name, load in self._online.items()}
         counted = [(sid, node) for sid in ha.services for node in self._nodes_of(sid, {})]
-        for sid, node in (*counted, *(ha.others.items() if counts_others else ())):
+        if counts_others:
+            counted += ha.others.items()
+        for sid, node in counted:
             if node in loads:
                 loads[node] = loads[node].with_guest(ha.sizes.get(sid, Size()))
         return loads

@@ -195,6 +195,7 @@ class _Survey:
             self._asking.discard(peer.name)
 
     def _ask_in_turn(self, peer: Node) -> None:
+        """Let ``peer`` query each BMC when it has its turn there. A BMC that has refused a login isn't asked again."""
         trouble = ""
         while self._turns.left(peer.name) and not self._stop.is_set():
             target = self._turns.take(peer.name)

@@ -191,6 +191,7 @@ class Takeover:
         return [node for node in readers if node == self.terms.node] or readers
 
     def _lacking(self, sid: str, node: str) -> Iterator[str]:
+        """Yield each thing that the guest's backup needs and wouldn't find on ``node``, such as a bridge."""
         site, needed = self.site, hardware(self.saved(sid).contents.settings)
         onto, is_vm = self.storage(self.terms.storage), GuestId.of(sid).is_vm
         if not (onto.on(node) and ("images" if is_vm else "rootdir") in onto.content):

@@ -211,6 +211,7 @@ def _differing(found: Mapping[str, str], now: Mapping[str, str]) -> set[str]:
 
 
 def _by_others(found: Mapping[str, str], now: Mapping[str, str], requested: Collection[str]) -> set[str]:
+    """Return the keys of the HA resources that other people have changed, and of the rules that only follow them."""
     differing = _differing(found, now)
     traces = ChangeClues(requested=requested)
     theirs = {

@@ -239,6 +239,7 @@ class Reader:
         return self._every() == CLOSE and not self._is_close
 
     def _every(self) -> int:
+        """Return the pause before the next reading. It is shorter around faults, and when a rebuild begins or ends."""
         now = self._clock.now().mono
         if self._silent:
             return AGAIN

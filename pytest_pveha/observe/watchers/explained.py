@@ -70,6 +70,7 @@ class Explained:
         return (*self._always, *limited)
 
     def _look(self, view: View) -> None:
+        """Note for each healed fault when the cluster was whole again: quorate, with all nodes, and no fence due."""
         if view.membership is None:
             return
         now = self._now()

@@ -90,6 +90,7 @@ class GuestProcesses:
         return "", 0
 
     def _loop(self) -> None:
+        """Ask each node in turn: often while it is silent or has just booted, and seldom while nothing changes."""
         due = dict.fromkeys(self._nodes, self._clock.now().mono)
         while due and not self._over:
             node = min(due, key=due.__getitem__)

@@ -48,6 +48,7 @@ class WatchdogLog:
                 self._clock.sleep(_PAUSE)
 
     def _read(self) -> None:
+        """Write each new line of watchdog-mux into our journal, with the bounds of its time on our clock."""
         offset = self._offset = self._offset or self._node.clock_offset(self._clock.deadline(_TIMEOUT))
         lines = self._node.journal(self._since + offset.offset, ("watchdog-mux",), self._clock.deadline(_TIMEOUT))
         now, name = self._clock.now(), self._node.name
