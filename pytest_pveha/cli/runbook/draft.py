@@ -24,7 +24,7 @@ from pytest_pveha.readiness.organisation import GAP, date_of
 from pytest_pveha.results.history import History, samples
 from pytest_pveha.run.forecast import timing
 from pytest_pveha.run.forecast.track_record import measured
-from pytest_pveha.run.forecast.what_if import what_if
+from pytest_pveha.run.forecast.what_if import WhatIf, what_if
 from pytest_pveha.terms import ha_timers
 from pytest_pveha.terms.durations import length, limit, span
 
@@ -55,8 +55,7 @@ def draft(inventory: InventoryFile, site: Site, past: History) -> bytes:
             return _with_checksum(_of_standby(inventory, site, past).encode())
         forecast = what_if(site, measured(past))
         fenced = partial(timing.fenced, noticed=state.ring.settles)
-        starts = [guest.starts[1] for row in forecast.rows for guest in row.guests if guest.starts]
-        latest = max([fenced(master=True)[1] + ha_timers.STARTED[1], ha_timers.RECOVERED, *starts])
+        latest = _latest_start(forecast, fenced(master=True))
         template = _templates().get_template("runbook.md.j2")
         text = template.render(
             model=model,
@@ -104,6 +103,15 @@ def took(past: History, of: str, test: str = "") -> str:
 def is_untouched(content: bytes) -> bool:
     """Return whether this is a draft exactly as it was written."""
     return content == _with_checksum(content.rpartition(b"\n<!--")[0])
+
+
+def _latest_start(forecast: WhatIf, master_fenced: tuple[float, float]) -> float:
+    """Return the most seconds that HA may take to start a guest again, after any failure."""
+    (_, fenced), (_, started) = master_fenced, ha_timers.STARTED
+    ends = [fenced + started, ha_timers.RECOVERED]
+    for row in forecast.rows:
+        ends += [latest for _, latest in (guest.starts for guest in row.guests if guest.starts)]
+    return max(ends)
 
 
 def _with_checksum(body: bytes) -> bytes:

@@ -63,7 +63,7 @@ def ask_any_node(observer: Observer, ask: Callable[[Node], T], but: Iterable[str
 
 
 def dated(observer: Observer, ask: Callable[[Node], T]) -> tuple[Instant, T]:
-    """As ``ask_any_node``, with the moment when the answering node was asked. Others may have timed out before it."""
+    """Ask any node, and return when it was asked, with its answer. Other nodes may have timed out before it."""
     return ask_any_node(observer, lambda node: as_of(observer.site.clock, lambda: ask(node)))
 
 
