@@ -91,7 +91,8 @@ def _try(undo: DirectUndo, observer: Observer) -> Answer:
             return fault.healed(observer)
         if undo.what == "unit":
             units = site.nodes[target].units
-            (units.give_back if undo.before == "active" else units.stop)(undo.unit, site.clock.deadline(STOP))
+            restore = units.give_back if undo.before == "active" else units.stop
+            restore(undo.unit, site.clock.deadline(STOP))
         elif undo.what == "state":
             request(observer, target, undo.before)
         else:

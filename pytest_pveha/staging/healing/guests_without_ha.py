@@ -6,6 +6,7 @@ must be shut down.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
 
@@ -42,8 +43,8 @@ class GuestsWithoutHa:
         self.nodes: list[str] = []
         """The nodes that have such guests."""
         self.repairs = Repairs(observer)
-        self._asked: dict[str, tuple[Deadline, int]] = {}
-        """Guest → when it may be requested again, and how often it was."""
+        self._next_request: dict[str, Deadline] = {}
+        self._requests = Counter[str]()
         self._delays: dict[str, Deadline] = {}
         """Node that boots → by when its ``startall`` must have begun."""
         self._returns = {node: observer.change(f"membership/{node}") for node in observer.site.nodes.names}
@@ -67,7 +68,8 @@ class GuestsWithoutHa:
             returned = self._observer.change(f"membership/{node}")
             if returned is None or returned == self._returns[node] or not view.membership.online.get(node):
                 continue
-            settling = self._clock.now().mono - returned[1] < SOON * SECOND
+            _, seen_back = returned
+            settling = self._clock.now().mono - seen_back < SOON * SECOND
             if settling or (node in self._due and not self._due[node].expired()):
                 continue
             try:
@@ -84,7 +86,7 @@ class GuestsWithoutHa:
         Those are the members of services, and all guests while a service or a guest of the inventory is still down.
         """
         site, answers = self._observer.site, self._observer.guest_answers
-        running = [one for one in site.guests if Placement.of(self._found.guests.get(one.sid)).state == "running"]
+        running = [guest for guest in site.guests if Placement.of(self._found.guests.get(guest.sid)).state == "running"]
         if any(map(answers.silent, [*running, *(service.address for service in site.services)])):
             return frozenset(self._guests)
         return frozenset(sid for service in site.services for sid in service.members)
@@ -101,29 +103,33 @@ class GuestsWithoutHa:
         if not self._has_booted(node):
             return [f"{node} is still starting or stopping its guests"]
         now = {sid: Placement(state, node) for sid, state in self._observer.site.cluster.guests_on(node).items()}
-        self.repairs.look(replace(self._found, guests={sid: str(is_) for sid, is_ in now.items()}))
+        self.repairs.look(replace(self._found, guests={sid: str(place) for sid, place in now.items()}))
         rows, requests = [], 0
         for sid, was in self._differing(node, now):
-            waits = sid in self._asked and not self._asked[sid][0].expired()
-            if waits or requests == MAX_WORKERS or (was.state == "running" and sid in held):
-                differs = True
-            else:
-                differs = self._start(sid, node) if was.state == "running" else self._shut_down(sid, node)
-                requests += differs
-            rows += [f"guest {sid}: {was} → {now[sid]}"] * differs
+            ran = was.state == "running"
+            must_wait = self._was_just_asked(sid) or requests == MAX_WORKERS or (ran and sid in held)
+            if not must_wait:
+                is_ours = self._start(sid, node) if ran else self._shut_down(sid, node)
+                if not is_ours:
+                    continue
+                requests += 1
+            rows.append(f"guest {sid}: {was} → {now[sid]}")
         return rows
+
+    def _was_just_asked(self, sid: str) -> bool:
+        return sid in self._next_request and not self._next_request[sid].expired()
 
     def shown_running(self, now: Snapshot) -> list[str]:
         """Return the guests that we shut down and that the cluster still lists as running, in words.
 
         It learns of a stop with the node's next broadcast (pvestatd).
         """
-        return [
-            f"guest {sid}: {was} → {now.guests[sid]}"
-            for sid, was in self._guests.items()
-            if was.state == "stopped" and sid in self._asked and not self._asked[sid][0].expired()
-            if Placement.of(now.guests.get(sid)).state == "running"
-        ]
+        rows = []
+        for sid, was in self._guests.items():
+            is_shown_running = Placement.of(now.guests.get(sid)).state == "running"
+            if was.state == "stopped" and self._was_just_asked(sid) and is_shown_running:
+                rows.append(f"guest {sid}: {was} → {now.guests[sid]}")
+        return rows
 
     def _has_booted(self, name: str) -> bool:
         node = self._observer.site.nodes[name]
@@ -142,7 +148,7 @@ class GuestsWithoutHa:
                 yield sid, was
 
     def _is_under_ha(self, sid: str) -> bool:
-        """The observer also remembers a service that HA has let go since. Raises SiteError."""
+        """Return whether HA manages the guest now. The observer may remember a former service. Raises SiteError."""
         if Placement.of(self._observer.last(f"service/{sid}") or "ignored").state == "ignored":
             return False
         return self._observer.site.cluster.wanted().get(sid, "ignored") != "ignored"
@@ -171,7 +177,7 @@ class GuestsWithoutHa:
             return False
         if any(task.took is None for task in tasks):
             return True
-        if max(len(tasks), self._asked[sid][1] if sid in self._asked else 0) >= SHUTDOWNS:
+        if max(len(tasks), self._requests[sid]) >= SHUTDOWNS:
             return False
         self._ask(sid, _shutting_down(sid, node))
         with self._observer.tolerating(f"that counts as a try to shut {sid} down", SiteError):
@@ -179,7 +185,8 @@ class GuestsWithoutHa:
         return True
 
     def _ask(self, sid: str, repair: Repair) -> None:
-        self._asked[sid] = self._clock.deadline(AGAIN), 1 + (self._asked[sid][1] if sid in self._asked else 0)
+        self._next_request[sid] = self._clock.deadline(AGAIN)
+        self._requests[sid] += 1
         self.repairs.ask(repair)
 
 

@@ -188,39 +188,22 @@ def _heal(
     dead: Path | None = None,
 ) -> int:
     """Heal the runs in ``left`` and, if ``elsewhere``, those of other machines; release the lease of ``dead`` too."""
-    ours = {_id_of(path) for path in left}
-    litter = 0
+    harmless_runs = 0
     if elsewhere:
-        there = [copies for run, copies in sorted(remembered(site).items()) if run not in ours]
-        if left or there:
-            _refuse_living(site, ours)
-        for kept in there:
-            if kept.unreadable:
-                raise HealFailed(
-                    f"the nodes remember run {kept.run} and what it broke ({', '.join(sorted(kept.unreadable))}), and "
-                    f"no copy of how to undo it can be read: look into {STORE}/{kept.run} there, heal it by hand, "
-                    f"then remove that folder on every node"
-                )
-            if not kept.plans and "found" not in kept.about:  # broke nothing: holds a request to stop, for example
-                DeadMen(site, kept.run).clear()
-                tell(f"the nodes remember run {kept.run}, which broke nothing, so we only remove what it left")
-                litter += 1
-                continue
-            path = _rebuilt(declared, site, kept, by)
-            tell(f"the nodes remember run {kept.run} of {kept.about.get('host', 'an unknown machine')}: {path}")
-            runs.add(path)
-            left.append(path)
-            change_log.write_to(changes_of_heals(path))
-            _recalled(kept, tell)
+        for kept in _known_only_to_nodes(site, left):
+            if path := _take_over(declared, site, runs, kept, change_log, by=by, tell=tell):
+                left.append(path)
+            else:
+                harmless_runs += 1
     for index, path in enumerate(left):
         if survivor := _copies_of_deleted_run(site, path):
-            left[index] = rebuilt = _rebuilt(declared, site, survivor, by)
+            left[index] = rebuilt = _rebuild_folder(declared, site, survivor, by)
             tell(f"{path} has been deleted, so we heal from the nodes' copies: {rebuilt}")
             runs.add(rebuilt)
             if rebuilt.resolve() != path:
                 runs.remove(path)
             change_log.write_to(changes_of_heals(rebuilt))
-            _recalled(survivor, tell)
+            _recall_questions(survivor, tell)
     failed: list[PvehaError] = []
     for path in left:
         try:
@@ -231,11 +214,45 @@ def _heal(
         raise HealFailed("; ".join(map(str, failed)))
     if failed:
         raise failed[0]
-    if left or litter:
+    healed = len(left) + harmless_runs
+    if healed:
         _sweep(site, tell)
-    ended = {_id_of(path) for path in ([*left, dead] if dead else left)}
+    ended = {_id_of(path) for path in left}
+    if dead:
+        ended.add(_id_of(dead))
     released = _release(site, ended, tell, others=elsewhere)
-    return len(left) + litter or int(released)
+    return healed or int(released)  # a run that has left only its lease counts, too
+
+
+def _known_only_to_nodes(site: Site, left: list[Path]) -> list[RunOnNodes]:
+    """Return the runs that the nodes remember, apart from those in ``left``. Raises SiteBusy if a run may be alive."""
+    ours = {_id_of(path) for path in left}
+    others = [copies for run, copies in sorted(remembered(site).items()) if run not in ours]
+    if left or others:
+        _refuse_living(site, ours)
+    return others
+
+
+def _take_over(
+    declared: InventoryFile, site: Site, runs: OpenRuns, kept: RunOnNodes, change_log: ChangeLog, *, by: str, tell: Tell
+) -> Path | None:
+    """Register a run from the nodes' copies, and return its folder. If it broke nothing, only remove those copies."""
+    if kept.unreadable:
+        raise HealFailed(
+            f"the nodes remember run {kept.run} and what it broke ({', '.join(sorted(kept.unreadable))}), and "
+            f"no copy of how to undo it can be read: look into {STORE}/{kept.run} there, heal it by hand, "
+            f"then remove that folder on every node"
+        )
+    if not kept.plans and "found" not in kept.about:  # the nodes may hold a request to stop, for example
+        DeadMen(site, kept.run).clear()
+        tell(f"the nodes remember run {kept.run}, which broke nothing, so we only remove what it left")
+        return None
+    path = _rebuild_folder(declared, site, kept, by)
+    tell(f"the nodes remember run {kept.run} of {kept.about.get('host', 'an unknown machine')}: {path}")
+    runs.add(path)
+    change_log.write_to(changes_of_heals(path))
+    _recall_questions(kept, tell)
+    return path
 
 
 def _copies_of_deleted_run(site: Site, run_dir: Path) -> RunOnNodes | None:
@@ -289,7 +306,7 @@ def _heal_run(
     tell(f"{path}: healed, the site is as it {'is meant to be' if accept else 'was found'}")
 
 
-def _recalled(kept: RunOnNodes, tell: Tell) -> None:
+def _recall_questions(kept: RunOnNodes, tell: Tell) -> None:
     """Copy the run's questions to its operators to this machine, and report those that aren't settled."""
     desk = OperatorInbox(kept.run)
     for step, asked in sorted(kept.asked.items()):
@@ -348,7 +365,9 @@ def may_live(site: Site, holder: LeaseHolder) -> int:
     if not _lives(holder.pid):
         return 0
     renewed = RUNS_FOR - left  # seconds ago, by that process: a younger process has only got the same number
-    return 0 if not site.simulated and _age(holder.pid) < renewed - CLOCKS_DIFFER else left
+    if not site.simulated and _age(holder.pid) < renewed - CLOCKS_DIFFER:
+        return 0
+    return left
 
 
 def _lives(pid: int) -> bool:
@@ -371,7 +390,7 @@ def _age(pid: int) -> float:
         return float("inf")
 
 
-def _rebuilt(declared: InventoryFile, site: Site, kept: RunOnNodes, by: str) -> Path:
+def _rebuild_folder(declared: InventoryFile, site: Site, kept: RunOnNodes, by: str) -> Path:
     """Create a run folder from the nodes' copies, with enough of a journal to heal from."""
     folder = state_home(os.environ) / "elsewhere" / quote(declared.name, safe="").replace(".", "%2E") / kept.run
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -389,8 +408,9 @@ def _rebuilt(declared: InventoryFile, site: Site, kept: RunOnNodes, by: str) -> 
             Note(text, requested=sorted(requested or ())).write_to(journal.write)
         if "stage" in kept.about:
             journal.write(StageLine.KIND, kept.about["stage"])
-        for change in kept.changes[max(kept.changes)] if kept.changes else ():
-            journal.write(ChangeLine.KIND, change)
+        if kept.changes:
+            for change in kept.changes[max(kept.changes)]:
+                journal.write(ChangeLine.KIND, change)
         for name, plan in sorted(kept.plans.items()):
             journal.write(FaultPlan.KIND, {**plan, "fault": name})
     return folder

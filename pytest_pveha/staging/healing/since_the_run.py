@@ -23,7 +23,9 @@ def recall(observer: Observer, lines: Sequence[Line]) -> None:
             observer.found_software = software_at_opening(opening)
     for _, note in of_kind(lines, Note):
         keep_places(observer, note)
-    observer.left_to_others.update(one.guest for _, one in of_kind(lines, ChangeLine) if one.state == one.THEIRS)
+    for _, change in of_kind(lines, ChangeLine):
+        if change.state == ChangeLine.THEIRS:
+            observer.left_to_others.add(change.guest)
     observer.left_to_others.update(_left_as_found(lines))
 
 
@@ -40,7 +42,10 @@ def _times(lines: Sequence[Line]) -> HealedRun | None:
     of_tests = [line for line in lines if line.test]
     faults = [line for line, _ in of_kind(of_tests, FaultPlan)]
     began = min((_moment(line) - QUEUED for line in faults if line.test == faults[-1].test), default=found_at)
-    requested = {sid: _moment(line) for line, note in of_kind(of_tests, Note) for sid in note.requested or ()}
+    requested: dict[str, float] = {}
+    for line, note in of_kind(of_tests, Note):
+        for sid in note.requested or ():
+            requested[sid] = _moment(line)
     return HealedRun(found_at, max(found_at, began), requested)
 
 
@@ -57,7 +62,8 @@ def _left_as_found(lines: Sequence[Line]) -> set[str]:
     if not ends or open_faults(run := lines[: ends[-1] + 1]):
         return set()
     guests = {snapshot.as_: snapshot.site.get("guests", {}) for _, snapshot in of_kind(run, SnapshotLine)}
-    placed = {sid: place for _, note in of_kind(run, Note) for sid, place in (note.placed or {}).items()}
-    meant = guests.get("found", {}) | placed
+    meant = dict(guests.get("found", {}))
+    for _, note in of_kind(run, Note):
+        meant.update(note.placed or {})
     as_found = {sid for sid, place in meant.items() if guests["left"].get(sid) == place}
     return as_found - {change.guest for change in open_changes(run)}

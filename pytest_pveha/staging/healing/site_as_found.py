@@ -7,6 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import cache, partial
 from itertools import chain, islice
+from typing import NamedTuple
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import CantTell, HealFailed, NotMet, NotThere, SiteError
@@ -75,6 +76,15 @@ PAUSE, TWENTIETH, SELDOM = 5.0, 20, 30.0
 may take an hour, and no measurement depends on these looks."""
 
 
+class _Asked(NamedTuple):
+    """Our last request about a guest or an LRM."""
+
+    at: int
+    """Mono ns."""
+    moves_home: int = 0
+    """How often we have asked for the guest's move home so far."""
+
+
 def heal_site(
     observer: Observer,
     found: Snapshot,
@@ -100,70 +110,79 @@ def heal_site(
         HealFailed: the site still differs after that time; the message says how.
     """
     clock = observer.site.clock
-    asked: dict[str, tuple[int, int]] = {}
-    requested = observer.requested
-    searched, repairs = _Search(observer, found), Repairs(observer)
+    asked: dict[str, _Asked] = {}
+    search, repairs = _Search(observer, found), Repairs(observer)
     others = without_ha or GuestsWithoutHa(observer, found)
 
     def ask(observer: Observer) -> Answer:
-        left = HealTarget(as_before_faults(observer, found))
         try:
-            now = outline(observer)
-            rows = differences(left.site, now, requested)
-            if rows and _is_whole(observer, now):
-                if keeps_migrations:
-                    remember_migrations(observer, found, now)
-                left = as_people_left_it(observer, found, now)
-                rows = differences(left.site, now, requested)
-            if not rows:  # earlier, nodes may still be booting
-                now = closer(observer, now)
-                rows = differences(left.site, now, requested)
+            meant, now, rows = _compare(observer, found, keeps_migrations=keeps_migrations)
         except SiteError as error:
             return cant_tell(str(error))
         repairs.look(now)
-        if rows and left.why_unclear:
-            rows.append(left.why_unclear)
+        if rows and meant.why_unclear:
+            rows.append(meant.why_unclear)
         rows += [row for row in _restore(others, now) if row not in rows]
         if not rows and found.settings:
-            cluster = of_the_cluster(observer)
-            meant = settings_as_left(observer, found, cluster)
-            rows = changed(meant, {**ours_in(found.settings), **cluster}, requested)
-            if not rows or searched.is_due:
-                rows = changed(meant, {**searched.anew(), **cluster}, requested)
-            if not rows:
-                active = at_hand(observer, found.storages)
-                rows = lost_storages(without_unused(observer.site, found.storages, active), active)
+            rows = _compare_settings(observer, found, search)
         if not rows:
             return yes("as found")
         if _is_whole(observer, now):
-            rows += _request(observer, left, now, asked, repairs, may_relocate=may_relocate)
+            rows += _request(observer, meant, now, asked, repairs, may_relocate=may_relocate)
             _free_lrms(observer, found, now, asked, repairs)
         return no("; ".join(rows))
 
+    as_found = Condition(AS_FOUND, ask, progress=partial(_progress, ceph=Recovery()))
     with clock.shielded(), observer.deferring_journal_errors():
         try:
-            return wait_until(
-                Condition(AS_FOUND, ask, progress=partial(_progress, ceph=Recovery())),
-                within,
-                observer,
-                every=PAUSE,
-                share=TWENTIETH,
-                seldom=SELDOM,
-            )
+            return wait_until(as_found, within, observer, every=PAUSE, share=TWENTIETH, seldom=SELDOM)
         except (NotMet, CantTell) as error:
-            waited = error.within if isinstance(error, CantTell) else carried_by(error)[0].fields["within"]
-            why = f"it didn't return to its earlier state within {limit(waited)}. Last seen: {error.last_seen}"
-            if apart := divided(observer):
-                why = f"{apart}, so {why}"
-            if isinstance(error, CantTell):
-                why += _last_known(observer, found)
-            why += _reconfigured(observer, found)
+            why = _why_dirty(observer, found, error)
             failures = chain(repairs.failures(), others.repairs.failures())
             why += "".join(f"; {failure}" for failure in islice(failures, SHOWN))
             raise HealFailed(
                 f"the site is DIRTY: {why}. Repair it by hand, then type `pveha heal`. "
                 f"If it should stay as it is now, type `pveha heal --accept`."
             ) from error
+
+
+def _compare(observer: Observer, found: Snapshot, *, keeps_migrations: bool) -> tuple[HealTarget, Snapshot, list[str]]:
+    """Return how nodes and guests are meant to be, how they are, and the differences in words. Raises SiteError."""
+    meant = HealTarget(as_before_faults(observer, found))
+    now = outline(observer)
+    rows = differences(meant.site, now, observer.requested)
+    if rows and _is_whole(observer, now):
+        if keeps_migrations:
+            remember_migrations(observer, found, now)
+        meant = as_people_left_it(observer, found, now)
+        rows = differences(meant.site, now, observer.requested)
+    if not rows:  # earlier, nodes may still be booting
+        now = closer(observer, now)
+        rows = differences(meant.site, now, observer.requested)
+    return meant, now, rows
+
+
+def _compare_settings(observer: Observer, found: Snapshot, search: _Search) -> list[str]:
+    """Return the settings and leftovers that differ, in words; if there are none, the storages that are lost."""
+    cluster = of_the_cluster(observer)
+    meant = settings_as_left(observer, found, cluster)
+    rows = changed(meant, {**ours_in(found.settings), **cluster}, observer.requested)
+    if not rows or search.is_due:
+        rows = changed(meant, {**search.anew(), **cluster}, observer.requested)
+    if rows:
+        return rows
+    active = at_hand(observer, found.storages)
+    return lost_storages(without_unused(observer.site, found.storages, active), active)
+
+
+def _why_dirty(observer: Observer, found: Snapshot, error: NotMet | CantTell) -> str:
+    waited = error.within if isinstance(error, CantTell) else carried_by(error)[0].fields["within"]
+    why = f"it didn't return to its earlier state within {limit(waited)}. Last seen: {error.last_seen}"
+    if apart := divided(observer):
+        why = f"{apart}, so {why}"
+    if isinstance(error, CantTell):
+        why += _last_known(observer, found)
+    return why + _reconfigured(observer, found)
 
 
 def _is_whole(observer: Observer, now: Snapshot) -> bool:
@@ -186,11 +205,11 @@ def _restore(others: GuestsWithoutHa, now: Snapshot) -> list[str]:
 
 def _last_known(observer: Observer, found: Snapshot) -> str:
     """Return the HA services that weren't as found when HA last answered, to end a sentence with."""
-    rows = [
-        f"{sid} was {last} instead of {was}"
-        for sid, was in as_before_faults(observer, found).services.items()
-        if (last := observer.last(f"service/{sid}")) not in (None, was)
-    ]
+    rows = []
+    for sid, was in as_before_faults(observer, found).services.items():
+        last = observer.last(f"service/{sid}")
+        if last not in (None, was):
+            rows.append(f"{sid} was {last} instead of {was}")
     return f"; when HA last answered, {', '.join(rows)}" if rows else ""
 
 
@@ -199,10 +218,10 @@ def _reconfigured(observer: Observer, found: Snapshot) -> str:
     members = [name for name in observer.site.nodes.names if observer.last(f"membership/{name}") == "online"]
     if not found.configuration or not members:
         return ""
-    differing = configuration.changes(found.configuration, configuration.read(observer, members))
-    words = [
-        configuration.in_words(one) for one in differing if configuration.is_loss(one) or configuration.is_of_file(one)
-    ]
+    words = []
+    for change in configuration.changes(found.configuration, configuration.read(observer, members)):
+        if configuration.is_loss(change) or configuration.is_of_file(change):
+            words.append(configuration.in_words(change))
     return f" (changed since the run began: {'; '.join(words[:SHOWN])})" if words else ""
 
 
@@ -222,8 +241,8 @@ def accepted(observer: Observer, found: Snapshot, within: float) -> tuple[Snapsh
             now = with_settings(observer, take_with_retries(observer))
         except (NotMet, CantTell, SiteError) as error:
             raise HealFailed(f"the site is DIRTY, and cannot be accepted as it is: {error}") from error
-    ours = {name: text for name, text in now.settings.items() if name not in ours_in(now.settings)}
-    meant = replace(now, quorate=found.quorate, stuck=found.stuck, settings={**ours, **ours_in(found.settings)})
+    theirs = {name: text for name, text in now.settings.items() if name not in ours_in(now.settings)}
+    meant = replace(now, quorate=found.quorate, stuck=found.stuck, settings={**theirs, **ours_in(found.settings)})
     return meant, differences(found, meant, observer.requested)
 
 
@@ -231,7 +250,7 @@ def _request(
     observer: Observer,
     meant: HealTarget,
     now: Snapshot,
-    asked: dict[str, tuple[int, int]],
+    asked: dict[str, _Asked],
     repairs: Repairs,
     *,
     may_relocate: bool,
@@ -240,53 +259,71 @@ def _request(
 
     Guests that didn't run are never started, but move home: HA takes stopped services off a lost node, too
     (pve-ha-manager, Manager.pm, next_state_stopped). Guests that other people changed stay as they are.
-
-    Args:
-        asked: guest → when it was last requested (mono ns), and how many migrations home were.
     """
     site, found = observer.site, meant.site
     present = site.clock.now().mono
-    theirs = {change.subject for change in by_others(found, now, observer.requested)}
-    manager, tasks = cache(site.cluster.manager), cache(site.cluster.running_tasks)
-    hindered = cache(lambda node: cannot_start(observer, manager(), node))
-    older = cache(partial(_against_route, observer))
-    test_guests = {guest.sid for guest in site.guests if guest.test_guest}
+    obstacles = _Obstacles(observer)
     reasons = set()
-    for sid, was in found.guests.items():
-        if sid in theirs or sid in meant.unclear:
+    for sid in _ours_under_ha(observer, meant, now):
+        if not _is_due(asked.get(sid), present):
             continue
-        if Placement.of(found.services.get(sid, "ignored")).state in UNMANAGED:
-            continue
-        last, moves = asked.get(sid, (None, 0))
-        if last is not None and present - last <= AGAIN * SECOND:
-            continue
-        status, node = Placement.of(was)
-        is_status, is_node = Placement.of(now.guests.get(sid, "absent"))
+        moves = asked[sid].moves_home if sid in asked else 0
+        was = Placement.of(found.guests[sid])
+        guest = Placement.of(now.guests.get(sid, "absent"))
         service = Placement.of(now.services.get(sid, "")).state
-        at_rest = "stopped" if status == "stopped" else "started"
-        if service in ("started", at_rest) and is_node != node:
-            if any(task.type in MIGRATIONS and task.id == GuestId.of(sid).number for task in tasks()):
+        is_at_rest = service == "started" or service == was.state == "stopped"
+        if is_at_rest and guest.node != was.node:
+            if obstacles.is_migrating(sid):
                 continue
-            if service == "started" and (why := hindered(node)):
-                reasons.add(why)
-                continue
-            if sid not in test_guests and (why := older(is_node, node)):
+            if why := obstacles.against_move(sid, guest.node, was.node, runs=service == "started"):
                 reasons.add(why)
                 continue
             move = site.cluster.relocate if may_relocate and moves == ALIVE else site.cluster.migrate
-            asked[sid] = present, moves
-            repairs.ask(_moving(sid, is_node, node))
-            move(sid, node, site.clock.deadline(READ))
-            asked[sid] = present, moves + 1  # a request that got lost doesn't show that the VM can't migrate live
+            asked[sid] = _Asked(present, moves)
+            repairs.ask(_moving(sid, guest.node, was.node))
+            move(sid, was.node, site.clock.deadline(READ))
+            asked[sid] = _Asked(present, moves + 1)  # a lost request doesn't show that the VM can't migrate live
         elif service == "error" and Placement.of(found.services[sid]).state == "started":
-            asked[sid] = present, moves  # disabled first, then started like any stopped service
+            asked[sid] = _Asked(present, moves)  # disabled first, then started like any stopped service
             repairs.ask(_disabling(sid))
             request(observer, sid, "disabled")
-        elif status == "running" and is_status == "stopped" and service == "stopped":
-            asked[sid] = present, moves
-            repairs.ask(starting(sid, is_node))
-            site.cluster.start(sid, is_node, site.clock.deadline(READ))
+        elif was.state == "running" and guest.state == "stopped" and service == "stopped":
+            asked[sid] = _Asked(present, moves)
+            repairs.ask(starting(sid, guest.node))
+            site.cluster.start(sid, guest.node, site.clock.deadline(READ))
     return sorted(reasons)
+
+
+def _ours_under_ha(observer: Observer, meant: HealTarget, now: Snapshot) -> list[str]:
+    """Return the guests that HA managed, without those that other people have changed or may have."""
+    found = meant.site
+    theirs = {change.subject for change in by_others(found, now, observer.requested)}.union(meant.unclear)
+    managed = [sid for sid in found.guests if Placement.of(found.services.get(sid, "ignored")).state not in UNMANAGED]
+    return [sid for sid in managed if sid not in theirs]
+
+
+def _is_due(last: _Asked | None, now: int) -> bool:
+    return last is None or now - last.at > AGAIN * SECOND
+
+
+class _Obstacles:
+    """What keeps HA guests from moving home now. The site is asked each question at most once."""
+
+    def __init__(self, observer: Observer) -> None:
+        manager = cache(observer.site.cluster.manager)
+        self._tasks = cache(observer.site.cluster.running_tasks)
+        self._cannot_start = cache(lambda node: cannot_start(observer, manager(), node))
+        self._against_route = cache(partial(_against_route, observer))
+        self._test_guests = {guest.sid for guest in observer.site.guests if guest.test_guest}
+
+    def is_migrating(self, sid: str) -> bool:
+        return any(task.type in MIGRATIONS and task.id == GuestId.of(sid).number for task in self._tasks())
+
+    def against_move(self, sid: str, source: str, home: str, *, runs: bool) -> str:
+        """Return why the guest must not move home; empty if it may."""
+        if runs and (why := self._cannot_start(home)):
+            return why
+        return "" if sid in self._test_guests else self._against_route(source, home)
 
 
 def _against_route(observer: Observer, source: str, home: str) -> str:
@@ -309,17 +346,18 @@ def _moving(sid: str, source: str, home: str) -> Repair:
     return Repair(
         f"{sid} was on {source}, so it was moved to {home}",
         f"{sid} could not be moved to {home}",
-        lambda now: (
-            now.services.get(sid) in (str(Placement("started", home)), str(Placement("stopped", home)))
-            and _is_at_rest(now, sid)
-        ),
+        lambda now: _has_arrived(now, sid, home),
         sid,
     )
 
 
-def _is_at_rest(now: Snapshot, sid: str) -> bool:
-    """Return whether the guest is as HA wants it. HA calls a service started before it tries to start it."""
-    return now.guests.get(sid) == str(_process_for(Placement.of(now.services[sid])))
+def _has_arrived(now: Snapshot, sid: str, home: str) -> bool:
+    """Return whether the guest is at home as HA wants it. HA calls a service started before it tries to start it."""
+    service = Placement.of(now.services.get(sid))
+    if service.node != home or service.state not in ("started", "stopped"):
+        return False
+    status = "running" if service.state == "started" else "stopped"
+    return now.guests.get(sid) == str(Placement(status, home))
 
 
 def _disabling(sid: str) -> Repair:
@@ -338,9 +376,7 @@ def _freeing(node: str) -> Repair:
     )
 
 
-def _free_lrms(
-    observer: Observer, found: Snapshot, now: Snapshot, asked: dict[str, tuple[int, int]], repairs: Repairs
-) -> None:
+def _free_lrms(observer: Observer, found: Snapshot, now: Snapshot, asked: dict[str, _Asked], repairs: Repairs) -> None:
     """Restart LRMs that are stuck in maintenance, once no service is moving.
 
     That touches no guest: HA freezes the node's services until the new LRM is there (pve-ha-manager 5.2, LRM.pm, work;
@@ -349,12 +385,12 @@ def _free_lrms(
     if any(Placement.of(row).state in PASSING for row in now.services.values()):
         return
     clock = observer.site.clock
-    for node in (observer.site.nodes[name] for name in now.stuck if name not in found.stuck):
-        last, times = asked.get(f"LRM {node.name}", (None, 0))
-        if last is not None and clock.now().mono - last <= AGAIN * SECOND:
+    for name in now.stuck:
+        if name in found.stuck or not _is_due(asked.get(f"LRM {name}"), clock.now().mono):
             continue
-        asked[f"LRM {node.name}"] = clock.now().mono, times + 1
-        repairs.ask(_freeing(node.name))
+        node = observer.site.nodes[name]
+        asked[f"LRM {name}"] = _Asked(clock.now().mono)
+        repairs.ask(_freeing(name))
         node.units.restart(LRM, clock.deadline(RESTART))
 
 
@@ -380,19 +416,21 @@ class _Search:
         self._last = self._clock.now().mono
         ours, _ = on_the_nodes(self._observer, self._there)
         for node in self._observer.site.nodes:
-            there = {setting: text for setting, text in ours.items() if is_ours_on(node.name, setting)}
-            before = {item for setting in there for item in self._before.get(setting, "").split(BETWEEN)}
-            here = {item for text in there.values() for item in text.split(BETWEEN)}
-            for item in self._removed.pop(node.name, ()) if UNKNOWN not in here else ():
-                if item not in here:
-                    note_repair(self._observer, f"removed from {node.name}: {item}")
-            for item in leftovers.in_order(frozenset(here - before - {NOTHING, UNKNOWN})):
+            before: set[str] = set()
+            present: set[str] = set()
+            for setting, text in ours.items():
+                if is_ours_on(node.name, setting):
+                    before.update(self._before.get(setting, "").split(BETWEEN))
+                    present.update(text.split(BETWEEN))
+            if UNKNOWN not in present:
+                self._note_removals(node.name, present)
+            for item in leftovers.in_order(frozenset(present - before - {NOTHING, UNKNOWN})):
                 self._removed.setdefault(node.name, []).append(item)
                 with self._observer.tolerating(f"{item} may still be on {node.name}", SiteError):
                     leftovers.remove(node, item, self._clock.deadline(READ))
         return ours
 
-
-def _process_for(service: Placement) -> Placement:
-    """Return the placement that a guest has if it follows its HA service."""
-    return service._replace(state="running") if service.state == "started" else service
+    def _note_removals(self, node: str, present: set[str]) -> None:
+        for item in self._removed.pop(node, ()):
+            if item not in present:
+                note_repair(self._observer, f"removed from {node}: {item}")

@@ -64,7 +64,7 @@ class BatchState:
         return f"`{command}` {'runs' if self.running else 'failed'}" + (f": {said}" if said else "")
 
     def _telling_lines(self) -> list[str]:
-        """After its first error, a migration or backup only tells how it cleans up."""
+        """Return the log's last lines up to its first error. After that, a migration or backup only cleans up."""
         lines = self.log.strip().splitlines()
         if self.running:
             return lines[-1:]
@@ -124,18 +124,20 @@ def run_all(
 
     Raises NotMet if one fails without ``may_fail``, or stalls without ``may_stall``; or CantTell.
     """
-    site, waiting, running = observer.site, [batch for batch in work if work[batch]], list[Batch]()
+    site = observer.site
+    waiting = [batch for batch in work if work[batch]]
+    running: list[Batch] = []
     states: dict[Batch, BatchState] = {}
 
     def advance(_: Observer) -> Answer:
         for batch in list(running):
             state = states[batch] = batch.state(site)
-            if not state.running:
-                transcript.note_end(batch.node, f"the commands of {batch.folder}", None if state.done else str(state))
-            if not (state.running or state.done or may_fail):
+            if state.running:
+                continue
+            transcript.note_end(batch.node, f"the commands of {batch.folder}", None if state.done else str(state))
+            if not (state.done or may_fail):
                 return never(f"{batch.guest.sid} on {batch.node}: {state}")
-            if not state.running:
-                running.remove(batch)
+            running.remove(batch)
         while waiting and len(running) < at_once:
             heed_interrupt(site.clock)
             running.append(batch := waiting.pop(0))

@@ -64,10 +64,10 @@ def create(
         if replicated := [batch for batch in batches if batch.guest.replicas]:
             replicate(observer, replicated)
         by_rule = site.cluster.takes_rules()
-        starts = {
-            one: _starting(one, by_rule=by_rule, fails_back=by_rule or one.guest.sid not in to_move, by_ha=by_ha)
-            for one in batches
-        }
+        starts = {}
+        for batch in batches:
+            fails_back = by_rule or batch.guest.sid not in to_move
+            starts[batch] = _starting(batch, by_rule=by_rule, fails_back=fails_back, by_ha=by_ha)
         run_all(observer, "the test guests are started", starts)
         ready = each_of(guests, partial(_ready, by_ha=by_ha), "the test guests respond under HA")
         wait_until(ready, BOOTS if guests[0].template else progress.STALLED, observer, every=2.0)
@@ -154,7 +154,7 @@ def _refusing(code: Code) -> Iterator[None]:
 
 
 def _require_free(site: Site, guests: Sequence[OwnGuest]) -> None:
-    """The layout may be old, and the removal relies on numbers that owned nothing."""
+    """Raise PreflightRefused if a number was taken since the layout. The removal relies on numbers that were free."""
     numbers = [int(guest.number) for guest in guests]
     with one_pass(site.clock):
         free = set(free_numbers(site, numbers, {name for guest in guests for name in guest.storages}))
@@ -169,9 +169,9 @@ def _make(observer: Observer, batches: Sequence[Batch]) -> None:
         run_all(observer, goal, {batch: building(site, batch) for batch in batches})
         return
     template = read_template(site, batches[0].guest.template)
-    clones = {Batch(one.guest, template.node, one.run_id): _cloning(one, template) for one in batches}
+    clones = {Batch(batch.guest, template.node, batch.run_id): _cloning(batch, template) for batch in batches}
     run_all(observer, goal, clones, at_once=1)  # a container's template is locked meanwhile
-    run_all(observer, goal, {one: _in_backups(site, one.guest, one.node, included=False) for one in batches})
+    run_all(observer, goal, {batch: _in_backups(site, batch.guest, batch.node, included=False) for batch in batches})
 
 
 def _with_volumes(site: Site, guest: OwnGuest) -> OwnGuest:
@@ -200,7 +200,7 @@ def building(site: Site, batch: Batch) -> list[Command]:
 
 
 def _cloning(batch: Batch, template: Template) -> list[Command]:
-    """Proxmox clones to another node only between shared storages, so the clone migrates there."""
+    """Return the commands that make a clone. It migrates, since only shared storage can be cloned to another node."""
     guest = batch.guest
     options = {"full": "1", "storage": guest.storage, "description": guest.mark(batch.run_id)}
     commands: list[Command] = [(guest.tool, "clone", template.number, guest.number, *flags(options))]
@@ -247,14 +247,20 @@ def replicate(observer: Observer, batches: Sequence[Batch]) -> None:
 
 
 def _starting(batch: Batch, *, by_rule: bool, fails_back: bool, by_ha: bool) -> list[Command]:
-    """With ``ha-rebalance-on-start``, HA would choose another node. So we start the guest, or it has its rule first."""
+    """Return the commands that start the guest and put it under HA.
+
+    With ``ha-rebalance-on-start``, HA would choose another node. So we start the guest, or it has its rule first.
+    """
     guest, comment = batch.guest, {"comment": batch.guest.mark(batch.run_id)}
 
     def adding(what: str, **options: str) -> Command:
         return "pvesh", "create", f"/cluster/ha/{what}", *flags(options | comment)
 
-    ranked = {node: node for node in guest.only_on} | ({guest.node: f"{guest.node}:1"} if fails_back else {})
-    nodes, strict = ",".join(ranked.values()), "1" if guest.only_on else "0"
+    ranked = {node: node for node in guest.only_on}
+    if fails_back:
+        ranked[guest.node] = f"{guest.node}:1"
+    nodes = ",".join(ranked.values())
+    strict = "1" if guest.only_on else "0"
     resource = adding("resources", sid=guest.sid, state="stopped" if by_ha else "started")
     commands = [resource]
     if nodes and by_rule:

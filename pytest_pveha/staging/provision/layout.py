@@ -55,13 +55,19 @@ States = Mapping[str, Mapping[str, StorageOnNode]]
 """Node → storage → its state there."""
 
 
+class _Attachment(NamedTuple):
+    bus: str
+    controller: str
+    cache: str
+
+
 class _Disk(NamedTuple):
     """A disk of one of the site's guests."""
 
     storage: str
     ha: bool
-    attachment: tuple[str, str, str] | None
-    """A VM's bus, SCSI controller and cache mode."""
+    attachment: _Attachment | None
+    """None for a container's disk, and for others that are on no bus."""
 
 
 def lay_out(site: Site, nodes: Iterable[str], *, updating: bool = False) -> tuple[OwnGuest, ...]:
@@ -89,16 +95,14 @@ def _lay_out(site: Site, block: OwnGuests, homes: Sequence[str], *, updating: bo
     template = read_template(site, block.template, addressed=bool(block.addresses)) if block.template else None
     states = storage_states(site)
     versions, disks = site.versions(), _disks(site)
-    peers = {home: {node: states[node] for node in states if not one_way(versions, home, node)} for home in homes}
-    if updating:
-        peers = {home: dict(states) for home in homes}
-    if template:  # its clones migrate from its node
-        peers |= {home: {} for home in homes if only_one_keeps_identities(versions, template.node, home)}
+    peers = {home: _peers(home, states, versions, template, updating=updating) for home in homes}
     usable = {home: _usable(site, peers[home], template) for home in homes}
-    spots = [(node, storage) for node in homes for storage in _one_of_each_kind(site, node, usable[node], disks)]
+    spots = []
+    for node in homes:
+        spots += [(node, storage) for storage in _one_of_each_kind(site, node, usable[node], disks)]
     if not spots:
         where = ", ".join(homes)
-        if any(one != states for one in peers.values()):
+        if any(peer_states != states for peer_states in peers.values()):
             where += " and on another node of that release, so finish the update first"
         raise refusal(NO_STORAGE, f"no shared or replicated storage for new disks is active on {where}")
     members = site.cluster.membership().online.keys()
@@ -106,19 +110,34 @@ def _lay_out(site: Site, block: OwnGuests, homes: Sequence[str], *, updating: bo
     numbers = numbers_for(site, [storage.name for _, storage in spots])
     for number, (node, storage) in zip(numbers, spots, strict=True):
         having = usable[node][storage]
-        guest = OwnGuest(str(GuestId.vm(number)), f"{TAG}-{number}", node, storage.name)
-        if members - set(having):
-            guest = replace(guest, only_on=having)
-        if not storage.shared:
-            guest = replace(guest, replicas=tuple(name for name in having if name != node), schedule=EVERY_MINUTE)
         if template and template.node not in having:
             raise refusal(BAD_TEMPLATE, f"template {template.sid} is on {template.node}, which lacks {storage.name}")
+        guest = _plain_guest(number, node, storage, having, members)
         guests.append(template.clone(guest) if template else _attached_alike(guest, disks))
     facts = MoveFacts(site)
     guests = [_portable(guest, facts, guest.only_on or site.nodes.names) for guest in guests]
     require_memory(site, guests)
     require_space(guests, states)
     return _connected(site, block, guests if template else _buildable(site, guests))
+
+
+def _peers(
+    home: str, states: States, versions: Mapping[str, str], template: Template | None, *, updating: bool
+) -> States:
+    """Return the states of those nodes to which a test guest of that home may migrate, and from which it may return."""
+    if template and only_one_keeps_identities(versions, template.node, home):  # its clones migrate from its node
+        return {}
+    return {node: states[node] for node in states if updating or not one_way(versions, home, node)}
+
+
+def _plain_guest(number: int, node: str, storage: Defined, having: tuple[str, ...], members: Iterable[str]) -> OwnGuest:
+    """Return a VM that is kept to the nodes ``having`` its storage, and replicated to them unless they share it."""
+    guest = OwnGuest(str(GuestId.vm(number)), f"{TAG}-{number}", node, storage.name)
+    if not set(having).issuperset(members):
+        guest = replace(guest, only_on=having)
+    if not storage.shared:
+        guest = replace(guest, replicas=tuple(name for name in having if name != node), schedule=EVERY_MINUTE)
+    return guest
 
 
 def storage_states(site: Site) -> States:
@@ -142,11 +161,17 @@ def _disks(site: Site) -> list[_Disk]:
     managed = site.cluster.wanted()
     disks = []
     for sid, config in in_parallel(rows, lambda sid: site.copies.settings(sid, rows[sid].node) or {}).items():
-        for drive in (drive for drive in hardware(config).drives if not drive.medium):
-            bus, cache = _BUS.fullmatch(drive.key), _CACHE.search(config[drive.key])
-            attachment = (bus[1], config.get("scsihw", "lsi"), cache[1] if cache else "") if bus else None
-            disks.append(_Disk(drive.storage, sid in managed, attachment))
+        for drive in hardware(config).drives:
+            if not drive.medium:
+                disks.append(_Disk(drive.storage, sid in managed, _attachment(config, drive.key)))
     return disks
+
+
+def _attachment(config: Mapping[str, str], key: str) -> _Attachment | None:
+    if (bus := _BUS.fullmatch(key)) is None:
+        return None
+    cache = _CACHE.search(config[key])
+    return _Attachment(bus[1], config.get("scsihw", "lsi"), cache[1] if cache else "")
 
 
 def _one_of_each_kind(
@@ -156,14 +181,19 @@ def _one_of_each_kind(
 
     A shared storage that no guest uses may be switched off at any time, so it counts only if there is no other.
     """
-    of_ha, of_all = Counter(disk.storage for disk in disks if disk.ha), Counter(disk.storage for disk in disks)
-    ranked = sorted(usable, key=lambda one: (-of_ha[one.name], not one.shared, -of_all[one.name], one.name))
-    here = [storage for storage in ranked if node in usable[storage]]
-    if any(of_all[storage.name] for storage in here):
-        unused = [storage for storage in here if storage.shared and not of_all[storage.name]]
-        here = [storage for storage in here if storage not in unused or storage.name in site.served]
-    best = {(storage.type, storage.external): storage for storage in reversed(here)}
-    return [storage for storage in here if storage in best.values() or storage.name in site.served]
+    ha_disks = Counter(disk.storage for disk in disks if disk.ha)
+    all_disks = Counter(disk.storage for disk in disks)
+    here = [storage for storage in usable if node in usable[storage]]
+    here.sort(key=lambda storage: (-ha_disks[storage.name], not storage.shared, -all_disks[storage.name], storage.name))
+    any_is_used = any(all_disks[storage.name] for storage in here)
+    chosen, kinds = [], set()
+    for storage in here:
+        kind = storage.type, storage.external
+        is_spare = any_is_used and storage.shared and not all_disks[storage.name]
+        if storage.name in site.served or not (is_spare or kind in kinds):
+            chosen.append(storage)
+            kinds.add(kind)
+    return chosen
 
 
 def numbers_for(site: Site, storages: Sequence[str], least: int = 0) -> list[int]:
@@ -183,10 +213,13 @@ def numbers_for(site: Site, storages: Sequence[str], least: int = 0) -> list[int
 
 def _attached_alike(guest: OwnGuest, disks: Sequence[_Disk]) -> OwnGuest:
     """Attach its disk as most HA VMs on its storage do; else as other VMs there, or elsewhere."""
-    counts = Counter((disk.storage == guest.storage, disk.ha, disk.attachment) for disk in disks if disk.attachment)
-    if not counts:
+    models = [disk for disk in disks if disk.attachment]
+    if not models:
         return guest
-    bus, controller, cache = max(sorted(counts), key=lambda kind: (kind[:2], counts[kind]))[2]
+    models = [disk for disk in models if disk.storage == guest.storage] or models
+    models = [disk for disk in models if disk.ha] or models
+    counts = Counter(disk.attachment for disk in models if disk.attachment)
+    bus, controller, cache = max(sorted(counts), key=counts.__getitem__)
     return replace(guest, bus=bus, controller=_BOOTABLE.get(controller, controller), cache=cache)
 
 
@@ -219,7 +252,7 @@ def require_memory(site: Site, guests: Sequence[OwnGuest]) -> None:
 
 
 def require_space(guests: Sequence[OwnGuest], states: States) -> None:
-    """Each node needs room for all guests of a storage: it shares them, or has their replicas."""
+    """Raise PreflightRefused unless each node has room for all guests of a storage, shared or as replicas."""
     for guest in guests:
         needed = SPARE + sum(other.size for other in guests if other.storage == guest.storage)
         for node in (guest.node, *guest.replicas):
@@ -273,9 +306,12 @@ def with_writer_elsewhere(site: Site, guests: tuple[OwnGuest, ...], allowed: Ite
     if len({guest.node for guest in guests if guest.storage in on_ceph}) != 1:
         return guests
     homes = {guest.node for guest in guests}
-    for node in (node for node in allowed if node not in homes):
+    for node in allowed:
+        if node in homes:
+            continue
         with suppress(PreflightRefused):
             wider = lay_out(site, [*homes, node])
-            for writer in (guest for guest in wider if guest.node == node and guest.storage in on_ceph):
-                return (*(guest for guest in wider if guest.node in homes), writer)
+            kept = [guest for guest in wider if guest.node in homes]
+            if writers := [guest for guest in wider if guest.node == node and guest.storage in on_ceph]:
+                return (*kept, writers[0])
     return guests

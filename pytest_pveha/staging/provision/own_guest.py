@@ -131,9 +131,14 @@ class OwnGuest:
     @property
     def drive_options(self) -> str:
         """The options of our own disk. A job that backs up all guests leaves it out."""
-        wanted = {"backup=0": True, f"cache={self.cache}": self.cache, "iothread=1": self.iothread}
-        wanted[f"format={self.disk_format}"] = self.disk_format
-        return ",".join(filter(wanted.get, wanted))
+        options = "backup=0"
+        if self.cache:
+            options += f",cache={self.cache}"
+        if self.iothread:
+            options += ",iothread=1"
+        if self.disk_format:
+            options += f",format={self.disk_format}"
+        return options
 
     @property
     def config(self) -> dict[str, str]:
@@ -174,6 +179,6 @@ class OwnGuest:
     @classmethod
     def from_json(cls, data: Mapping[str, Any]) -> OwnGuest:
         """Read what ``to_json`` wrote, without keys that a later version added."""
-        known = {one.name: data[one.name] for one in fields(cls) if one.name in data}
+        known = {member.name: data[member.name] for member in fields(cls) if member.name in data}
         known |= {key: tuple(value) for key, value in known.items() if isinstance(value, list)}
         return cls(**known)

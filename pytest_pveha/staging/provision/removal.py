@@ -127,9 +127,11 @@ class _Removal:
                 answers.append(self._advance(guest, look))
             except SiteError as error:
                 answers.append(no(f"{guest.sid}: {error}"))
-        if not (open_ := [answer for answer in answers if answer.verdict != "yes"]):
+        pending = [answer for answer in answers if answer.verdict != "yes"]
+        if not pending:
             return yes("all are gone")
-        return (never if all(answer.final for answer in open_) else no)(some([answer.saw for answer in open_]))
+        saw = some([answer.saw for answer in pending])
+        return never(saw) if all(answer.final for answer in pending) else no(saw)
 
     def marks(self, observer: Observer) -> list[Hashable]:
         """Return how far our commands are, and the tasks and replications that we wait for."""
@@ -225,12 +227,17 @@ class _Removal:
 
         A restore that fails leaves one too, with 128 MiB of memory (qemu-server 9.2.6, restore_vma_archive).
         """
-        states = [state for batch, state in self._states.items() if batch.guest == guest]
-        cut = [command for state in states for command in state.cut]
-        cut += [state.command for state in states if "state is NOT cleaned up" in state.log]
-        settings = {key: text for key, text in without_identity(settings).items() if (key, text) != ("memory", "128")}
-        empty = all(key in ("lock", "digest") or text.strip() == _CLONING for key, text in settings.items())
-        return empty and any(command[:2] == (guest.tool, verb) for command in cut for verb in _LEAVE_STUBS)
+        for key, text in without_identity(settings).items():
+            if key not in ("lock", "digest") and text.strip() != _CLONING and (key, text) != ("memory", "128"):
+                return False
+        cut: list[Command] = []
+        for batch, state in self._states.items():
+            if batch.guest == guest:
+                cut += state.cut
+                if "state is NOT cleaned up" in state.log:
+                    cut.append(state.command)
+        leave_stubs = [(guest.tool, verb) for verb in _LEAVE_STUBS]
+        return any(command[:2] in leave_stubs for command in cut)
 
     def _out_of_ha(self, guest: OwnGuest, node: str, look: _Look, *, ours: bool) -> _Step | None:
         """Delete its entries that have our mark, and any resource of a guest that is ours. That works in any state."""
@@ -239,13 +246,13 @@ class _Removal:
             ("resources", guest.sid, look.ha.resources),
             ("groups", guest.name, look.ha.groups or {}),
         )
-        commands = tuple(
-            ("pvesh", "delete", f"/cluster/ha/{kind}/{name}")
-            for kind, name, listed in entries
-            if name in listed
-            and (guest.mark(self._run_id) in listed[name].get("comment", "") or (ours and kind == "resources"))
-        )
-        return _Step(node, commands) if commands else None
+        commands = []
+        for kind, name, listed in entries:
+            if name not in listed:
+                continue
+            if guest.mark(self._run_id) in listed[name].get("comment", "") or (ours and kind == "resources"):
+                commands.append(("pvesh", "delete", f"/cluster/ha/{kind}/{name}"))
+        return _Step(node, tuple(commands)) if commands else None
 
     def _busy(self, guest: OwnGuest, node: str, settings: Mapping[str, str], look: _Look) -> Answer | None:
         """Say who still works on the guest. The task of a backup job names no guest."""
@@ -271,24 +278,18 @@ class _Removal:
         """Free its replicas and any half-made disk, which ``destroy`` doesn't know; then destroy it."""
         drives = volumes_in(settings)
         named = [*drives.values(), *(volume for key, volume in settings.items() if re.fullmatch(UNUSED, key))]
-        # a run that was killed before it could record the volumes has made those of the planned drives
-        ours = guest.volumes or [volume for key, volume in drives.items() if key in guest.config]
         owned = [volume for volume in named if re.search(rf"(?<!\d){guest.number}(?!\d)", volume)]
-        if foreign := [volume for volume in owned if volume not in ours or not _is_on_its_storage(guest, volume)]:
+        if foreign := _not_made_by_us(guest, owned, drives):
             return never(f"{guest.sid} has the volume {foreign[0]}, which we didn't create; reassign or delete that")
-        for holder in (guest.node, *guest.replicas) if guest.replicas else (node,):
-            if strays := self._strays(guest, holder, named if holder == node else ()):
+        holders = (guest.node, *guest.replicas) if guest.replicas else (node,)
+        for holder in holders:
+            if strays := self._strays(guest, holder, attached=named if holder == node else ()):
                 self._deactivate(strays, holder)
                 return _Step(holder, tuple(("pvesm", "free", volume) for volume in strays))
         self._doomed.update(owned)
         self._deactivate(owned, node)
-        needed = {
-            ("unlock",): "lock" in settings,
-            ("set", "--protection=0"): settings.get("protection") == "1",
-            ("stop",): guest.sid in self._site.nodes[node].processes().ages,
-            ("destroy",): True,
-        }
-        return _Step(node, tuple((guest.tool, verb, guest.number, *more) for (verb, *more), so in needed.items() if so))
+        runs = guest.sid in self._site.nodes[node].processes().ages
+        return _Step(node, tuple(_destroy_commands(guest, settings, runs=runs)))
 
     def _deactivate(self, volumes: Collection[str], holder: str) -> None:
         """Deactivate the volumes on the other nodes, once, before ``holder`` deletes them."""
@@ -348,6 +349,22 @@ class _Removal:
                 yield f"The volume {volume.id} on {volume.node} was left: nothing shows that this run created it."
 
 
+def _not_made_by_us(guest: OwnGuest, volumes: Iterable[str], drives: Mapping[str, str]) -> list[str]:
+    # a run that was killed before it could record the volumes has made those of the planned drives
+    ours = guest.volumes or [volume for key, volume in drives.items() if key in guest.config]
+    return [volume for volume in volumes if volume not in ours or not _is_on_its_storage(guest, volume)]
+
+
+def _destroy_commands(guest: OwnGuest, settings: Mapping[str, str], *, runs: bool) -> Iterator[Command]:
+    if "lock" in settings:
+        yield guest.tool, "unlock", guest.number
+    if settings.get("protection") == "1":
+        yield guest.tool, "set", guest.number, "--protection=0"
+    if runs:
+        yield guest.tool, "stop", guest.number
+    yield guest.tool, "destroy", guest.number
+
+
 def _delete_backup(site: Site, backup: StoredVolume, mark: str) -> list[str]:
     """Delete the backup if its guest has that mark. Return a sentence if it may be ours, and stays."""
     try:
@@ -374,8 +391,9 @@ def _created(guest: OwnGuest, volume: str) -> bool:
     """Whether a volume with the guest's number is one of its disks. One that is half made has only its usual name."""
     if guest.volumes:
         return volume in guest.volumes
-    name, disks = _NAME.search(volume), sum(not drive.medium for drive in hardware(guest.config).drives)
-    return _is_on_its_storage(guest, volume) and name is not None and int(name["index"] or 0) < disks
+    name = _NAME.search(volume)
+    disks = [drive for drive in hardware(guest.config).drives if not drive.medium]
+    return _is_on_its_storage(guest, volume) and name is not None and int(name["index"] or 0) < len(disks)
 
 
 def _is_on_its_storage(guest: OwnGuest, volume: str) -> bool:

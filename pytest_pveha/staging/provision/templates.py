@@ -63,17 +63,23 @@ def read_template(site: Site, sid: str, *, addressed: bool = False) -> Template:
     settings = site.copies.settings(sid, row.node) if row else None
     if row is None or settings is None:
         raise refusal(BAD_TEMPLATE, f"test_guests.template is {sid}, but the cluster lists no such guest")
-    is_vm, drives = GuestId.of(sid).is_vm, hardware(settings).drives
-    obstacles = {
-        f"{sid} is not a template, so its clones might act as that guest": settings.get("template") != "1",
-        f"template {sid} runs Windows, where writes can't be measured": settings.get("ostype", "").startswith("w"),
-        f"template {sid} has no guest agent in its options": is_vm and not has_agent(settings),
-        f"template {sid} has a disk or folder of its node": any(not one.storage and not one.medium for one in drives),
-        f"template {sid} has lxc.* settings, which no tool removes": any(key.startswith("lxc.") for key in settings),
-        f"template {sid} has no cloud-init drive, so its clones can't get test_guests.addresses": (
-            is_vm and addressed and not any(drive.made_anew for drive in drives)
-        ),
-    }
-    if why := next((text for text, applies in obstacles.items() if applies), ""):
+    if why := _obstacle(sid, settings, addressed=addressed):
         raise refusal(BAD_TEMPLATE, why)
     return Template(sid, row.node, row.memory, settings)
+
+
+def _obstacle(sid: str, settings: dict[str, str], *, addressed: bool) -> str | None:
+    is_vm, drives = GuestId.of(sid).is_vm, hardware(settings).drives
+    if settings.get("template") != "1":
+        return f"{sid} is not a template, so its clones might act as that guest"
+    if settings.get("ostype", "").startswith("w"):
+        return f"template {sid} runs Windows, where writes can't be measured"
+    if is_vm and not has_agent(settings):
+        return f"template {sid} has no guest agent in its options"
+    if any(not drive.storage and not drive.medium for drive in drives):
+        return f"template {sid} has a disk or folder of its node"
+    if any(key.startswith("lxc.") for key in settings):
+        return f"template {sid} has lxc.* settings, which no tool removes"
+    if is_vm and addressed and not any(drive.made_anew for drive in drives):
+        return f"template {sid} has no cloud-init drive, so its clones can't get test_guests.addresses"
+    return None

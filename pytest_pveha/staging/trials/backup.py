@@ -73,7 +73,8 @@ class BackupTrial(PlannedTrial):
     def seconds(self, node: str | None = None) -> float:
         if node not in (None, *self.nodes):
             return 0.0
-        return AROUND + PER_GUEST * len(_kinds([one for one in self.originals if node in (None, *one.nodes)]))
+        guests = self.originals if node is None else self._originals_on(node)
+        return AROUND + PER_GUEST * len(_kinds(guests))
 
     def run(self, trial_run: TrialRun, node: str | None) -> Iterator[Trial]:
         survey = trial_run.survey
@@ -81,21 +82,24 @@ class BackupTrial(PlannedTrial):
         if not able:
             yield Trial(self.name, self.storage, node or "", Trial.UNKNOWN, (), "that storage isn't active")
             return
-        able.sort(key=lambda name: -len([one for one in self.originals if name in one.nodes]))
-        node = max(able, key=survey.versions.__getitem__)
+        node = max(able, key=lambda name: (survey.versions[name], len(self._originals_on(name))))
         before = self._listed(trial_run, node)
         saved = {str(volume.owner) for volume in before}
-        here = [one for one in self.originals if node in one.nodes and GuestId.of(one.sid).number in saved]
+        here = [original for original in self._originals_on(node) if GuestId.of(original.sid).number in saved]
         kinds = _kinds(here, _passed_before(trial_run, node)) or [VmKind(survey.first_storage(node))]
         while kinds:
             group = _next_group(trial_run, node, kinds)
             kinds = kinds[len(group) :]
             for tested, result in self._try(trial_run, group, before):
-                guests = [one.sid for one in here if one.kind.backup_features <= group[tested].backup_features]
+                shown = group[tested].backup_features
+                guests = [original.sid for original in here if original.kind.backup_features <= shown]
                 yield Trial(self.name, str(group[tested]), node, result.outcome, guests, result.detail)
             if kinds:
                 trial_run.clear()
                 before = self._listed(trial_run, node)
+
+    def _originals_on(self, node: str) -> list[ProductionGuest]:
+        return [original for original in self.originals if node in original.nodes]
 
     def _try(
         self, trial_run: TrialRun, group: Mapping[TrialGuest, Kind], before: set[StoredVolume]
@@ -111,9 +115,8 @@ class BackupTrial(PlannedTrial):
             if (result := self._back_up(trial_run, tested)) != PASSED:
                 yield tested, result
                 continue
-            new = [
-                one for one in self._listed(trial_run, tested.node) - before if str(one.owner) == tested.guest.number
-            ]
+            added = self._listed(trial_run, tested.node) - before
+            new = [volume for volume in added if str(volume.owner) == tested.guest.number]
             if len(new) == 1 and has_mark(trial_run.site, new[0], tested.guest.mark(trial_run.run_id)):
                 backups[tested] = _Backup(group[tested], new[0].id, content)
             else:
@@ -138,7 +141,7 @@ class BackupTrial(PlannedTrial):
 
 def _kinds(found: Sequence[ProductionGuest], given: Sequence[Kind] = ()) -> list[Kind]:
     """Return the given kinds, and a few more for what those lack."""
-    offers = {one.kind.for_backup: one.kind.backup_features for one in found}
+    offers = {original.kind.for_backup: original.kind.backup_features for original in found}
     lacking = set[Hashable]().union(*offers.values()).difference(*(kind.backup_features for kind in given))
     return [*given, *fewest(offers, lacking)]
 
@@ -168,15 +171,12 @@ def _restore(trial_run: TrialRun, backups: Mapping[TrialGuest, _Backup]) -> Iter
     plain = trial_run.survey.plain_guests(
         [tested.node for tested in backups], [tested.guest.storage for tested in backups]
     )
-    copies = {
-        TrialGuest(backups[tested].kind.applied_to(guest), tested.node): tested
-        for tested, guest in zip(backups, plain, strict=True)
-    }
+    copies, work = {}, {}
+    for tested, guest in zip(backups, plain, strict=True):
+        copy = TrialGuest(backups[tested].kind.applied_to(guest), tested.node)
+        copies[copy] = tested
+        work[copy] = [_restoring(copy, backups[tested].volume, trial_run.run_id), copy.command("start")]
     trial_run.reserve([copy.guest for copy in copies])
-    work = {
-        copy: [_restoring(copy, backups[tested].volume, trial_run.run_id), copy.command("start")]
-        for copy, tested in copies.items()
-    }
     for copy, result in guest_steps.attempt(trial_run, "the test guests are restored", work).items():
         tested = copies[copy]
         yield tested, _compared(trial_run, copy, backups[tested].content) if result == PASSED else result

@@ -21,9 +21,10 @@ def still_required(site: Site, results: Iterable[Trial]) -> list[Trial]:
     with one_pass(site.clock):
         networks = {str(link) for config in survey.configured.values() for link in hardware(config).links}
         in_use = networks | kinds_in_use(survey).keys()
-    return [one for one in results if one.outcome == Trial.PASSED and one.subject in in_use]
+    return [result for result in results if result.outcome == Trial.PASSED and result.subject in in_use]
 
 
 def passed_on(results: Iterable[Trial], what: str, node: str) -> set[str]:
     """Return the subjects with which that trial has passed on the node."""
-    return {one.subject for one in results if (one.what, one.node, one.outcome) == (what, node, Trial.PASSED)}
+    passed = [result for result in results if result.outcome == Trial.PASSED]
+    return {result.subject for result in passed if result.what == what and result.node == node}

@@ -70,20 +70,19 @@ class NetworkTrial(PlannedTrial):
                 "addresses there, set test_guests.avoid_bridges."
             )
         if self.remains:
-            risks.append(f"No trial covers {some([one.subject for one in self.remains], 6)}.")
+            risks.append(f"No trial covers {some([gap.subject for gap in self.remains], 6)}.")
         return risks
 
     @property
     def announcement(self) -> list[str]:
-        lines = ["a test guest on each node sends raw frames from new MAC addresses, which port security must allow"]
-        if not self.announced:
-            lines = []
+        intro = "a test guest on each node sends raw frames from new MAC addresses, which port security must allow"
+        lines = [intro] if self.announced else []
         for network in self.announced:
             macs = ", ".join(f"{port.mac} on {node}" for node, port in network.ports.items())
             lines.append(f"{network.link}, MTU {network.mtu}: {macs}")
         if any(network.meant_to_span for network in self.announced):
             lines.append("in a VLAN that stays silent, it asks for the guests' gateway by ARP")
-        return [*lines, *(f"no trial covers {one.subject}: {one.detail}" for one in self.remains)]
+        return [*lines, *(f"no trial covers {gap.subject}: {gap.detail}" for gap in self.remains)]
 
     @property
     def vmids(self) -> int:
@@ -94,12 +93,12 @@ class NetworkTrial(PlannedTrial):
         return _USUAL * len(_in_turns(self.announced))
 
     def run(self, trial_run: TrialRun, node: str | None) -> Iterator[Trial]:
-        """The site is read anew, because a reboot may have changed a node's bridges."""
+        """Try the announced networks. They are read anew, because a reboot may have changed a node's bridges."""
         macs = {port.mac for network in self.announced for port in network.ports.values()}
         networks = [network.limited_to(macs) for network in networks_of(trial_run.survey)]
         if node is None:
             yield from self.remains
-        named = {one.subject for one in self.remains}
+        named = {gap.subject for gap in self.remains}
         networks = [network for network in networks if str(network.link) not in named]
         received = ReceivedFrames()
         for turn, joined in enumerate(_in_turns(_shared(networks))):
@@ -168,7 +167,7 @@ class _Exchange:
         return nics
 
     def _listen(self, _: Observer) -> Answer:
-        """Silence is counted in the guests' own rounds, so one that hangs is never taken for a broken network."""
+        """Read the reports. Silence is counted in each guest's own rounds, so a hung guest is no broken network."""
         self._trial_run.may_go()
         rounds = {guest.sid: self._read_report(guest) for guest in self._present()}
         if all(map(self._received.is_complete, self._networks)):

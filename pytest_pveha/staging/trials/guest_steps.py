@@ -84,7 +84,7 @@ def passing(results: Mapping[TrialGuest, StepResult]) -> list[TrialGuest]:
 
 def boot(trial_run: TrialRun, targets: Mapping[TrialGuest, str]) -> dict[TrialGuest, StepResult]:
     """Start each guest anew on its target, and see that it writes to its disk."""
-    results = _room(trial_run, targets)
+    results = _check_room(trial_run, targets)
     preparing = {tested: _stopped_on(trial_run, tested, targets[tested]) for tested in passing(results)}
     results |= attempt(trial_run, "the test guests are stopped on their next nodes", preparing)
     equipping = {tested: _with_drives(trial_run, tested) for tested in passing(results)}
@@ -108,7 +108,7 @@ def boot(trial_run: TrialRun, targets: Mapping[TrialGuest, str]) -> dict[TrialGu
 
 def migrate(trial_run: TrialRun, targets: Mapping[TrialGuest, str]) -> dict[TrialGuest, StepResult]:
     """Migrate each VM live, and see that it writes afterwards without having booted again."""
-    results = _room(trial_run, targets)
+    results = _check_room(trial_run, targets)
     results |= {tested: _replicate(trial_run, tested) for tested in passing(results)}
     boots = {tested: _boot_id(trial_run, tested) for tested in passing(results)}
     if not boots:
@@ -153,13 +153,14 @@ def writes(trial_run: TrialRun, tested: TrialGuest) -> StepResult:
     return PASSED
 
 
-def _room(trial_run: TrialRun, targets: Mapping[TrialGuest, str]) -> dict[TrialGuest, StepResult]:
+def _check_room(trial_run: TrialRun, targets: Mapping[TrialGuest, str]) -> dict[TrialGuest, StepResult]:
     arriving = {tested: replace(tested.guest, node=node) for tested, node in targets.items() if node != tested.node}
     full = trial_run.without_room(list(arriving.values()))
-    unknown = {
-        tested: StepResult(Trial.UNKNOWN, full[tested.guest.sid]) for tested in arriving if tested.guest.sid in full
-    }
-    return dict.fromkeys(targets, PASSED) | unknown
+    results = dict.fromkeys(targets, PASSED)
+    for tested in arriving:
+        if tested.guest.sid in full:
+            results[tested] = StepResult(Trial.UNKNOWN, full[tested.guest.sid])
+    return results
 
 
 def _replicate(trial_run: TrialRun, tested: TrialGuest) -> StepResult:
@@ -186,7 +187,7 @@ def _stopped_on(trial_run: TrialRun, tested: TrialGuest, node: str) -> list[Comm
 
 
 def _with_drives(trial_run: TrialRun, tested: TrialGuest) -> list[Command]:
-    """They are added this late so that a node without OVMF's files is named, and the next node is still tried."""
+    """Return the command that adds missing drives. They come this late so that a lack of OVMF fails only one node."""
     if tested.has_booted or not tested.guest.extra_drives:
         return []
     present = trial_run.site.copies.settings(tested.guest.sid, tested.node) or {}

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from functools import partial
 from itertools import product
 from math import ceil
-from typing import Final, Self
+from typing import Final, NamedTuple, Self
 
 from pytest_pveha.handles.guests.guest_devices import hardware
 from pytest_pveha.logbook.kinds import Trial
@@ -38,6 +37,14 @@ AROUND, PER_NODE = 20.0, 30.0
 """Seconds in which the guests are made and removed, and in which they migrate to a node and boot there."""
 SELDOM: Final = "*/30"
 """The schedule of a test guest's replication. A migration replicates by itself, and a running job holds its lock."""
+
+
+class _Gap(NamedTuple):
+    """A part of a production guest that no test guest has."""
+
+    sid: str
+    part: str
+    why: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,9 +106,9 @@ class HardwareTrial(PlannedTrial):
         if not survey.production:
             return None
         found, unlike = originals(survey, survey.production)
-        found = [with_replication(survey, one) for one in found]
+        found = [with_replication(survey, original) for original in found]
         models = _models(survey, found)
-        gaps = [(sid, "the hardware", why) for sid, why in unlike.items()]
+        gaps = [_Gap(sid, "the hardware", why) for sid, why in unlike.items()]
         remains = _remains([*gaps, *_gaps(survey, found, models)])
         if survey.updating:
             models += _early_models(survey, found, models)
@@ -110,11 +117,11 @@ class HardwareTrial(PlannedTrial):
     @property
     def announcement(self) -> list[str]:
         tried = [f"trial on {', '.join(model.guests)}: {model.kind}" for model in self.models]
-        return [*tried, *(f"no trial covers {one.subject}: {one.detail}" for one in self.remains)]
+        return [*tried, *(f"no trial covers {gap.subject}: {gap.detail}" for gap in self.remains)]
 
     @property
     def risks(self) -> list[str]:
-        sids = sorted({sid for one in self.remains for sid in one.guests})
+        sids = sorted({sid for gap in self.remains for sid in gap.guests})
         return [f"No test guest has all the hardware of {', '.join(sids)}."] if sids else []
 
     @property
@@ -146,23 +153,24 @@ class HardwareTrial(PlannedTrial):
 def _choose(found: Sequence[ProductionGuest]) -> dict[Kind, set[Hashable]]:
     """Return the kinds that get a test guest, each with the needs that it meets."""
     offers: dict[Kind, set[Hashable]] = {}
-    for one in found:
-        offers.setdefault(one.kind, set()).update(one.needs())
+    for original in found:
+        offers.setdefault(original.kind, set()).update(original.needs())
     return {kind: offers[kind] for kind in fewest(offers, set[Hashable]().union(*offers.values()))}
 
 
 def _models(survey: TrialSurvey, found: Sequence[ProductionGuest]) -> tuple[Model, ...]:
     offers = _choose(found)
     guests: dict[Kind, dict[str, list[str]]] = {kind: {} for kind in offers}
-    for one in found:
-        for node in sorted(one.nodes):
-            for kind in [one.kind] if one.kind in offers else fewest(offers, one.needs([node])):
-                guests[kind].setdefault(node, []).append(one.sid)
+    for original in found:
+        for node in sorted(original.nodes):
+            stand_ins = [original.kind] if original.kind in offers else fewest(offers, original.needs([node]))
+            for kind in stand_ins:
+                guests[kind].setdefault(node, []).append(original.sid)
     models = []
     for kind in offers:
-        alike = [one for one in found if one.kind == kind]
-        migrates = any(one.moves for one in alike)
-        models.append(Model.of(survey, kind, guests[kind], [one.sid for one in alike], migrates=migrates))
+        alike = [original for original in found if original.kind == kind]
+        migrates = any(original.moves for original in alike)
+        models.append(Model.of(survey, kind, guests[kind], [original.sid for original in alike], migrates=migrates))
     return tuple(models)
 
 
@@ -180,47 +188,59 @@ def _early_models(survey: TrialSurvey, found: Sequence[ProductionGuest], planned
 def _passed_before(trial_run: TrialRun, node: str, planned: Sequence[Model]) -> list[Model]:
     """Return the further test guests that have passed on the node, in an earlier run with another choice of kinds."""
     survey, models = trial_run.survey, []
-    migrated = {one.subject for one in trial_run.earlier if one.what == "migration"}
-    repeated = {str(model.kind) for model in planned if model.migrates or str(model.kind) not in migrated}
-    repeated |= {str(model.kind) for model in planned if model.is_early}
+    migrated = {result.subject for result in trial_run.earlier if result.what == "migration"}
+    repeated = set()
+    for model in planned:
+        if model.is_early or model.migrates or str(model.kind) not in migrated:
+            repeated.add(str(model.kind))
     for subject in sorted(passed_on(trial_run.earlier, "hardware", node) - repeated):
         kind = kinds_in_use(survey).get(subject)
         if kind is None or not has_storages(survey, kind, node):
             continue
-        results = [one for one in trial_run.earlier if one.subject == subject and one.what != "backup"]
-        visited = {name: one.guests for one in results for name in (one.peer, one.node)}
+        visited = _visited(trial_run.earlier, subject)
         guests = {name: sids for name, sids in visited.items() if has_storages(survey, kind, name)}
         models.append(Model.of(survey, kind, guests, guests[node], migrates=subject in migrated))
     return models
 
 
-def _gaps(
-    survey: TrialSurvey, found: Sequence[ProductionGuest], models: Sequence[Model]
-) -> Iterator[tuple[str, str, str]]:
-    """Yield each guest with a part of it that no test guest has, and the reason."""
-    tried = {storage for model in models for storage in model.kind.storages}
-    unbridged = [model for model in models if model.kind.needs_bridge and not model.bridge]
-    for one in found:
-        config = survey.production[one.sid]
-        for part in never_copied(config, one.kind):
-            yield one.sid, part, "no test guest can have that"
-        for storage in sorted(other_storages(config, one.kind) - tried):
-            yield one.sid, f"the disks on {storage}", "test guests copy only the boot disk"
-        if one.kind.needs_bridge and any(one.sid in sids for model in unbridged for sids in model.guests.values()):
-            yield one.sid, "the bridged NIC", "the nodes have no bridge in common with the same MTU"
+def _visited(results: Iterable[Trial], subject: str) -> dict[str, Sequence[str]]:
+    """Return each node on which that kind has booted or migrated, with the guests that it last stood for there."""
+    visited = {}
+    for result in results:
+        if result.subject == subject and result.what != "backup":
+            visited[result.peer] = visited[result.node] = result.guests
+    return visited
+
+
+def _gaps(survey: TrialSurvey, found: Sequence[ProductionGuest], models: Sequence[Model]) -> Iterator[_Gap]:
+    tried_storages: set[str] = set()
+    unbridged: set[str] = set()
+    for model in models:
+        tried_storages |= model.kind.storages
+        if model.kind.needs_bridge and not model.bridge:
+            unbridged.update(*model.guests.values())
+    for original in found:
+        config = survey.production[original.sid]
+        for part in never_copied(config, original.kind):
+            yield _Gap(original.sid, part, "no test guest can have that")
+        for storage in sorted(other_storages(config, original.kind) - tried_storages):
+            yield _Gap(original.sid, f"the disks on {storage}", "test guests copy only the boot disk")
+        if original.kind.needs_bridge and original.sid in unbridged:
+            yield _Gap(original.sid, "the bridged NIC", "the nodes have no bridge in common with the same MTU")
 
 
 def _at_once(survey: TrialSurvey) -> int:
     """Estimate how many test guests fit side by side, if the run's other test guests take one VMID on each node."""
     assert survey.site.test_guests is not None
-    (first, last), state = survey.site.test_guests.ids, survey.facts.state
+    first, last = survey.site.test_guests.ids
+    state = survey.facts.state
     taken = [sid for sid in state.guests if first <= int(GuestId.of(sid).number) <= last]
     numbers = last - first + 1 - len(taken) - len(survey.nodes)
     unused = [total - used for node, (total, used) in state.memory.items() if node in survey.nodes]
     return max(1, min(SIDE_BY_SIDE, numbers, *((size - SPARE) // VM_MEMORY for size in unused)))
 
 
-def _remains(gaps: Sequence[tuple[str, str, str]]) -> tuple[Trial, ...]:
+def _remains(gaps: Sequence[_Gap]) -> tuple[Trial, ...]:
     guests: dict[tuple[str, str], list[str]] = {}
     for sid, part, why in gaps:
         guests.setdefault((part, why), []).append(sid)
@@ -238,7 +258,7 @@ class _Tour:
 
     @classmethod
     def of(cls, survey: TrialSurvey, model: Model, only: str | None) -> _Tour:
-        """For one node, a VM begins on another one from which it can migrate there."""
+        """Return the model's tour. To try ``only`` one node, a VM begins on another from which it can migrate there."""
         nodes = sorted(model.guests, key=survey.versions.__getitem__)
         if only is None:
             return cls(model, nodes)
@@ -305,7 +325,7 @@ def _travel(trial_run: TrialRun, group: Mapping[TrialGuest, _Tour], *, ring: boo
 
 
 def _as_it_counts(trial_run: TrialRun, model: Model, node: str, result: StepResult) -> StepResult:
-    """No guest needs an early model on that node, so its failure counts only if it has booted there before."""
+    """Return the result, but unknown if an early model fails where it has never booted: no guest needs it there."""
     has_booted = str(model.kind) in passed_on(trial_run.earlier, "hardware", node)
     if model.is_early and result.outcome == Trial.FAILED and not has_booted:
         return StepResult(Trial.UNKNOWN, result.detail)
@@ -319,13 +339,12 @@ def _migrations(
     *,
     any_kernel: bool = False,
 ) -> Iterator[Trial]:
-    can_migrate = partial(_migrates, trial_run.survey, any_kernel=any_kernel)
-    able = [tested for tested in targets if can_migrate(tours[tested].model, tested.node, targets[tested])]
-    sources = {tested: tested.node for tested in able}
-    results = {
-        tested: StepResult(Trial.UNKNOWN, f"it had not booted on {tested.node}, so it didn't migrate")
-        for tested in able
-    }
-    results |= guest_steps.migrate(trial_run, {tested: targets[tested] for tested in able if tested.works})
+    """Migrate the guests live that can reach their targets that way, and yield the results."""
+    sources, results = {}, {}
+    for tested, target in targets.items():
+        if _migrates(trial_run.survey, tours[tested].model, tested.node, target, any_kernel=any_kernel):
+            sources[tested] = tested.node
+            results[tested] = StepResult(Trial.UNKNOWN, f"it had not booted on {tested.node}, so it didn't migrate")
+    results |= guest_steps.migrate(trial_run, {tested: targets[tested] for tested in sources if tested.works})
     for tested, result in results.items():
         yield from tours[tested].model.lines("migration", targets[tested], result, sources[tested])

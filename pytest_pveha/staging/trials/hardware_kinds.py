@@ -83,8 +83,8 @@ class VmKind:
 
     @property
     def features(self) -> set[Hashable]:
-        """What it shows. Proxmox sets the firmware up by machine and OS type, and the firmware reads the disk."""
-        with_firmware = {(self.efi, one) for one in (self.machine, self.ostype, self.controller)}
+        """The combinations that its boot proves. The firmware depends on machine and OS type, and reads the disk."""
+        with_firmware = {(self.efi, part) for part in (self.machine, self.ostype, self.controller)}
         on_storage = {(device, self.storage) for device in (_BOOT_DISK, *self._devices)}
         with_machine = {(nic, self.machine) for nic in self._nics}
         with_format = {(drive, name, self._storage_of(drive)) for drive, name in self.formats}
@@ -97,11 +97,11 @@ class VmKind:
 
     @property
     def for_backup(self) -> VmKind:
-        """It without what no backup holds. A restore puts all drives on one storage, which must hold a TPM's state."""
+        """The kind as a backup holds it. A restore puts all drives on one storage, which must hold a TPM's state."""
         return replace(self.all_on(self._storage_of(_TPM)), cloud_init=False, nics=(), multiqueue=False)
 
     def all_on(self, storage: str) -> VmKind:
-        """Return it with all drives on that storage. They are raw, because not every storage takes other formats."""
+        """Return the kind with all drives on that storage. They are raw, which every storage takes."""
         return replace(self, storage=storage, elsewhere=(), formats=())
 
     @property
@@ -148,7 +148,7 @@ class VmKind:
         return replace(guest, controller=self.controller)
 
     def _nic(self, model: str, bridge: str) -> str:
-        """Only VirtIO gets the bridge, because QEMU announces a migrated VM on each NIC whose link is up.
+        """Return a NIC's setting. Only VirtIO gets the bridge: QEMU announces a migrated VM on each link that is up.
 
         Proxmox doesn't disconnect the NIC again on the target (qemu-server 9.2.6, vm_start_nolock). VirtIO brings that
         state along (QEMU, virtio_net_post_load_device), but we don't know that of every model.
@@ -182,7 +182,7 @@ class VmKind:
 
 @dataclass(frozen=True, slots=True)
 class ContainerKind:
-    """The same of a container."""
+    """What decides whether a container starts, apart from its own system."""
 
     storage: str
     unprivileged: bool
@@ -204,7 +204,8 @@ class ContainerKind:
     @property
     def features(self) -> set[Hashable]:
         options = filter(None, [*self.options.split(","), "NIC" if self.has_nic else ""])
-        return {("root", self.storage, self.in_folder), *((self.unprivileged, one) for one in ("container", *options))}
+        with_privilege = {(self.unprivileged, part) for part in ("container", *options)}
+        return {("root", self.storage, self.in_folder), *with_privilege}
 
     @property
     def backup_features(self) -> set[Hashable]:
@@ -240,8 +241,10 @@ def kind_of(config: Mapping[str, str]) -> Kind | None:
         in_folder = option(config, "rootfs", "size").rstrip("KMGT") == "0"
         unprivileged, options = config.get("unprivileged") in _ON, config.get("features", "")
         return ContainerKind(disk.storage, unprivileged, options, in_folder, has_nic=bool(nics(config)))
-    if config.get("arch", "x86_64") != "x86_64":
-        return None
+    return _vm_kind(config, disk) if config.get("arch", "x86_64") == "x86_64" else None
+
+
+def _vm_kind(config: Mapping[str, str], disk: Drive) -> VmKind:
     drives = {drive.key: drive for drive in hardware(config).drives}
     controller = controller_of(config, disk)
     if config.get("bios") == "ovmf" and controller in _NOT_IN_OVMF:
@@ -311,7 +314,9 @@ def _formats(config: Mapping[str, str], drives: Mapping[str, Drive]) -> Iterator
 
 def _small_drives(config: Mapping[str, str]) -> dict[str, Drive]:
     """Return the drives that Proxmox fills itself, by their names."""
-    names = {"tpmstate0": _TPM, "efidisk0": _EFI_DISK} if config.get("bios") == "ovmf" else {"tpmstate0": _TPM}
+    names = {"tpmstate0": _TPM}
+    if config.get("bios") == "ovmf":
+        names["efidisk0"] = _EFI_DISK
     drives = [drive for drive in hardware(config).drives if drive.storage]
     names |= {drive.key: _CLOUD_INIT for drive in drives if drive.made_anew}
     return {names[drive.key]: drive for drive in drives if drive.key in names}

@@ -60,7 +60,7 @@ class GuestNetwork:
         return len(self.ports) > 1
 
     def limited_to(self, macs: Collection[str]) -> GuestNetwork:
-        """Return it without the ports that have other addresses."""
+        """Return a copy of the network with only the ports whose MAC is in ``macs``."""
         ports = {node: port for node, port in self.ports.items() if port.mac in macs}
         new = {node: f"the plan announced no MAC address for it on {node}" for node in self.ports if node not in ports}
         return replace(self, ports=ports, left_out={**self.left_out, **new})
@@ -93,13 +93,16 @@ def _remembered(survey: TrialSurvey) -> set[str]:
 
     A guest that can't leave its node is shut down for that node's update, and will need its networks again.
     """
-    passed = [one for one in survey.earlier if one.what == "network" and one.outcome == Trial.PASSED]
+    passed = [result for result in survey.earlier if result.what == "network" and result.outcome == Trial.PASSED]
     if not passed:
         return set()
     uses = {sid: {*map(str, hardware(config).links)} for sid, config in survey.configured.items()}
-    named = {sid for one in passed for sid in one.guests if sid in uses}
-    covered = {name for sid in (*named, *survey.production) for name in uses[sid]}
-    without_guest = {one.subject for one in passed} - covered
+    named: set[str] = set()
+    for result in passed:
+        named |= uses.keys() & result.guests
+    without_guest = {result.subject for result in passed}
+    for sid in (*named, *survey.production):
+        without_guest -= uses[sid]
     return named | {sid for sid in uses if uses[sid] & without_guest}
 
 
@@ -119,40 +122,48 @@ class _Reading:
         self._places = {sid: nodes for sid, nodes in places.items() if sid not in untold}
 
     def network(self, link: NicLink) -> GuestNetwork | None:
-        """Return None if it is local to its guests' nodes."""
+        """Return the network of that bridge and VLAN; None if it is local to its guests' nodes."""
         bridged = self._bridged(link.bridge)
-        users = {sid: node for sid, node in self._homes.items() if link in self.hardware[sid].links}
-        if not (guests := {sid: node for sid, node in users.items() if node in bridged}):
+        guests, mtu = {}, 0
+        for sid, node in self._homes.items():
+            if link in self.hardware[sid].links and node in bridged:
+                guests[sid] = node
+                mtu = max(mtu, min(self.hardware[sid].links[link] or bridged[node], bridged[node]))
+        if not guests:
             return None
-        mtu = max(min(self.hardware[sid].links[link] or bridged[node], bridged[node]) for sid, node in guests.items())
-        ports, left_out = {}, {}
-        for node in (node for node in self._allowed if node in bridged):
-            if why := self._against_joining(node, link):
+        ports, left_out, unplugged = {}, {}, []
+        for node in self._allowed:
+            if node not in bridged:
+                unplugged.append(node)
+            elif why := self._against_joining(node, link):
                 left_out[node] = why
             else:
                 ports[node] = Port(self._mac(node, link), min(mtu, bridged[node]))
-        is_vlan = bool(link.vlan) or any(self._wiring[node].is_on_a_vlan(link.bridge) for node in guests.values())
-        on_one_node = len(set(guests.values())) == 1
-        meant_to_span = is_vlan and on_one_node and self._is_named(link) and not _kept_together(self._rules, guests)
+        meant_to_span = self._is_meant_to_span(link, guests)
         return GuestNetwork(
             link,
             mtu,
             guests,
             ports,
             places={self._places[sid] for sid in guests if sid in self._places},
-            unplugged=[node for node in self._allowed if node not in bridged],
+            unplugged=unplugged,
             left_out=left_out,
             mtu_is_set=any((link.bridge, mtu) in self.hardware[sid].mtus for sid in guests),
             meant_to_span=meant_to_span,
             gateways=_likely_gateways(self._survey, link, guests) if meant_to_span else (),
         )
 
+    def _is_meant_to_span(self, link: NicLink, guests: Mapping[str, str]) -> bool:
+        is_vlan = bool(link.vlan) or any(self._wiring[node].is_on_a_vlan(link.bridge) for node in guests.values())
+        on_one_node = len(set(guests.values())) == 1
+        return is_vlan and on_one_node and self._is_named(link) and not _kept_together(self._rules, guests)
+
     def _against_joining(self, node: str, link: NicLink) -> str:
         """Return why no test guest may join the network on that node; empty if one may."""
         wiring, avoided = self._wiring[node], self._survey.avoided_bridges
         if link.bridge in avoided:
             return f"test_guests.avoid_bridges names {link.bridge}"
-        if unknown := [name for name in avoided if not any(name in one.links for one in self._wiring.values())]:
+        if unknown := [name for name in avoided if not any(name in wired.links for wired in self._wiring.values())]:
             return f"test_guests.avoid_bridges names {unknown[0]}, which no node has; correct that name"
         if own := wiring.cut_off_by(*link):
             return f"a guest in this VLAN would cut off the interface {own} of {node}"

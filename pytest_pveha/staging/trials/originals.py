@@ -75,8 +75,8 @@ def _only_to_boot(survey: TrialSurvey, kind: Kind, node: str) -> Kind:
     defined = survey.defined
     if isinstance(kind, VmKind):
         kind = replace(kind, replicated_disks=False)
-    usable = [name for name, storage in defined.items() if storage.on(node) and storage.allocates]
-    usable = sorted(name for name in usable if _content(kind) in defined[name].content)
+    allocating = [name for name, storage in defined.items() if storage.on(node) and storage.allocates]
+    usable = sorted(name for name in allocating if _content(kind) in defined[name].content)
     if not usable or kind.storage not in defined or kind.storages.issubset(usable):
         return kind
     storage = next((name for name in usable if defined[name].type == defined[kind.storage].type), usable[0])

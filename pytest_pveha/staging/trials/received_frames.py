@@ -33,11 +33,11 @@ class ReceivedFrames:
         """Return the nodes that took part."""
         return [node for node in network.ports if node not in self.absent]
 
-    def passes(self, network: GuestNetwork, one: str, other: str, size: int = 1) -> bool:
+    def passes(self, network: GuestNetwork, node: str, other: str, size: int = 1) -> bool:
         """Return whether frames of at least that size passed between two nodes in both directions."""
-        if not {one, other} <= network.ports.keys():
+        if not {node, other} <= network.ports.keys():
             return False
-        here, there = network.ports[one].mac, network.ports[other].mac
+        here, there = network.ports[node].mac, network.ports[other].mac
         return min(self.sizes.get((here, there), 0), self.sizes.get((there, here), 0)) >= size
 
     def is_complete(self, network: GuestNetwork) -> bool:
@@ -78,7 +78,8 @@ def judge(
 
 def lost_by_move(results: Iterable[Trial], sid: str, home: str, target: str) -> list[str]:
     """Return the guest's networks that these results show to end between the two nodes."""
-    latest = {(one.subject, one.node): one for one in results if one.what == "network" and sid in one.guests}
+    of_guest = [result for result in results if result.what == "network" and sid in result.guests]
+    latest = {(result.subject, result.node): result for result in of_guest}
     cut_off = {place for place, result in latest.items() if result.peer}
     return sorted({name for name, _ in cut_off if ((name, home) in cut_off) != ((name, target) in cut_off)})
 
@@ -104,7 +105,7 @@ class _Case:
             return _Result(Trial.UNKNOWN, f"no test guest on another node exchanged frames with the one on {node}")
         if (mtu := network.ports[node].mtu) < network.mtu:
             return _Result(Trial.UNKNOWN, f"the bridge has an MTU of {mtu} on {node}, and guests have {network.mtu}")
-        return self._at_full_size(node, [one for one in peers[node] if network.ports[one].mtu == network.mtu])
+        return self._at_full_size(node, [peer for peer in peers[node] if network.ports[peer].mtu == network.mtu])
 
     def _silent(self, node: str, missed: Sequence[str], *, anywhere: bool) -> _Result:
         seen = f"frames don't pass between {node} and {', '.join(missed)}"
@@ -149,8 +150,8 @@ class _Case:
 
     def _missed(self, node: str, peers: Mapping[str, Sequence[str]]) -> list[str]:
         """Return the nodes that this one doesn't reach, without those that are more likely the cause."""
-        standing = {one: _Standing(len(peers[one]), one in self.network.guests.values()) for one in peers}
-        return [one for one in peers if one not in (node, *peers[node]) and standing[one] >= standing[node]]
+        standing = {name: _Standing(len(peers[name]), name in self.network.guests.values()) for name in peers}
+        return [name for name in peers if name not in (node, *peers[node]) and standing[name] >= standing[node]]
 
     def _lacks_only_this_vlan(self, node: str, peer: str) -> bool:
         """Return whether production has the VLAN only on the peer, with which the node shares another network."""

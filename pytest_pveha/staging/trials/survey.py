@@ -45,7 +45,7 @@ class TrialSurvey:
 
     @cached_property
     def configured(self) -> dict[str, dict[str, str]]:
-        """The same, with the guests that don't run."""
+        """The configuration of each guest that is no test guest, running or not."""
         return self.production | self._configs(running=False)
 
     def _configs(self, *, running: bool) -> dict[str, dict[str, str]]:
@@ -109,9 +109,9 @@ class TrialSurvey:
     def storages(self, node: str, content: str = "images") -> list[Defined]:
         """Return the node's active storages that take new volumes of that content, shared ones first."""
         active = self.active(node)
-        defined = self.defined.values()
-        usable = [one for one in defined if one.name in active and one.allocates and content in one.content]
-        return sorted(usable, key=lambda one: (not one.shared, one.name))
+        here = [storage for storage in self.defined.values() if storage.name in active]
+        usable = [storage for storage in here if storage.allocates and content in storage.content]
+        return sorted(usable, key=lambda storage: (not storage.shared, storage.name))
 
     def plain_guests(self, nodes: Sequence[str], storages: Sequence[str] = (), least: int = 0) -> list[OwnGuest]:
         """Return a plain VM for each of these nodes, with a number that is free now.

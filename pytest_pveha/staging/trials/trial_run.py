@@ -55,8 +55,8 @@ class TrialRun:
 
     @property
     def our_disk_boots(self) -> bool:
-        """Whether the run's other test guests have shown that. Clones of a template don't."""
-        return any(not one.guest.template for one in self._changes.of(Created) if one.sid not in self._guests)
+        """Whether another test guest of the run has booted from our own disk. A template's clones have their own."""
+        return any(not made.guest.template for made in self._changes.of(Created) if made.sid not in self._guests)
 
     def reserve(self, guests: Sequence[OwnGuest]) -> None:
         """Record guests that are about to be made. Their volumes aren't recorded, because a migration renames them."""
@@ -76,9 +76,8 @@ class TrialRun:
         if fitting := [guest for guest in guests if guest.sid not in absent]:
             self.reserve(fitting)
             batches = [Batch(guest, guest.node, self.run_id) for guest in fitting]
-            states = self.run(
-                "the test guests are created", {one: creation.building(self.site, one) for one in batches}
-            )
+            work = {batch: creation.building(self.site, batch) for batch in batches}
+            states = self.run("the test guests are created", work)
             absent |= {batch.guest.sid: str(state) for batch, state in states.items() if not state.done}
         return absent
 
@@ -88,7 +87,8 @@ class TrialRun:
         made = [guest for guest in guests if guest.sid not in absent]
         starts = {Batch(guest, guest.node, self.run_id): [(guest.tool, "start", guest.number)] for guest in made}
         for batch, state in self.run("the test guests are started", starts).items():
-            if why := self.silence(batch.guest, batch.node) if state.done else str(state):
+            why = self.silence(batch.guest, batch.node) if state.done else str(state)
+            if why:
                 absent[batch.guest.sid] = why
         return absent
 
