@@ -118,7 +118,12 @@ class Partition(Fault):
         return DeadMan.on_every(*(Undo(name, script) for name in (*self.cut_off, *self.rest)))
 
     def inject(self, observer: Observer) -> None:
-        for name in (*self.cut_off * (self.direction != "out"), *self.rest * (self.direction != "in")):
+        dropping: list[str] = []
+        if self.direction != "out":
+            dropping += self.cut_off
+        if self.direction != "in":
+            dropping += self.rest
+        for name in dropping:
             traffic = [self._traffic(name)]
             traffic += [rules.TrafficFilter((self.device,), tcp=self.port)] if self.device else []
             rules.add(observer.site.nodes[name], self.tag, *traffic, deadline=observer.site.clock.deadline(READ))

@@ -100,7 +100,8 @@ def check_reset(observer: Observer, node: Node) -> None:
         elif (own := own_bmc(observer, node)).verdict != "yes":
             why = own.saw
     elif node.pdu is not None:
-        why = "its PDU says that its outlets are off, so they are another machine's" * (node.pdu.state() == "off")
+        if node.pdu.state() == "off":
+            why = "its PDU says that its outlets are off, so they are another machine's"
     elif node.operator is None and not takes_sysrq(observer, node):
         raise RuledOut(
             f"{node.name} could not be reset: it has no bmc, pdu or operator in the inventory, and its kernel takes "

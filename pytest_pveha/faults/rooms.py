@@ -148,7 +148,8 @@ class RoomPowerCut(Fault):
             command = bmc_of(site.nodes[name]).from_a_node(f"{kept}.{name}", site.clock.deadline(BMC))
             at_bmcs[name] = command.on
             secrets.append((name, command.secret))
-            checks += [command.status] * bool(command.status)
+            if command.status:
+                checks.append(command.status)
         return _by_others(observer, self.nodes, [*script, *on_until_back(at_bmcs)], secrets, checks)
 
     def watching(self, observer: Observer) -> AbstractContextManager[None]:
@@ -546,7 +547,9 @@ class SwitchLoss(Fault):
             if self.device and corosync.device_state(node) == "Connected":
                 return no(f"{name} is still connected to the quorum device")
         observer.look()
-        lost = [f"link {link}" for link in self.links] + ["the quorum device"] * bool(self.device)
+        lost = [f"link {link}" for link in self.links]
+        if self.device:
+            lost.append("the quorum device")
         return yes(f"{', '.join(lost)} of {', '.join(self.nodes)} is down, as without {self.switch}")
 
     def heal(self, observer: Observer) -> None:
@@ -594,7 +597,8 @@ def outward_only(hosts: Iterable[str]) -> tuple[str, ...]:
     outward = []
     for host in sorted(hosts):
         with suppress(ValueError):
-            outward += [host] * (not ip_address(host).is_loopback)
+            if not ip_address(host).is_loopback:
+                outward.append(host)
     return tuple(outward)
 
 

@@ -160,16 +160,23 @@ def _chains(tag: str, traffic: Sequence[TrafficFilter]) -> list[tuple[str, ...]]
             continue
         commands.append((tool, "-w", "-N", tag))
         for part in parts:
-            into = _match(part.ports(leaving=False))
             for address in _families(part.addresses)[version]:
-                commands += [(tool, "-w", "-A", tag, "-s", address, *into, "-j", "DROP")] * part.incoming
-                commands += [
-                    (tool, "-w", "-A", tag, "-d", address, *_match(ports), "-j", "DROP" if drops else "RETURN")
-                    for ports, drops in _verdicts(part, leaving=True) * part.leaves
-                ]
-        commands += [(tool, "-w", "-I", "INPUT", "-j", tag)] * any(part.incoming for part in parts)
-        commands += [(tool, "-w", "-I", "OUTPUT", "-j", tag)] * any(part.leaves for part in parts)
+                commands += [(tool, "-w", "-A", tag, *rule) for rule in _iptables_rules(part, address)]
+        if any(part.incoming for part in parts):
+            commands.append((tool, "-w", "-I", "INPUT", "-j", tag))
+        if any(part.leaves for part in parts):
+            commands.append((tool, "-w", "-I", "OUTPUT", "-j", tag))
     return commands
+
+
+def _iptables_rules(traffic: TrafficFilter, address: str) -> list[tuple[str, ...]]:
+    rules = []
+    if traffic.incoming:
+        rules.append(("-s", address, *_match(traffic.ports(leaving=False)), "-j", "DROP"))
+    if traffic.leaves:
+        for ports, drops in _verdicts(traffic, leaving=True):
+            rules.append(("-d", address, *_match(ports), "-j", "DROP" if drops else "RETURN"))
+    return rules
 
 
 def _match(ports: Ports | None) -> tuple[str, ...]:

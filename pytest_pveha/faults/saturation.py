@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from functools import partial
-from typing import NoReturn
+from typing import NamedTuple, NoReturn
 
 from pytest_pveha.clock import READ, SECOND
 from pytest_pveha.errors import RuledOut, SiteError, UsageError
@@ -67,11 +67,18 @@ STAGGER = 0.5
 Nics = tuple[tuple[str, float], ...]
 """NICs, each with its Mbit/s."""
 
-Stream = tuple[str, str, str, bool, Nics]
-"""A node, the node that it sends to, that one's address, whether it is ``known_by_file``, and its NICs on the way."""
-
 Counters = dict[str, tuple[int, dict[str, int]]]
 """Node → when it was asked (mono ns), and the bytes that each of its links had received."""
+
+
+class Stream(NamedTuple):
+    """The load from one node to another. The last three fields describe the receiver."""
+
+    sender: str
+    receiver: str
+    address: str
+    known_by_file: bool
+    nics: Nics
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +106,7 @@ class Saturation(Fault):
     network: str
     """``migration`` or ``storage``."""
     streams: tuple[Stream, ...]
+    """Healing must not read them, because a plan from the journal has plain tuples here."""
     ids: tuple[tuple[str, int], ...]
     """The corosync id of every node of the cluster."""
     timeouts: tuple[float, float, float]
@@ -117,20 +125,24 @@ class Saturation(Fault):
         return ""
 
     def preflight(self, observer: Observer) -> None:
-        for name, peer, address, by_file, nics in self.streams:
-            if not any(speed for _, speed in nics):
+        senders = Counter((stream.receiver, stream.nics) for stream in self.streams)
+        for stream in self.streams:
+            name, peer, address = stream.sender, stream.receiver, stream.address
+            speeds = [speed for _, speed in stream.nics if speed]
+            if not speeds:
                 raise RuledOut(
                     f"{peer} doesn't report the speed of its NIC with {address}, as with virtio or Open vSwitch, so "
                     f"nobody could tell when the {self.network} network is full"
                 )
-            most = STREAM * STREAMS[1] * sum((to, ports) == (peer, nics) for _, to, _, _, ports in self.streams)
-            if most < (slowest := min(speed for _, speed in nics if speed)) * FULL / 100:
+            most = STREAM * STREAMS[1] * senders[peer, stream.nics]
+            slowest = min(speeds)
+            if most < slowest * FULL / 100:
                 raise RuledOut(
                     f"{peer} has {slowest / 1000:g} Gbit/s in the {self.network} network, and we can count on SSH "
                     f"from the other nodes for only {most / 1000:g}"
                 )
             with _refusing(self.network):
-                why = migration.refusals(observer.site.nodes[name], {peer: (address, by_file)})[peer]
+                why = migration.refusals(observer.site.nodes[name], {peer: (address, stream.known_by_file)})[peer]
             if why and self.network == STORAGE:  # Proxmox VE needs no SSH there
                 raise RuledOut(f"the storage network is filled over SSH, and {name} can't log in at {address} ({why})")
             if why:
@@ -157,16 +169,16 @@ class Saturation(Fault):
             )
 
     def inject(self, observer: Observer) -> None:
-        site, receivers = observer.site, [peer for _, peer, *_ in self.streams]
+        site, receivers = observer.site, [stream.receiver for stream in self.streams]
 
         def start(stream: Stream, late: float) -> None:
-            name, peer, address, by_file, nics = stream
             limit = ("timeout", str(math.floor(self.seconds - late)))
-            login = migration.ssh_to(peer, address, "Compression=no", "ControlPath=none", by_file=by_file)
+            options = "Compression=no", "ControlPath=none"
+            login = migration.ssh_to(stream.receiver, stream.address, *options, by_file=stream.known_by_file)
             line = detached(quote(*limit, "nice", *login, *limit, "wc", "-c", "#", self.tag), "/dev/zero")
-            wanted = math.ceil(max(speed for _, speed in nics) / STREAM)
+            wanted = math.ceil(max(speed for _, speed in stream.nics) / STREAM)
             lines = [line] * min(max(wanted, STREAMS[0]), STREAMS[1])
-            site.nodes[name].act(site.clock.deadline(READ), "sh", "-c", all_of(*lines))
+            site.nodes[stream.sender].act(site.clock.deadline(READ), "sh", "-c", all_of(*lines))
 
         delays = [STAGGER * receivers[:number].count(peer) for number, peer in enumerate(receivers)]
         began = site.clock.now().mono
@@ -174,7 +186,8 @@ class Saturation(Fault):
             for late, stream in sorted(zip(delays, self.streams, strict=True)):
                 # this thread waits, so that no sender starts after an interrupted run has healed
                 site.clock.sleep_until(began + round(late * SECOND))
-                tasks.callback(site.clock.spawn(f"load-{stream[0]}-{stream[2]}", partial(start, stream, late)).join)
+                task = site.clock.spawn(f"load-{stream.sender}-{stream.address}", partial(start, stream, late))
+                tasks.callback(task.join)
 
     def took_effect(self, observer: Observer) -> Answer:
         """Whether all senders run, and the receivers' NICs count the load. Whether it filled them shows at the end."""
@@ -182,7 +195,7 @@ class Saturation(Fault):
         observer.site.clock.sleep(1.0)
         observer.look()
         least = min(self._loads(before, self._counters(observer)), key=lambda load: load.share)
-        for name in dict.fromkeys(name for name, *_ in self.streams):
+        for name in dict.fromkeys(stream.sender for stream in self.streams):
             if not self._sends(observer, name):
                 return no(f"{name} doesn't send")
         return (yes if least.share >= FLOWS else no)(_in_words(least))
@@ -219,13 +232,13 @@ class Saturation(Fault):
             return (asked + clock.now().mono) // 2, received
 
         with one_pass(clock):  # so that all nodes are asked at the same time
-            return observer.site.nodes.named(dict.fromkeys(peer for _, peer, *_ in self.streams)).each(read)
+            return observer.site.nodes.named(dict.fromkeys(stream.receiver for stream in self.streams)).each(read)
 
     def _loads(self, before: Counters, now: Counters) -> list[NicLoad]:
         """Return the fullest NIC of each way into a receiver. A switch may send all to one member of a bond."""
         senders: dict[tuple[str, Nics], list[str]] = {}
-        for name, peer, _, _, nics in self.streams:
-            senders.setdefault((peer, nics), []).append(name)
+        for stream in self.streams:
+            senders.setdefault((stream.receiver, stream.nics), []).append(stream.sender)
         loads = []
         for (peer, nics), names in senders.items():
             (began, old), (ended, new) = before[peer], now[peer]
@@ -315,11 +328,12 @@ def streams_in(networks: list[dict[str, str]], nodes: Nodes, wired: Mapping[str,
         ports = {name: nics_to(name, addresses[names[at - 1]]) for at, name in enumerate(names) if len(names) > 1}
         speeds = {name: max((speed for _, speed in nics), default=0.0) for name, nics in ports.items()}
         if new := [name for name in reversed(ports) if (name, ports[name]) not in seen]:
-            busy = Counter(peer for _, peer, *_ in streams)
-            *_, peer = min((speeds[name], busy[name], at, name) for at, name in enumerate(new))
+            busy = Counter(stream.receiver for stream in streams)
+            peer = min(new, key=lambda name: (speeds[name], busy[name]))
             senders = sorted((name for name in names if name != peer), key=speeds.__getitem__, reverse=True)[:SENDERS]
             by_file = migration.known_by_file(nodes[peer])
-            streams += [(name, peer, addresses[peer], by_file, nics_to(peer, addresses[name])) for name in senders]
+            for name in senders:
+                streams.append(Stream(name, peer, addresses[peer], by_file, nics_to(peer, addresses[name])))
         seen.update(ports.items())
     return tuple(streams)
 

@@ -240,8 +240,9 @@ def _up(observer: Observer, name: str) -> Answer:
     if not view.membership.online.get(name):
         return no(f"{name} is no member{_switched_off(observer, name)}")
     if system.state(observer.site.nodes[name]) == system.STOPPING:
-        left = ", ".join(_holding(view.manager, name))
-        return no(f"{name} is still going down" + f", and waits for {left} to migrate or stop" * bool(left))
+        if left := ", ".join(_holding(view.manager, name)):
+            return no(f"{name} is still going down, and waits for {left} to migrate or stop")
+        return no(f"{name} is still going down")
     state = view.manager.nodes.get(name)
     if state not in IN_SERVICE:
         return no(f"HA calls {name} {state}")

@@ -210,7 +210,9 @@ class SwitchPulled(Fault):
             ]
             hint = f"; link {', '.join(instead)} is down instead: is it the wrong switch?" if instead else ""
             return no(f"{up[0]}{hint}")
-        lost = [f"link {link}" for link in self.links] + ["the quorum device"] * self.device
+        lost = [f"link {link}" for link in self.links]
+        if self.device:
+            lost.append("the quorum device")
         bounds = observer.change(f"switch/{self.switch}")
         return yes(f"{', '.join(lost)} of {', '.join(self.nodes)} is down, as without {self.switch}", bounds)
 

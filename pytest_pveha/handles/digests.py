@@ -80,7 +80,8 @@ def digested(values: Mapping[str, str], file: str = "") -> dict[str, str]:
             if not _SECRET.search(_HARMLESS.sub("", comment if is_public else f"{key} {line}")):
                 hashed.append(line)
         rest = "\n".join(hashed)
-        found[key] = showing(_hash(rest) + PARTIAL * (rest != value), shown, _hash(value))
+        digest = _hash(rest) if rest == value else _hash(rest) + PARTIAL
+        found[key] = showing(digest, shown, _hash(value))
     return found
 
 
@@ -103,4 +104,6 @@ def _lacking(lines: tuple[str, ...], others: tuple[str, ...]) -> list[str]:
 
 
 def _quoted(lines: list[str]) -> str:
-    return ", ".join([*lines[:QUOTED], *["…"] * (len(lines) > QUOTED)]) or "none"
+    if len(lines) > QUOTED:
+        lines = [*lines[:QUOTED], "…"]
+    return ", ".join(lines) or "none"

@@ -244,7 +244,10 @@ class Sentinel:
         quorum = not view.membership.quorate and not meant
         if lost:
             meant_for = f"the fault was meant to take down {_names(reaches)}"
-            raise harm_seen(*(NODE_LOST(node, meant_for) for node in lost), *[QUORUM_LOST()] * quorum)
+            findings = [NODE_LOST(node, meant_for) for node in lost]
+            if quorum:
+                findings.append(QUORUM_LOST())
+            raise harm_seen(*findings)
         if quorum and not self._undecided(reaches):
             raise harm_seen(QUORUM_LOST())
         if not quorum:

@@ -27,7 +27,7 @@ class NextIdPolicy:
     @property
     def hint(self) -> str:
         """What to add to a message about too few free numbers."""
-        return " (the datacenter option next-id allows no number twice)" * self.unique
+        return " (the datacenter option next-id allows no number twice)" if self.unique else ""
 
 
 def policy(cluster: Cluster) -> NextIdPolicy:

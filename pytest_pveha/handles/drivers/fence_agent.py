@@ -179,16 +179,17 @@ class AgentPower(PowerOnly):
         """Return whether the machine has power. With several outlets, it has if any of them is on."""
         self._check_metadata(deadline)
         asked = self._clock.now()
-        lit, errors = list[str](), list[SiteError]()
+        powered, errors = [], []
         for plug, head in zip(self._plugs or [""], self._calls("status"), strict=True):
             try:
-                lit += [plug] * (self._act("status", head, deadline, good=(0, OFF)) != OFF)
+                if self._act("status", head, deadline, good=(0, OFF)) != OFF:
+                    powered.append(plug)
             except SiteError as error:
                 errors.append(error)
-        if errors and not lit:
+        if errors and not powered:
             raise errors[0]
-        dark = tuple(plug for plug in self._plugs if plug not in lit) if len(self._plugs) > 1 else ()
-        return PowerReading(bool(lit), asked, self._clock.now(), self.program, dark)
+        dark = tuple(plug for plug in self._plugs if plug not in powered) if len(self._plugs) > 1 else ()
+        return PowerReading(bool(powered), asked, self._clock.now(), self.program, dark)
 
     fresh_power_state = power_state
 
@@ -207,7 +208,8 @@ class AgentPower(PowerOnly):
                     self._act(action, head, self._clock.deadline(max(self._timeout, deadline.remaining())))
                     break
                 except SiteError as error:
-                    errors += [error] * (not left)
+                    if left == 0:
+                        errors.append(error)
         if errors:
             raise errors[0]
 

@@ -242,7 +242,8 @@ def _probes(
         given = asked or (probe and probe.tcp)
         pace = {key: f"{seconds:.3f} s" for key in ("timeout", "every") if (seconds := getattr(given, key, None))}
         if asked:
-            url = f"http{'s' * (tls and speaks_tls(inventory.model, probe))}://127.0.0.1:{port}/"
+            scheme = "https" if tls and speaks_tls(inventory.model, probe) else "http"
+            url = f"{scheme}://127.0.0.1:{port}/"
             probes.append({"http": {"url": url, **pace, **({"contains": probe.text} if probe.text else {})}})
         else:
             probes.append({"tcp": {"host": "127.0.0.1", "port": port, **pace}})

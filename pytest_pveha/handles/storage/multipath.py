@@ -173,8 +173,9 @@ def read(node: Node, deadline: Deadline | None = None, *, lvm: bool = False, for
     Raises:
         ProtocolError: a tool's answer is invalid, or the node has multipath devices and multipathd doesn't answer.
     """
-    more = [nvme.FILES, _MANAGED] * for_checks
-    answers = node.ask_all(deadline, _DISKS, _SESSIONS, _MAPS, _POLLING, *[_VOLUMES] * lvm, *more)
+    of_lvm = [_VOLUMES] if lvm else []
+    of_checks = [nvme.FILES, _MANAGED] if for_checks else []
+    answers = node.ask_all(deadline, _DISKS, _SESSIONS, _MAPS, _POLLING, *of_lvm, *of_checks)
     disks, sessions = _Disks(node.name, answers.of(_DISKS)), answers.of(_SESSIONS)
     by_disk = {disk: session for session in sessions for disk in session.disks}
     luns: list[Lun] = []
@@ -301,7 +302,8 @@ class _Disks:
             self._parents.setdefault(name, set()).update(filter(None, [parent]))
             if kind == "disk" and not parent:
                 self.whole[name] = (wwn, transport)
-            roots += [name] * (mounted == "/")
+            if mounted == "/":
+                roots.append(name)
             # LVM calls it GROUP-VOLUME, and doubles the dashes in both
             if kind == "lvm" and (group := re.match(r"/dev/mapper/((?:[^-]|--)+)-", path)):
                 volumes.append((group[1].replace("--", "-"), f"/dev/{parent}"))

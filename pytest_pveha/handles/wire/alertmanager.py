@@ -97,8 +97,12 @@ class Alertmanager:
     def _get(self) -> tuple[int, bytes]:
         parts, hold = urlsplit(self.url), Hold()
         address = Address(*server(self.url), transport_of(self.clock))
-        query = [("filter", matcher) for matcher in self.matchers] + [("receiver", self.receiver)] * bool(self.receiver)
-        path = f"{parts.path.rstrip('/')}/api/v2/alerts{'?' * bool(query)}{urlencode(query)}"
+        query = [("filter", matcher) for matcher in self.matchers]
+        if self.receiver:
+            query.append(("receiver", self.receiver))
+        path = f"{parts.path.rstrip('/')}/api/v2/alerts"
+        if query:
+            path += f"?{urlencode(query)}"
         headers = {"Host": parts.netloc, "Connection": "close", **self._login()}
         try:
             with (

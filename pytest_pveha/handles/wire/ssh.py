@@ -561,11 +561,11 @@ def _private_key(path: Path) -> paramiko.PKey:
 def _loaded(path: Path) -> paramiko.PKey:
     """Return the private key in the file. paramiko would take a byte-order mark for part of the first line."""
     raw = path.read_bytes()
-    text = io.StringIO(raw.decode("utf-8-sig", errors="replace"))
-    for kind in paramiko.key_classes if raw.startswith(codecs.BOM_UTF8) else ():
-        with contextlib.suppress(paramiko.SSHException):
-            text.seek(0)
-            return kind.from_private_key(text)
+    if raw.startswith(codecs.BOM_UTF8):
+        text = raw.decode("utf-8-sig", errors="replace")
+        for kind in paramiko.key_classes:
+            with contextlib.suppress(paramiko.SSHException):
+                return kind.from_private_key(io.StringIO(text))
     return paramiko.PKey.from_path(path)
 
 

@@ -51,7 +51,9 @@ def get_page(url: str, clock: Clock, deadline: Deadline, *, with_body: bool = Tr
     parts, hold, certificate = urlsplit(url), Hold(), b""
     host, port = server(url)
     address = Address(at or host, port, transport_of(clock))
-    path = f"{parts.path or '/'}{'?' * bool(parts.query)}{parts.query}"
+    path = parts.path or "/"
+    if parts.query:
+        path += f"?{parts.query}"
     try:
         with (
             clock.guard(deadline, hold.sever, peers=[address.port]),

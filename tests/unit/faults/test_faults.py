@@ -31,7 +31,7 @@ from pytest_pveha.faults.pulled_cords import CordPulled
 from pytest_pveha.faults.rooms import FeedCut, RoomCut, RoomPowerCut, SwitchLoss
 from pytest_pveha.faults.safety.dead_man import Armed, DeadMen
 from pytest_pveha.faults.safety.session import _arm, _warn_of_few_dead_men
-from pytest_pveha.faults.saturation import Saturation
+from pytest_pveha.faults.saturation import Saturation, Stream
 from pytest_pveha.faults.shutdown import CleanPowerOff, CleanReboot
 from pytest_pveha.faults.slow_network import SlowNetwork
 from pytest_pveha.faults.storage import StorageCut
@@ -65,8 +65,8 @@ SAMPLES: tuple[Fault, ...] = (
         (("n1", (("eno1", 5405, True, (("10.0.0.2", 5405),)),)),), (("n1", 1), ("n2", 2)), (3000, 750, 1500), 20.0,
     ),
     Saturation(
-        "pveha-0a1b2c3d-saturation-1", ("n1",), "migration", (("n1", "n2", "10.0.0.2", True, (("eno1", 1000.0),)),),
-        (("n1", 1), ("n2", 2)), (3000, 750, 1500), 40.0,
+        "pveha-0a1b2c3d-saturation-1", ("n1",), "migration",
+        (Stream("n1", "n2", "10.0.0.2", True, (("eno1", 1000.0),)),), (("n1", 1), ("n2", 2)), (3000, 750, 1500), 40.0,
     ),
     QdeviceLoss("pveha-0a1b2c3d-qdevice-loss-1", ("n1", "n2"), "10.0.9.9", 5403),
     KernelCrash("pveha-0a1b2c3d-crash-1", "n1", returns=True),

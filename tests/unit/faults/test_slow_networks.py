@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from pytest_pveha.errors import Inconclusive, PreflightRefused, RuledOut, UsageError
 from pytest_pveha.faults import saturation
-from pytest_pveha.faults.saturation import Saturation, streams_in
+from pytest_pveha.faults.saturation import Saturation, Stream, streams_in
 from pytest_pveha.faults.slow_network import SlowNetwork, excess, impairment
 from pytest_pveha.handles.cluster.ring_stats import LinkStats, Timeouts
 from pytest_pveha.handles.guests.guest import Nodes
@@ -129,7 +129,8 @@ def test_a_link_that_ssh_cannot_fill_is_not_tried(
 ) -> None:
     """The test would end as not proven, night after night."""
     monkeypatch.setattr(saturation.migration, "refusals", lambda node, peers: dict.fromkeys(peers, ""))
-    streams = tuple((f"n{number}", "n9", "10.0.0.9", True, (("eno1", 1000.0 * gbits),)) for number in range(senders))
+    nics = (("eno1", 1000.0 * gbits),)
+    streams = tuple(Stream(f"n{number}", "n9", "10.0.0.9", True, nics) for number in range(senders))
     observer = SimpleNamespace(site=SimpleNamespace(nodes={name: None for name, *_ in streams}))
     with nullcontext() if fills else pytest.raises(RuledOut, match=f"n9 has {gbits} Gbit/s"):
         Saturation("tag", ("n1",), "storage", streams, (), (3125, 781, 1562), 40.0).preflight(observer)
