@@ -19,6 +19,7 @@ import logging
 import os
 import re
 import threading
+from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime
@@ -52,6 +53,8 @@ def _reject_constant(name: str) -> NoReturn:
 _DECODER: Final = json.JSONDecoder(parse_constant=_reject_constant)
 _ENCODER: Final = json.JSONEncoder(sort_keys=True, separators=(",", ":"), ensure_ascii=False, allow_nan=False)
 _UTC: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z\Z", re.ASCII)
+_verified: Final[deque[tuple[str, str]]] = deque(maxlen=16)
+"""The first ``prev`` and the digest of the journals that were verified last. A run's end reads its own five times."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -383,6 +386,9 @@ def _parse_chain(path: Path, whole: bytes, last: Line | None) -> list[Line]:
     """Parse complete lines that follow ``last``, and verify their sequence, hash chain and order in time."""
     lines: list[Line] = []
     prev = FIRST if last is None else digest(last.encode())
+    identity = prev, digest(whole)
+    if identity in _verified:
+        return [_verified_line(encoded) for encoded in whole.split(b"\n")[:-1]]
     for number, encoded in enumerate(whole.split(b"\n")[:-1], start=1):
         line = _parse_line(path, number, encoded)
         expected = 0 if last is None else last.seq + 1
@@ -394,7 +400,15 @@ def _parse_chain(path: Path, whole: bytes, last: Line | None) -> list[Line]:
             _refuse(path, number, "its time is before that of the line above")
         lines.append(line)
         last, prev = line, digest(encoded)
+    _verified.append(identity)
     return lines
+
+
+def _verified_line(encoded: bytes) -> Line:
+    """Parse a line that has passed ``_parse_line`` before."""
+    value = _DECODER.decode(encoded.decode("utf-8"))
+    del value["sum"]
+    return Line(**value)
 
 
 def _parse_line(path: Path, number: int, encoded: bytes) -> Line:

@@ -340,3 +340,18 @@ def test_missing_fields_are_named() -> None:
     """The model says what a line of a kind lacks."""
     assert KINDS["fault.close"].missing({"fault": "f"}) == ["outcome"]
     assert all(model.missing(dict.fromkeys(model.required())) == [] for model in KINDS.values())
+
+
+def test_a_second_reading_shares_nothing_with_the_first(tmp_path: Path) -> None:
+    """Only the same bytes after the same line count as verified, and each reader gets lines of its own."""
+    path = tmp_path / "j"
+    content = written(path, ["x", "y"])
+    first = read(path)
+    assert read(path) == first
+    first[0].data.clear()
+    assert read(path)[0].data == {"text": "x"}
+    with pytest.raises(EvidenceError, match=r"j:1: seq is 0"):
+        read(path, after=first[1])
+    path.write_bytes(content.replace(b'"text":"y"', b'"text":"Y"'))
+    with pytest.raises(EvidenceError, match=r"j:2: the line was changed"):
+        read(path)
