@@ -13,7 +13,9 @@ import ssl
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from functools import lru_cache
 from http.server import BaseHTTPRequestHandler
+from itertools import chain
 from logging import getLogger
 from typing import Any, cast
 from urllib.parse import parse_qsl, urlsplit
@@ -126,6 +128,12 @@ class HttpsServer:
         return sock
 
 
+@lru_cache(maxsize=64)
+def _decoded(field: str) -> list[tuple[str, str]]:
+    """Return the key and value of a form's field, if it has any. A run sends the same script thousands of times."""
+    return parse_qsl(field, keep_blank_values=True)
+
+
 class _Handler(BaseHTTPRequestHandler):
     """One connection's requests, one after the other."""
 
@@ -188,7 +196,7 @@ class _Handler(BaseHTTPRequestHandler):
                 with contextlib.suppress(ValueError, AttributeError):  # what is no object has no parameters
                     params |= {key: str(value) for key, value in json.loads(body).items()}
             else:
-                for key, value in parse_qsl(body, keep_blank_values=True):
+                for key, value in chain.from_iterable(map(_decoded, body.split("&"))):
                     # an array comes as its key again and again; PVE joins them with NUL as well (AnyEvent.pm)
                     params[key] = f"{params[key]}\0{value}" if key in params else value
         token = self._headers.get("x-auth-token", "")
