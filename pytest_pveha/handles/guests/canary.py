@@ -22,7 +22,7 @@ import hashlib
 import re
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 from pytest_pveha.clock import Deadline, Instant
 from pytest_pveha.errors import ProtocolError
@@ -88,8 +88,7 @@ class WriterStatus:
     answered_at: Instant
 
 
-@dataclass(frozen=True, slots=True)
-class Write:
+class Write(NamedTuple):
     """A line of the ledger. Its times are the guest's uptime in ns, up to 10 ms too low."""
 
     number: int
@@ -190,26 +189,16 @@ def parse(text: str, offset: int = 0, before: str = "0") -> list[Write]:
         match = _LINE.fullmatch(row)
         if match is None:
             continue
+        number, incarnation, begun, wall, ack, written = match.groups()
         body = row.rpartition(" ")[0]
-        own = hashlib.sha256(f"{before} {body}".encode()).hexdigest()
-        ack = None if match["ack"] == "-" else nanoseconds(match["ack"])
-        writes.append(
-            Write(
-                int(match["number"]),
-                match["inc"],
-                nanoseconds(match["begun"]),
-                int(match["wall"]),
-                ack,
-                match["hash"],
-                own == match["hash"],
-                offset,
-            )
-        )
-        before = match["hash"]
+        linked = hashlib.sha256(f"{before} {body}".encode()).hexdigest() == written
+        synced = None if ack == "-" else nanoseconds(ack)
+        writes.append(Write(int(number), incarnation, nanoseconds(begun), int(wall), synced, written, linked, offset))
+        before = written
     return writes
 
 
 def nanoseconds(text: str) -> int:
     """Convert seconds with two decimals, as in /proc/uptime, to exact nanoseconds."""
     whole, _, part = text.partition(".")
-    return (int(whole) * 100 + int(f"{part:0<2}")) * CENTI
+    return int(whole + part.ljust(2, "0")) * CENTI

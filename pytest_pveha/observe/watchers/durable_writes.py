@@ -50,22 +50,22 @@ class DurableWrites:
         Returns:
             Summaries for the journal: one for each incarnation, and one without writes if there are none.
         """
-        writes = parse(text, self.size, self._head)
+        durable = _with_acknowledgements(parse(text, self.size, self._head))
         by_incarnation: dict[str, list[tuple[Write, int | None]]] = {}
-        for pair in _with_acknowledgements(writes):
+        for pair in durable:
             by_incarnation.setdefault(pair[0].incarnation, []).append(pair)
         summaries = [
             self._summary(incarnation, pairs, mine=incarnation == state.incarnation)
             for incarnation, pairs in by_incarnation.items()
         ]
-        self._add(text, writes)
+        self._add(text, durable)
         return summaries or [self._nothing_new(state)]
 
     @classmethod
     def of(cls, text: str) -> DurableWrites:
         """Return the durable writes of a whole ledger."""
         writes = cls()
-        writes._add(text, parse(text))
+        writes._add(text, _with_acknowledgements(parse(text)))
         return writes
 
     def stalled(self, state: WriterStatus) -> bool:
@@ -92,8 +92,7 @@ class DurableWrites:
             kept_ack=kept_ack,
         )
 
-    def _add(self, text: str, writes: Sequence[Write]) -> None:
-        pairs = _with_acknowledgements(writes)
+    def _add(self, text: str, pairs: Sequence[tuple[Write, int | None]]) -> None:
         if not pairs:
             return
         last = pairs[-1][0]

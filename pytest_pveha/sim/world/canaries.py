@@ -9,6 +9,8 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from functools import lru_cache
+from operator import itemgetter
 from typing import TYPE_CHECKING, Final
 from uuid import NAMESPACE_OID, uuid5
 
@@ -161,7 +163,7 @@ class Canaries:
 
     def _incarnation(self, guest: Guest, process: GuestProcess) -> str:
         """Return what tells the guest's lives apart: a VM's boot id, or a container's first process."""
-        boot = uuid5(NAMESPACE_OID, f"{self._world.spec.seed}/{guest.vmid}/{process.booted_at}")
+        boot = _boot_id(f"{self._world.spec.seed}/{guest.vmid}/{process.booted_at}")
         return f"{boot}:{_LONG_AGO + process.booted_at // _CENTI if guest.kind == 'ct' else 2}"
 
     def _uptime(self, process: GuestProcess, at: int | None = None) -> str:
@@ -262,7 +264,7 @@ class Canaries:
         hung = [*self._storages.stalls(guest), *self._storages.refusals(guest)]
         hung = self._world.points.ask("write_stalls", hung, guest, writer.process)
         done = begun + takes
-        for since, until in sorted(hung, key=lambda span: span[0]):
+        for since, until in sorted(hung, key=itemgetter(0)):
             if since > done or (until is not None and until <= begun):
                 continue
             if until is None or until > self._world.timeline.now:
@@ -317,6 +319,11 @@ class Canaries:
             facts |= {"writes": len(lost), "span": lost[-1] - since}
             facts |= {"read_writes": len(read_back), "read_span": max(read_back, default=since) - since}
             self._world.truth("ledger_cut", facts)
+
+
+@lru_cache(maxsize=1024)
+def _boot_id(name: str) -> str:
+    return str(uuid5(NAMESPACE_OID, name))
 
 
 def _text(disk: CanaryFolder) -> str:
