@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import os
 import subprocess
 from functools import cache
 from pathlib import Path
@@ -11,7 +12,7 @@ from typing import Final
 COMMIT: Final = "COMMIT"
 """The file in the package in which a wheel or a source archive keeps its commit."""
 
-_CODE: Final = frozenset({".py", ".sh", ".pl", ".j2", ".css", ".toml"})
+_CODE: Final = (".py", ".sh", ".pl", ".j2", ".css", ".toml")
 _DIGITS: Final = 12
 
 
@@ -40,10 +41,17 @@ def commit(package: Path) -> str:
 
 def checksum(package: Path) -> str:
     """Return a checksum of the package and its suites. A clone and its wheel have the same one."""
-    files = {path.relative_to(package): path for path in package.rglob("*")}
+    files = {path.relative_to(package): path for path in _code_in(package)}
     if not (package / "suites").is_dir():
-        files |= {path.relative_to(package.parent): path for path in (package.parent / "suites").rglob("*")}
+        files |= {path.relative_to(package.parent): path for path in _code_in(package.parent / "suites")}
     whole = hashlib.sha256()
-    for name in sorted(name for name in files if name.suffix in _CODE and files[name].is_file()):
+    for name in sorted(files):
         whole.update(bytes(name) + b"\0" + hashlib.sha256(files[name].read_bytes()).digest())
     return whole.hexdigest()[:_DIGITS]
+
+
+def _code_in(top: Path) -> list[Path]:
+    paths = []
+    for folder, _, names in os.walk(top):
+        paths += [Path(folder, name) for name in names if name.endswith(_CODE)]
+    return [path for path in paths if path.is_file()]
