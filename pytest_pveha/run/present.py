@@ -29,7 +29,7 @@ from pytest_pveha.run.forecast.outlook import outlook
 from pytest_pveha.run.found_guests import is_test_guest, keeps_running, with_found_guests
 from pytest_pveha.run.gate import shared_checks
 from pytest_pveha.run.interlock_check import INTERLOCK
-from pytest_pveha.run.read_only import unrecorded_observer, visited
+from pytest_pveha.run.read_only import one_connection, unrecorded_observer, visited
 from pytest_pveha.run.ready_checks import interlock_objections, other_checks, standby_checks
 from pytest_pveha.scenario.takeover_steps import planned_turn, takeover_steps
 from pytest_pveha.terms.finding import Finding
@@ -151,9 +151,10 @@ class PresentSite:
 def look(inventory: InventoryFile) -> PresentSite:
     """Read the site, as far as it responds."""
     try:
-        inventory = with_found_guests(inventory)
-        with visited(inventory) as site:
-            return read_site(inventory, site)
+        with one_connection(inventory):
+            inventory = with_found_guests(inventory)
+            with visited(inventory) as site:
+                return read_site(inventory, site)
     except PvehaError as error:
         return unseen(inventory, str(error))
 

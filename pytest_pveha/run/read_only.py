@@ -30,8 +30,9 @@ class _Connection:
 class _Stay:
     """Connects at the first visit, and keeps the connection until that stack is closed."""
 
-    def __init__(self, stack: ExitStack) -> None:
+    def __init__(self, stack: ExitStack, *, shares_answers: bool = False) -> None:
         self._stack = stack
+        self.shares_answers = shares_answers
         self._connection: _Connection | None = None
         self._ceph_memory: CephMemory | None = None
 
@@ -65,7 +66,7 @@ class _Stay:
         return self._ceph_memory if is_ours else None
 
 
-_of_plans: dict[str, _Stay] = {}
+_stays: dict[str, _Stay] = {}
 """By the key of their site."""
 
 
@@ -76,8 +77,18 @@ def one_reading(inventory: InventoryFile) -> Iterator[None]:
     A plan visits the site at each step, with an inventory that knows more guests each time.
     """
     with ExitStack() as stack:
-        _of_plans[inventory.key] = _Stay(stack)
-        stack.callback(_of_plans.pop, inventory.key)
+        _stays[inventory.key] = _Stay(stack, shares_answers=True)
+        stack.callback(_stays.pop, inventory.key)
+        yield
+
+
+@contextmanager
+def one_connection(inventory: InventoryFile) -> Iterator[None]:
+    """While open, all visits of the site share their connections. So a simulated site starts only once."""
+    with ExitStack() as stack:
+        if inventory.key not in _stays:
+            _stays[inventory.key] = _Stay(stack)
+            stack.callback(_stays.pop, inventory.key)
         yield
 
 
@@ -93,19 +104,19 @@ def visited(inventory: InventoryFile, *, begin: bool = True, probes: bool = True
         SiteBusy: the site is simulated, and a run is on it.
         UsageError: a file or secret that the inventory names cannot be used.
     """
-    shared = _of_plans.get(inventory.key)
     with ExitStack() as stack:
-        site, answers = (shared or _Stay(stack)).site(inventory, begin=begin)
-        with answers.open() if shared else nullcontext():
-            if shared and probes:
-                shared.wait_for_ceph(site)
+        stay = _stays.get(inventory.key) or _Stay(stack)
+        site, answers = stay.site(inventory, begin=begin)
+        with answers.open() if stay.shares_answers else nullcontext():
+            if stay.shares_answers and probes:
+                stay.wait_for_ceph(site)
             yield by_process_without_agent(site) if probes else site
 
 
 def unrecorded_observer(site: Site) -> Observer:
     """Return an observer that writes no journal. In a plan, it knows what earlier visits have seen of Ceph."""
     observer = Observer(site, lambda kind, data: None)
-    for stay in _of_plans.values():
+    for stay in _stays.values():
         observer.ceph_memory = stay.ceph_memory_of(site) or observer.ceph_memory
     return observer
 
