@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
 from logging import getLogger
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import asyncssh
 from cryptography.hazmat.primitives import serialization
@@ -40,6 +40,8 @@ _READS_LINES = re.compile(rf"(?:{_SUDO})?sh(?: -c 'perl .* \|\| exec sh')?")
 """A shell that reads its commands. The nodes have no Perl."""
 _INPUT_SECONDS = 30.0
 """Real seconds within which a client's input ends, or counts as endless."""
+_IGNORE = 2
+"""The number of a message that the peer drops (RFC 4253 §11.2)."""
 _KEX = ("curve25519-sha256", "curve25519-sha256@libssh.org", "ecdh-sha2-nistp256")
 
 
@@ -126,6 +128,7 @@ class SshServers:
                 line_editor=False,
                 encoding="utf-8",
             )
+            _send_no_filler(connection)
             await connection.wait_closed()
         except (OSError, asyncssh.Error) as error:
             log.debug("%s: SSH connection ended: %s", name, error)
@@ -220,6 +223,17 @@ def note_missing_login(gate: WorldGate, node: str) -> None:
     with contextlib.suppress(Gone), gate.acting() as world:
         if world.ssh_reachable(node):
             world.fail2ban.count(node)
+
+
+def _send_no_filler(connection: asyncssh.SSHServerConnection) -> None:
+    """Leave out the empty message that asyncssh sends before each packet. It doubles the work at both ends."""
+    send = connection.send_packet
+
+    def send_packet(pkttype: int, *args: bytes, handler: Any = None) -> None:
+        if pkttype != _IGNORE:
+            send(pkttype, *args, handler=handler)
+
+    connection.send_packet = send_packet  # type: ignore[method-assign]
 
 
 @contextmanager
