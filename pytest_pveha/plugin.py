@@ -7,10 +7,13 @@ only if an inventory is given or the ini key ``pveha`` is set.
 from __future__ import annotations
 
 import argparse
+import gc
 import os
 import re
 import shlex
-from collections.abc import Sequence
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -138,9 +141,12 @@ def pytest_configure(config: pytest.Config) -> None:
         for marker in MARKERS:
             config.addinivalue_line("markers", marker)
         _import_without_rewriting(config)
-        from pytest_pveha.hooks.activation import activate, use_defaults
-        from pytest_pveha.hooks.transcript import Transcript
+        with _loading_modules():
+            from pytest_pveha.hooks.activation import activate, use_defaults
+            from pytest_pveha.hooks.head_start import await_turn
+            from pytest_pveha.hooks.transcript import Transcript
 
+        await_turn()
         if inventory is not None:
             config.pluginmanager.register(Transcript(config), "pveha-transcript")
         if not configured:
@@ -173,6 +179,20 @@ def _import_without_rewriting(config: pytest.Config) -> None:
     hook = config.pluginmanager.rewrite_hook
     marked: set[str] = getattr(hook, "_must_rewrite", set())  # --assert=plain marks nothing
     marked -= {name for name in marked if name.partition(".")[0] == __package__}
+
+
+@contextmanager
+def _loading_modules() -> Iterator[None]:
+    """Search no garbage among the modules that load now, since they stay to the end. That saves a second."""
+    if not gc.isenabled() or f"{__package__}.hooks.activation" in sys.modules:
+        yield
+        return
+    gc.disable()
+    try:
+        yield
+    finally:
+        gc.freeze()
+        gc.enable()
 
 
 def _names_site(config: pytest.Config) -> bool:

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from pytest_pveha.cli.commands import init, plan, sim
+from pytest_pveha.cli.commands import init, sim
 from pytest_pveha.cli.describe.draft import Draft, by_id
 from pytest_pveha.cli.describe.files import data_of, record_of, replace
 from pytest_pveha.cli.describe.rehearsal import rehearsal
@@ -26,12 +26,9 @@ _HEAD = (
 )
 
 
-def options_of(words: Sequence[str]) -> argparse.Namespace:
-    """Parse the words after ``pveha`` in a command ``init`` or ``plan``."""
+def _init_options(words: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser()
-    commands = parser.add_subparsers()
-    init.add(commands)
-    plan.add(commands)
+    init.add(parser.add_subparsers())
     return parser.parse_args(words)
 
 
@@ -42,7 +39,7 @@ def describe(cluster: Path, inventory: Path, show: Callable[[str], None]) -> Non
         words = ["init", url, "--output", str(inventory)]
         show(" ".join(["pveha", *words]))
         try:
-            init.run(options_of([*words, "--no-questions", *credentials]))
+            init.run(_init_options([*words, "--no-questions", *credentials]))
             replace(inventory, _as_simulated(inventory, cluster))
         except BaseException:
             inventory.unlink(missing_ok=True)  # its addresses end with this site

@@ -7,7 +7,8 @@ import os
 import shlex
 import signal
 import subprocess
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from importlib import import_module
 from pathlib import Path
 from tempfile import NamedTemporaryFile
@@ -15,6 +16,7 @@ from tempfile import NamedTemporaryFile
 from pytest_pveha.cli.commands import acceptance, plan
 from pytest_pveha.cli.output import prose, row, say
 from pytest_pveha.errors import UsageError
+from pytest_pveha.terms.head_start import HEAD_START
 
 REPORTS = Path("reports")
 INVENTORY = Path("pveha-demo.yml")
@@ -61,6 +63,28 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _three_commands() -> int:
+    from pytest_pveha.run.selection.rest import CONSENT_FILE, TYPED
+
+    options = _plan_options()
+    # Where pytest-ansible is installed, the option --inventory is its own.
+    tests = ["--quiet", f"--pveha-inventory={INVENTORY}", _reports_option(), "-m", "destructive"]
+    with NamedTemporaryFile() as proposal:
+        variables = {CONSENT_FILE: proposal.name, TYPED: plan.planned_run(options)}
+        with (
+            _started_pytest([*plan.arguments(options), _reports_option()], variables) as print_plan,
+            _started_pytest(tests, {}) as run_tests,
+        ):
+            return _play(print_plan, Path(proposal.name), run_tests)
+
+
+def _plan_options() -> argparse.Namespace:
+    parser = argparse.ArgumentParser()
+    plan.add(parser.add_subparsers())
+    return parser.parse_args(shlex.split(_PLAN)[1:])
+
+
+def _play(print_plan: Callable[[], int], proposal: Path, run_tests: Callable[[], int]) -> int:
+    """Write the inventory, plan, and run the tests. The plan writes its consent into the file ``proposal``."""
     from pytest_pveha.cli import demo_inventory
     from pytest_pveha.inventory import load
 
@@ -77,28 +101,23 @@ def _three_commands() -> int:
     site = REPORTS / inventory.name
     before = _results(site)
     with demo_inventory.kept_running(inventory):
-        if code := _plan_and_consent():
+        if code := _plan_and_consent(print_plan, proposal):
             return code
         _show(_RUN)
-        # Where pytest-ansible is installed, the option --inventory is its own.
-        code = _pytest(["--quiet", f"--pveha-inventory={INVENTORY}", _reports_option(), "-m", "destructive"], {})
+        code = run_tests()
     _name_files({what: file for file, what in _results(site).items() if file not in before})
     return code
 
 
-def _plan_and_consent() -> int:
+def _plan_and_consent(print_plan: Callable[[], int], proposal: Path) -> int:
     """Print the plan, and write its consent into the inventory. Return the plan's exit code if it proposes none."""
-    from pytest_pveha.cli import demo_inventory, grant_consent
+    from pytest_pveha.cli import grant_consent
     from pytest_pveha.run.planning.consent_block import approved
     from pytest_pveha.run.planning.handover import Handover
-    from pytest_pveha.run.selection.rest import CONSENT_FILE, TYPED
 
     _show(_PLAN)
-    options = demo_inventory.options_of(shlex.split(_PLAN)[1:])
-    with NamedTemporaryFile("r", encoding="utf-8") as proposal:
-        variables = {CONSENT_FILE: proposal.name, TYPED: plan.planned_run(options)}
-        code = _pytest([*plan.arguments(options), _reports_option()], variables)
-        handed_over = proposal.read()
+    code = print_plan()
+    handed_over = proposal.read_text(encoding="utf-8")
     if code not in (0, 1) or not handed_over:
         return code
     grant_consent.write(INVENTORY, approved(Handover.loads(handed_over).block, "demo", "DEMO-1"))
@@ -146,7 +165,8 @@ def _selected_tests(cluster: str, selection: list[str], *, with_record: bool) ->
     """Run these tests on a cluster that comes with the package."""
     inventory, key = _shipped(cluster), _key()
     files = [f"--pveha-inventory={inventory}", f"--pveha-signing-key={key}", _reports_option()]
-    code = _pytest(["--quiet", *files, *selection], {}, _FOR_THE_RECORD if with_record else ())
+    with _started_pytest(["--quiet", *files, *selection], {}, _FOR_THE_RECORD if with_record else ()) as run_tests:
+        code = run_tests()
     if code == 0 and with_record:
         say()
         asked = argparse.Namespace(inventory=inventory, reports=REPORTS, signing_key=key, no_connect=False, accept=[])
@@ -164,22 +184,55 @@ def _key() -> Path:
     return key
 
 
-def _pytest(words: list[str], variables: Mapping[str, str], imports: Iterable[str] = ()) -> int:
-    """Run pytest and return its exit code. Signals go to pytest, which heals and seals before it ends.
+@contextmanager
+def _started_pytest(
+    words: list[str], variables: Mapping[str, str], imports: Iterable[str] = ()
+) -> Iterator[Callable[[], int]]:
+    """Start pytest, which only loads its modules. Yield the function that lets it go on, and returns its exit code.
 
     The user's own tests are left out, because they are written for a real site. This process imports these modules
-    meanwhile.
+    while pytest works.
     """
     from pytest_pveha.cli.pytest_command import pytest_command
 
-    handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)}
     command = [*pytest_command(words, own_tests=False), *words]
-    with subprocess.Popen(command, env={**os.environ, **variables}) as process:
-        signal.signal(signal.SIGINT, signal.SIG_IGN)  # the terminal sends Ctrl-C to pytest, too
-        for number in (signal.SIGTERM, signal.SIGHUP):
-            signal.signal(number, lambda sent, _: process.send_signal(sent))
-        for module in imports:
-            import_module(module)
-    for number, handler in handlers.items():
-        signal.signal(number, handler)
-    return process.returncode if process.returncode >= 0 else 128 - process.returncode
+    theirs, ours = os.pipe()
+    environment = {**os.environ, **variables, HEAD_START: str(theirs)}
+    with os.fdopen(theirs, "rb"), os.fdopen(ours, "wb", buffering=0) as turn:
+        blocked = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})  # a waiting pytest mustn't report Ctrl-C
+        try:
+            process = subprocess.Popen(command, env=environment, pass_fds=[theirs])
+        finally:
+            signal.pthread_sigmask(signal.SIG_SETMASK, blocked)
+        has_gone_on = False
+
+        def go_on() -> int:
+            nonlocal has_gone_on
+            with _signals_to(process):
+                has_gone_on = True
+                turn.write(b".")
+                for module in imports:
+                    import_module(module)
+                code = process.wait()
+            return code if code >= 0 else 128 - code
+
+        with process:
+            try:
+                yield go_on
+            finally:
+                if not has_gone_on:
+                    process.kill()
+
+
+@contextmanager
+def _signals_to(process: subprocess.Popen[bytes]) -> Iterator[None]:
+    """Leave signals to pytest, which heals and seals before it ends."""
+    handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)}
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the terminal sends Ctrl-C to pytest, too
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, lambda sent, _: process.send_signal(sent))
+    try:
+        yield
+    finally:
+        for number, handler in handlers.items():
+            signal.signal(number, handler)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from argparse import Namespace
 from contextlib import nullcontext
 from pathlib import Path
@@ -11,7 +12,9 @@ import pytest
 from pytest_pveha.cli import demo_inventory, parsed
 from pytest_pveha.cli.commands import demo, init, sim
 from pytest_pveha.errors import SiteError, UsageError
+from pytest_pveha.hooks.head_start import await_turn
 from pytest_pveha.inventory import load
+from pytest_pveha.terms.head_start import HEAD_START
 from tests.support.inventory_texts import REAL
 
 CLUSTER = Path(__file__).parents[3] / "inventories" / "sim-demo.yml"
@@ -64,3 +67,17 @@ def test_the_demo_writes_no_consent_for_a_real_site() -> None:
 def test_quick_takes_no_other_selection(other: str) -> None:
     with pytest.raises(UsageError, match="--quick"):
         demo.run(parsed(["demo", "--quick", other]))
+
+
+@pytest.mark.parametrize(("said", "goes_on"), [(b".", True), (b"", False)])
+def test_an_early_pytest_goes_on_only_if_it_is_told(
+    monkeypatch: pytest.MonkeyPatch, said: bytes, goes_on: bool
+) -> None:
+    """A demo that is killed closes the pipe. Then no test may begin."""
+    theirs, ours = os.pipe()
+    os.write(ours, said)
+    os.close(ours)
+    monkeypatch.setenv(HEAD_START, str(theirs))
+    with nullcontext() if goes_on else pytest.raises(pytest.exit.Exception):
+        await_turn()
+    assert HEAD_START not in os.environ

@@ -1,0 +1,20 @@
+"""Let pytest load its modules before its turn. ``pveha demo`` starts it early, so that another CPU does that work."""
+
+from __future__ import annotations
+
+import os
+import signal
+
+import pytest
+
+from pytest_pveha.terms.head_start import HEAD_START
+
+
+def await_turn() -> None:
+    """Wait if pytest has a head start, and end it if its turn never comes. SIGINT is blocked until then."""
+    if (descriptor := os.environ.pop(HEAD_START, None)) is None:
+        return
+    with os.fdopen(int(descriptor), "rb") as pipe:
+        if not pipe.read(1):
+            pytest.exit("the demo has ended", returncode=pytest.ExitCode.INTERRUPTED)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGINT})
