@@ -31,6 +31,7 @@ from pytest_pveha.logbook.kinds import NEVER, TaskRecord
 from pytest_pveha.terms.guest_id import GuestId
 from pytest_pveha.terms.move_harm import CRASHED, SILENCED
 from pytest_pveha.terms.placement import Placement, seen_name
+from pytest_pveha.terms.tasks import ChangeKind, task_type
 
 CAUSES = ("fault", "healing", "evacuation", "other")
 """``healing`` is a guest's way home, whether the run asked for it or HA's failback moved it."""
@@ -58,7 +59,7 @@ def guest_outages(facts: RunFacts) -> list[dict[str, Any]]:
     for name, test in broken_tests(facts).items():
         for sid in scene.running(test).keys() - production.own(facts):
             for seen in _of_guest(test, sid):
-                outage = _until_started(facts, sid, seen) if test.moves else seen
+                outage = _until_it_responds(facts, test, sid, seen) if test.moves else seen
                 row = {"guest": sid, "test": name, **_row(facts, test, sid, outage)}
                 rows.append((outage.began_by, sid, row))
     rows.sort(key=lambda entry: entry[:2])
@@ -84,7 +85,7 @@ def broken_tests(facts: RunFacts) -> dict[str, TestFacts]:
     return {test.event or test.id: test for test in facts.tests.values() if test.faults or test.moves}
 
 
-def _until_started(facts: RunFacts, sid: str, outage: Downtime) -> Downtime:
+def _until_it_responds(facts: RunFacts, evacuation: TestFacts, sid: str, outage: Downtime) -> Downtime:
     """Return the whole outage of a guest that was shut down to empty its node. It lasts beyond that step."""
     _, ended_by = outage.spell.end
     if ended_by < NEVER:
@@ -93,13 +94,35 @@ def _until_started(facts: RunFacts, sid: str, outage: Downtime) -> Downtime:
     if is_left_down and facts.last is not None:
         return replace(outage, low=max(outage.low, facts.last.mono - outage.began_by))
 
-    later_starts = []
+    begin = _with_shutdown(evacuation, sid, outage.spell.begin)
     for test in broken_tests(facts).values():
-        later_starts += [stay.begin for _, stay in stays_of(test, sid) if stay.begin[0] > outage.began_by]
-    if not later_starts:
-        return outage
-    spell = ValuePeriod(outage.spell.begin, min(later_starts))
-    return Downtime(spell, spell.shortest, spell.longest, "process")
+        for _, stay in stays_of(test, sid):
+            if stay.begin[0] <= outage.began_by:
+                continue
+            response = _first_response(test, sid, stay)
+            spell = ValuePeriod(begin, response or stay.begin)
+            return Downtime(spell, spell.shortest, spell.longest, "move" if response else "process")
+    return outage
+
+
+def _with_shutdown(test: TestFacts, sid: str, begin: Span) -> Span:
+    """Return the bounds of an outage's begin. A guest may stop responding long before its shutdown ends."""
+    earliest, latest = begin
+    for task in test.tasks or ():
+        is_its_stop = task.id == GuestId.of(sid).number and ChangeKind.STOPPED in task_type(task.type).does
+        if is_its_stop and touches(begin, [(task.begin, task.end)]):
+            earliest = min(earliest, task.begin)
+    return earliest, latest
+
+
+def _first_response(test: TestFacts, sid: str, stay: ValuePeriod) -> Span | None:
+    """Return when the watch on the guest's start saw that process respond; None if it never did."""
+    (started_from, _), (_, ended_by) = stay.begin, stay.end
+    for responding in spells_of(test, f"responds/{sid}", "yes", NEVER):
+        earliest, latest = responding.begin
+        if started_from < latest < ended_by:
+            return max(earliest, started_from), latest
+    return None
 
 
 def _of_guest(test: TestFacts, sid: str) -> Iterator[Downtime]:

@@ -37,3 +37,9 @@ def test_a_restart_times_the_boot_of_a_vm_without_a_backup():
     assert outage["low"] < silent_for < outage["high"]
     assert (guest["boot"]["by"], guest["boot"]["nodes"]) == ("restart", ["pve3"])
     assert guest["boot"]["high"] < silent_for
+
+
+def test_the_outage_of_a_vm_that_cannot_move_includes_its_boot():
+    silent_for = float(re.search(r"vm:104 responds .* after (\S+) s", TRUTH)[1])
+    (outage,) = (row for row in verdict(RUN)["downtime"] if row["guest"] == "vm:104")
+    assert silent_for - 15 < outage["low"] < silent_for < outage["high"]

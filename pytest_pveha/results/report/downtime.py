@@ -70,13 +70,18 @@ def length(outages: Sequence[Outage], *, unseen: bool = False) -> str:
     """Return the sum of these outages. Time in which we couldn't ask a guest makes it a range, and isn't counted in."""
     low = sum(outage.low for outage in outages)
     ends = [outage.high for outage in outages if outage.high is not None]
-    if unseen or len(ends) < len(outages):
+    if unseen or len(ends) < len(outages) or any(map(_lacks_its_boot, outages)):
         return f"at least {durations.duration(low)}"
     return durations.between(low, sum(ends))
 
 
+def _lacks_its_boot(time: Outage | Stall) -> bool:
+    """Return whether the figure ends with the start of the guest's process, so that the guest was down for longer."""
+    return isinstance(time, Outage) and time.observed == "process"
+
+
 def lasted(time: Outage | Stall) -> str:
-    if time.high is None:
+    if time.high is None or _lacks_its_boot(time):
         return f"at least {durations.duration(time.low)}" if time.low else "not measured"
     low, high = durations.duration(time.low), durations.duration(time.high)
     if not time.low:

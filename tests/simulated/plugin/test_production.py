@@ -65,8 +65,8 @@ def test_each_kind_of_guest_is_spared_as_planned_and_all_ends_as_found(here: Pla
     assert measured == {"vm:9101"}
     assert outcome.verdict["production"]["forecast"]["vm:103"]["starts"]
     (off,) = (row for row in outcome.verdict["downtime"] if row["guest"] == "vm:113")
-    stop, start = (one["at"] for one in outcome.truth if one.get("vmid") == 113 and "guest_process" in one["kind"])
-    assert off["low"] <= (start - stop) / 1e9 <= off["high"]
+    moments = {event["kind"]: event["at"] for event in outcome.truth if event.get("vmid") == 113}
+    assert off["low"] <= (moments["guest_answers"] - moments["guest_process_stop"]) / 1e9 <= off["high"]
     assert re.search(r"^Production: no crash, ", outcome.output, re.MULTILINE), outcome.output
     assert ", measured with test guests." in outcome.output
     unmeasured = [test | {"claims": []} for test in outcome.verdict["tests"]]
